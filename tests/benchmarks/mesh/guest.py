@@ -35,6 +35,7 @@ LOAD = "SWARM_HOST_LOAD"
 """Names a file with this machine's load average: the guest's own says nothing of what else goes on here."""
 KERNEL = "kernel"
 """The file in the folder that has the version of the guest's kernel."""
+POWER_OFF = b"sysrq: Power Off"
 MOST_MEMORY = 4 << 30
 BOUND = ("setpriv", "--pdeathsig", "KILL")
 """The guest must not outlive this program, however that ends."""
@@ -73,7 +74,8 @@ def run(folder: Path, command: Sequence[str], progress: Progress) -> int:
         }
         progress("booting a kernel with IPVS")
         with (folder / "console").open("wb") as console:
-            words = [*BOUND, str(linux), *(f"{name}={value}" for name, value in settings.items()), "rw", "quiet"]
+            # Its root is this machine's, with /proc and /sys: only the folder is mounted for writing.
+            words = [*BOUND, str(linux), *(f"{name}={value}" for name, value in settings.items()), "ro", "quiet"]
             guest = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=console, stderr=console)
             try:
                 _follow(guest, folder)
@@ -81,7 +83,8 @@ def run(folder: Path, command: Sequence[str], progress: Progress) -> int:
                 _stop(guest)
         with contextlib.suppress(OSError, ValueError):
             return int((folder / "status").read_text())
-    raise GuestError(f"the guest ended too early: {cause_in((folder / 'console').read_bytes())}")
+    last_words = (folder / "console").read_bytes().partition(POWER_OFF)[0]
+    raise GuestError(f"the guest ended too early: {cause_in(last_words)} (see {folder / 'console'})")
 
 
 def _script(folder: Path, command: Sequence[str]) -> str:

@@ -3,14 +3,19 @@
 # the same files at the same paths, where changes are lost at the end, and an engine of its own.
 #
 #   GUEST   the folder that both share: it has the command, and gets its output and status
+if [ $$ != 1 ] || [ -z "${GUEST:-}" ]; then
+  echo "this switches off the machine that it runs on: start a guest with python -m tests.benchmarks.mesh.guest" >&2
+  exit 2
+fi
 export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
-readonly disk=/run/disk root=/run/root
+readonly disk=/run/disk root=/run/root writable=/run/writable
 
 prepare() {
   set -e
+  trap 'echo "this step failed: $BASH_COMMAND"' ERR
   mount -t proc proc /proc
   mount -t tmpfs -o mode=755 run /run
-  mkdir "$disk" "$root"
+  mkdir "$disk" "$root" "$writable"
   mount /dev/ubda "$disk"
   mkdir -p "$disk"/{changes,work,tmp,engine}
   chmod 1777 "$disk/tmp"
@@ -20,7 +25,10 @@ prepare() {
   mount --bind "$disk/tmp" "$root/tmp"
   # It may be in /tmp.
   mkdir -p "$root$GUEST"
-  mount --bind "$GUEST" "$root$GUEST"
+  # Versions of `mount` differ in how they name one folder of hostfs.
+  mount -t hostfs host "$writable"
+  mount --bind "$writable$GUEST" "$root$GUEST"
+  umount "$writable"
   mount -t proc proc "$root/proc"
   mount -t sysfs sysfs "$root/sys"
   mount -t cgroup2 cgroup2 "$root/sys/fs/cgroup"
@@ -42,7 +50,6 @@ prepare() {
   ip link set eth0 up
   ip route add default dev eth0
   sysctl -qw net.ipv4.ip_forward=1 fs.inotify.max_user_instances=8192
-  ulimit -n 1048576
 }
 
 # On its own, dockerd waits only 15 s for containerd, which a busy machine needs.
@@ -66,15 +73,18 @@ start_engine() {
 }
 
 if [ "${1:-}" != inside ]; then
-  if (prepare); then
+  # Not as a condition: there bash goes on after a failed step, whatever `set -e` says.
+  (prepare)
+  status=$?
+  if [ "$status" = 0 ]; then
     cd "$root" || exit
     mkdir -p run/old
     pivot_root . run/old
     exec chroot . /bin/bash "$0" inside </dev/console >/dev/console 2>&1
   fi
-  echo 1 >"$GUEST/status"
 else
   umount -l /run/old
+  ulimit -n 1048576
   status=1
   if start_engine; then
     setsid bash "$GUEST/command" </dev/null >>"$GUEST/output" 2>&1
@@ -85,6 +95,5 @@ else
   umount /var/lib/docker
 fi
 sync
-mount -t proc proc /proc 2>/dev/null
 echo o >/proc/sysrq-trigger
 sleep 60
