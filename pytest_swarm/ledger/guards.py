@@ -106,11 +106,16 @@ def violations(ledger: Ledger, expected: Expectations) -> list[str]:
     return found
 
 
-def verdict(ledger: Ledger, broken: Sequence[str], gaps: Sequence[str] = ()) -> str:
-    """Say what the run proves, or why it proves nothing: guards that it broke, or gaps as `proof` finds them."""
+def verdict(ledger: Ledger, broken: Sequence[str], gaps: Sequence[str] = (), doubt: str = "") -> str:
+    """Say what the run proves, or why it proves nothing: guards that it broke, or gaps as `proof` finds them.
+
+    `doubt` stands beside the count.
+    """
     if broken:
         return f"nothing is proved: {'; '.join([*broken, *gaps])}"
-    return f"unproven: {'; '.join(gaps)} ({ledger.lost} of {ledger.sent} lost)" if gaps else ledger.verdict()
+    if gaps:
+        return f"unproven: {'; '.join(gaps)} ({ledger.lost} of {ledger.sent} lost)"
+    return f"{ledger.verdict()}; {doubt}" if doubt else ledger.verdict()
 
 
 def unproven(ledger: Ledger, expected: Expectations) -> list[str]:

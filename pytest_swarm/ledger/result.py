@@ -57,11 +57,12 @@ class RunResult:
     @property
     def verdict(self) -> str:
         """What the run proves, in one line, or why it proves nothing."""
-        return verdict(self.ledger, self.violations, self.gaps)
+        return verdict(self.ledger, self.violations, self.gaps, self.doubt)
 
     def explain(self) -> str:
         """The balance, what it cannot show, what has changed for clients, and how requests got lost."""
-        lines = [self.verdict, self.ledger.sum_line(), *self.unproven, str(self.control)]
+        notes = [each for each in self.unproven if each not in self.verdict]
+        lines = [self.verdict, self.ledger.sum_line(), *notes, str(self.control)]
         lines += [*map(str, self.causes), *self.ledger.change_lines()]
         lines += lines_of(self.ledger.losses, self.ledger.began, with_stories=True)
         return "\n".join(lines)

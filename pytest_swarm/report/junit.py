@@ -12,7 +12,6 @@ from xml.etree import ElementTree
 
 from pytest_swarm.ledger.baseline import Figures
 from pytest_swarm.ledger.budget import figures_of, is_figure
-from pytest_swarm.ledger.guards import verdict
 
 if TYPE_CHECKING:
     from pytest_swarm.load.run import LoadRun
@@ -35,7 +34,7 @@ def properties_of(runs: Iterable[LoadRun | WatchRun]) -> Iterator[tuple[str, obj
         yield f"{prefix}.{_VALID}", "no" if run.violations else "yes"
         yield f"{prefix}.proves", "no" if run.violations or run.gaps else "yes"
         yield f"{prefix}.budget", "broken" if run.broken else "kept" if run.verdicts else "none"
-        yield f"{prefix}.verdict", verdict(run.ledger, run.violations, run.gaps)
+        yield f"{prefix}.verdict", run.verdict
 
 
 def write_junit(path: Path, run: WatchRun, failure: str) -> None:

@@ -288,6 +288,11 @@ class RunSummary(_Part, kw_only=True):
         return self.valid and bool(self.gaps)
 
     @property
+    def notes(self) -> list[str]:
+        """What the run cannot show, without what its verdict says already."""
+        return [each for each in self.unproven if each not in self.verdict]
+
+    @property
     def broken(self) -> list[str]:
         """The limits of its budget that the run did not keep, each with what was seen."""
         return [limit.text for limit in self.budget if not limit.kept]

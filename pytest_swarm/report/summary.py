@@ -15,7 +15,6 @@ from pytest_swarm.host.writable import write_whole
 from pytest_swarm.ledger.budget import Verdict
 from pytest_swarm.ledger.client_record import CLASSES
 from pytest_swarm.ledger.entry import Entry, ServerEvent
-from pytest_swarm.ledger.guards import verdict
 from pytest_swarm.ledger.ledger import Ledger
 from pytest_swarm.ledger.loss_groups import groups_of
 from pytest_swarm.ledger.naming import folder_name, in_its_file
@@ -117,7 +116,7 @@ def summarize_run(run: LoadRun | WatchRun) -> RunSummary:
         control=ControlSummary(asked=run.control.asked, failed=run.control.failed, slowest_seconds=run.control.slowest),
         budget=[_limit(each) for each in run.verdicts],
         balance=ledger.sum_line(),
-        verdict=verdict(ledger, run.violations, run.gaps),
+        verdict=run.verdict,
         losses=[_loss(entry) for entry in ledger.losses[:_LOSSES_LISTED]],
         held=_held(ledger),
         websockets=_websockets(ledger.websockets),

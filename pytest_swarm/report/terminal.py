@@ -67,7 +67,7 @@ def run_lines(run: RunSummary) -> list[str]:
     if run.held:
         requests = "1 request" if run.held.requests == 1 else f"{run.held.requests} requests"
         lines.append(f"{requests} waited for a task, the longest {shown(run.held.longest_seconds, 'seconds')}")
-    lines += run.unproven
+    lines += run.notes
     lines += [f"over budget: {text}" for text in run.broken]
     return [f"{run.scenario}: {line}" for line in lines]
 

@@ -27,5 +27,4 @@ def verdict_of(run: LoadRun, service: str, image: str, *, has_failed: bool = Fal
         if has_failed:
             return f"{text}, and the way back to {old} failed after {back.seconds:.1f} s: {so_far}"
         text += f" and back to {old} in {back.seconds:.1f} s"
-    doubt = f"; {run.doubt}" if run.doubt and not run.gaps else ""
-    return as_options(f"{text}: {run.verdict}{doubt}")
+    return as_options(f"{text}: {run.verdict}")

@@ -24,6 +24,7 @@ FAKE_RUNS = """
             run = SimpleNamespace(
                 name="load1", has_ended=True, violations=violations, gaps=(), verdicts=(), broken=(), ledger=ledger
             )
+            run.verdict = ledger.verdict()
             for name, value in properties_of([run]):
                 record_property(name, value)
 

@@ -26,6 +26,7 @@ FAKE_LOAD = """
             self.location = location
             self.verdicts = self.broken = self.violations = self.causes = ()
             self.ledger = balance([], [], split_into_phases(0.0, 0.0, []), 0)
+            self.verdict = self.ledger.verdict()
             self.has_ended = False
             self.cluster = cluster
             self.service = SimpleNamespace(deployment=SimpleNamespace(image="shop:1", replicas=1))

@@ -13,6 +13,7 @@ from pytest_swarm.ledger.budget import Budget
 from pytest_swarm.ledger.guards import Control
 from pytest_swarm.ledger.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.ledger.phases import Operation, Replacement, split_into_phases
+from pytest_swarm.ledger.result import RunResult
 from pytest_swarm.load.run import LoadRun
 from pytest_swarm.options import resolve
 from pytest_swarm.session import Session
@@ -69,13 +70,20 @@ def _service_log(one: ClientRecord, slot: int, update: Operation) -> Iterator[Se
         yield ServerEvent("finished", one.request_id, one.finished - 0.001, task, f"n{slot + 1}")
 
 
+class FakeRun(SimpleNamespace):
+    """A run that is nothing but its fields. Its verdict is the real one."""
+
+    doubt = ""
+    verdict = RunResult.verdict
+
+
 def load_run(
     ledger: Ledger, operations: Sequence[Operation], *, name: str = "load1", budget: str = "lost=0"
 ) -> LoadRun:
     """A run that has ended, as far as the report reads it."""
     service = SimpleNamespace(deployment=SimpleNamespace(image="shop:1", replicas=3))
     verdicts = (Budget.parse(budget) if budget else Budget()).judge(ledger)
-    run = SimpleNamespace(
+    run = FakeRun(
         scenario="test_shop.py::test_update[stop-first]",
         name=name,
         cluster=cluster_of("orchestrator"),

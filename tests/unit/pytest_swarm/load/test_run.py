@@ -133,4 +133,6 @@ def test_a_load_that_ends_too_early_to_see_what_a_proxy_does_later_says_so(
         pass
 
     assert run.doubt == "whether front still sends to tasks of web that have ended is not known"
-    assert run.doubt in run.explain()
+    assert run.verdict.endswith(f"; {run.doubt}")
+    assert run.doubt in run.unproven
+    assert run.explain().count(run.doubt) == 1

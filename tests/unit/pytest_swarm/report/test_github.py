@@ -21,7 +21,7 @@ from pytest_swarm.report.github import SUMMARY_BYTES_MAX, annotations_of, append
 from pytest_swarm.report.model import RunSummary
 from pytest_swarm.report.summary import summarize_run
 from tests.unit.pytest_swarm.books import record
-from tests.unit.pytest_swarm.rollouts import cluster_of
+from tests.unit.pytest_swarm.rollouts import FakeRun, cluster_of
 
 
 def run(
@@ -30,7 +30,7 @@ def run(
     ledger = balance([record(1, fate)], [], split_into_phases(0.0, 1.0, []), 1)
     verdicts = Budget.parse("lost=0").judge(ledger)
     service = SimpleNamespace(deployment=SimpleNamespace(image="shop:1", replicas=3))
-    fake = SimpleNamespace(
+    fake = FakeRun(
         scenario=scenario,
         name="load1",
         cluster=cluster_of("orchestrator"),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
 from typing import Any, cast
 
 from pytest_swarm.ledger.budget import Budget, figures_of
@@ -11,6 +10,7 @@ from pytest_swarm.ledger.phases import split_into_phases
 from pytest_swarm.load.run import LoadRun
 from pytest_swarm.report.junit import figures_in, properties_of
 from tests.unit.pytest_swarm.books import record
+from tests.unit.pytest_swarm.rollouts import FakeRun
 
 LEDGER = balance([record(1), record(2, "reset")], [], split_into_phases(0.0, 2.0, []), 2)
 
@@ -18,7 +18,7 @@ LEDGER = balance([record(1), record(2, "reset")], [], split_into_phases(0.0, 2.0
 def run(name: str, *, violations: tuple[str, ...] = (), budget: str = "lost=1", has_ended: bool = True) -> LoadRun:
     verdicts = Budget.parse(budget).judge(LEDGER)
     broken = [verdict for verdict in verdicts if not verdict.is_kept]
-    fake = SimpleNamespace(
+    fake = FakeRun(
         name=name, has_ended=has_ended, violations=violations, gaps=(), verdicts=verdicts, broken=broken, ledger=LEDGER
     )
     return cast(LoadRun, cast(Any, fake))

@@ -26,7 +26,7 @@ from pytest_swarm.session import Session
 from pytest_swarm.steps.progress import Progress
 from tests.summary_schema import schema
 from tests.unit.pytest_swarm.books import received, record
-from tests.unit.pytest_swarm.rollouts import cluster_of
+from tests.unit.pytest_swarm.rollouts import FakeRun, cluster_of
 
 SCHEMA: Mapping[str, Any] = json.loads(SCHEMA_FILE.read_text())
 
@@ -37,7 +37,7 @@ def session() -> Session:
     unhealed = Operation("n1 killed", 5.0, math.inf, is_fault=True)
     records = [record(1), record(2, "reset", at=3.0), record(3, at=9.0, version="2")]
     ledger = balance(records, [received(2, time=3.1)], split_into_phases(0.0, 10.0, [update, unhealed]), 3)
-    run = SimpleNamespace(
+    run = FakeRun(
         scenario="test_shop.py::test_update[stop-first]",
         name="load1",
         cluster=cluster_of("orchestrator"),

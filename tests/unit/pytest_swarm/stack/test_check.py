@@ -15,7 +15,6 @@ from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.cluster.service_spec import ChangedSince
 from pytest_swarm.commands.requests import add_request_arguments
 from pytest_swarm.ledger.budget import Budget
-from pytest_swarm.ledger.guards import verdict
 from pytest_swarm.ledger.phases import Operation
 from pytest_swarm.load import first_answers
 from pytest_swarm.load.run import BudgetBroken, InvalidRun
@@ -39,7 +38,7 @@ def place(
     run: Any = load_run(ledger, [update])
     run.gaps = list(gaps)
     run.lost = ledger.lost
-    run.verdict, run.doubt = verdict(ledger, [], gaps), doubt
+    run.doubt = doubt
     run.cluster.engine.title = "Docker's swarm mode"
 
     @contextlib.contextmanager

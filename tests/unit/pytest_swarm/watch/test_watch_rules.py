@@ -20,6 +20,9 @@ from pytest_swarm.ledger.result import conclude
 from pytest_swarm.ledger.sight import shortest_seen
 from pytest_swarm.load.first_answers import complaint
 from pytest_swarm.load.settings import BadLoad, settle
+from pytest_swarm.report.junit import properties_of
+from pytest_swarm.report.summary import summarize_run
+from pytest_swarm.report.terminal import run_lines
 from pytest_swarm.watch.containers import replaced
 from pytest_swarm.watch.endpoint import choose
 from pytest_swarm.watch.pace import rate_for, settled
@@ -108,6 +111,10 @@ def test_a_new_text_alone_is_not_called_an_update() -> None:
     run.doubt_without_change(records)
     said = "0 of 250 lost; only the text of its answers was seen to change"
     assert lines_of(run, CommandEnd("./deploy.sh"))[0] == f"http://shop/, `./deploy.sh` in 10.0 s: {said}"
+    # Whoever reads only a report has to learn it, too.
+    summary = summarize_run(run)
+    assert summary.verdict == dict(properties_of([run]))["swarm.load1.verdict"] == run.verdict
+    assert "\n".join(run_lines(summary)).count("only the text of its answers") == 1
 
 
 def test_a_request_that_was_open_when_the_command_began_was_lost_to_it() -> None:
