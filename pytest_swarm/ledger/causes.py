@@ -147,7 +147,8 @@ def _cause_of(entry: Entry, run: _Run) -> Cause:
         return Cause.NO_TASK_LEFT
     if any(operation.is_fault for operation in operations):
         return Cause.FAULT
-    asked = _asked(entry, lives)
+    # Any task may have had it, where nothing tells which.
+    asked = [life for life in lives if life.task in entry.task_ids] or lives
     is_new = any(run.is_new(life, ended) for life in asked)
     if facts.is_proxied and (found := _cause_behind_proxy(entry, run, is_new)):
         return found
@@ -167,13 +168,6 @@ def _cause_of(entry: Entry, run: _Run) -> Cause:
     return Cause.UNEXPLAINED
 
 
-def _asked(entry: Entry, lives: Sequence[TaskLife]) -> Sequence[TaskLife]:
-    """The lives of the tasks that got the request; all where that is not known."""
-    names = [event.task for event in entry.received] or ([entry.led_to.task] if entry.led_to else [])
-    tasks = {name.rpartition(".")[2] for name in names}
-    return [life for life in lives if life.task in tasks] or lives
-
-
 def _cause_behind_proxy(entry: Entry, run: _Run, is_new: bool) -> Cause | None:
     """Why a proxy got no answer: the evidence of the tasks comes first, and what is left is the proxy's own.
 
@@ -188,8 +182,7 @@ def _cause_behind_proxy(entry: Entry, run: _Run, is_new: bool) -> Cause | None:
     # What a task had in hand ends with it, at once.
     ended_with_task = any(ended <= life.finished + _SEEN_WITHIN_SECONDS for life in ended_meanwhile)
     # Or the proxy waits on in vain, if nobody told it of the end: then only the service's log shows who had it.
-    had_it = {event.task.rpartition(".")[2] for event in entry.received}
-    if entry.received and (ended_with_task or any(life.task in had_it for life in ended_meanwhile)):
+    if entry.received and (ended_with_task or any(life.task in entry.task_ids for life in ended_meanwhile)):
         return Cause.STOPPED_BUSY
     if facts.is_replaced_at_once and _was_without_task(entry, run):
         was_in_hand = ended_with_task and not entry.is_logged and entry.record.seconds > _SEEN_WITHIN_SECONDS

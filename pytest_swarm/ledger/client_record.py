@@ -170,6 +170,11 @@ class Shape:
     failure: str = ""
     """Where JSON says that the request failed, such as `"success": false`."""
 
+    @property
+    def types_by_key(self) -> Mapping[str, str]:
+        """Empty for the records of earlier versions, which have no `types`."""
+        return dict(zip(self.keys or (), self.types, strict=False))
+
     def to_json(self) -> Mapping[str, Any]:
         """Return what differs from an empty shape."""
         return {name: value for name, value in vars(self).items() if value != getattr(Shape, name, None)}

@@ -118,7 +118,7 @@ class Usual:
         """What each name in the JSON stood for, without those that varied."""
         found: dict[str, set[str]] = defaultdict(set)
         for shape in self._shapes:
-            for name, kind in zip(shape.keys or (), shape.types, strict=False):
+            for name, kind in shape.types_by_key.items():
                 found[name].add(kind)
         return {name: min(kinds) for name, kinds in found.items() if len(kinds) == 1}
 
@@ -225,7 +225,7 @@ def _of_lists(shape: Shape, usual: Usual) -> Difference | None:
 
 def _of_values(shape: Shape, usual: Usual) -> Difference | None:
     """A program that reads a number fails at a string."""
-    for name, kind in zip(shape.keys or (), shape.types, strict=False):
+    for name, kind in shape.types_by_key.items():
         was = usual.types.get(name, kind)
         if was != kind and was in TYPES and kind in TYPES:
             return Difference(f'has {TYPES[kind]} instead of {TYPES[was]} in "{name}"')

@@ -59,6 +59,12 @@ class Entry:
         return self.is_lost and self.ended_in.name == BEFORE
 
     @property
+    def task_ids(self) -> tuple[str, ...]:
+        """The tasks that had the request, by the service's log or by its connection; none if nothing tells."""
+        names = [event.task for event in self.received] or ([self.led_to.task] if self.led_to else [])
+        return tuple(name.rpartition(".")[2] for name in names)
+
+    @property
     def kind(self) -> str:
         """How exactly the request got lost, such as `reset-reused`. For a request that was not lost, its class."""
         if not self.is_lost:

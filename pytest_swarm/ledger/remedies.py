@@ -64,7 +64,7 @@ def advice_on(cause: Cause, facts: Facts, slowest: float, late: float = 0.0) -> 
     if cause is Cause.STOPPED_BUSY:
         return _on_stopping(facts, slowest)
     if cause in (Cause.ONE_REPLICA, Cause.ALL_REPLICAS):
-        return _on_replacing(facts)
+        return _on_replacing(cause, facts)
     if cause in (Cause.NOT_LISTENING, Cause.HEALTHY_TOO_EARLY):
         return _on_starting(cause, facts)
     if cause in ABOUT_VERSIONS:
@@ -130,9 +130,9 @@ def _on_stopping(facts: Facts, slowest: float) -> tuple[str, str]:
     return f"{finish}: the {facts.grace_seconds:g} s that it has (stop_grace_period) are enough.", ""
 
 
-def _on_replacing(facts: Facts) -> tuple[str, str]:
+def _on_replacing(cause: Cause, facts: Facts) -> tuple[str, str]:
     """An orchestrator that does not wait until the new task listens ends the old one too early all the same."""
-    if facts.replicas == 1:
+    if cause is Cause.ONE_REPLICA:
         advice, lines = "Start the new task first", "deploy:\n  update_config:\n    order: start-first"
         if facts.has_host_ports:
             advice += ", with ports of `mode: ingress`: two tasks cannot have the same port of a node"

@@ -143,7 +143,7 @@ def first_bad_answer(entries: Iterable[Entry], changes: Sequence[VersionChange])
         return ""
     seconds = max(record.scheduled - change.operation.started, 0.0)
     versions = [(change.old, change.operation.images[0]), (change.new, change.operation.images[-1])]
-    image = next((image for lives, image in versions if any(life.task == task_of(entry) for life in lives)), "")
+    image = next((image for lives, image in versions if _who_had(entry, lives)), "")
     by = f" from {image}" if image else ""
     said = f', "{shape.first_words}"' if shape and shape.first_words else ""
     what = record.detail or f"status {record.status}"
@@ -270,15 +270,13 @@ def _blamed_share(answer: _Answer, guess: _Guess) -> float:
 
 
 def _may_have_given(entry: Entry, tasks: Sequence[TaskLife]) -> Sequence[TaskLife]:
-    task, moment = task_of(entry), entry.record.scheduled
-    known = [life for life in tasks if life.task == task] if task else []
-    return known or [life for life in tasks if life.serves_at(moment)] or tasks
+    return _who_had(entry, tasks) or [life for life in tasks if life.serves_at(entry.record.scheduled)] or tasks
 
 
-def task_of(entry: Entry) -> str:
-    """The id of the task that had the request, by the service's log or by its connection; empty if nothing tells."""
-    name = entry.received[0].task if entry.received else entry.led_to.task if entry.led_to else ""
-    return name.rpartition(".")[2]
+def _who_had(entry: Entry, tasks: Sequence[TaskLife]) -> Sequence[TaskLife]:
+    """The task that had the request first, if it is one of these."""
+    first = entry.task_ids[:1]
+    return [life for life in tasks if life.task in first]
 
 
 def _looks_busy(entries: Sequence[Entry]) -> bool:
