@@ -15,7 +15,7 @@ BENCH ?= short
 MESH_REPORT ?= mesh-report
 BOTH := $(ON_CLUSTERS) -m benchmark --swarm-nodes=4 --swarm-engine=orchestrator,docker --swarm-report-dir=$(BENCH_REPORT)
 
-SOAK := soak-parts soak-updates soak-changes soak-faults soak-clusters soak-lasting
+SOAK := soak-parts soak-updates soak-changes soak-faults soak-clusters soak-kernel soak-lasting
 TIMES ?= 10
 CHANGES := $(addprefix tests/cluster/test_, $(addsuffix .py, planned_changes failing_versions scale_and_drain single_replica slow_requests \
   healthcheck source_ports traffic_shapes edge http_ingress)) tests/cluster/proxies/test_updates.py tests/cluster/proxies/test_advice.py
@@ -137,6 +137,12 @@ soak-faults: images
 
 soak-clusters: images
 	CHURN_ROUNDS=50 $(CLUSTER) -m "soak or not soak" tests/cluster tests/seed tests/recorded
+
+# The gate's tests on clusters once more, on the kernel of `make bench-mesh`. It has no network, so they run here first and
+# download what they need.
+soak-kernel: clusters
+	@.venv/bin/python -m tests.benchmarks.mesh.guest $(REPORT)/kernel env UV_OFFLINE=1 \
+	  make --no-print-directory --keep-going $(CLUSTERS) REPORT=$(REPORT)/kernel
 
 # An hour of updates, after which no node may need more than after the first ten minutes. LASTING_SECONDS=600 shortens it.
 soak-lasting: images
