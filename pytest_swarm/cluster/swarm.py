@@ -94,6 +94,10 @@ class Swarm(abc.ABC):
 
     def forget(self, service: object) -> None:
         """Drop a service that was removed from the cluster's own list."""
+        for known in self._services:
+            if known is service:
+                # Nobody else could stop that from now on.
+                known.stop_watching()
         self._services = [known for known in self._services if known is not service]
 
     def node(self, name: str | SwarmNode) -> SwarmNode:

@@ -83,6 +83,7 @@ TWO_TESTS = """
         assert {second}
 """
 
+FIRST_IS_GONE = ("removed service first", "stopped watching first")
 KEPT = "*and remove it with: pytest-swarm-cleanup *"
 
 
@@ -117,7 +118,7 @@ def test_the_cluster_of_a_good_session_is_removed(project: Project, keep: str) -
     result.assert_outcomes(passed=2)
     result.stdout.no_fnmatch_line(KEPT)
     # What the last test has deployed goes with the cluster.
-    assert project.deeds == ["removed service first", "stopped watching second", "closed n1", "removed cluster"]
+    assert project.deeds == [*FIRST_IS_GONE, "stopped watching second", "closed n1", "removed cluster"]
 
 
 def test_the_steps_of_a_cluster_are_among_the_durations(project: Project) -> None:
@@ -146,7 +147,7 @@ def test_the_cluster_is_kept_when_any_test_failed(project: Project) -> None:
         ]
     )
     # The second test had to have the cluster to itself.
-    assert project.deeds == ["removed service first", "stopped watching second", "closed n1"]
+    assert project.deeds == [*FIRST_IS_GONE, "stopped watching second", "closed n1"]
 
 
 def test_the_cluster_is_kept_as_the_failure_that_ended_the_session_left_it(project: Project) -> None:

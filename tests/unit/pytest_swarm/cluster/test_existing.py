@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import threading
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -95,6 +96,18 @@ def test_what_disturbs_others_is_refused(act: Any, reason: str) -> None:
         act(swarm)
 
     assert engine.availability == {"n1": "active", "n2": "active", "n3": "pause"}
+
+
+def test_a_service_that_is_forgotten_is_no_longer_watched() -> None:
+    with swarm_of(Engine()) as swarm:
+        before = set(threading.enumerate())
+        service = swarm.service("shop_web")
+        (observer,) = set(threading.enumerate()) - before
+
+        swarm.forget(service)
+
+        assert not swarm.services
+        assert not observer.is_alive()
 
 
 def test_each_node_is_available_as_before() -> None:
