@@ -84,7 +84,7 @@ def violations(ledger: Ledger, expected: Expectations) -> list[str]:
     if account.in_flight:
         found.append(f"{account.in_flight} requests were still in flight when the load ended")
     if ledger.counts[UNSENT]:
-        found.append(f"{ledger.counts[UNSENT]} of {ledger.requested} requests were never sent{_first_reason(ledger)}")
+        found.append(f"{ledger.counts[UNSENT]} of {ledger.requested} requests were never sent{_why_unsent(ledger)}")
     if ledger.sent < expected.minimum_sent:
         found.append(f"only {ledger.sent} requests were sent, at least {expected.minimum_sent} are needed")
     if ledger.rate < expected.minimum_rate:
@@ -151,9 +151,10 @@ def _host_trouble(control: Control) -> list[str]:
     return []
 
 
-def _first_reason(ledger: Ledger) -> str:
+def _why_unsent(ledger: Ledger) -> str:
+    """Only a load with a rate gives reasons."""
     reasons = [entry.record.detail for entry in ledger.entries if entry.request_class == UNSENT and entry.record.detail]
-    return f" (first: {reasons[0]})" if reasons else ""
+    return f" (first: {reasons[0]}): use a lower rate=" if reasons else ""
 
 
 def _log_gaps(ledger: Ledger, problems: Sequence[str]) -> list[str]:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pytest_swarm.ledger.guards import ClientAccount, Control, Expectations, unproven, verdict, violations
 from pytest_swarm.ledger.ledger import ClientRecord, ServerEvent, balance
 from pytest_swarm.ledger.phases import Operation, split_into_phases
+from pytest_swarm.load.option_words import as_options
 from tests.unit.pytest_swarm.books import finished, received, record
 
 UPDATE = Operation("update", 2.0, 8.0)
@@ -55,7 +56,9 @@ def test_requests_in_flight_at_the_end() -> None:
 
 
 def test_requests_that_were_never_sent() -> None:
-    assert _violations([*GOOD, record(4, "unsent", at=9.0)]) == ["1 of 4 requests were never sent (first: unsent)"]
+    (said,) = _violations([*GOOD, record(4, "unsent", at=9.0)])
+    assert said == "1 of 4 requests were never sent (first: unsent): use a lower rate="
+    assert as_options(said).endswith(": use a lower --rate")
 
 
 def test_too_few_requests() -> None:
