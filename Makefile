@@ -21,6 +21,9 @@ CHANGES := $(addprefix tests/cluster/test_, $(addsuffix .py, planned_changes fai
   healthcheck source_ports traffic_shapes edge http_ingress)) tests/cluster/proxies/test_updates.py tests/cluster/proxies/test_advice.py
 FAULTS ?= 20
 MESH_PROXIES := (traefik or nginx) and first and not volume and not two
+GUEST := .venv/bin/python -m tests.benchmarks.mesh.guest
+# Its status after Ctrl-C. The shell would go on with the next part.
+INTERRUPTED := 130
 MESH := mesh-article mesh-changes mesh-proxies mesh-names
 
 # The type checker's cache is shared by all clones and by the test of the examples: most of its time goes to
@@ -139,9 +142,9 @@ soak-clusters: images
 	CHURN_ROUNDS=50 $(CLUSTER) -m "soak or not soak" tests/cluster tests/seed tests/recorded
 
 # The gate's tests on clusters once more, on the kernel of `make bench-mesh`. It has no network, so they run here first and
-# download what they need.
+# download what they need. It is also too slow for 50 requests a second through Traefik.
 soak-kernel: clusters
-	@.venv/bin/python -m tests.benchmarks.mesh.guest $(REPORT)/kernel env UV_OFFLINE=1 \
+	@$(GUEST) $(REPORT)/kernel env UV_OFFLINE=1 PROXY_RATE=25 \
 	  make --no-print-directory --keep-going $(CLUSTERS) REPORT=$(REPORT)/kernel
 
 # An hour of updates, after which no node may need more than after the first ten minutes. LASTING_SECONDS=600 shortens it.
@@ -173,17 +176,21 @@ bench-deploys: images
 	.venv/bin/python -m tests.benchmarks.deploys.page && exit $$status
 
 # Compare both engines on a kernel with IPVS, where Docker's swarm mode has its routing mesh: tests/benchmarks/MESH.md.
-# Takes two hours, after ten minutes for the kernel. PART=article measures only that. A run that is cut off keeps the rows
-# that it had. REMARK says in the page what else there is to say of the machine.
+# PART=article measures only that. A run that is cut off keeps the rows that it had. REMARK says in the page what else
+# there is to say of the machine.
 bench-mesh: images
+	@echo "All four parts take two hours; the article's run is the first, and takes half an hour."
 	@.venv/bin/python -m tests.benchmarks.mesh.downloads
+	@# A guest that cannot run must not cost the rows of the last run.
+	@$(GUEST) $(MESH_REPORT)/trial true
 	@status=0; for part in $(or $(PART),article changes proxies names); do \
 	  rm -rf $(MESH_REPORT)/$$part; \
-	  .venv/bin/python -m tests.benchmarks.mesh.guest $(MESH_REPORT)/$$part make --no-print-directory mesh-$$part \
+	  $(GUEST) $(MESH_REPORT)/$$part make --no-print-directory mesh-$$part \
 	    BENCH_REPORT=$(MESH_REPORT)/$$part TIMES=$(TIMES) || status=$$?; \
 	  echo '$(REMARK)' >$(MESH_REPORT)/$$part/remark; \
 	  .venv/bin/python -m tests.benchmarks.mesh.page $(MESH_REPORT); \
-	done; exit $$status
+	  [ $$status != $(INTERRUPTED) ] || break; \
+	done; echo "after $$((SECONDS / 60)) minutes, tests/benchmarks/MESH.md has what was measured"; exit $$status
 
 # These run in the guest.
 mesh-article:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import os
 import time
 from collections.abc import Callable
 
@@ -16,7 +17,7 @@ from tests.cluster.proxies.conftest import HOST, DeployBehind, Proxy, proxy_name
 
 pytestmark = pytest.mark.cluster
 
-RATE = 50.0
+RATE = float(os.environ.get("PROXY_RATE", "50"))
 """Requests a second. At 20, one run in two sees nothing of a proxy that sends to a task that is gone."""
 ANSWER_SECONDS = 60.0
 AFTERWARDS_SECONDS = 20.0
