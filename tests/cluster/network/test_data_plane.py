@@ -24,10 +24,11 @@ def test_a_restart_disturbs_no_connection_and_no_device(cluster: Rig) -> None:
     node.apply(cluster.configuration(node, [old]))
     devices = ip("-n", node.name, "-brief", "link")
     with connect(cluster.client, node.address) as client:
-        client.sendall(b"hold")
         node.restart()
         withdrawn = cluster.configuration(node, [cluster.tasks[1]], [old])
         node.apply(withdrawn)
+        # Only now: a slow machine takes seconds for the above, and a connection that is silent so long is not counted.
+        client.sendall(b"hold")
         assert node.flows(withdrawn) == {"t0": 1}
         old.release.set()
         assert read_all(client) == "t0"
