@@ -179,7 +179,7 @@ bench-deploys: images
 # PART=article measures only that. A run that is cut off keeps the rows that it had. REMARK says in the page what else
 # there is to say of the machine.
 bench-mesh: images
-	@echo "All four parts take two hours; the article's run is the first, and takes half an hour."
+	@echo "All four parts take two hours; the article's run is the first, and takes 35 minutes."
 	@.venv/bin/python -m tests.benchmarks.mesh.downloads
 	@# A guest that cannot run must not cost the rows of the last run.
 	@$(GUEST) $(MESH_REPORT)/trial true

@@ -47,7 +47,8 @@ def article(rows: Sequence[Row]) -> str:
         lines.append(
             {
                 "engine": engine,
-                "lost in each valid run, of 500": ", ".join(str(run["lost"]) for run in valid),
+                "lost in each valid run": ", ".join(str(run["lost"]) for run in valid),
+                "of": spread([run["sent"] for run in valid], "{:.0f}"),
                 "median": f"{statistics.median(run['lost'] for run in valid):g}" if valid else "-",
                 "in invalid runs": ", ".join(str(run["lost"]) for run in runs if not run["valid"]) or "-",
                 "update s": spread([run["change"] for run in valid], "{:.0f}"),
@@ -74,9 +75,9 @@ PARTS: Mapping[str, tuple[str, str, Callable[[Sequence[Row]], str]]] = {
     "article": (
         "The article's run",
         """\
-Three replicas are updated, and ten clients send 500 requests to one node. Each takes a second. This is the experiment
-of the article "I tried the Docker swarm", which lost 8 of 500. Docker's update ends 1 s after the last
-task (`monitor`) instead of 5: otherwise it would take longer than the requests.""",
+Three replicas are updated, and ten clients send requests to one node. Each takes a second. This is the experiment of
+the article "I tried the Docker swarm", which lost 8 of 500. An update may outlast 500 requests here, so the clients go
+on for 55 s at least, and until it is over. Three figures in a cell are the least, the median and the most.""",
         article,
     ),
     "changes": (

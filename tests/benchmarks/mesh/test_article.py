@@ -22,15 +22,20 @@ from tests.cluster.conftest import NEXT_IMAGE
 
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(1800)]
 
+ARTICLE_SECONDS = 50.0
+"""So long do ten users take for 500 requests."""
+
 
 def test_the_article(swarm: Cluster, deploy: Callable[..., Service], load: Load, book: Book) -> None:
-    # The 500 requests take 50 s. In the guest, Docker's update takes as long if it watches the last task for 5 s.
-    web = deploy(replicas=3, monitor=1.0 if swarm.engine.name == "docker" else None)
-    run = load(web, users=10, requests=500, targets="one-node")
+    web = deploy(replicas=3)
+    # In the guest, an update may take longer than 500 requests. They would then miss its end.
+    run = load(web, users=10, requests=None, targets="one-node")
     note = ""
     try:
         with run:
+            end = time.monotonic() + ARTICLE_SECONDS
             web.update(image=NEXT_IMAGE)
+            time.sleep(max(0.0, end - time.monotonic()))
     except InvalidRun as error:
         note = str(error).splitlines()[0]
     row = {

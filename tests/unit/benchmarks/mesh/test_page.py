@@ -38,8 +38,8 @@ def test_a_part_that_is_measured_again_replaces_only_itself(tmp_path: Path, monk
 
     text = (tmp_path / "MESH.md").read_text()
     ours, theirs = [[cell.strip() for cell in line.split("|")[1:-1]] for line in text.splitlines() if "|" in line][2:]
-    assert ours == ["orchestrator", "0", "0", "-", "39", "4", "-"]
-    assert theirs == ["docker", "6, 2", "4", "1", "39", "4", f"9 because {LATE}"]
+    assert ours == ["orchestrator", "0", "500", "0", "-", "39", "4", "-"]
+    assert theirs == ["docker", "6, 2", "500", "4", "1", "39", "4", f"9 because {LATE}"]
     assert "\n- docker, 1 of 3 runs: the load was too short\n" in text
     assert "with Linux 7.2.13. It was quiet.\n" in text
     assert text.endswith("\n## Planned changes\n\nkept\n")
