@@ -35,9 +35,18 @@ def article(rows: Sequence[Row]) -> str:
     """All values, the cause of each loss, and why runs are invalid."""
     lines, notes = [], []
     for engine in ENGINES:
-        runs = [row for row in rows if row["engine"] == engine]
-        if not runs:
+        whole = [row for row in rows if row["engine"] == engine]
+        if not whole:
             continue
+        # What was lost before the update has no cause, and is not the update's.
+        runs = [{**row, "lost": sum(row["causes"].values())} for row in whole]
+        early = [count for row in whole if (count := row["lost"] - sum(row["causes"].values()))]
+        if early:
+            counts = ", ".join(map(str, early))
+            notes.append(
+                f"- {engine}, {len(early)} of {len(runs)} runs: more were lost between the first deploy and the update "
+                f"({counts}), and are not in the table"
+            )
         valid = [run for run in runs if run["valid"]]
         causes: Counter[str] = Counter()
         for run in runs:
@@ -77,7 +86,7 @@ PARTS: Mapping[str, tuple[str, str, Callable[[Sequence[Row]], str]]] = {
         """\
 Three replicas are updated, and ten clients send requests to one node. Each takes a second. This is the experiment of
 the article "I tried the Docker swarm", which lost 8 of 500. An update may outlast 500 requests here, so the clients go
-on for 55 s at least, and until it is over. Three figures in a cell are the least, the median and the most.""",
+on for 50 s at least, and until it is over. Three figures in a cell are the least, the median and the most.""",
         article,
     ),
     "changes": (

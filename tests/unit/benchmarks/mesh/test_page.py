@@ -32,6 +32,7 @@ def test_a_part_that_is_measured_again_replaces_only_itself(tmp_path: Path, monk
     (tmp_path / "article" / "remark").write_text("It was quiet.\n")
     rows = [row("orchestrator", 0), *(row("docker", lost) for lost in (6, 1, 2))]
     rows[2] |= {"valid": False, "note": "the load was too short"}
+    rows[1]["lost"] += 10
     (tmp_path / "article" / FILE_NAME).write_text("".join(json.dumps(each) + "\n" for each in rows))
 
     page.main(tmp_path)
@@ -41,6 +42,7 @@ def test_a_part_that_is_measured_again_replaces_only_itself(tmp_path: Path, monk
     assert ours == ["orchestrator", "0", "500", "0", "-", "39", "4", "-"]
     assert theirs == ["docker", "6, 2", "500", "4", "1", "39", "4", f"9 because {LATE}"]
     assert "\n- docker, 1 of 3 runs: the load was too short\n" in text
+    assert "\n- docker, 1 of 3 runs: more were lost between the first deploy and the update (10), and" in text
     assert "with Linux 7.2.13. It was quiet.\n" in text
     assert text.endswith("\n## Planned changes\n\nkept\n")
     assert "old" not in text
