@@ -24,6 +24,7 @@ from h2.settings import SettingCodes
 from h2.settings import Settings as Http2Settings
 
 from pytest_swarm.ledger.client_record import ANSWERED, GRPC_STATUS, HTTP_ERROR, ClientRecord
+from workloads.locustfiles.assessment import Response
 from workloads.locustfiles.endings import StreamEndedByServer
 from workloads.locustfiles.http_client import Settings, SingleShotClient
 
@@ -301,8 +302,8 @@ class Http2Client(SingleShotClient):
         # The exchange is over, its connection may go on.
         self._drop(key)
 
-    def _judge(self, record: ClientRecord, response: http.client.HTTPResponse, answer: bytes) -> None:
-        super()._judge(record, response, answer)
+    def _assess(self, record: ClientRecord, response: Response) -> None:
+        super()._assess(record, response)
         if record.request_class == ANSWERED and _is_grpc(response.headers):
             code = response.headers.get("grpc-status", "none")
             if code != "0":

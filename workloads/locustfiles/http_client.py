@@ -11,32 +11,23 @@ import dataclasses
 import functools
 import http.client
 import itertools
-import re
 import socket
 import ssl
 import struct
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple, cast
 
-from pytest_swarm.ledger.client_record import ANSWERED, HTTP_ERROR, TRUNCATED, WITHOUT_END, WITHOUT_TEXT, ClientRecord
-from pytest_swarm.ledger.placeholders import url_without_secrets
+from pytest_swarm.ledger.client_record import ClientRecord
+from workloads.locustfiles.assessment import Response, assess, assess_head, encoded
 from workloads.locustfiles.connection import Connection, StrictResponse
 from workloads.locustfiles.endings import classify, name_of
 from workloads.locustfiles.request import Request
-from workloads.locustfiles.shapes import Imprints, shape_of
-
-UNEXPECTED_STATUS = "unexpected-status"
-"""The `error` of a complete answer whose status is not one of the expected."""
 
 _SERVER_CLOSE_SECONDS = 1.0
 _EVENTS_SECONDS = 2.0
 """A stream of events that goes on for longer has no end. Any other answer may take as long as the client waits."""
 _BODY_PIECES = 10
-_LOCATION_SHOWN = 200
-_TEXT_SHOWN = 80
-_HELD = re.compile(r"(?:^|,)\s*held\s*;\s*dur=([0-9]{1,9}(?:\.[0-9]+)?)")
-_IMPRINTS = Imprints()
 
 
 class Moment(NamedTuple):
@@ -85,6 +76,8 @@ class SingleShotClient:
         """The body of the last answer."""
         self.content_type = ""
         self.content_encoding = ""
+        self.response: Response | None = None
+        """The last response."""
         self.is_listening = False
         """Whether an answer has begun that may have no end."""
         self.is_kept = False
@@ -206,63 +199,42 @@ class SingleShotClient:
         record.stage = "head"
         response = cast(StrictResponse, connection.getresponse())
         record.status = response.status
-        record.version = response.headers.get("X-Version")
-        record.task = response.headers.get("X-Task")
-        record.held_seconds = held_seconds(response.headers.get_all("Server-Timing", []))
-        said = (response.headers.get("Via"), response.headers.get("Server"))
-        record.server = " ".join(filter(None, said))[:_TEXT_SHOWN] or None
+        assess_head(record, response.headers, self._settings.mask)
         record.stage = "body"
         self.content_type = response.headers.get("Content-Type", "")
         answer, has_ended = self._read(response)
         self.answer = answer
         self.content_encoding = response.headers.get("Content-Encoding", "")
-        record.body_bytes = len(answer)
-        self._judge(record, response, answer)
+        self.response = Response(
+            method=record.method,
+            path=path,
+            request_headers=headers,
+            status=response.status,
+            headers=response.headers,
+            body=answer,
+            is_complete=has_ended,
+            replaced_cookies=self._replaced_cookies(sent_cookies, response.headers.get_all("Set-Cookie", [])),
+            had_cookies=bool(sent_cookies),
+        )
+        self._assess(record, self.response)
         if not has_ended:
             record.stage = "body"
             response.close()
             connection.close()
-        record.shape = shape_of(
-            self.content_type,
-            self.content_encoding,
-            response.headers.get("Location", ""),
-            answer,
-            self._replaced_cookies(sent_cookies, response.headers.get_all("Set-Cookie", [])),
-            is_good=record.request_class == ANSWERED,
-            had_cookies=bool(sent_cookies),
-        )
-        if record.request_class == ANSWERED:
-            record.imprint = _IMPRINTS.of(response.headers.items(), self.content_encoding, answer)
 
     def _read(self, response: StrictResponse) -> tuple[bytes, bool]:
         """Return the body as far as it matters, and whether that is all of it."""
         settings = self._settings
         if settings.begins_only:
-            return response.read_begun(settings.read_timeout, _encoded(settings.contains, response))
+            return response.read_begun(settings.read_timeout, encoded(settings.contains, response.headers))
         if settings.finds_streams and response.length is None and response.status in settings.expect:
             self.is_listening = True
             are_events = self.content_type.lower().startswith("text/event-stream")
             return response.read_begun(_EVENTS_SECONDS if are_events else settings.read_timeout, None)
         return response.read(), True
 
-    def _judge(self, record: ClientRecord, response: http.client.HTTPResponse, answer: bytes) -> None:
-        """Say whether a complete answer is a good one."""
-        if response.status in self._settings.expect and not _ends(answer, _encoded(self._settings.until, response)):
-            # In good order for HTTP: a server that is told to stop may end its streams like this.
-            record.request_class, record.error = TRUNCATED, WITHOUT_END
-            record.detail = f"status {response.status}, ended without {_shortened(self._settings.until)}"
-            return
-        wanted = self._settings.contains
-        if response.status in self._settings.expect and _encoded(wanted, response) in answer:
-            record.request_class = ANSWERED
-        elif response.status in self._settings.expect:
-            record.request_class, record.error = HTTP_ERROR, WITHOUT_TEXT
-            record.detail = f"status {response.status}, without {_shortened(wanted)}"
-        else:
-            record.request_class, record.error = HTTP_ERROR, UNEXPECTED_STATUS
-            location = url_without_secrets(response.headers.get("Location", ""))[:_LOCATION_SHOWN]
-            record.detail = f"status {response.status}" + (f" to {location}" if location else "")
-        record.stage = "done"
+    def _assess(self, record: ClientRecord, response: Response) -> None:
+        assess(record, response, self._settings)
 
     def _add_cookies(self, headers: dict[str, str]) -> Mapping[str, str]:
         """Send the cookies that were kept, and return all that go out. A header `Cookie` says the first ones."""
@@ -320,22 +292,6 @@ def cookies_in(text: str) -> dict[str, str]:
     return {name.strip(): value.strip() for name, equals, value in pairs if equals and name.strip()}
 
 
-def _ends(answer: bytes, end: bytes) -> bool:
-    return not end or answer.rstrip().endswith(end.rstrip())
-
-
-def _encoded(text: str, response: http.client.HTTPResponse) -> bytes:
-    """The text as it would stand in this answer."""
-    try:
-        return text.encode(response.headers.get_content_charset("utf-8"))
-    except (LookupError, UnicodeEncodeError):
-        return text.encode()
-
-
-def _shortened(text: str) -> str:
-    return repr(text if len(text) <= _TEXT_SHOWN else f"{text[:_TEXT_SHOWN]}...")
-
-
 def _in_pieces(body: bytes, seconds: float) -> Iterator[bytes]:
     """Yield the body in pieces: the first at once, the last after so many seconds."""
     size = max(1, -(-len(body) // _BODY_PIECES))
@@ -355,11 +311,3 @@ def _let_peer_close(sock: socket.socket) -> None:
         closed = False
     if not closed:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-
-
-def held_seconds(lines: Iterable[str]) -> float | None:
-    """Read `held;dur=<milliseconds>` from all lines of the header Server-Timing; None if the request did not wait.
-
-    An answer that came through two ingresses has two of them.
-    """
-    return sum(float(found) for line in lines for found in _HELD.findall(line)) / 1000 or None

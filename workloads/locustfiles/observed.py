@@ -36,9 +36,10 @@ from pytest_swarm.ledger.client_record import (
     Shape,
 )
 from pytest_swarm.ledger.placeholders import url_without_secrets, without_secrets
+from workloads.locustfiles.assessment import held_seconds
 from workloads.locustfiles.control import ControlWatch
 from workloads.locustfiles.endings import classify, name_of
-from workloads.locustfiles.http_client import Settings, held_seconds
+from workloads.locustfiles.http_client import Settings
 from workloads.locustfiles.records import RecordFile
 from workloads.locustfiles.shapes import shape_of
 

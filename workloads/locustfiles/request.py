@@ -8,6 +8,7 @@ import json
 import pathlib
 from collections.abc import Mapping
 
+from pytest_swarm.ledger.masking import Mask
 from pytest_swarm.load.sending import GOOD_STATUSES
 
 
@@ -30,6 +31,8 @@ class Request:
     tests the service, not its certificate."""
     cacert: str = ""
     """Who may have signed it, as PEM; by default whom everybody trusts."""
+    mask: Mask = dataclasses.field(default_factory=Mask)
+    """Hides the user's own values in the text that a server returns."""
 
     @classmethod
     def read(cls, path: pathlib.Path) -> Request:

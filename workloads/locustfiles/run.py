@@ -7,6 +7,7 @@ Locust's statistics, CSV and HTML agree with our records.
 from __future__ import annotations
 
 import argparse
+import dataclasses
 import functools
 import hashlib
 import os
@@ -20,6 +21,7 @@ from locust import events, stats
 from locust.env import Environment
 
 from pytest_swarm.ledger.client_record import ANSWERED, UNSENT, ClientRecord
+from pytest_swarm.ledger.masking import Mask
 from pytest_swarm.load.sending import HELD, STREAMS_FILE, WEBSOCKETS_FILE, WITH_BODY, Sending, add_options
 from workloads.locustfiles.clients import ClientMaker
 from workloads.locustfiles.control import ControlWatch
@@ -66,7 +68,8 @@ class Run:
         self.records = RecordFile(self._directory / "requests.jsonl")
         self.beside: list[ControlWatch | HeldConnections] = [self._watch_control()] if options.control else []
         """What goes on beside the requests, and ends with them."""
-        self._request = Request.read(options.request_file) if options.request_file else Request()
+        request = Request.read(options.request_file) if options.request_file else Request()
+        self._request = dataclasses.replace(request, mask=Mask.of_request(request.headers, request.body, options.path))
         self.clients = ClientMaker(options, self._request, self._host)
         self.targets = Targets(options.targets_file or parse_targets(options.targets))
 

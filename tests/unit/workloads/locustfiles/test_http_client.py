@@ -12,7 +12,8 @@ import pytest
 
 from pytest_swarm.load.first_answers import complaint
 from tests.unit.pytest_swarm.scripted_server import scripted_server
-from workloads.locustfiles.http_client import Moment, Settings, SingleShotClient, held_seconds
+from workloads.locustfiles.assessment import held_seconds
+from workloads.locustfiles.http_client import Moment, Settings, SingleShotClient
 
 
 @contextlib.contextmanager

@@ -1,0 +1,129 @@
+"""Makes text from a server safe to report: without the user's own values, and without control characters. Pure.
+
+The load generator has a copy of this file, so it imports only the standard library.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import dataclasses
+import html
+import itertools
+import json
+import re
+import urllib.parse
+from collections.abc import Iterable, Iterator, Mapping
+
+_SHORTEST = 4
+"""Shorter values, such as `1` or `en`, occur in every text."""
+_DISTINCT = 8
+"""A shorter value is masked only as a whole word."""
+_PREFIX = 12
+"""Servers shorten a long token, so its first characters are enough to recognise it."""
+_MOST_VALUES = 2000
+_BODY_READ = 256 * 1024
+_PUBLIC_HEADER = re.compile(
+    r"accept.*|content-(?:type|length|encoding|language)|host|origin|user-agent|cache-control|connection|te|sec-.*"
+    r"|x-forwarded-(?:proto|host|port)|x-requested-with|access-control-request-.*",
+    re.IGNORECASE,
+)
+"""These headers describe the request. Any other may carry a credential."""
+_JSON_VALUE = re.compile(r'("(?:[^"\\]|\\.)*")(\s*:)?|(\d+)')
+_FORM = re.compile(r"[^\s=&<>]+=[^\r\n]*")
+_BETWEEN_VALUES = re.compile(r"""[\r\n<>"']+""")
+_ESCAPE_SEQUENCE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]{0,200}(?:\x07|\x1b\\))")
+_UNPRINTABLE = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufffe\uffff]")
+"""Control characters, line separators, overrides of the text direction, and what XML or UTF-8 cannot hold."""
+
+
+def printable(text: str) -> str:
+    """Remove terminal escape sequences, and replace other control characters than tab and newline with U+FFFD."""
+    return _UNPRINTABLE.sub("\ufffd", _ESCAPE_SEQUENCE.sub("", text.replace("\r\n", "\n")))
+
+
+@dataclasses.dataclass(frozen=True)
+class Mask:
+    """Replaces known values with `*`. Apply it before a text is shortened or changed in any other way."""
+
+    values: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    """The longest first, so that no part of one is left."""
+
+    @classmethod
+    def of(cls, values: Iterable[str]) -> Mask:
+        """Mask these values, also as they appear in a URL, in JSON and in HTML."""
+        known = dict.fromkeys(each.strip() for each in values if len(each.strip()) >= _SHORTEST)
+        spellings = {spelling for each in itertools.islice(known, _MOST_VALUES) for spelling in _spellings(each)}
+        return cls(tuple(sorted(spellings, key=lambda each: (-len(each), each))))
+
+    @classmethod
+    def of_request(cls, headers: Mapping[str, str], body: bytes | None, path: str) -> Mask:
+        """Mask the values in the headers, the query and the body of a request."""
+        return cls.of(request_values(headers, body, path))
+
+    def __call__(self, text: str) -> str:
+        for value in self.values:
+            if value[:_PREFIX] in text:
+                text = _without(text, value)
+        return text
+
+
+def request_values(headers: Mapping[str, str], body: bytes | None, path: str) -> Iterator[str]:
+    """Yield the values in the headers, the query and the body of a request."""
+    for name, value in headers.items():
+        if not _PUBLIC_HEADER.fullmatch(name):
+            yield from _header_values(name.lower(), value)
+    yield from _form_values(path.partition("?")[2])
+    yield from _body_values((body or b"")[:_BODY_READ].decode(errors="replace").strip())
+
+
+def _header_values(name: str, value: str) -> Iterator[str]:
+    yield value
+    scheme, _, credentials = value.partition(" ")
+    if name.endswith("authorization") or scheme.lower() == "bearer":
+        yield credentials
+    if scheme.lower() == "basic":
+        with contextlib.suppress(ValueError):
+            yield from base64.b64decode(credentials).decode().split(":", 1)
+    # Cookies, and the parameters of an authorization scheme.
+    for part in re.split("[;,]", value):
+        found = part.partition("=")[2].strip(' "')
+        yield from (found, urllib.parse.unquote(found))
+
+
+def _form_values(form: str) -> Iterator[str]:
+    for part in form.split("&"):
+        value = part.split("=", 1)[-1]
+        yield from (value, urllib.parse.unquote_plus(value))
+
+
+def _body_values(text: str) -> Iterator[str]:
+    if text.startswith(("{", "[")):
+        for string, colon, number in _JSON_VALUE.findall(text):
+            with contextlib.suppress(ValueError):
+                yield "" if colon else number or json.loads(string)
+    elif _FORM.fullmatch(text):
+        yield from _form_values(text)
+    else:
+        yield from _BETWEEN_VALUES.split(text)
+
+
+def _spellings(value: str) -> set[str]:
+    raw = value.encode(errors="replace")
+    in_urls = {urllib.parse.quote(raw, safe=""), urllib.parse.quote(raw), urllib.parse.quote_plus(raw)}
+    # A header is decoded as Latin-1, whatever the server wrote into it.
+    return {value, raw.decode("latin-1"), *in_urls, json.dumps(value)[1:-1], repr(value)[1:-1], html.escape(value)}
+
+
+def _without(text: str, value: str) -> str:
+    if len(value) < _DISTINCT:
+        return re.sub(rf"(?<![^\W_]){re.escape(value)}(?![^\W_])", "*", text)
+    if len(value) <= _PREFIX or " " in value or "://" in value:
+        return text.replace(value, "*")
+    text = text.replace(value, "*")
+    first, *rests = text.split(value[:_PREFIX])
+    return "*".join([first, *(rest[_common_length(rest, value[_PREFIX:]) :] for rest in rests)])
+
+
+def _common_length(one: str, other: str) -> int:
+    return sum(1 for _ in itertools.takewhile(bool, map(str.__eq__, one, other)))
