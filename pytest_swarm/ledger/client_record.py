@@ -100,6 +100,8 @@ class ClientRecord:
     """Whether it had met a connection that was just being closed, and was sent once more, as browsers do."""
     imprint: str | None = None
     """Hashes of a good answer, of its headers and its text, without what changes by itself. Not each has one."""
+    cached: bool | None = None
+    """True if the headers of the response say that a cache served it."""
 
     @classmethod
     def from_json(cls, line: Mapping[str, Any]) -> ClientRecord:
@@ -113,7 +115,7 @@ class ClientRecord:
         """Return what is written as one line of `requests.jsonl`."""
         # Not dataclasses.asdict: its deep copy takes three times as long as the writing, and slows the load.
         fields = vars(self).copy()
-        for added in ("held_seconds", "server", "shape", "keeps", "sent_again", "imprint"):
+        for added in ("held_seconds", "server", "shape", "keeps", "sent_again", "imprint", "cached"):
             if fields[added] is None:
                 # Not every version reads a record with a field that it does not know.
                 del fields[added]

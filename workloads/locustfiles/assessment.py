@@ -19,6 +19,11 @@ UNEXPECTED_STATUS = "unexpected-status"
 _LOCATION_SHOWN = 200
 _TEXT_SHOWN = 80
 _HELD = re.compile(r"(?:^|,)\s*held\s*;\s*dur=([0-9]{1,9}(?:\.[0-9]+)?)")
+_CACHE_HEADER = re.compile(r"(?:[\w-]+-)?cache(?:-status)?", re.IGNORECASE)
+"""Such as X-Cache, CF-Cache-Status and X-Proxy-Cache."""
+_CACHE_HIT = re.compile(r"(?<![a-z])(?:hit|stale|updating)(?![a-z])", re.IGNORECASE)
+_STANDARD_HIT = re.compile(r";\s*hit(?:=\?1)?\s*(?:[;,]|$)")
+"""The parameter of Cache-Status (RFC 9211). There, `fwd=stale` means that the origin was asked."""
 _IMPRINTS = Imprints()
 
 
@@ -50,6 +55,15 @@ def assess_head(record: ClientRecord, headers: http.client.HTTPMessage, mask: Ma
     record.held_seconds = held_seconds(headers.get_all("Server-Timing", []))
     servers = " ".join(filter(None, (headers.get("Via"), headers.get("Server"))))
     record.server = printable(mask(servers))[:_TEXT_SHOWN] or None
+    record.cached = any(_says_cached(name.lower(), value) for name, value in headers.items()) or None
+
+
+def _says_cached(name: str, value: str) -> bool:
+    if name == "age":
+        return value.strip().lstrip("0").isdecimal()
+    if name == "cache-status":
+        return bool(_STANDARD_HIT.search(value))
+    return "cache" in name and bool(_CACHE_HEADER.fullmatch(name) and _CACHE_HIT.search(value))
 
 
 def assess(record: ClientRecord, response: Response, request: Request) -> None:
