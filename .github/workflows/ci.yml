@@ -29,6 +29,8 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
+      # Docker's routing mesh needs it.
+      - run: sudo modprobe ip_vs
       - run: make test PYTHON=python${{ matrix.python }}
         timeout-minutes: 15
       - if: always()
@@ -52,6 +54,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.13"
+      - run: sudo modprobe ip_vs
       - run: make lock
       - run: make test
         timeout-minutes: 15

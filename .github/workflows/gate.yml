@@ -74,6 +74,10 @@ jobs:
         run: |
           printf '%s\n' "$REQUIREMENTS" > "$RUNNER_TEMP/requirements.txt"
           python -m pip install --requirement "$RUNNER_TEMP/requirements.txt"
+      # Without this module, Docker's swarm mode has no routing mesh, and would be measured in host mode.
+      - name: Load IPVS
+        if: contains(inputs.engine, 'docker')
+        run: sudo modprobe ip_vs
       - if: inputs.baseline != ''
         uses: actions/cache/restore@v5
         with:

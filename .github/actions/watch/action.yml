@@ -43,8 +43,12 @@ runs:
         # Apart from your own packages. uv takes seconds where pip takes a minute.
         python3 -m venv "$RUNNER_TEMP/swarm-rollout"
         export VIRTUAL_ENV="$RUNNER_TEMP/swarm-rollout"
-        "$VIRTUAL_ENV/bin/python" -m pip install --quiet --disable-pip-version-check uv
-        "$VIRTUAL_ENV/bin/uv" pip install --quiet "$GITHUB_ACTION_PATH/../../.."
+        # This job holds deploy keys, so it gets the locked versions. The caller's own settings for uv do not apply.
+        cd "$GITHUB_ACTION_PATH/../../.."
+        locked=pytest_swarm/images/locked_versions.txt
+        "$VIRTUAL_ENV/bin/python" -m pip install --quiet --disable-pip-version-check --constraint "$locked" uv
+        "$VIRTUAL_ENV/bin/uv" pip install --quiet --no-config --python "$VIRTUAL_ENV/bin/python" \
+          --constraint "$locked" --build-constraint "$locked" ".[http2]"
     - name: Deploy under load
       shell: bash
       env:

@@ -111,9 +111,16 @@ def test_a_runner_without_a_recent_python_is_told_what_to_do(tmp_path: Path, mon
 
 
 @pytest.mark.soak
-def test_it_installs_itself(tmp_path: Path) -> None:
+def test_it_installs_itself_whatever_the_caller_has_set_for_uv(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("pyproject.toml").write_text('[tool.uv]\nrequired-version = "==0.1.0"\n')
+    monkeypatch.setenv("UV_PYTHON", "3.9")
+    monkeypatch.setenv("UV_SYSTEM_PYTHON", "1")
     ended = run(INSTALL, tmp_path)
     assert (ended.returncode, ended.stdout, ended.stderr) == (0, "", "")
+    installed = subprocess.check_output([tmp_path / "swarm-rollout/bin/python", "-m", "pip", "freeze"], text=True)
+    locked = (CHECKOUT / "pytest_swarm/images/locked_versions.txt").read_text().lower().split()
+    assert "h2==" in installed
+    assert [each for each in installed.lower().replace("_", "-").split() if "==" in each and each not in locked] == []
     with scripted_server(shop) as server:
         ended = run(DEPLOY, tmp_path, url=f"http://127.0.0.1:{server.port}/", run="touch new", after="1s")
     assert (ended.returncode, ended.stdout.count("\n")) == (0, 1)
