@@ -69,6 +69,7 @@ def pytest_sessionfinish(session: pytest.Session) -> Generator[None]:
     own = session_of(session.config)
     if gate.judges(session.config) and gate.has_regressed(own):
         _fail(session)
+    own.has_failed = session.exitstatus not in _EXITS_WITHOUT_FAILURE
     yield
     # Within the yield, the terminal's summary has written the reports.
     if own.lacks_reports:

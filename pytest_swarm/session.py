@@ -30,6 +30,7 @@ class Session:
 
     `clusters` has the one booted last on each engine. `figures` are those of each valid run, by its test and its name,
     and `tests_with_loads` the node ids of all tests that had a run, valid or not.
+    `has_failed` is set before the reports are written, if the exit status is not 0.
     `another_test_follows` is true only while a test is taken down to make room for the next one.
     `failures_not_archived` says of each failure that has no archive why not.
     """
@@ -44,6 +45,7 @@ class Session:
     baseline_format: int = FORMAT
     comparison: Comparison | None = None
     any_failed: bool = False
+    has_failed: bool = False
     lacks_reports: bool = False
     another_test_follows: bool = False
     kept_clusters: list[Cluster] = dataclasses.field(default_factory=list)

@@ -40,7 +40,8 @@ def read(storage: Path, name: str) -> tuple[Mapping[str, Figures], int]:
     """Read the runs of a baseline, and its format. Raises BadBaseline."""
     path = storage / f"{name}.json"
     try:
-        content = json.loads(path.read_text(encoding="utf-8"))
+        # From bytes, json detects UTF-16 and a byte order mark, which editors on Windows write.
+        content = json.loads(path.read_bytes())
     except FileNotFoundError:
         there = ", ".join(sorted(each.stem for each in storage.glob("*.json"))) or "none"
         raise BadBaseline(f"there is no {path}; there are: {there}; save one with --swarm-save={name}") from None

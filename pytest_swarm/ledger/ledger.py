@@ -16,6 +16,7 @@ import itertools
 import math
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
 
 from pytest_swarm.ledger.changes import Change, compare, without_broken_links
 from pytest_swarm.ledger.client_record import (
@@ -267,6 +268,20 @@ def share_bound(runs: int) -> str:
     return f"{math.ceil(100 * (1 - 0.05 ** (1 / runs)))}%"
 
 
+class Classified(NamedTuple):
+    """The requests that count, each in its final class, and what else the comparison has found."""
+
+    records: Sequence[ClientRecord]
+    changes: tuple[Change, ...]
+    notes: Sequence[str]
+
+
+def classify(records: Sequence[ClientRecord], began: float, ended: float) -> Classified:
+    """Compare the responses with those before a change. A verdict and a live budget both decide by this."""
+    counted, broken_links = without_broken_links(records, began)
+    return Classified(*compare(list(_judge_versions(counted)), began, ended), broken_links)
+
+
 def balance(
     records: Sequence[ClientRecord],
     events: Iterable[ServerEvent],
@@ -282,9 +297,8 @@ def balance(
     operations = [operation for phase in phases for operation in phase.operations]
     began = min((each.started for each in operations), default=math.inf)
     ended = max((each.finished for each in operations), default=math.inf)
-    counted, broken_links = without_broken_links(records, began)
+    counted, changes, broken_links = classify(records, began, ended)
     requested -= len(records) - len(counted)
-    counted, changes = compare(list(_judge_versions(counted)), began, ended)
     is_logged = any(record.request_id in received or record.request_id in finished for record in counted)
     entries = tuple(
         dataclasses.replace(

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import json
 import re
 import shutil
+import signal
 import threading
 import time
 from collections import Counter
@@ -18,7 +20,14 @@ from pytest_swarm.ledger.guards import ClientAccount, Control
 from pytest_swarm.ledger.placeholders import without_secrets
 from pytest_swarm.load.first_answers import complaint, has_answer, patience
 from pytest_swarm.load.place import LoadPlace, copy_locustfiles
-from pytest_swarm.load.settings import REQUEST_FILE, STOP_FILE, LoadSettings, locust_command, own_file_command
+from pytest_swarm.load.settings import (
+    COMMAND_FILE,
+    REQUEST_FILE,
+    STOP_FILE,
+    LoadSettings,
+    locust_command,
+    own_file_command,
+)
 from pytest_swarm.load.targets import FILE_NAME
 from pytest_swarm.steps.expected_error import ExpectedError
 from pytest_swarm.steps.waiting import Done, NotYet, wait_until
@@ -29,6 +38,14 @@ _END_MARGIN_SECONDS = 30.0
 AFTER_SECONDS = 5.0
 """For how long a load without an end of its own goes on after the change."""
 _LONGEST_REST_SECONDS = 20.0
+_SILENCE_SECONDS = 15.0
+"""Beyond the timeout. The control target gets several requests a second, even if the service hangs."""
+_LEAST_FREE_BYTES = 64 * 1024
+_KILLING = dict.fromkeys(
+    # As a process and as a container report it.
+    (-signal.SIGKILL, 128 + signal.SIGKILL),
+    "it was killed (SIGKILL), which the kernel does when memory runs out",
+)
 _RECENT_REQUESTS = 100
 _REPORT_SECONDS = 15.0
 """How long Locust may take to write its own reports when all requests have ended."""
@@ -100,6 +117,9 @@ class Traffic:
         options: Sequence[str] = (),
     ) -> None:
         self.reader = RecordReader(results / "requests.jsonl")
+        self._control = RecordReader(results / "control.jsonl")
+        self._last_record = (0.0, time.monotonic())
+        """The latest record's time, and when it was first seen here."""
         self._settings = settings
         self._run_id = run_id
         self._results = results
@@ -133,10 +153,30 @@ class Traffic:
         self._place.start(self._command(control), self._environment(control), self._user_folder)
         if failure := wait_until(self._warmed_up, what="the first answers under load", timeout=START_SECONDS):
             raise failure
+        # Both may hold credentials, and would outlive a process that is killed. Locust has read them.
+        for name in (REQUEST_FILE, COMMAND_FILE):
+            (self._files / name).unlink(missing_ok=True)
 
     def has_ended(self) -> bool:
         """Whether it sends nothing more."""
         return (self._results / ACCOUNT_FILE).exists() or not self._place.is_running()
+
+    def failure(self) -> str:
+        """Why a load that was to go on measures nothing any more; empty while it works."""
+        if (self._results / ACCOUNT_FILE).exists():
+            return f"the load generator reached its time limit of {self._settings.deadline:g} s"
+        if failure := self._early_end():
+            return str(failure)
+        latest, now = self.measured_until(), time.monotonic()
+        if latest != self._last_record[0]:
+            self._last_record = (latest, now)
+        silent = now - self._last_record[1]
+        is_stuck = silent > self._settings.read_timeout + _SILENCE_SECONDS
+        return (self._full_disk() or f"the load generator recorded nothing for {silent:.0f} s") if is_stuck else ""
+
+    def measured_until(self) -> float:
+        """When the load generator last recorded a request, to the service or to the control target."""
+        return max(self.reader.latest(), self._control.latest())
 
     def finish(self, after: float = AFTER_SECONDS) -> ClientAccount:
         """Wait until every request has ended. Raises LoadFailed if Locust does not get so far.
@@ -148,20 +188,38 @@ class Traffic:
         longest = settings.deadline + settings.longest_request + _END_MARGIN_SECONDS
         if settings.lasts_until_done:
             time.sleep(rest_for(self.reader.records(), after))
-            (self._files / STOP_FILE).touch()
+            self.stop_sending()
             longest -= settings.deadline
         wait_until(self._ended, what="the end of the load", timeout=longest)
+        return self.account()
+
+    def stop_sending(self) -> None:
+        """Let a load without an end of its own finish its in-flight requests, and write its account."""
+        (self._files / STOP_FILE).touch()
+
+    @property
+    def has_account(self) -> bool:
+        """Whether every request has ended and is on record."""
+        return (self._results / ACCOUNT_FILE).exists()
+
+    def account(self) -> ClientAccount:
+        """Read the account of a load that has ended."""
         self._is_over = True
         account = json.loads((self._results / ACCOUNT_FILE).read_text())
         return ClientAccount(
             records=self.reader.records(),
             requested=account["requested"],
             in_flight=account["in_flight"],
-            control=Control.of(RecordReader(self._results / "control.jsonl").records()),
+            control=Control.of(self._control.records()),
             clients=tuple(account.get("clients", ())),
             exit_code=self._place.exit_code() if self._own_file else 0,
             errors=tuple(self._errors_of_own_file()[:ERRORS_SHOWN]),
         )
+
+    def account_so_far(self) -> ClientAccount:
+        """The requests that are on record, without those in flight."""
+        records = self.reader.records()
+        return ClientAccount(records, len(records), 0, Control.of(self._control.records()))
 
     def stop(self) -> None:
         """End it, and remove what it read; without a start that does nothing.
@@ -224,7 +282,17 @@ class Traffic:
         """Why Locust has ended without an account, if it has."""
         if self._place.is_running() or (self._results / ACCOUNT_FILE).exists():
             return None
-        return LoadFailed(f"Locust ended early: {last_word(self._place.output(), self._place.user)}")
+        killed = _KILLING.get(self._place.exit_code())
+        reason = self._full_disk() or killed or last_word(self._place.output(), self._place.user)
+        return LoadFailed(f"Locust ended early: {reason}")
+
+    def _full_disk(self) -> str:
+        """Locust's own message may not have fitted on the disk either."""
+        for folder in (self._results, self._files):
+            with contextlib.suppress(OSError):
+                if shutil.disk_usage(folder).free < _LEAST_FREE_BYTES:
+                    return f"no space left on the disk of {folder}"
+        return ""
 
     def _failure_of_own_file(self) -> LoadFailed | None:
         """What keeps a user's own file from sending anything."""
@@ -253,6 +321,7 @@ class RecordReader:
         self._bytes_read = 0
         self._records: list[ClientRecord] = []
         self._counts: Counter[str] = Counter()
+        self._latest = 0.0
         self._lock = threading.Lock()
 
     def records(self) -> list[ClientRecord]:
@@ -267,6 +336,12 @@ class RecordReader:
             self._read_on()
             return self._counts.copy()
 
+    def latest(self) -> float:
+        """Return when the last request so far ended; 0 without any."""
+        with self._lock:
+            self._read_on()
+            return self._latest
+
     def _read_on(self) -> None:
         if not self._path.exists():
             return
@@ -277,6 +352,7 @@ class RecordReader:
         new = [ClientRecord.from_json(json.loads(line)) for line in whole.splitlines()]
         self._bytes_read += len(whole) + len(newline)
         self._records += new
+        self._latest = max([self._latest, *(record.finished for record in new)])
         self._counts.update(record.request_class for record in new)
 
 

@@ -33,8 +33,13 @@ def conclude_command(session: Session) -> None:
 
     Raises as `written` does.
     """
-    for line in written(session, has_figures=False, prefix="--"):
+    for line in command_lines(session):
         sys.stdout.write(f"{line}\n")
+
+
+def command_lines(session: Session) -> Iterator[str]:
+    """The same, for a caller that prints the lines itself."""
+    return written(session, has_figures=False, prefix="--")
 
 
 def written(session: Session, *, has_figures: bool = True, prefix: str = "--swarm-") -> Iterator[str]:
@@ -94,5 +99,8 @@ def _save(session: Session, name: str, prefix: str) -> str:
     figures = session.figures
     if not figures:
         return f"not saved: this session has no valid run to keep as baseline {name}"
+    if session.has_failed:
+        # Else a retry would be compared with the failure, and pass.
+        return f"not saved: only a passing run becomes baseline {name}; to accept these figures, use a wider budget"
     path = baseline_store.save(session.options.storage, name, session.options.engines, figures)
     return f"saved: {path} with {len(figures)} runs; compare with {prefix}compare={name}"

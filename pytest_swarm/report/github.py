@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.ledger.baseline import Comparison
 from pytest_swarm.ledger.kinds import times
+from pytest_swarm.ledger.masking import printable
 from pytest_swarm.report.model import RunSummary
 
 if TYPE_CHECKING:
@@ -107,11 +108,11 @@ def _cell(text: str) -> str:
 
 def _escaped(text: str) -> str:
     """Write a text into HTML. A service's own words are among them: in there, no fence could hold them."""
-    return html.escape(text, quote=False)
+    return html.escape(printable(text), quote=False)
 
 
 def _data(text: str) -> str:
-    return text.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
+    return printable(text).replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
 
 
 def _property(text: str) -> str:

@@ -10,8 +10,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
+from pytest_swarm.host.writable import naming_full_disk
 from pytest_swarm.ledger.baseline import Figures
 from pytest_swarm.ledger.budget import figures_of, is_figure
+from pytest_swarm.ledger.masking import printable
 
 if TYPE_CHECKING:
     from pytest_swarm.load.run import LoadRun
@@ -52,7 +54,10 @@ def write_junit(path: Path, run: WatchRun, failure: str) -> None:
     if failure:
         ElementTree.SubElement(test, "failure", {"message": failure.partition("\n")[0]}).text = failure
     path.parent.mkdir(parents=True, exist_ok=True)
-    ElementTree.ElementTree(root).write(path, encoding="utf-8", xml_declaration=True)
+    # ElementTree writes control characters as they are, and XML has no place for them.
+    text = printable(ElementTree.tostring(root, encoding="unicode"))
+    with naming_full_disk(path):
+        path.write_text(f"<?xml version='1.0' encoding='utf-8'?>\n{text}", encoding="utf-8")
 
 
 def tells_of_a_load(properties: Iterable[tuple[str, object]]) -> bool:

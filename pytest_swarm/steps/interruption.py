@@ -1,60 +1,97 @@
-"""Ends a session that is told to stop as Ctrl-C would, and lets a removal end before it does."""
+"""Handles the signals that end a process: SIGINT, SIGTERM and SIGHUP.
+
+Python handles signals only in the main thread. In any other thread, these context managers do nothing.
+"""
 
 from __future__ import annotations
 
+import errno
+import os
 import signal
+import termios
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from types import FrameType
+
+_TERMINATING = (signal.SIGTERM, signal.SIGHUP)
+_OUTPUTS = (1, 2)
 
 
 @contextmanager
 def sigterm_as_interrupt() -> Iterator[None]:
-    """Let SIGTERM raise KeyboardInterrupt: a job that is cancelled gets one, and by default nobody would clean up.
+    """Let SIGTERM and SIGHUP raise KeyboardInterrupt, so that a cancelled job or a closed terminal cleans up.
 
-    Leaves alone a handler that somebody else has set. Does nothing outside the main thread, where Python
-    handles no signals.
+    A handler that other code has set stays in place.
     """
-    if (
-        threading.current_thread() is not threading.main_thread()
-        or signal.getsignal(signal.SIGTERM) is not signal.SIG_DFL
-    ):
+    with _handling([each for each in _TERMINATING if signal.getsignal(each) is signal.SIG_DFL], _interrupt):
         yield
-        return
-    signal.signal(signal.SIGTERM, _interrupt)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
 @contextmanager
 def ending_before_interrupts() -> Iterator[None]:
-    """Put off Ctrl-C and SIGTERM until the block has ended; a second one ends it at once.
+    """Defer these signals until the block has ended; a second one ends it at once."""
+    pending: list[signal.Signals] = []
 
-    Does nothing outside the main thread, where Python handles no signals.
-    """
+    def defer(number: signal.Signals) -> None:
+        # A terminal that closes may send several SIGHUP, and no user has become impatient.
+        if pending and number != signal.SIGHUP:
+            _interrupt(number)
+        pending.append(number)
+
+    with handling_signals(defer):
+        yield
+    if pending:
+        _interrupt(pending[0])
+
+
+@contextmanager
+def handling_signals(handle: Callable[[signal.Signals], None]) -> Iterator[None]:
+    """Call `handle` for each of these signals, instead of raising KeyboardInterrupt. `nohup` keeps its effect."""
+    is_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+    with _handling([signal.SIGINT, signal.SIGTERM, *([] if is_nohup else [signal.SIGHUP])], handle):
+        yield
+
+
+def discard_output(descriptor: int) -> None:
+    """Redirect a file descriptor that can no longer be written to /dev/null."""
+    null = os.open(os.devnull, os.O_WRONLY)
+    os.dup2(null, descriptor)
+    os.close(null)
+
+
+@contextmanager
+def _handling(numbers: Iterable[signal.Signals], handle: Callable[[signal.Signals], None]) -> Iterator[None]:
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    pending: list[int] = []
 
-    def put_off(number: int, frame: FrameType | None) -> None:
-        if pending:
-            _interrupt(number, frame)
-        pending.append(number)
+    def handler(number: int, frame: FrameType | None) -> None:
+        if number == signal.SIGHUP:
+            _leave_closed_terminal()
+        handle(signal.Signals(number))
 
-    before = {number: signal.signal(number, put_off) for number in (signal.SIGINT, signal.SIGTERM)}
+    before = {number: signal.signal(number, handler) for number in numbers}
     try:
         yield
     finally:
-        for number, handler in before.items():
+        for number, previous in before.items():
             # None is a handler that no Python code has set, and none can set again.
-            signal.signal(number, signal.SIG_DFL if handler is None else handler)
-    if pending:
-        _interrupt(pending[0], None)
+            signal.signal(number, signal.SIG_DFL if previous is None else previous)
 
 
-def _interrupt(number: int, frame: FrameType | None) -> None:
-    raise KeyboardInterrupt(f"received {signal.Signals(number).name}")
+def _leave_closed_terminal() -> None:
+    """Each write to a closed terminal fails, which would abort the cleanup."""
+    for descriptor in _OUTPUTS:
+        try:
+            termios.tcgetattr(descriptor)
+        except termios.error as error:
+            if error.args[0] in (errno.EIO, errno.ENXIO):
+                discard_output(descriptor)
+
+
+def _interrupt(number: signal.Signals) -> None:
+    if number == signal.SIGHUP:
+        # The shell and the kernel each send one. The second must not abort the cleanup.
+        signal.signal(number, lambda *_: None)
+    raise KeyboardInterrupt(f"received {number.name}")

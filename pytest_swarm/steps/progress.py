@@ -75,7 +75,9 @@ class Progress:
     def __call__(self, message: str) -> None:
         """Announce a step."""
         if self._stream is not None and not self._stream.isatty():
-            self._stream.write(f"swarm: {message}\n")
+            # A closed terminal or a full disk must not abort the step.
+            with contextlib.suppress(OSError):
+                self._stream.write(f"swarm: {message}\n")
         self.update(message)
 
     def update(self, message: str) -> None:
@@ -94,12 +96,14 @@ class Progress:
     def clear(self) -> None:
         """Take the spinner away."""
         if self._status is not None:
-            self._status.stop()
+            with contextlib.suppress(OSError):
+                self._status.stop()
             self._status = None
 
     def close(self) -> None:
         """Take the spinner away for good."""
         self.clear()
         if self._stream is not None:
-            self._stream.close()
+            with contextlib.suppress(OSError):
+                self._stream.close()
             self._stream = None

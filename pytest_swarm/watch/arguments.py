@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import contextlib
-import io
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import TypeVar
@@ -51,8 +48,8 @@ def add_watch_command(areas: argparse._SubParsersAction[argparse.ArgumentParser]
     add("--undo", type=_undo, metavar="COMMAND", help="what a shell runs as soon as the budget breaks")
     add("--report-dir", type=Path, default=Path("swarm-report"), metavar="DIR", help="(default: swarm-report)")
     add("--junitxml", type=Path, metavar="FILE", help="write the result as JUnit does")
-    add("-q", "--quiet", action="store_true", help="say one line if all is well")
-    add("--save", metavar="NAME", help="save the figures as a baseline of this name")
+    add("-q", "--quiet", action="store_true", help="if the run passes, print only the verdict and what changed")
+    add("--save", metavar="NAME", help="save the figures of a passing run as a baseline of this name")
     add("--compare", metavar="NAME", help="compare with the baseline of this name")
     add(
         "--compare-fail",
@@ -71,6 +68,7 @@ def _watch(options: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.load.sending import HARMLESS
     from pytest_swarm.load.settings import BadLoad, settle
     from pytest_swarm.watch import pace
+    from pytest_swarm.watch.console import Console
     from pytest_swarm.watch.session import watch
     from pytest_swarm.watch.verdict import in_its_words
     from pytest_swarm.watch.watch import Watched
@@ -120,9 +118,7 @@ def _watch(options: argparse.Namespace, progress: Progress) -> int:
         compare_fail=options.compare_fail,
         storage=options.storage,
     )
-    if options.quiet:
-        return in_one_line(lambda: watch(watched, session, options.junitxml, Progress(None)))
-    return watch(watched, session, options.junitxml, progress)
+    return watch(watched, session, options.junitxml, Console(progress, is_quiet=options.quiet))
 
 
 def _command(options: argparse.Namespace) -> list[str]:
@@ -176,20 +172,3 @@ def _read(reader: Callable[[str], Value]) -> Callable[[str], Value]:
             raise argparse.ArgumentTypeError(str(error)) from None
 
     return read
-
-
-def in_one_line(run: Callable[[], int]) -> int:
-    """Run it and return its status. Of what it says, the first line is the verdict."""
-    output, notes = io.StringIO(), io.StringIO()
-    status = None
-    try:
-        with contextlib.redirect_stdout(output), contextlib.redirect_stderr(notes):
-            status = run()
-        return status
-    finally:
-        said = output.getvalue()
-        if status == 0:
-            said = said.partition("\n")[0] + "\n"
-        else:
-            sys.stderr.write(notes.getvalue())
-        sys.stdout.write(said)

@@ -57,6 +57,15 @@ class Answers:
         """Whether their text is unlike any before. That may also be news in a service that is the same."""
         return any(map(self._tells, _TEXTS))
 
+    def constant_version(self) -> str:
+        """The version that all of them name, before the command and since; empty if there is none."""
+        versions = {each.version for each in (*self._before, *self._since)}
+        return (versions.pop() or "") if len(versions) == 1 else ""
+
+    def were_cached(self) -> bool:
+        """Whether no request since the command began has reached the origin server."""
+        return bool(self._since) and all(each.cached for each in self._since)
+
     def are_mixed(self, finished: float) -> bool:
         """Whether the last ones after the command are from both: some unlike all before it, and some like those."""
         sign = next(filter(self._tells, (*_SIGNS, *_TEXTS)), None)

@@ -18,6 +18,7 @@ from pytest_swarm.watch.undo import Undone
 
 UPDATE = "update"
 UNCHANGED = "nothing was seen to change"
+CACHED = "a cache served all responses since the command began"
 UNDER_WAY = "answers still came from before and after the change when the run ended"
 """Gaps of a run that nobody could know before it."""
 _HUNG_SECONDS = 1.0
@@ -36,6 +37,8 @@ class WatchRun(RunResult):
     settings: LoadSettings
     update: Operation
     undone: Undone | None = None
+    cut_short: str = ""
+    """Why the load ended before the run did, if it did."""
     name: str = "load1"
     location: tuple[str, int] = ("", 0)
 
@@ -53,14 +56,31 @@ class WatchRun(RunResult):
         if answers.are_mixed(finished):
             self.gaps = [UNDER_WAY]
             return
-        if self.ledger.lost or cuts or self.update.replacements or self.outage.is_long:
+        if self.ledger.lost or cuts or self.outage.is_long:
             return
-        if self.ledger.changes or answers.have_changed() or have_all_reconnected(pages, began):
-            return
-        if answers.say_something_else():
+        has_changed = bool(self.ledger.changes) or answers.have_changed()
+        version = answers.constant_version()
+        if answers.were_cached() and not (has_changed or answers.say_something_else()):
+            self.gaps = [CACHED]
+        elif has_changed or self.update.replacements:
+            self.doubt = f"all responses still name version {version}" if version else ""
+        elif answers.say_something_else():
             self.doubt = "only the text of its answers was seen to change"
+        elif not version and have_all_reconnected(pages, began):
+            # A proxy that is reloaded does this, too, in front of the old code.
+            self.doubt = "only its connections were seen to be replaced"
         else:
             self.gaps = [UNCHANGED]
+
+    def note_early_undo(self) -> None:
+        """Note it if the undo began while only the old version had responded, and still did."""
+        if self.undone is None:
+            return
+        pages = [entry.record for entry in self.pages if entry.record.finished < self.undone.started]
+        last = max(pages, key=lambda each: each.scheduled, default=None)
+        answers = Answers(pages, self.update.started)
+        if last and last.request_class == ANSWERED and not (answers.have_changed() or answers.say_something_else()):
+            self.undone = dataclasses.replace(self.undone, was_early=True)
 
     @property
     def outage(self) -> Outage:

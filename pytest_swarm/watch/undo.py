@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from pytest_swarm.ledger.budget import Budget, Verdict
 from pytest_swarm.ledger.client_record import ANSWERED, LOST_CLASSES, ClientRecord
-from pytest_swarm.ledger.ledger import Ledger, balance
+from pytest_swarm.ledger.ledger import Ledger, balance, classify
 from pytest_swarm.ledger.phases import Operation, Phase
 
 UNDO = "undo"
@@ -20,6 +20,11 @@ _GAP = "longest_gap"
 _AT_ONCE = (*(name.replace("-", "_") for name in LOST_CLASSES), "lost", "ratio", "seconds_with_loss", "update", _GAP)
 _UNSEEN_SECONDS = 1.0
 """How long an answer may take until it is on record here, on a busy machine. No good update is undone for that."""
+NAME_THE_VERSION = "let --undo name the version to restore, such as kubectl rollout undo --to-revision=N"
+_EARLY = (
+    "warning: no response had shown a new version yet. An undo that goes back one release may have replaced the good "
+    f"one: check what runs, and {NAME_THE_VERSION}"
+)
 _GOOD_ANSWERS = 5
 """So many in the end, and no loss among them, are no accident."""
 
@@ -37,6 +42,8 @@ class Undone:
     finished: float
     failure: str = ""
     """What became of the command, if it did not succeed."""
+    was_early: bool = False
+    """Whether only the old version had responded until then, and still did."""
 
     @property
     def operation(self) -> Operation:
@@ -53,9 +60,11 @@ def broken_now(
 ) -> list[Verdict]:
     """The limits that the update has broken for good, whatever is answered from now on.
 
-    `records` are all so far. What was lost before the update does not count: it cannot be undone. `to_come` is how many
-    requests will follow at least: a ratio that these can still mend is not broken.
+    `records` are all so far, and are classified as the verdict classifies them. What was lost before the update does
+    not count: it cannot be undone. `to_come` is how many requests will follow at least: a ratio that these can still
+    repair is not broken.
     """
+    records = classify(records, update.started, update.finished).records
     if not records:
         return []
     lost = [each for each in records if each.request_class in LOST_CLASSES and each.finished >= update.started]
@@ -71,9 +80,13 @@ def broken_now(
     return [_rounded(each) for each in verdicts if not each.is_kept]
 
 
-def broken_in_the_end(verdicts: Sequence[Verdict]) -> list[Verdict]:
-    """The broken limits among those that are judged in the end. One that nothing could be seen of undoes no update."""
-    return [each for each in verdicts if each.key not in _AT_ONCE and each.seen is not None and not each.is_kept]
+def broken_in_the_end(verdicts: Sequence[Verdict], *, has_lost_before: bool = False) -> list[Verdict]:
+    """The limits of the final verdict that call for a rollback. A limit that could not be measured does not.
+
+    If requests were lost before the update, the verdict's counts include them, and only `broken_now` judges those.
+    """
+    broken = [each for each in verdicts if each.seen is not None and not each.is_kept]
+    return [each for each in broken if not (has_lost_before and each.key in _AT_ONCE)]
 
 
 def have_ended(records: Sequence[ClientRecord], moment: float) -> bool:
@@ -91,6 +104,7 @@ def lines_of(undone: Undone, ledger: Ledger, began: float) -> list[str]:
     lines = [
         f"the budget broke {undone.broke - began:.1f} s after the command began ({causes}); `{undone.words}` {what}"
     ]
+    lines += [_EARLY] if undone.was_early else []
     lost = [entry.record for entry in ledger.losses if entry.record.finished >= began]
     if not lost:
         return lines

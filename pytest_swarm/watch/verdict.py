@@ -3,21 +3,18 @@
 from __future__ import annotations
 
 import dataclasses
-import itertools
 import re
-from collections.abc import Sequence
 
 from pytest_swarm.ledger import loss_groups
 from pytest_swarm.ledger.client_record import MISSING_FILE, MISSING_OLD_FILE
 from pytest_swarm.ledger.kinds import times
 from pytest_swarm.ledger.ledger import Ledger, share_bound
-from pytest_swarm.ledger.placeholders import without_secrets
 from pytest_swarm.ledger.sight import milliseconds, sight_line
 from pytest_swarm.ledger.websockets import WebSockets
 from pytest_swarm.load.option_words import as_options
 from pytest_swarm.watch import undo
 from pytest_swarm.watch.clients import STREAMS, WEBSOCKETS, lines_of_clients, lines_of_held, lines_of_old_files
-from pytest_swarm.watch.run import UNCHANGED, UNDER_WAY, Outage, WatchRun
+from pytest_swarm.watch.run import CACHED, UNCHANGED, UNDER_WAY, Outage, WatchRun
 
 KEPT, LOST, UNPROVEN, INTERRUPTED = 0, 1, 6, 130
 """Exit statuses; all but the last are those of `check`."""
@@ -31,13 +28,12 @@ _WORDS = (
 """Keywords of `load(...)` for which the command has its URL."""
 _ADVICE = {
     UNCHANGED: "if the deploy went on after the command, raise --after, such as to 60s",
+    CACHED: "use a URL that is not cached, or reach the origin server with --connect-to",
     UNDER_WAY: "if the deploy still went on, raise --after, such as to 60s; if not, a server has kept the old version",
 }
 _NO_ANSWER = "nothing was answered"
 _NOTICED_SECONDS = 0.1
 """Nobody notices a shorter time without an answer, and a busy machine has many."""
-_ASSIGNMENT = re.compile(r"\w+=")
-_WORDS_LENGTH = 60
 _UPDATES_FOR_TRUST = 10
 
 
@@ -50,16 +46,6 @@ class CommandEnd:
     was_interrupted: bool = False
     is_half_done: bool = False
     """Whether it was the command that was interrupted, and not the requests after it."""
-
-
-def shown(command: Sequence[str]) -> str:
-    """Name a command by its words before the first option: what follows may be a secret, and reports are passed on.
-
-    So may variables that are set for it, and what its URLs have beside their paths.
-    """
-    words = itertools.takewhile(lambda word: not word.startswith("-"), command)
-    plain = (without_secrets(word) for word in words if not _ASSIGNMENT.match(word))
-    return " ".join(plain)[:_WORDS_LENGTH] or command[0]
 
 
 def in_its_words(text: str) -> str:
@@ -94,6 +80,8 @@ def lines_of(run: WatchRun, end: CommandEnd) -> list[str]:
             lines[-1] += f"; {named or 'if not, name its version in a header X-Version'}"
             # No figure says anything of a deploy.
             return lines
+    if run.cut_short and not end.was_interrupted:
+        lines.append(f"only a part of the run was measured, with {ledger.lost} of {ledger.sent} lost")
     lines += undo.lines_of(run.undone, ledger, began) if run.undone else []
     if ledger.lost:
         lines.append("lost, with the time since the command began:")
@@ -118,17 +106,24 @@ def lines_of(run: WatchRun, end: CommandEnd) -> list[str]:
     return lines
 
 
+def lines_of_changes(run: WatchRun) -> list[str]:
+    """What clients have noticed of a run that passed: even a quiet command prints this."""
+    held = ((WEBSOCKETS, run.ledger.websockets), (STREAMS, run.ledger.streams))
+    return [*run.ledger.change_lines(), *(_of_held(kind, each) for kind, each in held if each and each.cuts)]
+
+
 def _verdict(run: WatchRun, end: CommandEnd) -> str:
     seconds, so_far = f"{run.update.seconds:.1f} s", f"{run.ledger.lost} of {run.ledger.sent} lost so far"
     if end.was_interrupted:
         when = f"{seconds} after `{end.words}` began, which may be half done" if end.is_half_done else ""
         return f"{run.address}: interrupted {when or f'when `{end.words}` had ended'}: {so_far}"
     if end.status:
-        return f"{run.address}: `{end.words}` failed with status {end.status} after {seconds}: {so_far}"
+        failed = f"{run.address}: `{end.words}` failed with status {end.status} after {seconds}: {so_far}"
+        return f"{failed}; {run.cut_short}" if run.cut_short else failed
     if run.undone:
         what = "broke its budget, and its undo failed" if run.undone.failure else "was undone"
         return f"{run.address}: `{end.words}` {what}: {in_its_words(run.verdict)}"
-    if run.gaps:
+    if run.gaps or run.violations:
         return f"{run.address}, `{end.words}` in {seconds}: {in_its_words(run.verdict)}"
     if run.doubt:
         return f"{run.address}, `{end.words}` in {seconds}: {run.ledger.lost} of {run.ledger.sent} lost; {run.doubt}"
@@ -155,7 +150,9 @@ def _losses(ledger: Ledger, began: float) -> list[str]:
 
 def _percentiles(ledger: Ledger) -> str:
     words = {"before": "before", "update": "during", "undo": "during the undo", "after": "after"}
-    parts = [f"{_p99(ledger, name)} {words.get(name, name)}" for name in dict.fromkeys(p.name for p in ledger.phases)]
+    measured = {entry.phase.name for entry in ledger.entries}
+    names = dict.fromkeys(phase.name for phase in ledger.phases if phase.name in measured)
+    parts = [f"{_p99(ledger, name)} {words.get(name, name)}" for name in names]
     return f"p99: {', '.join(parts)}"
 
 

@@ -1,4 +1,4 @@
-"""Sends requests to an address, runs a command meanwhile, and keeps the books."""
+"""The load of `watch`: finds its rate, and judges its requests during and after the deploy."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import contextlib
 import dataclasses
 import math
 import secrets
-import sys
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
@@ -14,28 +13,24 @@ from pathlib import Path
 
 from pytest_swarm.host.writable import write_whole
 from pytest_swarm.ledger.budget import Budget, Verdict
-from pytest_swarm.ledger.changes import without_broken_links
 from pytest_swarm.ledger.client_record import ClientRecord
-from pytest_swarm.ledger.guards import ClientAccount, Control, Expectations
+from pytest_swarm.ledger.guards import ClientAccount, Expectations
 from pytest_swarm.ledger.ledger import balance
 from pytest_swarm.ledger.phases import Operation, Replacement, split_into_phases
 from pytest_swarm.ledger.result import conclude
 from pytest_swarm.load.place import OnThisMachine
 from pytest_swarm.load.sending import HELD, STREAMS_FILE, WEBSOCKETS_FILE
 from pytest_swarm.load.settings import LoadSettings
-from pytest_swarm.load.traffic import InvalidRun, Traffic
+from pytest_swarm.load.traffic import InvalidRun, LoadFailed, Traffic
 from pytest_swarm.load.url import read_url
-from pytest_swarm.steps.progress import Progress
 from pytest_swarm.watch import pace
 from pytest_swarm.watch.clients import KEPT_EVERY, STREAMS, WEBSOCKETS, HeldConnections
-from pytest_swarm.watch.command import UpdateCommand
+from pytest_swarm.watch.console import Console
 from pytest_swarm.watch.containers import ContainerEvents
 from pytest_swarm.watch.endpoint import HostTarget
 from pytest_swarm.watch.readiness import calm_since, leads_to, loses_many, trouble_with
-from pytest_swarm.watch.run import UPDATE, WatchRun, as_sent, cut_before, lost_before, update_between, without_versions
-from pytest_swarm.watch.undo import Undone, broken_in_the_end, broken_now, have_ended
-from pytest_swarm.watch.undo_command import BudgetBroken, UndoCommand
-from pytest_swarm.watch.verdict import CommandEnd, shown
+from pytest_swarm.watch.run import WatchRun, as_sent, cut_before, lost_before, update_between, without_versions
+from pytest_swarm.watch.undo import Undone, broken_in_the_end, broken_now
 
 _MEASURE_SECONDS = 2.0
 _CALM_SECONDS = 1.0
@@ -79,17 +74,15 @@ class Watched:
 class Watch:
     """One load on an address. `results` is the folder for its records."""
 
-    def __init__(self, watched: Watched, results: Path, files: Path, progress: Progress) -> None:
+    def __init__(self, watched: Watched, results: Path, files: Path, console: Console) -> None:
         self._watched = watched
-        self._progress = progress
+        self._console = console
         self._rate = watched.rate or pace.FIRST_RATE
         self._rate_file = files / "rate"
-        self._since, self._until = 0.0, math.inf
-        """Between these, requests count."""
-        self.has_begun = False
-        """Whether the command has been run."""
-        self.status = 0
-        """What the command has ended with."""
+        self._since = 0.0
+        self.counted_until = math.inf
+        """The verdict has the requests that are due between `_since` and this moment."""
+        self._sent: list[ClientRecord] = []
         self._set_rate(self._rate)
         load_files = files / "load"
         place = watched.settings.destination
@@ -97,7 +90,7 @@ class Watch:
         self._settings = dataclasses.replace(watched.settings, rate=self._rate)
         target = HostTarget(place.host, place.port)
         self._containers = ContainerEvents(files / "containers.jsonl", target.address, place.port)
-        self._traffic = Traffic(
+        self.traffic = Traffic(
             target,
             OnThisMachine(load_files, results, None),
             load_files,
@@ -109,15 +102,14 @@ class Watch:
         self._websockets = HeldConnections(WEBSOCKETS, results / WEBSOCKETS_FILE)
         self._streams = HeldConnections(STREAMS, results / STREAMS_FILE)
 
-    def run(self) -> tuple[WatchRun, CommandEnd]:
-        """Send requests, run the command, and judge.
+    def prepare(self) -> None:
+        """Start the load, and measure the service before the deploy.
 
-        Raises what `Traffic` and the command raise, and before the command Redirected, or InvalidRun if it would prove
-        nothing.
+        Raises what `Traffic` raises, Redirected, or InvalidRun if a run would prove nothing.
         """
         watched = self._watched
-        self._progress("waiting for the first answers")
-        self._traffic.start()
+        self._console.progress("waiting for the first answers")
+        self.traffic.start()
         if address := leads_to(self._pages(), self._settings):
             raise Redirected(address)
         if watched.websocket:
@@ -129,55 +121,36 @@ class Watch:
         else:
             time.sleep(_MEASURE_SECONDS)
         self._require_calm()
-        self._progress.clear()
-        sys.stdout.flush()
         self._containers.start()
-        command = UpdateCommand(watched.command)
-        words = shown(watched.command)
-        began = time.time()
-        finished = None
-        undo = UndoCommand(watched.undo, lambda is_over: self._broken(began, finished, is_over=is_over))
-        self.has_begun = True
-        try:
-            try:
-                self.status = command.run(lambda: self._while_it_runs(undo))
-                finished = time.time()
-                self._progress(f"the command has ended; requests go on for {watched.after:g} s")
-                after = self._look_on(undo, finished)
-            except BudgetBroken as error:
-                broke, self._until = time.time(), math.inf
-                self._progress.clear()
-                undo.announce(error)
-                command.end(is_expected=False)
-                started = time.time()
-                finished = finished or started
-                undo.run(error.broken, broke, started)
-                self._progress(f"requests go on for {watched.after:g} s")
-                after = watched.after
-            account = self._traffic.finish(after)
-            end = CommandEnd(words, self.status)
-        except KeyboardInterrupt as interrupt:
-            is_expected = "SIGTERM" not in str(interrupt)
-            end = CommandEnd(words, was_interrupted=True, is_half_done=finished is None)
-            try:
-                command.end(is_expected=is_expected)
-                finished = finished or time.time()
-                # What a half done deploy leaves behind is seen only now. A job that is cancelled has no time for that.
-                after = watched.after if is_expected and end.is_half_done else 0.0
-                if after:
-                    self._progress(f"the command was interrupted; requests go on for {after:g} s, or until Ctrl-C")
-                account = self._traffic.finish(after)
-            except KeyboardInterrupt:
-                command.end(is_expected=True)
-                finished = finished or time.time()
-                account = self._traffic.finish(0.0)
-        self._progress.clear()
-        return self._judge(account, began, finished, self._containers.stop(), undo.outcome), end
+        if failure := self.traffic.failure():
+            raise LoadFailed(failure)
+        self._console.progress.clear()
+
+    def broken_now(self, update: Operation) -> list[Verdict]:
+        """The limits that no later response can repair. Requests due after `counted_until` count, too."""
+        records = self.traffic.reader.records()
+        self._sent += map(as_sent, records[len(self._sent) :])
+        counted = without_versions([each for each in self._sent if each.scheduled >= self._since])
+        to_come = self._rate * max(update.finished + self._watched.after - time.time(), 0.0)
+        return broken_now(self._watched.budget, counted, update, self.traffic.measured_until(), int(to_come))
+
+    def broken_in_the_end(self, update: Operation) -> list[Verdict]:
+        """The limits that the verdict would report as broken."""
+        run = self._judge(self.traffic.account_so_far(), update.started, update.finished)
+        return broken_in_the_end(run.verdicts, has_lost_before=bool(run.ledger.lost_before))
+
+    def conclude(self, account: ClientAccount, update: Operation, undone: Undone | None, cut_short: str) -> WatchRun:
+        """Judge the run; `cut_short` is the reason if the load ended too early."""
+        run = self._judge(account, update.started, update.finished, self._containers.stop(), undone)
+        if cut_short:
+            # What the guards find, such as a phase without requests, only follows from it.
+            run.cut_short, run.violations, run.gaps = cut_short, [cut_short], []
+        return run
 
     def stop(self) -> None:
         """End the load, however far it has got."""
         self._containers.stop()
-        self._traffic.stop()
+        self.traffic.stop()
 
     def _options(self) -> list[str]:
         """What this load has that no other has."""
@@ -191,7 +164,7 @@ class Watch:
 
     def _pages(self) -> list[ClientRecord]:
         """The requests so far for the URL itself."""
-        return [each for each in self._traffic.reader.records() if each.path == self._settings.shown_path]
+        return [each for each in self.traffic.reader.records() if each.path == self._settings.shown_path]
 
     def _hold_streams(self) -> None:
         """Wait until clients hold what has no end, and begin it no more often than it takes to see that one can."""
@@ -199,10 +172,9 @@ class Watch:
         # The first answer was waited for alone.
         self._since = time.time()
         self._streams.wait(path)
-        self._progress.clear()
         self._set_rate(self._watched.rate or pace.STREAM_RATE)
         often = f"{self._rate:g} requests a second only begin it"
-        sys.stderr.write(f"note: {path} has no end: {HELD} clients hold it, and {often}\n")
+        self._console.note(f"note: {path} has no end: {HELD} clients hold it, and {often}")
         time.sleep(_MEASURE_SECONDS)
 
     def _find_rate(self) -> None:
@@ -218,8 +190,7 @@ class Watch:
         rate, reason = pace.settled(rate, slowly, quickly)
         if not reason:
             return
-        self._progress.clear()
-        sys.stderr.write(f"note: {reason}: it gets {rate:.0f}, and short gaps are seen less often\n")
+        self._console.note(f"note: {reason}: it gets {rate:.0f}, and short gaps are seen less often")
         self._set_rate(rate)
         time.sleep(_CALM_SECONDS)
         # What came of the attempt says nothing about the update.
@@ -240,37 +211,9 @@ class Watch:
                 break
         raise InvalidRun(trouble_with(self._pages(), self._since))
 
-    def _while_it_runs(self, undo: UndoCommand) -> None:
-        self._slow_down_in_time()
-        undo.look()
-
-    def _look_on(self, undo: UndoCommand, finished: float) -> float:
-        """Look on after the command, if there is a way out. Returns for how long requests are still to go on."""
-        after = self._watched.after
-        if not self._watched.undo:
-            return after
-        # The verdict has nothing that is due later: nobody looks any more when the last of it ends.
-        until = self._until = finished + after
-        longest = after + self._settings.longest_request
-        undo.look_until(lambda: have_ended(self._traffic.reader.records(), until), longest)
-        return 0.0
-
-    def _broken(self, began: float, finished: float | None, *, is_over: bool) -> list[Verdict]:
-        """The limits that the update has broken so far. A load that has broken down says nothing of it."""
-        if self._traffic.has_ended():
-            return []
-        now, records = time.time(), self._traffic.reader.records()
-        if is_over:
-            account = ClientAccount(records, len(records), 0, Control.of([]))
-            return broken_in_the_end(self._judge(account, began, finished or now).verdicts)
-        # Also what is due after the time: as long as anybody looks, a service that fails is brought back.
-        counted, _ = without_broken_links([each for each in records if each.scheduled >= self._since], began)
-        update = Operation(UPDATE, began, finished or now)
-        to_come = self._rate * max(update.finished + self._watched.after - now, 0.0)
-        return broken_now(self._watched.budget, counted, update, now, int(to_come))
-
-    def _slow_down_in_time(self) -> None:
-        is_long = self._traffic.reader.counts().total() > pace.MOST_REQUESTS
+    def slow_down_in_time(self) -> None:
+        """Lower the rate of a run that has become long."""
+        is_long = self.traffic.reader.counts().total() > pace.MOST_REQUESTS
         if self._watched.rate is None and is_long and self._rate > pace.FIRST_RATE:
             self._set_rate(pace.FIRST_RATE)
 
@@ -279,7 +222,7 @@ class Watch:
         write_whole(self._rate_file, str(rate))
 
     def _counts(self, record: ClientRecord) -> bool:
-        return self._since <= record.scheduled < self._until
+        return self._since <= record.scheduled < self.counted_until
 
     def _judge(
         self,
@@ -315,14 +258,15 @@ class Watch:
         run = WatchRun(address=self._watched.address, settings=settings, update=update, undone=undone, gaps=before)
         conclude(run, ledger, expected, self._watched.budget, ledger.broken_links)
         run.doubt_without_change(sent)
+        run.note_early_undo()
         return run
 
 
 @contextlib.contextmanager
-def watching(watched: Watched, results: Path, progress: Progress) -> Iterator[Watch]:
+def watching(watched: Watched, results: Path, console: Console) -> Iterator[Watch]:
     """A watch whose processes and files are gone in the end. Raises NoSuchHost."""
     with tempfile.TemporaryDirectory(prefix="swarm-watch-") as files:
-        watch = Watch(watched, results, Path(files), progress)
+        watch = Watch(watched, results, Path(files), console)
         try:
             yield watch
         finally:

@@ -109,6 +109,27 @@ def test_an_invalid_run_is_no_baseline(project: pytest.Pytester) -> None:
     assert not (project.path / ".swarm").exists()
 
 
+def test_a_failed_session_does_not_replace_the_baseline(project: pytest.Pytester) -> None:
+    gate = ("--swarm-save=main", "--swarm-compare=main", "--swarm-compare-fail=lost:0")
+    run(project, "ran('answered')", "--swarm-save=main")
+    saved = (project.path / ".swarm/main.json").read_text()
+
+    for body in ("ran('reset')", "ran('answered', seconds=2.0); assert False"):
+        result = run(project, body, *gate)
+        assert result.ret == pytest.ExitCode.TESTS_FAILED
+        result.stdout.fnmatch_lines(["not saved: only a passing run becomes baseline main; *"])
+        assert (project.path / ".swarm/main.json").read_text() == saved
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_baseline_that_an_editor_has_saved_is_read(project: pytest.Pytester, encoding: str) -> None:
+    run(project, "ran('answered')", "--swarm-save=main")
+    file = project.path / ".swarm/main.json"
+    file.write_text(file.read_text(), encoding=encoding, newline="\r\n")
+
+    assert run(project, "ran('answered')", "--swarm-compare=main", "--swarm-compare-fail=lost:0").ret == 0
+
+
 def test_the_storage_can_be_elsewhere(project: pytest.Pytester) -> None:
     run(project, "ran('answered')", "--swarm-save=main", "--swarm-storage=else/where")
 

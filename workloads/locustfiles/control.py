@@ -44,4 +44,6 @@ class ControlWatch:
             if is_up:
                 number += 1
                 self._records.write(record)
+                # These records also show that the load generator still works.
+                self._records.flush()
             self._stopped.wait(_PAUSE_SECONDS)

@@ -76,6 +76,13 @@ def test_what_only_the_end_can_show_waits_for_it() -> None:
     assert [each.key for each in broken_in_the_end(budget.judge(ledger))] == ["p99"]
 
 
+def test_in_the_end_every_broken_limit_undoes_unless_it_was_broken_before() -> None:
+    records = ten_a_second(20, {12.0: REFUSED})
+    verdicts = Budget.parse("lost=0").judge(balance(records, [], split_into_phases(0, 20, []), len(records)))
+    assert [each.key for each in broken_in_the_end(verdicts)] == ["lost"]
+    assert broken_in_the_end(verdicts, has_lost_before=True) == []
+
+
 @pytest.mark.parametrize("seed", range(40))
 def test_whatever_is_undone_has_broken_its_budget_in_the_end_too(seed: int) -> None:
     chance = random.Random(seed)

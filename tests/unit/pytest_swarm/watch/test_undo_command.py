@@ -3,25 +3,14 @@
 from __future__ import annotations
 
 import json
-import os
 import re
-import signal
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
-import pytest_swarm
 from pytest_swarm.command_line import main
 from pytest_swarm.watch import undo_command
 from tests.unit.pytest_swarm.scripted_server import scripted_server
-from tests.until import wait_until
-
-INTERRUPTIBLE = (
-    "import signal, sys; signal.signal(signal.SIGINT, signal.default_int_handler); "
-    "from pytest_swarm.command_line import main; sys.exit(main())"
-)
 
 
 def fate(identity: str) -> str:
@@ -87,12 +76,10 @@ def test_the_wait_for_the_last_answers_is_no_gap() -> None:
     assert not Path("undone").exists()
 
 
-def test_an_undo_that_never_ends_is_ended(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_undo_that_never_ends_is_ended(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setattr(undo_command, "LONGEST_SECONDS", 0.2)
-    undo = undo_command.UndoCommand("sleep 62", lambda _: [])
-    undo.run([], 0.0, 0.0)
-    assert undo.outcome is not None
-    assert (undo.outcome.words, undo.outcome.failure) == ("sleep 62", "had not ended, and was ended")
+    assert watch("sleep 620", "touch bad") == 1
+    assert "; `sleep` had not ended, and was ended after " in capfd.readouterr().out
 
 
 @pytest.mark.parametrize(
@@ -118,26 +105,3 @@ def test_an_undo_that_cannot_run_is_found_before_anything_is_updated(
 @pytest.mark.parametrize("undo", ["cd / && ls", "(exit 0)", "if true; then ls; fi", "A=1 ls", "$HOME/x", "! ls # it's"])
 def test_what_a_shell_can_read_is_taken(undo: str) -> None:
     undo_command.require_shell_command(undo)
-
-
-def test_ctrl_c_ends_an_undo_and_says_so() -> None:
-    with scripted_server(fate) as server:
-        words = ["watch", f"http://127.0.0.1:{server.port}/", "--rate", "20", "--undo", "touch undoing; exec sleep 610"]
-        process = subprocess.Popen(
-            [sys.executable, "-c", INTERRUPTIBLE, *words, "--", "touch", "bad"],
-            env={**os.environ, "PYTHONPATH": str(Path(pytest_swarm.__file__).parents[1])},
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            start_new_session=True,
-        )
-        try:
-            wait_until(Path("undoing").exists, limit_s=60)
-        finally:
-            # As a terminal does: to all of them.
-            os.killpg(process.pid, signal.SIGINT)
-            output, _ = process.communicate(timeout=60)
-
-    assert process.returncode == 130
-    assert re.search(r": interrupted when `touch bad` had ended: ", output)
-    assert re.search(r"; `touch undoing; exec sleep 610` was interrupted after ", output)

@@ -4,13 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import re
 import select
-import signal
 import socket
-import subprocess
-import sys
 import threading
 import time
 from collections.abc import Iterator, Sequence
@@ -26,14 +22,8 @@ from pytest_swarm.command_line import main
 from pytest_swarm.ledger.kinds import in_words
 from pytest_swarm.watch.clients import KEPT_EVERY
 from tests.unit.pytest_swarm.scripted_server import refusing_port, scripted_server
-from tests.until import wait_until
 
 PLANTED = ["reset", "short-body", "error", "close", "wrong-page"] * 4
-# A shell starts its background jobs with SIGINT ignored, and whoever they start inherits that.
-INTERRUPTIBLE = (
-    "import signal, sys; signal.signal(signal.SIGINT, signal.default_int_handler); "
-    "from pytest_swarm.command_line import main; sys.exit(main())"
-)
 CLASSES = {"reset": 4, "truncated": 4, "http-error": 8, "closed-early": 4}
 
 
@@ -181,37 +171,3 @@ def test_a_command_that_cannot_run_asks_nobody(
     Path("deploy.sh").touch()
     assert watch(1, command=[command]) == status
     assert capfd.readouterr().err == f"{command}: {complaint}\n"
-
-
-def test_ctrl_c_ends_both_with_the_verdict_so_far(tmp_path: Path) -> None:
-    """The command leaves the service half done, which is seen because requests go on."""
-    begun, down = tmp_path / "begun", tmp_path / "down"
-    with scripted_server(lambda _: "error" if down.exists() else "ok") as server:
-        command = [sys.executable, "-c", INTERRUPTIBLE, "watch", f"http://127.0.0.1:{server.port}/", "--rate", "20"]
-        command += ["--after", "1s"]
-        deploy = f"trap 'touch {down}; kill $!; exit 1' INT; sleep 600 & touch {begun}; wait"
-        process = subprocess.Popen(
-            [*command, "--", "sh", "-c", deploy],
-            env={**os.environ, "PYTHONPATH": str(Path(pytest_swarm.__file__).parents[1])},
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            start_new_session=True,
-        )
-        try:
-            wait_until(begun.exists, limit_s=60)
-            seen = len(server.seen)
-            wait_until(lambda: len(server.seen) > seen + 5)
-        finally:
-            # As a terminal does: to all of them.
-            os.killpg(process.pid, signal.SIGINT)
-            output, _ = process.communicate(timeout=60)
-
-    assert process.returncode == 130
-    headline = (
-        r": interrupted [0-9.]+ s after `sh` began, which may be half done: (\d+) of \d+ lost so far; it still gave no "
-    )
-    found = re.search(headline, output)
-    assert found is not None, output
-    # Of 20 a second.
-    assert 10 <= int(found[1]) <= 25

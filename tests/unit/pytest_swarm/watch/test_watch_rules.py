@@ -23,11 +23,12 @@ from pytest_swarm.load.settings import BadLoad, settle
 from pytest_swarm.report.junit import properties_of
 from pytest_swarm.report.summary import summarize_run
 from pytest_swarm.report.terminal import run_lines
+from pytest_swarm.watch.command import shown
 from pytest_swarm.watch.containers import replaced
 from pytest_swarm.watch.endpoint import choose
 from pytest_swarm.watch.pace import rate_for, settled
 from pytest_swarm.watch.run import WatchRun, as_sent, lost_before, update_between, without_versions
-from pytest_swarm.watch.verdict import CommandEnd, in_its_words, lines_of, shown, status_of
+from pytest_swarm.watch.verdict import CommandEnd, in_its_words, lines_of, status_of
 from workloads.locustfiles.targets import CROWD, Pace
 
 
@@ -117,6 +118,46 @@ def test_a_new_text_alone_is_not_called_an_update() -> None:
     assert "\n".join(run_lines(summary)).count("only the text of its answers") == 1
 
 
+def reconnecting(**fields: Any) -> list[ClientRecord]:
+    """Four clients keep their connections, and all have to open a new one during the command."""
+    return [
+        dataclasses.replace(
+            record(n / 10),
+            connection=f"u{n % 4}-{n // 150}",
+            reused=n % 150 >= 4,
+            nth_on_connection=n % 150 // 4 + 1,
+            connection_age=n % 150 / 10 + n % 4,
+            **fields,
+        )
+        for n in range(250)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("fields", "status", "words"),
+    [
+        ({}, 0, "0 of 250 lost; only its connections were seen to be replaced"),
+        ({"version": "4.2"}, 6, "all answers name version 4.2"),
+        ({"cached": True}, 6, "unproven: a cache served all responses since the command began"),
+    ],
+)
+def test_new_connections_alone_are_not_called_an_update(fields: dict[str, Any], status: int, words: str) -> None:
+    records = reconnecting(**fields)
+    run = run_of(records)
+    run.doubt_without_change(records)
+    said = "\n".join(lines_of(run, CommandEnd("./deploy.sh")))
+    assert words in said
+    assert "was updated" not in said
+    assert status_of(run, CommandEnd("./deploy.sh")) == status
+
+
+def test_a_new_server_with_the_old_version_is_not_called_an_update() -> None:
+    records = [dataclasses.replace(record(n / 10), version="4.2", task=f"web.{n > 120}") for n in range(250)]
+    run = run_of(records)
+    run.doubt_without_change(records)
+    assert lines_of(run, CommandEnd("x"))[0].endswith(": 0 of 250 lost; all responses still name version 4.2")
+
+
 def test_a_request_that_was_open_when_the_command_began_was_lost_to_it() -> None:
     waited = [record(9.0, 1.3, fate=REFUSED), record(10.5, fate=REFUSED)]
     answered = [record(n / 10) for n in range(250) if n not in (90, 105)]
@@ -176,11 +217,21 @@ def test_versions_that_only_the_new_one_names_are_no_loss() -> None:
     assert [each.version for each in without_versions([old, new])] == ["1", "2"]
 
 
-def test_a_command_is_shown_without_what_may_be_secret() -> None:
-    assert shown(["kamal", "deploy", "--token", "s3cret"]) == "kamal deploy"
-    assert shown(["env", "TOKEN=s3cret", "./deploy.sh", "https://me:s3cret@shop/?key=s3cret"]) == (
-        "env ./deploy.sh https://shop/"
-    )
+@pytest.mark.parametrize(
+    ("command", "name"),
+    [
+        ("kamal deploy --token s3cret", "kamal deploy"),
+        ("env TOKEN=s3cret ./deploy.sh https://me:s3cret@shop/?key=s3cret", "env ./deploy.sh"),
+        ("./release production opensesame", "./release"),
+        ("bash ci/deploy.sh opensesame", "bash ci/deploy.sh"),
+        ("ship Tr0ub4dor", "ship"),
+        ("ship opensesame", "ship"),
+        ("KEY=opensesame", "the command"),
+    ],
+)
+def test_a_command_is_shown_without_what_may_be_secret(command, name, monkeypatch) -> None:
+    monkeypatch.setenv("DEPLOY_KEY", "opensesame")
+    assert shown(command.split()) == name
 
 
 def test_advice_is_in_the_words_of_the_command() -> None:
