@@ -86,6 +86,10 @@ class Run:
         return f"{self._request.scheme}://{self._host}{self.options.path}"
 
     @property
+    def mask(self) -> Mask:
+        return self._request.mask
+
+    @property
     def _host(self) -> str:
         named = {name.lower(): value for name, value in self._request.headers.items()}
         return str(named.get("host") or self.options.targets)
