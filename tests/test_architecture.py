@@ -226,7 +226,8 @@ def test_product_and_plugin_do_not_know_each_other() -> None:
             return not within(imported, "pytest_swarm", "pytest", "_pytest", "workloads", "locust", "gevent")
         if within(module, "workloads"):
             # The load container has a few files of the plugin: what it is told, and what it writes.
-            shared = ("load.sending", "ledger.client_record", "ledger.masking", "ledger.placeholders")
+            shared = ["load.sending", "ledger.client_record", "ledger.masking", "ledger.placeholders"]
+            shared += ["ledger.reading_limits", "ledger.signs"]
             is_shared = imported in [f"pytest_swarm.{name}" for name in shared]
             return is_shared or not within(imported, "orchestrator", "pytest_swarm", "pytest", "_pytest")
         # Locust patches the interpreter: it runs as its own process and never enters pytest.

@@ -32,7 +32,14 @@ if TYPE_CHECKING:
 PREPARED_MODULE = "workloads.locustfiles.prepared"
 CONTROL_MODULE = "workloads.locustfiles.control_target"
 _CONTROL_PORT = 8080
-_IMPORTED = ("ledger/client_record.py", "ledger/masking.py", "ledger/placeholders.py", "load/sending.py")
+_IMPORTED = (
+    "ledger/client_record.py",
+    "ledger/masking.py",
+    "ledger/placeholders.py",
+    "ledger/reading_limits.py",
+    "ledger/signs.py",
+    "load/sending.py",
+)
 _OUTPUT_LINES = 5000
 _OUTPUT_BYTES = 1_000_000
 _STOP_SECONDS = 5.0
