@@ -15,6 +15,8 @@ from collections.abc import Iterable, Sequence, Set
 from pytest_swarm.ledger.client_record import ANSWERED, HTTP_ERROR, MISSING_FILE, MISSING_OLD_FILE, ClientRecord
 from pytest_swarm.ledger.differences import Difference, Usual, difference
 from pytest_swarm.ledger.placeholders import path_without_ids
+from pytest_swarm.ledger.rejections import with_rejections
+from pytest_swarm.ledger.values import changed_values
 
 _MISSING = (MISSING_FILE, MISSING_OLD_FILE)
 _FILES_SHOWN = 3
@@ -46,6 +48,8 @@ class Change:
     """Whether it is in every answer since the last operation."""
     others: int = 0
     """How many other paths have it, too."""
+    is_of_data: bool = False
+    """Whether only a value in the JSON differs. Data also changes without a deploy, so this is no evidence of one."""
 
     def __str__(self) -> str:
         path = f"{self.path} (and {self.others} more)" if self.others else self.path
@@ -57,8 +61,9 @@ def compare(
 ) -> tuple[Sequence[ClientRecord], tuple[Change, ...]]:
     """Find what is new since a change that began and ended at these moments.
 
-    Returns the records, with sign-outs and error pages as losses, and what else has changed.
+    Returns the records, with sign-outs, error pages and what browsers reject as losses, and what else has changed.
     """
+    records = with_rejections(records, began)
     asked: dict[Question, list[ClientRecord]] = defaultdict(list)
     for record in records:
         if record.shape is not None and record.error not in _MISSING:
@@ -70,7 +75,7 @@ def compare(
         after = [each for each in answers if each.finished >= began]
         if not before or not after:
             continue
-        news = list(_news(Usual(before), after))
+        news = list(_news(before, after))
         for new, found in news:
             if new.error:
                 judged |= {each.request_id: _as_loss(each, new) for each in found}
@@ -78,18 +83,22 @@ def compare(
         in_the_end = {each.request_id for each in after if each.scheduled >= min(ended, last)} - judged.keys()
         for new, found in news:
             if not new.error and (good := [each for each in found if each.request_class == ANSWERED]):
-                changes[new.what].append(_change(new.what, good, in_the_end))
+                change = _change(new.what, good, in_the_end)
+                changes[new.what].append(dataclasses.replace(change, is_of_data=new.is_of_data))
         if slow := _slow(before, [each for each in after if each.request_id in in_the_end]):
             changes[_SLOW].append(_change(_SLOW, slow, in_the_end))
     told = sorted(map(_together, changes.values()), key=lambda each: each.first)
     return [judged.get(each.request_id, each) for each in records] if judged else records, tuple(told)
 
 
-def _news(usual: Usual, after: Sequence[ClientRecord]) -> Iterable[tuple[Difference, Sequence[ClientRecord]]]:
+def _news(
+    before: Sequence[ClientRecord], after: Sequence[ClientRecord]
+) -> Iterable[tuple[Difference, Sequence[ClientRecord]]]:
     """The differences that cannot be chance, each with the answers that have it."""
     found: dict[Difference, dict[int, ClientRecord]] = defaultdict(dict)
+    usual, of_values = Usual(before), changed_values(before, after)
     for place, record in enumerate(sorted(after, key=lambda each: each.scheduled)):
-        if new := difference(record, usual):
+        if new := difference(record, usual) or of_values.get(record.request_id):
             found[new][place] = record
     for new, those in found.items():
         if _is_new(list(those), usual.with_cookies if new.is_of_cookies else usual.count):
@@ -150,12 +159,30 @@ def _answers(count: int) -> str:
 
 def without_broken_links(records: Sequence[ClientRecord], began: float) -> tuple[Sequence[ClientRecord], list[str]]:
     """Leave out the requests for files that were missing already before a change, and say which these are."""
-    missing = [each for each in records if each.error in _MISSING]
-    broken = dict.fromkeys(each.path for each in missing if each.finished < began)
-    if not broken:
+    broken = dict.fromkeys(each.path for each in records if each.error in _MISSING and each.finished < began)
+    # A page with many assets is not checked completely before the change begins.
+    unknown = {
+        each.path: each.status
+        for each in records
+        if each.is_baseline and each.path not in broken and (each.error in _MISSING or _is_client_error(each))
+    }
+    if not broken and not unknown:
         return records, []
-    left = [each for each in records if each.error not in _MISSING or each.path not in broken]
-    return left, [f"missing already before the change began, and not counted: {some_of(list(broken))}"]
+    left = [
+        each
+        for each in records
+        if not (each.error in _MISSING and each.path in broken)
+        and not (each.request_class == HTTP_ERROR and unknown.get(each.path, 0) == each.status)
+    ]
+    notes = {
+        "missing already before the change began, and not counted": list(broken),
+        "unavailable since they were first requested, and not counted": list(unknown),
+    }
+    return left, [f"{what}: {some_of(paths)}" for what, paths in notes.items() if paths]
+
+
+def _is_client_error(record: ClientRecord) -> bool:
+    return record.request_class == HTTP_ERROR and 400 <= (record.status or 0) < 500
 
 
 def some_of(paths: Sequence[str]) -> str:

@@ -46,6 +46,13 @@ BAD_CERTIFICATE = "SSLCertVerificationError"
 """The `error` of a request whose client did not accept the server's certificate."""
 ERROR_PAGE = "error-page"
 """The `error` of an answer that has a good status and shows an error, where earlier ones did not."""
+REJECTED = "rejected"
+"""The `error` of a response that has a good status and that browsers reject, where they accepted earlier ones."""
+
+_OPTIONAL_FIELDS = (
+    *("held_seconds", "server", "shape", "keeps", "sent_again", "imprint", "cached"),
+    *("values", "reading_limit", "is_baseline"),
+)
 
 
 @dataclasses.dataclass
@@ -102,6 +109,14 @@ class ClientRecord:
     """Hashes of a good answer, of its headers and its text, without what changes by itself. Not each has one."""
     cached: bool | None = None
     """True if the headers of the response say that a cache served it."""
+    values: str | None = None
+    """An entry for each of the shape's `keys`, joined by commas: a keyed hash of the value, or `=` and a value that is
+    safe to show, such as `=true`. It is empty where the value is expected to change. Not part of the shape, which many
+    records share."""
+    reading_limit: str | None = None
+    """The limit because of which a part of the response was not checked: see `reading_limits.py`."""
+    is_baseline: bool | None = None
+    """True for the first request for an asset of the first page, if it may have been sent after the change began."""
 
     @classmethod
     def from_json(cls, line: Mapping[str, Any]) -> ClientRecord:
@@ -115,7 +130,7 @@ class ClientRecord:
         """Return what is written as one line of `requests.jsonl`."""
         # Not dataclasses.asdict: its deep copy takes three times as long as the writing, and slows the load.
         fields = vars(self).copy()
-        for added in ("held_seconds", "server", "shape", "keeps", "sent_again", "imprint", "cached"):
+        for added in _OPTIONAL_FIELDS:
             if fields[added] is None:
                 # Not every version reads a record with a field that it does not know.
                 del fields[added]
@@ -170,7 +185,17 @@ class Shape:
     types: str = ""
     """What each of `keys` is: a letter of `TYPES`, or `-` where that is unknown or varies."""
     failure: str = ""
-    """Where JSON says that the request failed, such as `"success": false`."""
+    """How the body says that the request failed, such as `"success": false`."""
+    rejected: str = ""
+    """Why a browser would reject it, such as `redirects to itself`."""
+    is_cut_off: bool = False
+    """Whether the page lacks its `</html>`."""
+    signed_in: bool = False
+    """Whether the page offers to sign out, or the JSON says that the user is authenticated."""
+    signed_out: bool = False
+    """Whether the page offers to sign in, or the JSON says that the user is not authenticated."""
+    masked_signs: tuple[str, ...] = ()
+    """What `signs.py` recognised in the title, the location or a cookie's name only before they were masked."""
 
     @property
     def types_by_key(self) -> Mapping[str, str]:

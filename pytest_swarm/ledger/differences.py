@@ -3,53 +3,18 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cached_property
 
+from pytest_swarm.ledger import signs
 from pytest_swarm.ledger.client_record import ANSWERED, ERROR_PAGE, SIGNED_OUT, TYPES, ClientRecord, Shape
 
-_LOGIN = re.compile(
-    r"(?:^|[/._-])(?:log[-_]?(?:in|on)|sign[-_]?in|auth|authorize|oauth2?|sso|saml2?)(?=$|[/._?-])", re.IGNORECASE
-)
 _SIGNED_OUT_STATUSES = frozenset({401, 419})
-_SESSION = re.compile(
-    r"^(?!.*[cx]srf).*(?:sess|sid\b|auth|log(?:ged)?[-_]?in|user|remember|jwt|token|identity|account|basket|cart)",
-    re.IGNORECASE,
-)
-"""Names of cookies without which a user is somebody else."""
-_OF_BALANCER = re.compile(
-    r"(?:AWSALB|AWSELB|ARRAffinity|BIGip|__cf|GCLB|SERVER_?ID|ROUTE(?:ID)?$|INGRESSCOOKIE|STICKY|_[0-9a-f]{5}$).*",
-    re.IGNORECASE,
-)
-"""Names of cookies that lead to a task. Whoever asked an old one gets another."""
-_ERROR_TITLES = tuple(
-    re.compile(pattern, re.IGNORECASE)
-    for pattern in (
-        # A status, such as "502 Bad Gateway".
-        r"^\W*(?:error|http)?\W*[45]\d\d\b",
-        # Words of errors.
-        r"\b(?:error|exception|unavailable|not found)\b",
-        # Words of a pause.
-        r"\b(?:under|for|scheduled) maintenance\b",
-        r"\bbe (?:right )?back\b",
-        # "Maintenance" as the whole title, or as its part beside the site's name.
-        r"(?:^|\s[^\w\s&+]\s)\W*(?:(?:web)?site )?maintenance(?: mode| page)?\W*(?:$|\s[^\w\s&+]\s)",
-        # A server shows a folder where its page is missing.
-        r"^(?:index of|directory listing for) /",
-        # The page of a server that has no other yet.
-        r"^(?:welcome to nginx|caddy works|iis windows)\b|\bapache2? .*\bdefault page\b",
-    )
-)
-"""What a page is called that stands in for the service's own."""
-_ERROR_PLACE = re.compile(r"/(?:maintenance|unavailable|error)(?=$|[/._?-])", re.IGNORECASE)
-"""Where a redirect leads to such a page."""
 _NUMBER = re.compile(r"\d+")
 _LIST = re.compile(r"\[\]")
-_ERROR_KEYS = frozenset({"error", "errors", "exception"})
-_ENVELOPE = frozenset({"status", "code", "success", "ok", "message", "data", "meta"})
-"""Names that good answers and errors may have in common."""
 _MUCH = 3
 """How many times as large, or as small, an answer has to be."""
 _MUCH_BYTES = 200
@@ -65,6 +30,8 @@ class Difference:
     """Set if it is no good answer, whatever its status says."""
     is_of_cookies: bool = False
     """Whether only answers to requests with cookies could have it."""
+    is_of_data: bool = False
+    """Whether it is another value in the same JSON."""
 
 
 class Usual:
@@ -77,8 +44,10 @@ class Usual:
         self.smallest = min(each.body_bytes for each in records)
         self.largest = max(each.body_bytes for each in records)
         self._shapes = frozenset(each.shape for each in records if each.shape)
+        self._read = frozenset(each.shape for each in records if each.shape and not each.reading_limit)
+        """The shapes of the responses that were read completely."""
         self.was_signed_out = not _SIGNED_OUT_STATUSES.isdisjoint(self.statuses) or any(
-            each.asks_to_log_in or _LOGIN.search(each.location) for each in self._shapes
+            each.asks_to_log_in or _leads_to(each, signs.LOGIN) for each in self._shapes
         )
 
     @cached_property
@@ -105,12 +74,33 @@ class Usual:
 
     @cached_property
     def had_error_title(self) -> bool:
-        return any(_is_error_title(each.title) for each in self._shapes)
+        return any(signs.is_error_title(each.title) for each in self._shapes)
+
+    @cached_property
+    def masked_signs(self) -> frozenset[str]:
+        return frozenset(sign for each in self._shapes for sign in each.masked_signs)
+
+    @cached_property
+    def was_signed_in(self) -> bool:
+        """Whether every response showed a signed-in user."""
+        return all(each.signed_in for each in self._shapes)
+
+    @cached_property
+    def offered_sign_in(self) -> bool:
+        return any(each.signed_out for each in self._shapes)
+
+    @cached_property
+    def was_cut_off(self) -> bool:
+        return any(each.is_cut_off for each in self._shapes)
+
+    @cached_property
+    def error_members(self) -> frozenset[str]:
+        return frozenset(name for each in self._shapes for name in _error_members(each.keys or ()))
 
     @cached_property
     def names(self) -> frozenset[str]:
         """The names that were in the JSON of every answer."""
-        found = [frozenset(shape.keys or ()) for shape in self._shapes]
+        found = [frozenset(shape.keys or ()) for shape in self._read]
         return frozenset.intersection(*found) if found else frozenset()
 
     @cached_property
@@ -123,19 +113,19 @@ class Usual:
         return {name: min(kinds) for name, kinds in found.items() if len(kinds) == 1}
 
     @cached_property
-    def had_failure(self) -> bool:
-        return any(each.failure for each in self._shapes)
+    def failures(self) -> frozenset[str]:
+        return frozenset(each.failure for each in self._shapes)
 
 
 def difference(record: ClientRecord, usual: Usual) -> Difference | None:
     """The most telling difference. What follows from it is not told as well."""
     shape, status = record.shape, record.status or 0
     assert shape is not None
-    is_out = not usual.was_signed_out and (status in _SIGNED_OUT_STATUSES or bool(_LOGIN.search(shape.location)))
+    is_out = not usual.was_signed_out and (status in _SIGNED_OUT_STATUSES or _leads_to(shape, signs.LOGIN))
     if is_out or status not in usual.statuses or usual.location not in (None, shape.location):
         leads = f" to {shape.location}" if shape.location else ""
         was = " or ".join(map(str, sorted(usual.statuses))) + (f" to {usual.location}" if usual.location else "")
-        is_error = record.request_class == ANSWERED and _ERROR_PLACE.search(shape.location)
+        is_error = record.request_class == ANSWERED and _leads_to(shape, signs.ERROR_PLACE)
         error = SIGNED_OUT if is_out else ERROR_PAGE if is_error else ""
         return Difference(f"answers {status}{leads} instead of {was}", error)
     if record.request_class != ANSWERED:
@@ -147,17 +137,26 @@ def difference(record: ClientRecord, usual: Usual) -> Difference | None:
         or _of_page(shape, usual)
         or _of_type(shape, usual)
         or _of_failure(shape, usual)
+        or _of_session(shape, usual)
         or _of_names(shape, usual)
         or _of_title(shape, usual)
+        or _of_end(shape, usual)
         or _of_size(record.body_bytes, shape, usual)
     )
 
 
+def _leads_to(shape: Shape, sign: str) -> bool:
+    return bool(shape.location) and (sign in shape.masked_signs or sign in signs.signs_of_location(shape.location))
+
+
 def _of_cookies(shape: Shape, usual: Usual) -> Difference | None:
-    replaced = {name for name in shape.replaced_cookies if not _OF_BALANCER.match(name)} - usual.replaced_cookies
+    replaced = {name for name in shape.replaced_cookies if not signs.is_balancer_cookie(name)}
+    replaced -= usual.replaced_cookies
     if not replaced:
         return None
-    session = min(filter(_SESSION.search, replaced), default="")
+    session = min(filter(signs.is_session_cookie, replaced), default="")
+    if not session and _has_new_sign(shape, usual, signs.SESSION_COOKIE):
+        session = min(replaced)
     what = f'replaces the cookie "{session or min(replaced)}"'
     return Difference(what, SIGNED_OUT if session else "", is_of_cookies=True)
 
@@ -167,9 +166,29 @@ def _of_page(shape: Shape, usual: Usual) -> Difference | None:
         # A page that is still there may have got a corner for the login.
         is_same_page = bool(shape.title) and _title_of(shape) in usual.titles
         return Difference("asks for a password", "" if is_same_page else SIGNED_OUT)
-    if _is_error_title(shape.title) and not usual.had_error_title:
+    is_error = signs.is_error_title(shape.title) or _has_new_sign(shape, usual, signs.ERROR_TITLE)
+    if is_error and not usual.had_error_title:
         return Difference(f'shows "{shape.title}"', ERROR_PAGE)
     return None
+
+
+def _has_new_sign(shape: Shape, usual: Usual, sign: str) -> bool:
+    return sign in shape.masked_signs and sign not in usual.masked_signs
+
+
+def _of_session(shape: Shape, usual: Usual) -> Difference | None:
+    """An application may forget a session, keep its cookie, and show the page for anonymous users."""
+    if shape.signed_in or not shape.signed_out or not usual.was_signed_in:
+        return None
+    if usual.offered_sign_in:
+        # A redesign may have moved the control into a script.
+        return Difference("no longer offers to sign out")
+    return Difference("shows an anonymous user instead of a signed-in one", SIGNED_OUT)
+
+
+def _of_end(shape: Shape, usual: Usual) -> Difference | None:
+    """It is no loss by itself, because minifiers omit the end tag, too."""
+    return Difference("ends without </html>") if shape.is_cut_off and not usual.was_cut_off else None
 
 
 def _of_type(shape: Shape, usual: Usual) -> Difference | None:
@@ -182,19 +201,30 @@ def _of_type(shape: Shape, usual: Usual) -> Difference | None:
 
 
 def _of_failure(shape: Shape, usual: Usual) -> Difference | None:
-    return Difference(f"says {shape.failure}", ERROR_PAGE) if shape.failure and not usual.had_failure else None
+    is_new = shape.failure and shape.failure not in usual.failures
+    return Difference(f"says {shape.failure}", ERROR_PAGE) if is_new else None
 
 
 def _of_names(shape: Shape, usual: Usual) -> Difference | None:
     if shape.keys is None:
         return None
     names = frozenset(shape.keys)
-    lost = {each for each in usual.names - names - _ERROR_KEYS if not _may_be_empty(each, names)}
-    if not lost:
-        return _of_lists(shape, usual) or _of_values(shape, usual)
-    left = {each for each in usual.names & names - _ENVELOPE if not _is_around(each, lost)}
-    is_error = not left and not _ERROR_KEYS.isdisjoint(names - usual.names)
-    return Difference(f"lacks {_outermost(lost)} in its JSON", ERROR_PAGE if is_error else "")
+    gone = usual.names - names - usual.error_members
+    if errors := _error_members(shape.keys) - usual.error_members:
+        # Beside complete data, an error member may be a warning.
+        is_null = any(kind == "-" and usual.types.get(name) in TYPES for name, kind in shape.types_by_key.items())
+        if is_null or any("*" not in each for each in gone):
+            return Difference(f"has {_outermost(errors)} in its JSON, and lacks data", ERROR_PAGE)
+    if lost := {each for each in gone if not _may_be_empty(each, names)}:
+        return Difference(f"lacks {_outermost(lost)} in its JSON")
+    if errors:
+        return Difference(f"has {_outermost(errors)} in its JSON")
+    return _of_lists(shape, usual) or _of_values(shape, usual)
+
+
+@functools.lru_cache(maxsize=256)
+def _error_members(names: tuple[str, ...]) -> frozenset[str]:
+    return frozenset(each for each in names if each.rpartition(".")[2].lower() in signs.ERROR_MEMBERS)
 
 
 def _may_be_empty(name: str, names: Collection[str]) -> bool:
@@ -238,9 +268,13 @@ def _is_around(name: str, others: Iterable[str]) -> bool:
 
 def _outermost(lost: Collection[str]) -> str:
     """Name the first ones. What is in them is lost with them."""
-    outer = sorted(each for each in lost if not any(_is_around(other, [each]) for other in lost))
-    more = f" and {len(outer) - _NAMES_SHOWN} more" if len(outer) > _NAMES_SHOWN else ""
-    return ", ".join(f'"{each}"' for each in outer[:_NAMES_SHOWN]) + more
+    return first_names(sorted(each for each in lost if not any(_is_around(other, [each]) for other in lost)))
+
+
+def first_names(names: Sequence[str]) -> str:
+    """Quote the first names, and count the others."""
+    more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
+    return ", ".join(f'"{each}"' for each in names[:_NAMES_SHOWN]) + more
 
 
 def _of_title(shape: Shape, usual: Usual) -> Difference | None:
@@ -258,10 +292,6 @@ def _of_size(size: int, shape: Shape, usual: Usual) -> Difference | None:
     if _MUCH * size + _MUCH_BYTES < usual.smallest:
         return Difference("is less than a third as large as before")
     return None
-
-
-def _is_error_title(title: str) -> bool:
-    return any(pattern.search(title) for pattern in _ERROR_TITLES)
 
 
 def _title_of(shape: Shape) -> str:

@@ -17,6 +17,7 @@ from pytest_swarm.ledger.client_record import (
     MISSING_FILE,
     MISSING_OLD_FILE,
     REFUSED,
+    REJECTED,
     RESET,
     SIGNED_OUT,
     TIMED_OUT,
@@ -68,6 +69,7 @@ _IN_WORDS = {
     "http-error-missing-old-file": "a file of the page from before was gone",
     "http-error-signed-out": "signed out",
     "http-error-error-page": "an error page with a good status",
+    "http-error-rejected": "browsers reject the response",
     "http-error-unversioned": "something else than the service answered",
 }
 _STATUS = f"{HTTP_ERROR}-"
@@ -125,7 +127,7 @@ def _http_error(record: ClientRecord) -> str:
         return "bad-certificate" if record.error == BAD_CERTIFICATE else "not-http"
     if record.error and record.error.startswith(GRPC_STATUS):
         return record.error
-    if record.error in (WITHOUT_TEXT, MISSING_FILE, MISSING_OLD_FILE, SIGNED_OUT, ERROR_PAGE):
+    if record.error in (WITHOUT_TEXT, MISSING_FILE, MISSING_OLD_FILE, SIGNED_OUT, ERROR_PAGE, REJECTED):
         return record.error
     # An answer with a good status is lost only if the ledger found no version in it.
     is_unversioned = record.error == UNVERSIONED or (record.error is None and 200 <= record.status < 300)

@@ -3,7 +3,7 @@
 Each request is in one class. The client decides which, with these exceptions:
 
 - An answer that does not name its version is an http-error if others do: something else than the service sent it.
-- So is one that asks for a login or shows an error, if those before the change did not.
+- So is one that asks for a login, shows an error or is rejected by browsers, if those before the change did not.
 - A request that was answered, but that the service finished twice, is a duplicate.
 
 Counts are integers. Nothing is rounded into a percentage.
@@ -30,6 +30,8 @@ from pytest_swarm.ledger.client_record import (
 from pytest_swarm.ledger.entry import FINISHED, RECEIVED, Entry, ServerEvent
 from pytest_swarm.ledger.kinds import UNVERSIONED, said
 from pytest_swarm.ledger.phases import Phase, phase_at
+from pytest_swarm.ledger.reading_limits import limit_notes
+from pytest_swarm.ledger.rejections import rejection_notes
 from pytest_swarm.ledger.tracks import TaskPlace
 from pytest_swarm.ledger.websockets import WebSockets
 
@@ -75,6 +77,8 @@ class Ledger:
     """What is to be said of files that were missing already before the change. Requests for them are left out."""
     untouched_until: float = -math.inf
     """Until when surely nothing was changed, in seconds since the epoch. A test may change something at any time."""
+    caveats: tuple[str, ...] = ()
+    """What was not checked because of a limit, and what browsers rejected already before the change."""
 
     @property
     def began(self) -> float:
@@ -296,7 +300,10 @@ def balance(
     counts = Counter(entry.request_class for entry in entries)
     _check_balance(entries, counts, requested)
     classes = {name: counts[name] for name in CLASSES}
-    return Ledger(entries, tuple(phases), requested, classes, changes=changes, broken_links=tuple(broken_links))
+    caveats = (*limit_notes(each.reading_limit for each in records), *rejection_notes(counted, began))
+    return Ledger(
+        entries, tuple(phases), requested, classes, changes=changes, broken_links=tuple(broken_links), caveats=caveats
+    )
 
 
 def _judge_versions(records: Sequence[ClientRecord]) -> Iterable[ClientRecord]:

@@ -7,7 +7,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 
-from pytest_swarm.ledger.client_record import ERROR_PAGE
+from pytest_swarm.ledger.client_record import ERROR_PAGE, REJECTED
 from pytest_swarm.ledger.entry import Entry
 from pytest_swarm.ledger.kinds import times
 from pytest_swarm.ledger.placeholders import path_without_ids
@@ -82,7 +82,7 @@ def _what(members: Sequence[Entry]) -> str:
 
 def _said(entry: Entry) -> str:
     record = entry.record
-    if record.error == ERROR_PAGE:
+    if record.error in (ERROR_PAGE, REJECTED):
         # With a good status, none of its words are kept: this says how it was known.
         return f" ({record.detail})"
     return f', "{record.shape.first_words}"' if record.shape and record.shape.first_words else ""

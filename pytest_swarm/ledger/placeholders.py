@@ -43,12 +43,27 @@ _QUERY = re.compile(rf"""( (?<![\w/]) / [^\s?\#"<>]* ) [?\#] {_REST}""", re.VERB
 _PARAMETERS = re.compile(rf"""(?: \? | (?<!&)\# ) (?= [^\s?=&'"<>]+= ) {_REST}""", re.VERBOSE)
 """A query that stands behind anything else, such as a path without its first slash."""
 _FRAGMENT = re.compile(r"((?:\w+:/)?/[^#]*)(?<!\s)#.*", re.DOTALL)
+_LOCATION_READ = 2000
+_ORIGIN = re.compile(r"(?:[a-zA-Z][\w+.-]*:)?//[^/;]*")
+_PATH_PARAMETER = re.compile(r";[^/]*")
+_TOKEN_SEGMENT = re.compile(
+    r"%40|\beyJ|(?<![^\W_])(?=[a-z]*\d)[a-z\d]{16}|(?-i:(?:[a-z]{1,4}[A-Z]{1,4}){5})", re.IGNORECASE
+)
+"""An encoded e-mail address, or a token that has dots or no digits."""
 
 
 @functools.lru_cache(maxsize=4096)
 def path_without_ids(path: str) -> str:
     """Return what `/orders/17` and `/orders/18` have in common: `/orders/*`."""
     return "/".join("*" if _ID.fullmatch(part) else part for part in path.split("/"))
+
+
+def location_without_secrets(location: str) -> str:
+    """Return the target of a redirect without its query, its ids and tokens, and parameters such as `;jsessionid`."""
+    url = url_without_secrets(location[:_LOCATION_READ])
+    origin = found[0] if (found := _ORIGIN.match(url)) else ""
+    parts = _PATH_PARAMETER.sub("", url.removeprefix(origin)).split("/")
+    return origin + "/".join("*" if _ID.fullmatch(part) or _TOKEN_SEGMENT.search(part) else part for part in parts)
 
 
 def text_without_secrets(text: str) -> str:

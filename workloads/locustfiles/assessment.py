@@ -6,18 +6,23 @@ import dataclasses
 import http.client
 import re
 from collections.abc import Iterable, Mapping
+from typing import AnyStr
 
 from pytest_swarm.ledger.client_record import ANSWERED, HTTP_ERROR, TRUNCATED, WITHOUT_END, WITHOUT_TEXT, ClientRecord
 from pytest_swarm.ledger.masking import Mask, printable
-from pytest_swarm.ledger.placeholders import url_without_secrets
+from pytest_swarm.ledger.reading_limits import SAMPLED
+from workloads.locustfiles.browser_rules import cors_fault, redirect_fault
+from workloads.locustfiles.content import Body, Recent
+from workloads.locustfiles.imprints import Imprints
 from workloads.locustfiles.request import Request
-from workloads.locustfiles.shapes import Imprints, shape_of
+from workloads.locustfiles.server_text import safe_location
+from workloads.locustfiles.shapes import describe
 
 UNEXPECTED_STATUS = "unexpected-status"
 """The `error` of a complete response whose status is not one of the expected."""
 
-_LOCATION_SHOWN = 200
 _TEXT_SHOWN = 80
+_NAME_SHOWN = 200
 _HELD = re.compile(r"(?:^|,)\s*held\s*;\s*dur=([0-9]{1,9}(?:\.[0-9]+)?)")
 _CACHE_HEADER = re.compile(r"(?:[\w-]+-)?cache(?:-status)?", re.IGNORECASE)
 """Such as X-Cache, CF-Cache-Status and X-Proxy-Cache."""
@@ -25,6 +30,8 @@ _CACHE_HIT = re.compile(r"(?<![a-z])(?:hit|stale|updating)(?![a-z])", re.IGNOREC
 _STANDARD_HIT = re.compile(r";\s*hit(?:=\?1)?\s*(?:[;,]|$)")
 """The parameter of Cache-Status (RFC 9211). There, `fwd=stale` means that the origin was asked."""
 _IMPRINTS = Imprints()
+_SEARCHES = Recent[bool]()
+_PARTIAL_CONTENT = 206
 
 
 @dataclasses.dataclass(frozen=True)
@@ -46,12 +53,22 @@ class Response:
     had_cookies: bool = False
     """Whether the request sent any cookie."""
 
+    @property
+    def cookie(self) -> str:
+        """The Cookie header of the request."""
+        return next((value for name, value in self.request_headers.items() if name.lower() == "cookie"), "")
+
+    def open_body(self) -> Body:
+        # A range of a compressed body cannot be decompressed.
+        encodings = self.headers.get_all("Content-Encoding", []) if self.status != _PARTIAL_CONTENT else []
+        return Body(self.body, self.headers.get("Content-Type", ""), ",".join(encodings), is_complete=self.is_complete)
+
 
 def assess_head(record: ClientRecord, headers: http.client.HTTPMessage, mask: Mask) -> None:
     """Record which server responded. The body may still fail to arrive."""
     version, task = headers.get("X-Version"), headers.get("X-Task")
-    record.version = version and printable(mask(version))
-    record.task = task and printable(mask(task))
+    record.version = version and printable(mask(version))[:_NAME_SHOWN]
+    record.task = task and printable(mask(task))[:_NAME_SHOWN]
     record.held_seconds = held_seconds(headers.get_all("Server-Timing", []))
     servers = " ".join(filter(None, (headers.get("Via"), headers.get("Server"))))
     record.server = printable(mask(servers))[:_TEXT_SHOWN] or None
@@ -68,47 +85,80 @@ def _says_cached(name: str, value: str) -> bool:
 
 def assess(record: ClientRecord, response: Response, request: Request) -> None:
     """Record the class of a response, and its shape."""
-    _classify(record, response, request)
-    headers = response.headers
-    encoding = headers.get("Content-Encoding", "")
-    record.body_bytes = len(response.body)
-    record.shape = shape_of(
-        headers.get("Content-Type", ""),
-        encoding,
+    body, headers = response.open_body(), response.headers
+    _classify(record, response, body, request)
+    is_good = record.request_class == ANSWERED
+    found = describe(
+        body,
         headers.get("Location", ""),
-        response.body,
         response.replaced_cookies,
-        is_good=record.request_class == ANSWERED,
+        is_good=is_good,
         had_cookies=response.had_cookies,
+        mask=request.mask,
     )
-    if record.request_class == ANSWERED:
-        record.imprint = _IMPRINTS.of(headers.items(), encoding, response.body)
+    record.body_bytes = len(response.body)
+    record.shape, record.reading_limit = found.shape, found.reading_limit or None
+    if is_good:
+        record.values = found.values or None
+        record.imprint = _IMPRINTS.of(headers.items(), body.encoding, response.body)
+        if not found.shape.rejected and (fault := _browser_fault(record, response, request)):
+            record.shape = dataclasses.replace(found.shape, rejected=fault)
 
 
-def _classify(record: ClientRecord, response: Response, request: Request) -> None:
-    status, body = response.status, response.body
-    if status in request.expect and not _ends(body, encoded(request.until, response.headers)):
+def _classify(record: ClientRecord, response: Response, body: Body, request: Request) -> None:
+    status = response.status
+    if status in request.expect and not _has_text(response, body, request.until, at_end=True):
         # Valid HTTP: a server that shuts down may end its streams like this.
         record.request_class, record.error = TRUNCATED, WITHOUT_END
         record.detail = f"status {status}, ended without {_shortened(request.until)}"
         return
-    if status in request.expect and encoded(request.contains, response.headers) in body:
+    if status in request.expect and _has_text(response, body, request.contains, at_end=False):
         record.request_class = ANSWERED
     elif status in request.expect:
         record.request_class, record.error = HTTP_ERROR, WITHOUT_TEXT
         record.detail = f"status {status}, without {_shortened(request.contains)}"
     else:
         record.request_class, record.error = HTTP_ERROR, UNEXPECTED_STATUS
-        location = url_without_secrets(response.headers.get("Location", ""))[:_LOCATION_SHOWN]
+        location = safe_location(response.headers.get("Location", ""), request.mask)
         record.detail = f"status {status}" + (f" to {location}" if location else "")
     record.stage = "done"
+
+
+def _has_text(response: Response, body: Body, text: str, *, at_end: bool) -> bool:
+    """Whether the body contains the text, or ends with it. The text may be in a part beyond the reading limit."""
+    if not text:
+        return True
+    literal = encoded(text, response.headers)
+    if not body.encoding and _has(body.raw, literal, at_end):
+        return True
+    key = (body.key, text, at_end)
+    if (known := _SEARCHES.get(key)) is not None:
+        return known
+    content = body.content(is_required=True)
+    is_found = not content.is_whole or _has(content.data, literal, at_end)
+    is_found = is_found or _has(body.text(content.data), text, at_end)
+    return is_found if content.limit == SAMPLED else _SEARCHES.keep(key, is_found)
+
+
+def _has(content: AnyStr, text: AnyStr, at_end: bool) -> bool:
+    return content.rstrip().endswith(text.rstrip()) if at_end else text in content
+
+
+def _browser_fault(record: ClientRecord, response: Response, request: Request) -> str:
+    # The user's own headers: a cookie that the client has kept does not say that the page sends credentials.
+    sent = {name.lower(): value for name, value in request.headers.items()}
+    url = f"{request.scheme}://{sent.get('host', record.target)}{response.path}"
+    exchange = (response.status, response.headers)
+    return redirect_fault(url, response.method, *exchange, response.cookie) or cors_fault(
+        url, response.method, sent, *exchange
+    )
 
 
 def encoded(text: str, headers: http.client.HTTPMessage) -> bytes:
     """Return the text as it would appear in the body of a response with these headers."""
     try:
         return text.encode(headers.get_content_charset("utf-8"))
-    except (LookupError, UnicodeEncodeError):
+    except (LookupError, ValueError):
         return text.encode()
 
 
@@ -118,10 +168,6 @@ def held_seconds(lines: Iterable[str]) -> float | None:
     A response that passed through two ingresses has two of them.
     """
     return sum(float(found) for line in lines for found in _HELD.findall(line)) / 1000 or None
-
-
-def _ends(body: bytes, end: bytes) -> bool:
-    return not end or body.rstrip().endswith(end.rstrip())
 
 
 def _shortened(text: str) -> str:

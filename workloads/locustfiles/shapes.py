@@ -1,238 +1,194 @@
-"""Describes an answer by its shape, such as its type, its title and the names in its JSON, and by an imprint.
-
-An imprint has hashes of what only a new version changes: the text without what changes by itself, and a few headers.
-Whoever reads the records can see that answers have changed, and not what they say.
-"""
+"""Describes a response by its shape, such as its media type, its title and the names in its JSON."""
 
 from __future__ import annotations
 
-import contextlib
-import functools
-import hashlib
+import dataclasses
 import html
 import json
-import os
-import random
 import re
-import time
-from collections import defaultdict
-from collections.abc import Iterable, Iterator
-from typing import Any
 
 from pytest_swarm.ledger.client_record import Shape
-from pytest_swarm.ledger.placeholders import (
-    path_without_ids,
-    text_without_secrets,
-    url_without_secrets,
-    without_secrets,
+from pytest_swarm.ledger.masking import Mask
+from pytest_swarm.ledger.placeholders import url_without_secrets
+from pytest_swarm.ledger.reading_limits import (
+    ALWAYS_READ_BYTES,
+    LARGE_JSON,
+    LARGE_PAGE,
+    MOST_JSON_BYTES,
+    MOST_PAGE_BYTES,
+    SAMPLED,
 )
-from workloads.locustfiles.page_files import text_of
+from pytest_swarm.ledger.signs import (
+    ERROR_TITLE,
+    FAILURE_WORDS,
+    SESSION_COOKIE,
+    is_error_title,
+    is_session_cookie,
+    signs_of_location,
+)
+from workloads.locustfiles.content import ALLOWANCE, Body, Content, Recent
+from workloads.locustfiles.json_shape import error_in, json_shape
+from workloads.locustfiles.page_shape import error_in_page, is_cut_off, session_controls
+from workloads.locustfiles.server_text import safe_location, safe_media_type, safe_name, safe_text
 
-_BYTES_READ = 256 * 1024
-"""Of longer answers only the type is told: to read them all would slow the load."""
+UNDECODABLE = "cannot be decoded as its Content-Encoding says"
+
 _PAGE_READ = 64 * 1024
-_TEXT_SHOWN = 100
 _LINE_READ = 1000
-"""To look for secrets in a line takes time."""
-_LOCATION_SHOWN = 200
-_MOST_KEYS = 200
-_ITEMS_READ = 5
-"""Of a list: its elements are mostly alike."""
-_DEPTH = 4
-_ALIKE_MEMBERS = 4
-"""So many members with the same names in them are a table, and their own names are data."""
-_KEY = re.compile(r"[@$]?[^\W\d][\w$:-]*")
-"""What a program calls a member. Dates, numbers and addresses are data."""
-_KEY_DIGITS = 3
-_EMPTY_ERRORS = frozenset({"error", "errors", "exception"})
-_TYPES = {int: "n", float: "n", str: "s", list: "l", dict: "o"}
-_SAYS_ERROR = ("message", "error", "errors", "detail", "title", "msg", "reason", "description", "error_description")
-"""The members in which an answer says what went wrong. Others may have what belongs to a person."""
-
+_SHORT_BYTES = 200
+_JSON_COST = 4
+"""Parsing JSON takes about so many times as long as searching a page."""
+_MOST_COOKIES = 50
 _TITLE = re.compile(r"<title[^>]{0,200}>([^<]*)", re.IGNORECASE)
 _FATAL = re.compile(r"<b>((?:fatal|parse) error)</b>:", re.IGNORECASE)
 """PHP writes this into a page that has begun, or where errors are displayed. The status stays good."""
 _PASSWORD = re.compile(r"<input\b[^>]{0,500}?\btype\s*=\s*[\"']?password\b", re.IGNORECASE)
-_TAG = re.compile(r"<(script|style)\b.*?(?:</\1\s*>|\Z)|<[^>]{0,2000}>", re.IGNORECASE | re.DOTALL)
+_TAG = re.compile(r"<(script|style)\b.*?(?:</\1\s*>|\Z)|<[^<>]{0,2000}>", re.IGNORECASE | re.DOTALL)
+_FIRST_WORD = re.compile(rb"\s*([a-z_]+)(?:\s*\Z|[:!.])")
 _TRACEBACK = "Traceback (most recent call last)"
-
-_HASH_KEY = os.urandom(16)
-"""Nobody can try out what a hash stands for."""
-_HASH_BYTES = 4
-_LONGEST_PAUSE_SECONDS = 0.08
-_ENDS_READ = 8 * 1024
-"""Of a long text, what it begins and ends with: there its files and its version are named."""
-_SHORT = 64
-"""So short a text may be no more than a number."""
-_TELLING = re.compile(
-    r"version|revision|commit|build|release|deploy|last-modified|served-by|instance|hostname|powered-by", re.IGNORECASE
-)
-"""Names of headers that a new version or a new server changes."""
-_WORD = re.compile(r"(?:version|build|release|revision)\W{1,6}[\w.-]+|[\w./+-]+(?:\?[\w.=-]+)?", re.IGNORECASE)
-_VERSION = re.compile(r"\b(?:version|build|release|revision)\W", re.IGNORECASE)
-_FILE = re.compile(r"\.(?:js|mjs|css)(?:\?|$)")
-_TOKEN_LENGTH = 16
+_NO_MASK = Mask()
 
 
-@functools.lru_cache(maxsize=32)
+@dataclasses.dataclass(frozen=True)
+class Description:
+    """The fields of `ClientRecord` with the same names."""
+
+    shape: Shape
+    values: str = ""
+    reading_limit: str = ""
+
+
+_RECENT = Recent[Description]()
+
+
 def shape_of(
-    media_type: str,
-    encoding: str,
+    media_type: str, encoding: str, location: str, body: bytes, *, is_good: bool = True, mask: Mask = _NO_MASK
+) -> Shape:
+    """Return the shape of a response, from its Content-Type, Content-Encoding and Location, and its body."""
+    return describe(Body(body, media_type, encoding), location, is_good=is_good, mask=mask).shape
+
+
+def describe(
+    body: Body,
     location: str,
-    body: bytes,
     replaced_cookies: tuple[str, ...] = (),
     *,
-    is_good: bool = True,
+    is_good: bool,
     had_cookies: bool = False,
-) -> Shape:
-    """Return the shape of an answer, from its headers `Content-Type`, `Content-Encoding` and `Location` and its body.
-
-    Most answers to the same question are alike, so the last ones are remembered.
-    """
-    plain_type = media_type.partition(";")[0].strip().lower()
-    is_page, is_json = "html" in plain_type, plain_type.endswith("json")
-    is_read = len(body) <= _BYTES_READ and (is_page or is_json or not is_good)
-    text = text_of(body, encoding) if is_read else ""
-    page = text[:_PAGE_READ] if is_page else ""
-    title = _FATAL.search(page) or _TITLE.search(page)
-    keys, types, failure = _json_shape(text) if is_json and text else (None, "", "")
-    return Shape(
-        media_type=plain_type,
-        location=path_without_ids(url_without_secrets(location))[:_LOCATION_SHOWN],
-        title=_shortened(html.unescape(title[1])) if title else "",
-        asks_to_log_in=_PASSWORD.search(page) is not None,
-        keys=keys,
-        types=types,
-        failure=failure,
-        replaced_cookies=replaced_cookies,
+    mask: Mask,
+) -> Description:
+    """Describe a response. All text in the result is masked and printable."""
+    key = (body.key, location, replaced_cookies, is_good, had_cookies, mask)
+    if known := _RECENT.get(key):
+        return known
+    found = _of_body(body, is_good, mask)
+    shown = safe_location(location, mask) if location else ""
+    cookies = {name: safe_name(name, mask) for name in replaced_cookies[:_MOST_COOKIES]}
+    hidden = signs_of_location(url_without_secrets(location[:_LINE_READ])) - signs_of_location(shown)
+    if any(name != safe and is_session_cookie(name) for name, safe in cookies.items()):
+        hidden.add(SESSION_COOKIE)
+    shape = dataclasses.replace(
+        found.shape,
+        media_type=safe_media_type(body.content_type, mask),
+        location=shown,
+        replaced_cookies=tuple(cookies.values()),
         had_cookies=had_cookies,
-        first_words="" if is_good else _first_words(text, is_json=is_json),
+        masked_signs=(*found.shape.masked_signs, *sorted(hidden)),
+    )
+    found = dataclasses.replace(found, shape=shape)
+    return found if found.reading_limit == SAMPLED else _RECENT.keep(key, found)
+
+
+def _of_body(body: Body, is_good: bool, mask: Mask) -> Description:
+    plain_type = body.content_type.partition(";")[0].strip().lower()
+    is_page, is_json = "html" in plain_type, plain_type.endswith("json")
+    # Other bodies are read only to see that they can be decompressed.
+    content = body.content() if is_page or is_json or body.encoding else body.start
+    if is_page and len(content.data) > MOST_PAGE_BYTES and not content.limit:
+        content = dataclasses.replace(content, limit=LARGE_PAGE)
+    found = _of_json(body, content, is_good, mask) if is_json else None
+    if found is None:
+        shape = _of_page(body, content, mask) if is_page else Shape()
+        shape = dataclasses.replace(
+            shape,
+            failure=shape.failure or _failure_in_text(content.data),
+            first_words="" if is_good else _first_words(_start_of(body, content, mask), mask),
+        )
+        found = Description(shape, reading_limit=content.limit)
+    if content.is_corrupt and is_good:
+        return dataclasses.replace(found, shape=dataclasses.replace(found.shape, rejected=UNDECODABLE))
+    return found
+
+
+def _of_json(body: Body, content: Content, is_good: bool, mask: Mask) -> Description | None:
+    """None if the body is not JSON after all."""
+    size = len(content.data)
+    if content.limit or size > MOST_JSON_BYTES:
+        return Description(Shape(), reading_limit=content.limit or LARGE_JSON)
+    if size > ALWAYS_READ_BYTES:
+        ALLOWANCE.spend(_JSON_COST * size)
+    try:
+        document = json.loads(body.text(content.data))
+        found = json_shape(document, mask)
+        first_words = "" if is_good else safe_text(error_in(document), mask)
+    except (ValueError, RecursionError):
+        return None
+    shape = Shape(
+        keys=found.keys,
+        types=found.types,
+        failure=found.failure,
+        first_words=first_words,
+        signed_in=found.signed_in is True,
+        signed_out=found.signed_in is False,
+    )
+    return Description(shape, found.values)
+
+
+def _of_page(body: Body, content: Content, mask: Mask) -> Shape:
+    page = _start_of(body, content, mask)
+    found = _FATAL.search(page) or _TITLE.search(page)
+    raw_title = found[1] if found else ""
+    title = safe_text(raw_title, mask, is_html=True)
+    is_hidden = (
+        title != raw_title
+        and is_error_title(safe_text(raw_title, _NO_MASK, is_html=True))
+        and not is_error_title(title)
+    )
+    data = content.data
+    if content.limit and len(data) > ALWAYS_READ_BYTES + _PAGE_READ:
+        # Rendering stops at an error, so most errors are at the end.
+        data = data[:ALWAYS_READ_BYTES] + (data[-_PAGE_READ:] if content.is_whole else b"")
+    lower = (body.text(data).encode() if body.charset.startswith(("utf-16", "utf-32")) else data).lower()
+    # Only in the part that is always read: a control must not vanish because a response was sampled.
+    offers_sign_in, offers_sign_out = session_controls(lower[:ALWAYS_READ_BYTES])
+    return Shape(
+        title=title,
+        asks_to_log_in=_PASSWORD.search(page) is not None,
+        failure=error_in_page(lower),
+        is_cut_off=content.is_whole and is_cut_off(lower),
+        signed_in=offers_sign_out,
+        signed_out=offers_sign_in,
+        masked_signs=(ERROR_TITLE,) if is_hidden else (),
     )
 
 
-def _shortened(text: str) -> str:
-    plain = " ".join(text_without_secrets(without_secrets(text[:_LINE_READ])).split())
-    return plain if len(plain) <= _TEXT_SHOWN else f"{plain[:_TEXT_SHOWN]}..."
+def _start_of(body: Body, content: Content, mask: Mask) -> str:
+    # The text is split at tags and lines before it is masked, which would split these values, too.
+    spanning = Mask(tuple(each for each in mask.values if "<" in each or "\n" in each))
+    return spanning(body.text(content.data[:_PAGE_READ]))
 
 
-def _first_words(text: str, *, is_json: bool) -> str:
-    """The first line that says something; of a traceback the last, which names the error."""
-    if is_json:
-        with contextlib.suppress(ValueError, RecursionError):
-            return _shortened(_error_in(json.loads(text)))
-    plain = html.unescape(_TAG.sub("\n", text[:_PAGE_READ])) if "<" in text else text[:_PAGE_READ]
-    lines = [line.strip() for line in plain.splitlines() if line.strip()]
+def _failure_in_text(data: bytes) -> str:
+    """A health endpoint may return a single word, such as `unhealthy` or `ERROR: no database`."""
+    first = _FIRST_WORD.match(data.lower()) if len(data) <= _SHORT_BYTES else None
+    return f'"{first[1].decode()}"' if first and first[1].decode() in FAILURE_WORDS else ""
+
+
+def _first_words(text: str, mask: Mask) -> str:
+    """The first line with text; of a traceback the last, which names the error."""
+    is_html = "<" in text
+    lines = [line.strip() for line in (_TAG.sub("\n", text) if is_html else text).split("\n")]
+    lines = [line for line in lines if line and ("&" not in line or html.unescape(line).strip())]
     if not lines:
         return ""
-    return _shortened(lines[-1] if _TRACEBACK in lines[0] else lines[0])
-
-
-def _error_in(value: Any) -> str:
-    if isinstance(value, str):
-        return value
-    if isinstance(value, list):
-        return _error_in(value[0]) if value else ""
-    members = (value[name] for name in _SAYS_ERROR if name in value) if isinstance(value, dict) else ()
-    return next(filter(None, map(_error_in, members)), "")
-
-
-def _json_shape(text: str) -> tuple[tuple[str, ...] | None, str, str]:
-    """The `keys`, `types` and `failure` of a shape. No keys if this is no JSON, or so many that they must be data."""
-    types: dict[str, set[str]] = defaultdict(set)
-    try:
-        answer = json.loads(text)
-        for name, member in _members(answer, "", _DEPTH):
-            # An empty list may stand for an empty object.
-            types[name].update(_TYPES.get(type(member), "") if member or member == 0 else "")
-    except (ValueError, RecursionError):
-        return None, "", ""
-    if len(types) > _MOST_KEYS:
-        return None, "", _failure_in(answer)
-    keys = tuple(sorted(types))
-    return keys, "".join(min(types[key]) if len(types[key]) == 1 else "-" for key in keys), _failure_in(answer)
-
-
-def _failure_in(answer: Any) -> str:
-    """Where an answer says so, whatever its status."""
-    if not isinstance(answer, dict):
-        return ""
-    said = [f'"{name}": false' for name in ("success", "ok") if answer.get(name) is False]
-    said += [f'"status": "{word}"' for word in ("error", "fail") if answer.get("status") == word]
-    return next(iter(said), "")
-
-
-def _members(value: Any, prefix: str, depth: int) -> Iterator[tuple[str, Any]]:
-    """All members with their names."""
-    if not depth:
-        return
-    if isinstance(value, dict):
-        is_table = _is_table(value)
-        for name, member in value.items():
-            if not member and name in _EMPTY_ERRORS:
-                # It says that there was none.
-                continue
-            shown = "*" if is_table or _is_data(name) else name
-            path = f"{prefix}.{shown}" if prefix else shown
-            yield path, member
-            yield from _members(member, path, depth - 1)
-    elif isinstance(value, list):
-        for each in value[:_ITEMS_READ]:
-            yield from _members(each, f"{prefix}[]", depth)
-
-
-def _is_table(value: dict[str, Any]) -> bool:
-    """Whether the members are things of one kind, such as an order for each number."""
-    rows = list(value.values())
-    return len(rows) >= _ALIKE_MEMBERS and all(isinstance(row, dict) and row.keys() == rows[0].keys() for row in rows)
-
-
-def _is_data(name: str) -> bool:
-    return not _KEY.fullmatch(name) or sum(map(str.isdigit, name)) > _KEY_DIGITS
-
-
-class Imprints:
-    """Makes imprints, but not of each answer: to read many long ones would slow the load."""
-
-    def __init__(self) -> None:
-        self._next = 0.0
-
-    def of(self, headers: Iterable[tuple[str, str]], encoding: str, body: bytes) -> str | None:
-        """The imprint of an answer, None if it is not its turn."""
-        now = time.monotonic()
-        if now < self._next:
-            return None
-        # By chance: servers that take turns must all have theirs.
-        self._next = now + random.uniform(0, _LONGEST_PAUSE_SECONDS)
-        return imprint_of(headers, encoding, body)
-
-
-def imprint_of(headers: Iterable[tuple[str, str]], encoding: str, body: bytes) -> str:
-    """Return the hashes of the headers and of the text; `encoding` is the header Content-Encoding."""
-    telling = sorted(f"{name}: {value}" for name, value in headers if _TELLING.search(name))
-    return f"{_hash(chr(10).join(telling).encode())}.{_of_text(encoding, body)}"
-
-
-@functools.lru_cache(maxsize=32)
-def _of_text(encoding: str, body: bytes) -> str:
-    """Hash the words that stay, the scripts and styles among them, and a short text as it is.
-
-    Each tells of a new version where the others change by themselves.
-    """
-    if len(body) > _BYTES_READ:
-        return f"{_hash(body[:_BYTES_READ])}.."
-    text = text_of(body, encoding)
-    words = _WORD.findall(text if len(text) <= 2 * _ENDS_READ else f"{text[:_ENDS_READ]} {text[-_ENDS_READ:]}")
-    staying = " ".join(filter(_stays, words))
-    files = " ".join(filter(_FILE.search, words))
-    return ".".join(_hash(each) for each in (staying.encode(), files.encode(), body if len(body) <= _SHORT else b""))
-
-
-def _stays(word: str) -> bool:
-    """Whether it stays as long as the version does. Clocks, counts, prices and tokens do not, versions and files do."""
-    if word[0].isdigit():
-        return word.count(".") > 1
-    return len(word) < _TOKEN_LENGTH or word.isalpha() or any(each.search(word) for each in (_FILE, _VERSION))
-
-
-def _hash(content: bytes) -> str:
-    return hashlib.blake2b(content, key=_HASH_KEY, digest_size=_HASH_BYTES).hexdigest()
+    return safe_text(lines[-1] if _TRACEBACK in lines[0] else lines[0], mask, is_html=is_html)

@@ -173,12 +173,12 @@ def test_a_blank_page_is_a_loss_where_there_was_none() -> None:
     ("before", "after", "expected"),
     [
         (ACCOUNT.keys, ("errors",), ["error-page"]),
-        (ACCOUNT.keys, ("errors", "id", "owner", "owner.name"), []),
+        (ACCOUNT.keys, ("errors", "id", "owner"), ["error-page"]),
         # GraphQL keeps the name of what it could not find.
         (("data", "data.shop", "data.shop.id"), ("data", "data.shop", "errors", "errors[].message"), ["error-page"]),
     ],
 )
-def test_an_error_in_json_is_a_loss_only_if_nothing_else_is_left(
+def test_an_error_in_json_is_a_loss_if_data_is_missing(
     before: tuple[str, ...], after: tuple[str, ...], expected: list[str]
 ) -> None:
     old, new = (dataclasses.replace(ACCOUNT, keys=keys) for keys in (before, after))

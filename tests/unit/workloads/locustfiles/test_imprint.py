@@ -6,7 +6,7 @@ import gzip
 
 import pytest
 
-from workloads.locustfiles.shapes import imprint_of
+from workloads.locustfiles.imprints import imprint_of
 
 PAGE = """<title>Shop</title><script src="/assets/app-{hash}.js"></script><p>At {clock}, {count} orders.</p>
 <input name="csrf" value="{token}"><footer>version {version}</footer>"""

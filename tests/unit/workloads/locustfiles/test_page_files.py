@@ -9,8 +9,10 @@ from collections.abc import Callable
 import brotli
 import pytest
 
+from pytest_swarm.ledger.reading_limits import MOST_ASSETS
 from pytest_swarm.load.sending import READABLE_ENCODINGS
-from workloads.locustfiles.page_files import MOST_FILES, files_of, text_of
+from workloads.locustfiles.content import decompress
+from workloads.locustfiles.page_files import assets_of
 
 PAGE = """
 <!doctype html><html><head>
@@ -21,6 +23,10 @@ PAGE = """
 </head><body><a href="/next">x</a><img src="https://SHOP.example:443/a b.png"><img src="data:image/png;base64,AA==">
 <img src="http://shop.example/plain.png"><img src="http://[bad"><img></body></html>
 """
+
+
+def files_of(page: str, address: str) -> list[str]:
+    return [each.path for each in assets_of(page, address).assets]
 
 
 def test_only_files_of_the_same_origin_that_a_browser_loads() -> None:
@@ -38,7 +44,46 @@ def test_a_base_says_where_files_are() -> None:
 
 
 def test_a_long_page_is_not_a_load_test() -> None:
-    assert len(files_of("".join(f"<img src={n}.png>" for n in range(200)), "http://shop.example/")) == MOST_FILES
+    found = assets_of("".join(f"<img src={n}.png>" for n in range(50_000)), "http://shop.example/")
+
+    assert (len(found.assets), found.has_more) == (MOST_ASSETS, True)
+
+
+def test_a_long_page_is_parsed_with_pauses() -> None:
+    pauses = []
+
+    found = assets_of(f"{'<p>' * 100_000}<img src=a.png>", "http://shop.example/", pause=lambda: pauses.append(None))
+
+    assert [each.path for each in found.assets] == ["/a.png"]
+    assert len(pauses) > 1
+
+
+def test_tags_are_read_as_a_browser_reads_them() -> None:
+    page = f"""<!-- <img src=comment.png> --><textarea><img src=text.png></textarea><iframe src=frame.html></iframe>
+    <img src="data:{"A" * 100_000}"><IMG alt="a > b" title=it's SRC='a.png?x=1&amp;y=2' src=second.png>
+    <link rel=preload href=b.css><link rel=stylesheet href=b.css integrity=sha256-x><script type=module src=c.js>"""
+
+    assert [(each.path, each.use, each.integrity) for each in assets_of(page, "http://shop.example/").assets] == [
+        ("/a.png?x=1&y=2", "", ""),
+        ("/b.css", "stylesheet", "sha256-x"),
+        ("/c.js", "module", ""),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("page", "policy", "blocked"),
+    [
+        ("<script src=http://cdn.example/a.js></script>", "", "script"),
+        ("<base href=http://shop.example/><link rel=stylesheet href=a.css>", "", "stylesheet"),
+        ("<iframe src=http://shop.example/>", "", "frame"),
+        ("<img src=http://cdn.example/a.png>", "", ""),
+        ("<script src=http://127.0.0.1:3000/a.js></script>", "", ""),
+        ("<script src=http://cdn.example/a.js></script>", "upgrade-insecure-requests", ""),
+    ],
+)
+def test_mixed_content_is_found(page: str, policy: str, blocked: str) -> None:
+    assert assets_of(page, "https://shop.example/", policy).mixed_content == blocked
+    assert assets_of(page, "http://shop.example/", policy).mixed_content == ""
 
 
 def without_frame(page: bytes) -> bytes:
@@ -60,5 +105,5 @@ def without_frame(page: bytes) -> bytes:
     ],
 )
 def test_a_page_is_read_as_it_comes(encoding: str, pack: Callable[[bytes], bytes]) -> None:
-    assert text_of(pack(PAGE.encode()), encoding) == PAGE
+    assert decompress(pack(PAGE.encode()), encoding, 10_000).data.decode() == PAGE
     assert {each.strip() for each in encoding.lower().split(",")} <= {*READABLE_ENCODINGS, ""}
