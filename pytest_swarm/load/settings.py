@@ -266,8 +266,7 @@ def _read_request(words: Mapping[str, Any]) -> dict[str, Any]:
         read[text] = load_request.read_text(text, words[text])
         if read.get("method") == "HEAD":
             raise ValueError(f"an answer to HEAD contains nothing: leave out {text}, or the method")
-        if any(name.lower() == "accept-encoding" for name in read.get("headers", {})):
-            raise ValueError(f"{text} needs answers that are not compressed: leave out the header Accept-Encoding")
+        _check_encodings(read, text)
     if read.get("assets"):
         _check_assets(read)
     _read_destination(read)
@@ -286,10 +285,14 @@ def _check_assets(read: Mapping[str, Any]) -> None:
         raise ValueError("assets needs an open load: add rate=")
     if read.get("method", "GET") != "GET":
         raise ValueError(f"assets is for pages, which are asked for with GET: leave it out, or {read['method']}")
+    _check_encodings(read, "assets")
+
+
+def _check_encodings(read: Mapping[str, Any], option: str) -> None:
     accepted = next((value for name, value in read.get("headers", {}).items() if name.lower() == "accept-encoding"), "")
     names = (each.partition(";")[0].strip().lower() for each in accepted.split(","))
     if unreadable := next((name for name in names if name and name not in READABLE_ENCODINGS), ""):
-        raise ValueError(f"assets cannot read pages in {unreadable}: leave it out of the header Accept-Encoding")
+        raise ValueError(f"{option} cannot read pages in {unreadable}: leave it out of the header Accept-Encoding")
 
 
 def _read_destination(read: dict[str, Any]) -> None:

@@ -124,7 +124,7 @@ def test_a_load_with_an_end_is_not_stopped(words: dict[str, Any]) -> None:
         ({"connect_to": "::n1:"}, "without a URL, leave out connect_to, or add url="),
         ({"contains": ""}, "contains is '': expected a text"),
         ({"contains": "x", "method": "HEAD"}, "an answer to HEAD contains nothing"),
-        ({"contains": "x", "headers": {"Accept-Encoding": "gzip"}}, "contains needs answers that are not compressed"),
+        ({"contains": "x", "headers": {"Accept-Encoding": "zstd"}}, "contains cannot read pages in zstd"),
         ({"locustfile": "f.py", "url": "http://shop/"}, "a locustfile of your own says itself .* leave out url$"),
         ({"user": 3}, "a load has no setting 'user'; it has users, requests, rate, "),
     ],
