@@ -73,5 +73,5 @@ def conclude(run: RunResult, ledger: Ledger, expected: Expectations, budget: Bud
     run.control = expected.account.control
     run.verdicts = budget.judge(ledger)
     run.violations = violations(ledger, expected)
-    run.unproven = [*unproven(ledger, expected), *notes]
+    run.unproven = [*unproven(ledger, expected), *notes, *ledger.caveats]
     run._ledger = ledger

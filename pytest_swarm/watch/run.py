@@ -55,7 +55,8 @@ class WatchRun(RunResult):
             return
         if self.ledger.lost or cuts or self.update.replacements or self.outage.is_long:
             return
-        if self.ledger.changes or answers.have_changed() or have_all_reconnected(pages, began):
+        has_changes = any(not change.is_of_data for change in self.ledger.changes)
+        if has_changes or answers.have_changed() or have_all_reconnected(pages, began):
             return
         if answers.say_something_else():
             self.doubt = "only the text of its answers was seen to change"

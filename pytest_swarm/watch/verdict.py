@@ -106,6 +106,7 @@ def lines_of(run: WatchRun, end: CommandEnd) -> list[str]:
         since = _when(outage.started - began)
         lines.append(f"longest time without an answer: {_time(outage.seconds)}, from {since}")
     lines += [_of_files(run), *lines_of_old_files(run.files), *ledger.broken_links] if run.settings.assets else []
+    lines += ledger.caveats
     for kind, held in ((WEBSOCKETS, ledger.websockets), (STREAMS, ledger.streams)):
         lines += [_of_held(kind, held), *lines_of_held(kind, held)] if held else []
     lines.append(_percentiles(ledger))
