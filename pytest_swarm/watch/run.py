@@ -58,7 +58,7 @@ class WatchRun(RunResult):
             return
         if self.ledger.lost or cuts or self.outage.is_long:
             return
-        has_changed = bool(self.ledger.changes) or answers.have_changed()
+        has_changed = any(not each.is_of_data for each in self.ledger.changes) or answers.have_changed()
         version = answers.constant_version()
         if answers.were_cached() and not (has_changed or answers.say_something_else()):
             self.gaps = [CACHED]
