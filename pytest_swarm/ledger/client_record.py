@@ -34,6 +34,8 @@ ONLY_HTTP2 = "only-http2"
 """The `error` of a request in HTTP/1.1 to a server that does not speak it."""
 ENDED_STREAM = "ended-stream"
 """The `error` of a request in HTTP/2 to which a server says only that it is over, as gRPC does to what is no call."""
+HEADERS_TOO_LARGE = "headers-too-large"
+"""The `error` of a response with more header bytes than browsers accept."""
 GRPC_STATUS = "grpc-"
 """The `error` of an answer of gRPC whose status is not 0 begins with this, and ends with that status."""
 MISSING_FILE = "missing-file"
@@ -100,6 +102,8 @@ class ClientRecord:
     """Whether it had met a connection that was just being closed, and was sent once more, as browsers do."""
     imprint: str | None = None
     """Hashes of a good answer, of its headers and its text, without what changes by itself. Not each has one."""
+    stalled: float | None = None
+    """For how many seconds the load generator had been blocked, in total, when this request ended. None for 0."""
 
     @classmethod
     def from_json(cls, line: Mapping[str, Any]) -> ClientRecord:
@@ -113,7 +117,7 @@ class ClientRecord:
         """Return what is written as one line of `requests.jsonl`."""
         # Not dataclasses.asdict: its deep copy takes three times as long as the writing, and slows the load.
         fields = vars(self).copy()
-        for added in ("held_seconds", "server", "shape", "keeps", "sent_again", "imprint"):
+        for added in ("held_seconds", "server", "shape", "keeps", "sent_again", "imprint", "stalled"):
             if fields[added] is None:
                 # Not every version reads a record with a field that it does not know.
                 del fields[added]

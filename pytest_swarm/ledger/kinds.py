@@ -13,6 +13,7 @@ from pytest_swarm.ledger.client_record import (
     CLOSED_EARLY,
     ERROR_PAGE,
     GRPC_STATUS,
+    HEADERS_TOO_LARGE,
     HTTP_ERROR,
     MISSING_FILE,
     MISSING_OLD_FILE,
@@ -62,6 +63,7 @@ _IN_WORDS = {
     "timed-out-mid-body": "only a part of the answer came in time",
     "timed-out-answered-late": "the answer came too late",
     "http-error-bad-certificate": "the certificate was not good for the URL",
+    "http-error-headers-too-large": "the response headers exceeded the limit of 256 KiB",
     "http-error-not-http": "the answer was not HTTP",
     "http-error-without-text": "the answer lacked the expected text",
     "http-error-missing-file": "there was no such file",
@@ -121,6 +123,8 @@ def _timed_out(record: ClientRecord) -> str:
 
 
 def _http_error(record: ClientRecord) -> str:
+    if record.error == HEADERS_TOO_LARGE:
+        return HEADERS_TOO_LARGE
     if record.status is None:
         return "bad-certificate" if record.error == BAD_CERTIFICATE else "not-http"
     if record.error and record.error.startswith(GRPC_STATUS):
