@@ -7,6 +7,7 @@ import re
 _OPTIONS = {
     "headers": "--header",
     "body": "--data",
+    "body_seconds": "--limit-rate",
     "connect_to": "--connect-to",
     **{
         name: f"--{name}"

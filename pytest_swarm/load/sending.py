@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import argparse
 import dataclasses
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Mapping
 from typing import Literal, get_args, get_origin, get_type_hints
 
 Method = Literal["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"]
@@ -22,6 +23,10 @@ HELD = 10
 """How many clients hold a WebSocket or a stream, where any do."""
 WEBSOCKETS_FILE, STREAMS_FILE = "websockets.jsonl", "streams.jsonl"
 """What became of them."""
+OR_ADDRESS = "|"
+"""Separates the IPv4 and the IPv6 address of one target: `127.0.0.1|::1:8080`."""
+_GRPC = re.compile(r"application/grpc(?:[+; ].*)?", re.IGNORECASE)
+"""Not gRPC-Web, which works over HTTP/1.1."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -69,6 +74,11 @@ class OpenLoad:
 
 
 Kind = type[Sending] | type[ClosedLoad] | type[OpenLoad]
+
+
+def is_grpc(headers: Mapping[str, str]) -> bool:
+    """Whether these are the headers of a gRPC message."""
+    return any(name.lower() == "content-type" and _GRPC.fullmatch(value) for name, value in headers.items())
 
 
 def add_options(parser: argparse.ArgumentParser, kind: Kind) -> None:

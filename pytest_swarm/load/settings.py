@@ -20,6 +20,7 @@ from pytest_swarm.load.sending import (
     options_of,
 )
 from pytest_swarm.load.url import Destination, destination, read_connect_to, read_url
+from pytest_swarm.load.user_agent import USER_AGENT
 from pytest_swarm.steps.expected_error import ExpectedError
 
 Targets = Literal["one-node", "all-nodes", "task-nodes"] | tuple[str, ...]
@@ -203,6 +204,9 @@ class LoadSettings(OpenLoad, ClosedLoad, Sending):
         if self.locustfile is not None:
             return 1
         wanted = self.users if self.rate is None else max(1, int(self.rate))
+        if self.body_seconds and self.rate is not None:
+            # `watch` sends its first request at full speed.
+            wanted = max(wanted, 2)
         return wanted if self.requests is None else min(self.requests, wanted)
 
 
@@ -359,7 +363,7 @@ def locust_command(
     command += ["-f", f"{files}/workloads/locustfiles/{'open_schedule' if is_open else 'single_shot'}.py"]
     command += ["-u", str(users), "-r", str(users)]
     command += ["--html", f"{results}/locust.html", "--csv", f"{results}/locust"]
-    command += ["--records", results, "--run-id", run_id]
+    command += ["--records", results, "--run-id", run_id, "--user-agent", USER_AGENT]
     if settings.lasts_until_done:
         command += ["--stop-file", f"{files}/{STOP_FILE}"]
     command += ["--targets-file", targets_file, "--control", control]

@@ -1,4 +1,4 @@
-"""The one address that a watched URL leads to: the target of the load.
+"""The address that a watched URL leads to, and one of the other IP version to fall back on: the target of the load.
 
 The name is looked up every few seconds, as callers with a cache do, and not for each request: that would test the name
 server.
@@ -14,6 +14,7 @@ from pathlib import Path
 from urllib.request import getproxies_environment, proxy_bypass_environment  # type: ignore[attr-defined]
 
 from pytest_swarm.host.writable import write_whole
+from pytest_swarm.load.sending import OR_ADDRESS
 from pytest_swarm.load.targets import FILE_NAME
 
 _LOOK_UP_SECONDS = 5.0
@@ -27,6 +28,11 @@ class NoSuchHost(Exception):
 def choose(found: Sequence[str], current: str) -> str:
     """The address to ask from now on: the same as long as the name has it. Without any, callers keep the last, too."""
     return current if current in found or not found else found[0]
+
+
+def with_fallback(found: Sequence[str], address: str) -> list[str]:
+    """Return the address, and the first one of the other IP version if the name has any."""
+    return [address, *[each for each in found if (":" in each) != (":" in address)][:1]]
 
 
 def unused_proxy(scheme: str, host: str) -> str:
@@ -46,6 +52,7 @@ class HostTarget:
         if not addresses:
             raise NoSuchHost(f"there is no host {self._host}: expected a URL such as https://staging.example.com/")
         self._address = next(filter(self._accepts, addresses), addresses[0])
+        self._addresses = with_fallback(addresses, self._address)
         self._stopped = threading.Event()
         self._thread: threading.Thread | None = None
 
@@ -70,14 +77,16 @@ class HostTarget:
 
     def _follow(self, directory: Path) -> None:
         while not self._stopped.wait(_LOOK_UP_SECONDS):
-            address = choose(self._look_up(), self._address)
-            if address != self._address and not self._stopped.is_set():
-                self._address = address
+            found = self._look_up()
+            kept = [each for each in self._addresses if each in found]
+            addresses = with_fallback([*kept, *found], choose(found, self._address))
+            if found and addresses != self._addresses and not self._stopped.is_set():
+                self._address, self._addresses = addresses[0], addresses
                 self._write(directory)
 
     def _write(self, directory: Path) -> None:
         # As a whole: the load reads it at any time.
-        write_whole(directory / FILE_NAME, self.current[0])
+        write_whole(directory / FILE_NAME, f"{OR_ADDRESS.join(self._addresses)}:{self._port}")
 
     def _look_up(self) -> list[str]:
         with contextlib.suppress(OSError, UnicodeError):
@@ -86,7 +95,7 @@ class HostTarget:
         return []
 
     def _accepts(self, address: str) -> bool:
-        """`localhost` may have two addresses of which only one is served, and the load never tries a second one."""
+        """Whether a server listens there. A name may have addresses that are not served."""
         try:
             socket.create_connection((address, self._port), timeout=_TRIAL_SECONDS).close()
         except OSError:

@@ -9,6 +9,7 @@ import itertools
 import ssl
 from typing import Any
 
+from pytest_swarm.load.sending import is_grpc
 from workloads.locustfiles.http_client import Settings, SingleShotClient
 from workloads.locustfiles.request import Request
 
@@ -17,7 +18,7 @@ _BROWSERS = 2
 
 
 class ClientMaker:
-    """`options` are those of the command line, `host` is whom the requests name."""
+    """`options` are those of the command line, `host` is the Host header, empty without one."""
 
     def __init__(self, options: Any, request: Request, host: str) -> None:
         self._options = options
@@ -27,7 +28,8 @@ class ClientMaker:
         self._shared: list[Any] = []
         self.begins_only = False
         """Whether the answers have no end, so that requests only begin one."""
-        self.speaks_only_http2 = False
+        # A proxy accepts a gRPC call in HTTP/1.1, and then fails to pass it on.
+        self.speaks_only_http2 = is_grpc(request.headers)
         self.keeps_http2 = False
         """Whether clients that keep their connections speak it, as browsers do where they can."""
 

@@ -4,25 +4,58 @@ from __future__ import annotations
 
 import http
 import http.client
+import io
 import select
 import socket
 import ssl
 import time
-from typing import IO, Any, cast
+import types
+from typing import IO, Any
 
-_PIECE_BYTES = 65536
+from workloads.locustfiles.bodies import MOST_BODY_BYTES, Body
+from workloads.locustfiles.endings import MOST_HEADER_BYTES, HeadersTooLarge
+from workloads.locustfiles.stalls import CLOCK, let_others_run, outlasting_stalls
+
+_PIECE_BYTES = 256 * 1024
+_PIECES_PER_TURN = 8
+
+# `http.client` accepts 100 headers of 64 KiB each, and has no setting for that. `_HeaderWatcher` limits them instead.
+http.client._MAXHEADERS = http.client._MAXLINE = MOST_HEADER_BYTES  # type: ignore[attr-defined]
+
+
+class _SocketReader(io.RawIOBase):
+    """Reads from a socket. Unlike the socket's own file, it can resume after a timeout that a stall has caused."""
+
+    def __init__(self, sock: socket.socket) -> None:
+        self._socket = sock
+        # It keeps the socket open when `http.client` closes the connection before the body is read.
+        self._file = sock.makefile("rb", buffering=0)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        return outlasting_stalls(self._socket, self._socket.recv_into, buffer)
+
+    def close(self) -> None:
+        self._file.close()
+        super().close()
 
 
 class _HeaderWatcher:
-    """Notices a stream that ends in the middle of the headers. `http.client` takes that for their end."""
+    """Limits the headers, and notices a stream that ends in their middle. `http.client` takes that for their end."""
 
     def __init__(self, stream: IO[bytes]) -> None:
         self._stream = stream
         self.ended_early = False
+        self.bytes_left = MOST_HEADER_BYTES
 
     def readline(self, limit: int = -1) -> bytes:
         line = self._stream.readline(limit)
         self.ended_early = self.ended_early or not line
+        self.bytes_left -= len(line)
+        if self.bytes_left < 0:
+            raise HeadersTooLarge
         return line
 
     def __getattr__(self, name: str) -> Any:
@@ -33,10 +66,11 @@ class StrictResponse(http.client.HTTPResponse):
     """A response that raises IncompleteRead if the peer stops anywhere before the end of its answer."""
 
     def __init__(self, sock: socket.socket, *args: Any, **kwargs: Any) -> None:
-        super().__init__(sock, *args, **kwargs)
+        self._watcher = _HeaderWatcher(io.BufferedReader(_SocketReader(sock)))
+        source: Any = types.SimpleNamespace(makefile=lambda _: self._watcher)
+        super().__init__(source, *args, **kwargs)
         self._socket = sock
-        self._watcher = _HeaderWatcher(cast("IO[bytes]", self.fp))
-        self.fp = cast(Any, self._watcher)
+        self._pieces = 0
 
     def begin(self) -> None:
         super().begin()
@@ -50,32 +84,46 @@ class StrictResponse(http.client.HTTPResponse):
                 return version, status, reason
             http.client.parse_headers(self.fp)
 
-    def read(self, amt: int | None = None) -> bytes:
-        body = super().read(amt)
+    def read_into(self, body: Body) -> None:
+        """Read the body to its end."""
+        if self.length is not None and self.length <= MOST_BODY_BYTES:
+            body.add(self.read())
+            return
+        while piece := self.next_piece():
+            body.add(piece)
         self._require_complete()
-        return body
 
-    def read_begun(self, seconds: float, enough: bytes | None) -> tuple[bytes, bool]:
-        """Read for so many seconds at most, or until there is `enough`. Return what came, and whether that was all.
+    def read_begun(self, body: Body, seconds: float, *, until_wanted: bool) -> bool:
+        """Read for so many seconds at most, or until the body has the wanted text. Return whether it has ended.
 
-        An answer that was all the same goes on can only be closed.
+        If it has not, the connection can only be closed.
         """
-        deadline = time.monotonic() + seconds
-        received = bytearray()
-        while enough is None or enough not in received:
-            left = deadline - time.monotonic()
-            if left <= 0:
-                break
+        deadline = CLOCK.now() + seconds
+        while not (until_wanted and body.has_wanted) and (left := CLOCK.left_until(deadline)):
             self._socket.settimeout(left)
             try:
-                piece = self.read1(_PIECE_BYTES)
+                piece = self.next_piece()
             except TimeoutError:
                 break
             if not piece:
                 self._require_complete()
-                return bytes(received), True
-            received += piece
-        return bytes(received), False
+                return True
+            body.add(piece)
+        return False
+
+    def next_piece(self) -> bytes:
+        """Return the next piece of the body, empty at its end."""
+        self._pieces += 1
+        if not self._pieces % _PIECES_PER_TURN:
+            let_others_run()
+        # Chunk sizes and trailers are read as lines, too.
+        self._watcher.bytes_left = MOST_HEADER_BYTES
+        piece = self.read1(_PIECE_BYTES)
+        if not piece:
+            if self.length:
+                raise http.client.IncompleteRead(b"", self.length)
+            self.close()
+        return piece
 
     def _require_complete(self) -> None:
         if self._watcher.ended_early:
@@ -95,7 +143,16 @@ class Connection(http.client.HTTPConnection):
         self.name = name
         self.opened = time.monotonic()
         self.requests = 0
+        self.target = f"{host}:{port}"
         self.local_port: int = sock.getsockname()[1]
+
+    def send(self, data: Any) -> None:
+        """Send bytes. `sendall` cannot resume after a timeout that a stall has caused."""
+        if self.sock is None:
+            raise http.client.NotConnected
+        rest = memoryview(data)
+        while rest:
+            rest = rest[outlasting_stalls(self.sock, self.sock.send, rest) :]
 
     def release(self) -> None:
         """Close everything. Not in `close`, which http.client also calls between the head and the body of an answer."""

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 import http.client
-import json
 import pathlib
 import socket
 import struct
 import time
 from collections.abc import Callable, Mapping
+from typing import cast
 
 import gevent
 from websocket import (
@@ -19,22 +19,24 @@ from websocket import (
     WebSocketConnectionClosedException,
     WebSocketException,
     WebSocketTimeoutException,
-    create_connection,
 )
 
 from pytest_swarm.ledger.client_record import CUT, NOT_OPENED, OPENED, WebSocketEvent
-from workloads.locustfiles.connection import Connection
-from workloads.locustfiles.endings import classify
+from pytest_swarm.load.sending import OR_ADDRESS
+from workloads.locustfiles.connection import Connection, StrictResponse
+from workloads.locustfiles.endings import HeadersTooLarge, classify
 from workloads.locustfiles.http_client import SingleShotClient
+from workloads.locustfiles.records import RecordFile
 from workloads.locustfiles.request import Request
+from workloads.locustfiles.stalls import CLOCK, let_others_run
 from workloads.locustfiles.targets import Targets
+from workloads.locustfiles.websocket_reading import open_bounded
 
 DROPPED, RESET, SILENT = "dropped", "reset", "silent"
 """How a connection may be cut, whatever is spoken on it."""
 _PAUSE_SECONDS = 0.1
 """Between two tries to come back."""
 _ENDED = "ended"
-_PIECE_BYTES = 65536
 _PROBE = {"TCP_KEEPIDLE": 1, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 5}
 """A stream may be silent for long, so the kernel asks whether its server is still there: where it can, each second."""
 
@@ -59,13 +61,13 @@ class HeldConnections:
 
     def __init__(self, open_one: Callable[[], HeldStream | HeldWebSocket], clients: int, records: pathlib.Path) -> None:
         self._open_one = open_one
-        self._stream = records.open("w", encoding="utf-8")
+        self._records = RecordFile(records)
         self._holders = [gevent.spawn(self._hold, number) for number in range(clients)]
 
     def stop(self) -> None:
         """Close them in good order."""
         gevent.killall(self._holders)
-        self._stream.close()
+        self._records.close()
 
     def _hold(self, number: int) -> None:
         is_away = False
@@ -90,9 +92,8 @@ class HeldConnections:
                 gevent.sleep(_PAUSE_SECONDS)
 
     def _note(self, number: int, event: str, how: str = "") -> None:
-        line = dataclasses.asdict(WebSocketEvent(number, time.time(), event, how))
-        self._stream.write(json.dumps(line) + "\n")
-        self._stream.flush()
+        self._records.write_line(dataclasses.asdict(WebSocketEvent(number, time.time(), event, how)))
+        self._records.flush()
 
 
 def open_stream(client: SingleShotClient, targets: Targets, path: str, request: Request) -> HeldStream:
@@ -101,9 +102,9 @@ def open_stream(client: SingleShotClient, targets: Targets, path: str, request: 
     try:
         host, port = targets.next()
         sock = client.connect(host, port)
-        connection = Connection("", host, port, sock, outlive=False)
+        connection = Connection("", host.partition(OR_ADDRESS)[0], port, sock, outlive=False)
         connection.request("GET", path, headers=dict(request.headers))
-        response = connection.getresponse()
+        response = cast(StrictResponse, connection.getresponse())
         if response.status not in request.expect:
             raise NotOpened(f"answers {response.status}")
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
@@ -114,6 +115,8 @@ def open_stream(client: SingleShotClient, targets: Targets, path: str, request: 
     except BaseException as error:
         if connection is not None:
             connection.release()
+        if isinstance(error, HeadersTooLarge):
+            raise NotOpened(_reason(error)) from None
         if isinstance(error, OSError | http.client.HTTPException):
             raise NotOpened(classify(error, "connect")[0]) from None
         raise
@@ -123,16 +126,16 @@ def open_stream(client: SingleShotClient, targets: Targets, path: str, request: 
 class HeldStream:
     """A stream that has begun."""
 
-    def __init__(self, connection: Connection, response: http.client.HTTPResponse) -> None:
+    def __init__(self, connection: Connection, response: StrictResponse) -> None:
         self._connection = connection
         self._response = response
 
     def until_cut(self) -> str:
         """Wait for its end, and return how it came."""
         try:
-            while self._response.read1(_PIECE_BYTES):
+            while self._response.next_piece():
                 pass
-        except http.client.HTTPException:
+        except (http.client.HTTPException, ValueError):
             return DROPPED
         except TimeoutError:
             return SILENT
@@ -162,9 +165,9 @@ def open_websocket(
     named = {name.lower(): value for name, value in headers.items()}
     try:
         host, port = targets.next()
-        websocket = create_connection(
+        websocket = open_bounded(
             url,
-            socket=client.connect(host, port),
+            client.connect(host, port),
             header=[f"{name}: {value}" for name, value in headers.items() if name.lower() not in _SAID_BY_CLIENT],
             origin=named.get("origin"),
             cookie=named.get("cookie"),
@@ -174,7 +177,7 @@ def open_websocket(
         websocket.settimeout(_PING_SECONDS)
         if message:
             websocket.send(message)
-    except _Errors as error:
+    except Exception as error:  # noqa: BLE001 - the library fails in many ways on a bad handshake
         raise NotOpened(_reason(error)) from None
     return HeldWebSocket(websocket, patience, heartbeat)
 
@@ -197,9 +200,13 @@ class HeldWebSocket:
                 opcode, frame = self._websocket.recv_data_frame(control_frame=True)
                 if opcode == ABNF.OPCODE_CLOSE:
                     return f"closed-{struct.unpack('!H', frame.data[:2])[0]}" if len(frame.data) > 1 else "closed"
-                heard = time.monotonic()
+                if opcode == ABNF.OPCODE_TEXT and frame.fin:
+                    # Browsers close a WebSocket whose text is not UTF-8.
+                    frame.data.decode()
+                heard = CLOCK.now()
+                let_others_run()
             except WebSocketTimeoutException:
-                if heard is not None and time.monotonic() - heard > self._patience:
+                if heard is not None and CLOCK.now() - heard > self._patience:
                     return SILENT
                 try:
                     self._websocket.ping()
@@ -207,7 +214,7 @@ class HeldWebSocket:
                     return RESET
             except WebSocketConnectionClosedException:
                 return DROPPED
-            except WebSocketException:
+            except (WebSocketException, ValueError):
                 return _BROKEN
             except OSError:
                 return RESET
@@ -225,6 +232,8 @@ class HeldWebSocket:
 
 def _reason(error: Exception) -> str:
     """Why a WebSocket could not be opened."""
+    if isinstance(error, HeadersTooLarge):
+        return f"fails: {error}"
     if isinstance(error, WebSocketBadStatusException):
         return f"answers {error.status_code}"
     if isinstance(error, WebSocketTimeoutException):

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import dataclasses
 import errno
+import functools
 import http.client
 import itertools
+import re
 import socket
+import ssl
 import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
@@ -19,14 +23,18 @@ from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.errors import ErrorCodes
 from h2.events import DataReceived, ResponseReceived, StreamEnded, StreamReset, TrailersReceived
-from h2.exceptions import ProtocolError
+from h2.exceptions import DenialOfServiceError, ProtocolError
 from h2.settings import SettingCodes
 from h2.settings import Settings as Http2Settings
 
 from pytest_swarm.ledger.client_record import ANSWERED, GRPC_STATUS, HTTP_ERROR, ClientRecord
+from pytest_swarm.load.sending import is_grpc
 from workloads.locustfiles.assessment import Response
-from workloads.locustfiles.endings import StreamEndedByServer
-from workloads.locustfiles.http_client import Settings, SingleShotClient
+from workloads.locustfiles.bodies import Body
+from workloads.locustfiles.endings import MOST_HEADER_BYTES, HeadersTooLarge, NotProcessed, StreamEndedByServer
+from workloads.locustfiles.http_client import Moment, Settings, SingleShotClient
+from workloads.locustfiles.request import Request
+from workloads.locustfiles.stalls import CLOCK, let_others_run
 
 PROTOCOL = "h2"
 """Its name in TLS."""
@@ -36,16 +44,18 @@ _GOAWAY = 7
 _STREAM_ID = 0x7FFFFFFF
 _OF_ONE_CONNECTION = frozenset({"host", "connection", "keep-alive", "transfer-encoding", "upgrade"})
 """Headers that HTTP/2 says otherwise."""
-_GRPC = "application/grpc"
-_CODE_LENGTH = 10
+_GRPC_CODE = re.compile(r"[0-9]{1,2}|none")
+_RESEND_PAUSES = (0.0, 0.01, 0.05)
+"""Seconds before each further attempt. A server that processes none of them has lost the request."""
+_LAST_FRAMES_SECONDS = 0.2
 _Headers = list[tuple[bytes, bytes]]
 
 
 class Http2Connection:
     """One connection. It is `open` as long as it takes new requests."""
 
-    def __init__(self, name: str, sock: socket.socket, scheme: str, authority: str) -> None:
-        self.name = name
+    def __init__(self, name: str, sock: socket.socket, target: str, scheme: str, authority: str) -> None:
+        self.name, self.target = name, target
         self.opened = time.monotonic()
         self.requests = 0
         self.local_port: int = sock.getsockname()[1]
@@ -55,36 +65,54 @@ class Http2Connection:
         self._sending = RLock()
         self._exchanges: dict[int, Exchange] = {}
         self._received = b""
+        self._is_first_read = True
         self.h2 = H2Connection(H2Configuration(header_encoding=None))
         self.h2.local_settings = Http2Settings(initial_values={SettingCodes.ENABLE_PUSH: 0})
+        self.h2.decoder.max_header_list_size = MOST_HEADER_BYTES
         with self.sending():
             self.h2.initiate_connection()
         # Who waits for an answer has a limit of its own.
         sock.settimeout(None)
         self._reader = gevent.spawn(self._read)
 
-    def begin(self, exchange: Exchange, headers: _Headers, *, is_all: bool) -> int:
-        """Send the head of a request, and return the number of its stream."""
-        with self.sending():
-            if not self.is_open:
-                # The server has said so while others were sending.
-                raise http.client.RemoteDisconnected("the server takes no more")
+    @property
+    def takes_more(self) -> bool:
+        """Whether the server allows another stream now."""
+        return self.is_open and self.h2.open_outbound_streams < self.h2.remote_settings.max_concurrent_streams
+
+    def begin(self, exchange: Exchange, headers: _Headers, *, is_all: bool) -> None:
+        """Send the head of a request, and give the exchange its stream."""
+        with self._sending:
+            if not self.takes_more:
+                # That has changed while others were sending.
+                raise NotProcessed("the server takes no more")
             stream = self.h2.get_next_available_stream_id()
             self.h2.send_headers(stream, headers, end_stream=is_all)
-            self._exchanges[stream] = exchange
-        return stream
+            self._exchanges[stream], exchange.stream = exchange, stream
+            try:
+                self._flush()
+            except (ConnectionError, ssl.SSLEOFError):
+                # TLS cannot read the GOAWAY after a failed write. But no server processes an incomplete head.
+                raise NotProcessed("the server closed the connection before the request was sent") from None
+
+    def read_last_frames(self) -> None:
+        """Wait briefly for what the server sent before it closed the connection."""
+        self._reader.join(_LAST_FRAMES_SECONDS)
 
     @contextlib.contextmanager
     def sending(self) -> Iterator[None]:
         """Send in the end what was said to `h2` within: frames of several requests stay in their order."""
         with self._sending:
             yield
-            try:
-                self._socket.sendall(self.h2.data_to_send())
-            except BaseException:
-                # A part of a frame may have gone out.
-                self.is_open = False
-                raise
+            self._flush()
+
+    def _flush(self) -> None:
+        try:
+            self._socket.sendall(self.h2.data_to_send())
+        except BaseException:
+            # A part of a frame may have gone out.
+            self.is_open = False
+            raise
 
     def forget(self, stream: int) -> None:
         """Its request is over. The last one closes a connection that takes no more."""
@@ -100,16 +128,23 @@ class Http2Connection:
     def _read(self) -> None:
         try:
             while data := self._socket.recv(_PIECE_BYTES):
-                with self.sending():
+                if self._is_first_read and data.startswith(b"HTTP/1."):
+                    self._end(lambda: http.client.HTTPException("the server does not speak HTTP/2 on this port"))
+                    return
+                self._is_first_read = False
+                # If an acknowledgement cannot be sent, responses and a GOAWAY may still be there to read.
+                with contextlib.suppress(OSError), self.sending():
                     for event in self.h2.receive_data(self._without_goodbye(data)):
                         self._take(event)
                 for exchange in list(self._exchanges.values()):
                     exchange.news.set()
+                let_others_run()
             self._end(lambda: http.client.RemoteDisconnected("the server closed the connection"))
         except OSError as error:
-            number, text = error.errno, str(error)
-            self._end(lambda: OSError(number, text))
-        except ProtocolError as error:
+            self._end(functools.partial(copy.copy, error))
+        except DenialOfServiceError:
+            self._end(HeadersTooLarge)
+        except Exception as error:  # noqa: BLE001 - the requests on this connection record it
             text = f"no proper HTTP/2: {type(error).__name__}"
             self._end(lambda: http.client.HTTPException(text))
 
@@ -123,7 +158,7 @@ class Http2Connection:
         if isinstance(event, ResponseReceived | TrailersReceived):
             exchange.take_headers(event.headers or [])
         elif isinstance(event, DataReceived):
-            exchange.body += event.data or b""
+            exchange.body.add(event.data or b"")
         elif isinstance(event, StreamEnded):
             exchange.has_ended = True
         elif isinstance(event, StreamReset) and not exchange.has_ended:
@@ -145,7 +180,7 @@ class Http2Connection:
             last = int.from_bytes(frame[_FRAME_HEAD : _FRAME_HEAD + 4], "big") & _STREAM_ID
             for stream, exchange in self._exchanges.items():
                 if stream > last:
-                    exchange.fail(http.client.RemoteDisconnected("the server did not take it any more"))
+                    exchange.fail(NotProcessed("the server did not take it any more"))
         return frames
 
     def _end(self, error: Callable[[], Exception]) -> None:
@@ -159,11 +194,20 @@ class Http2Connection:
 class Exchange:
     """One request and its answer, with what `SingleShotClient` uses of a connection and of a response."""
 
-    def __init__(self, connection: Http2Connection, patience: float, *, is_last: bool) -> None:
+    def __init__(
+        self,
+        connection: Http2Connection,
+        timeout: float,
+        new_body: Callable[[http.client.HTTPMessage], Body],
+        *,
+        is_last: bool,
+    ) -> None:
         self._connection = connection
-        self._patience = patience
+        self._timeout = timeout
+        self._new_body = new_body
         self._is_last = is_last
-        self._stream = 0
+        self.stream = 0
+        self.target = connection.target
         self._error: Exception | None = None
         self.name, self.opened, self.local_port = connection.name, connection.opened, connection.local_port
         self.requests = connection.requests
@@ -171,30 +215,53 @@ class Exchange:
         self.news = Event()
         self.status = 0
         self.headers = http.client.HTTPMessage()
-        self.body = b""
+        self.body = Body()
         self.has_ended = False
 
     def request(self, method: str, path: str, body: bytes | Iterator[bytes] | None, headers: Mapping[str, str]) -> None:
-        """Send it."""
-        body = body if isinstance(body, bytes) or body is None else b"".join(body)
+        """Send the request; a body in pieces is sent as they come."""
         connection = self._connection
         said = [(":method", method), (":scheme", connection.scheme)]
         said += [(":authority", connection.authority), (":path", path)]
         said += [(name.lower(), value) for name, value in headers.items() if name.lower() not in _OF_ONE_CONNECTION]
         try:
             encoded = [(name.encode(), value.encode("latin-1")) for name, value in said]
-            self._stream = connection.begin(self, encoded, is_all=not body)
-            while body:
-                window = connection.h2.local_flow_control_window(self._stream)
-                window = min(window, connection.h2.max_outbound_frame_size)
-                if window <= 0:
-                    self._wait()
-                    continue
-                piece, body = body[:window], body[window:]
-                with connection.sending():
-                    connection.h2.send_data(self._stream, piece, end_stream=not body)
+            connection.begin(self, encoded, is_all=not body)
+            if isinstance(body, bytes):
+                self._send(body, is_all=True)
+            elif body is not None:
+                self._send_pieces(body)
         except ProtocolError as error:
-            raise self._error or http.client.HTTPException(type(error).__name__) from None
+            if not self.has_ended:
+                raise self._error or http.client.HTTPException(type(error).__name__) from None
+        except OSError as error:
+            if error.errno and error is not self._error:
+                connection.read_last_frames()
+            if not self.has_ended:
+                raise (self._error if isinstance(self._error, NotProcessed) else error) from None
+
+    def _send_pieces(self, pieces: Iterator[bytes]) -> None:
+        for piece in pieces:
+            self._send(piece, is_all=False)
+            if self.has_ended:
+                return
+        with self._connection.sending():
+            self._connection.h2.end_stream(self.stream)
+
+    def _send(self, data: bytes, *, is_all: bool) -> None:
+        """Send as flow control allows. A server that has responded already needs no more."""
+        h2, sent = self._connection.h2, 0
+        while sent < len(data) and not self.has_ended:
+            if self._error is not None:
+                raise self._error
+            # Within the lock: other streams use up the connection's window, too.
+            with self._connection.sending():
+                window = max(0, min(h2.local_flow_control_window(self.stream), h2.max_outbound_frame_size))
+                if window:
+                    h2.send_data(self.stream, data[sent : sent + window], is_all and sent + window >= len(data))
+            sent += window
+            if not window:
+                self._wait()
 
     def getresponse(self) -> Exchange:
         """Wait for the head of the answer."""
@@ -202,7 +269,7 @@ class Exchange:
             self._wait()
         return self
 
-    def read(self) -> bytes:
+    def read(self) -> Body:
         """Wait for the rest of the answer."""
         while not self.has_ended:
             self._wait()
@@ -210,42 +277,47 @@ class Exchange:
 
     def release(self) -> None:
         """Give up what has not ended, and the connection if nobody else uses it."""
-        if self._stream and not self.has_ended and self._error is None:
+        if self.stream and not self.has_ended and self._error is None:
             try:
                 with self._connection.sending():
-                    self._connection.h2.reset_stream(self._stream, ErrorCodes.CANCEL)
+                    self._connection.h2.reset_stream(self.stream, ErrorCodes.CANCEL)
             except (OSError, ProtocolError):
                 self._connection.is_open = False
-        self._connection.forget(self._stream)
+        self._connection.forget(self.stream)
         if self._is_last:
             self._connection.close()
 
     def take_headers(self, headers: _Headers) -> None:
         """Take those of the head, or of the end."""
+        is_head = not self.status
         for name, value in headers:
             if name == b":status":
                 self.status = int(value)
             else:
                 self.headers[name.decode("latin-1")] = value.decode("latin-1")
+        if is_head:
+            self.body = self._new_body(self.headers)
 
     def fail(self, error: Exception) -> None:
         """End it without the rest of an answer."""
         if not self.has_ended and self._error is None:
             is_cut = self.status and isinstance(error, http.client.RemoteDisconnected)
-            self._error = http.client.IncompleteRead(self.body) if is_cut else error
+            self._error = http.client.IncompleteRead(b"") if is_cut else error
 
     def _wait(self) -> None:
         """Wait for news. Raises what has ended the exchange, or TimeoutError."""
         if self._error is not None:
             raise self._error
         self.news.clear()
-        if not self.news.wait(self._patience):
-            raise TimeoutError("timed out")
+        deadline = CLOCK.now() + self._timeout
+        while not self.news.wait(CLOCK.left_until(deadline)):
+            if not CLOCK.left_until(deadline):
+                raise TimeoutError("timed out")
 
 
 def _reset_with(code: int | None) -> Exception:
     if code == ErrorCodes.REFUSED_STREAM:
-        return http.client.RemoteDisconnected("the server did not take it")
+        return NotProcessed("the server did not take it")
     return StreamEndedByServer(errno.ECONNRESET, f"the server ended the request with code {code}")
 
 
@@ -275,42 +347,57 @@ class Http2Client(SingleShotClient):
         self._shared = shared
 
     def send(self, *where: Any, headers: Mapping[str, str] | None = None, **what: Any) -> ClientRecord:
-        """As the other client does. The body is gRPC's message if the headers say that it speaks that."""
-        if _is_grpc(headers or {}):
+        """Send a request, and send it again if the server guarantees that it has not processed it.
+
+        In a gRPC call, the body is the message.
+        """
+        if is_grpc(headers or {}):
             message = what.get("body") or b""
             what["body"] = b"\0" + len(message).to_bytes(4, "big") + message
             headers = {**(headers or {}), "TE": "trailers"}
-        return super().send(*where, headers=headers, **what)
+        first = record = super().send(*where, headers=headers, **what)
+        what["due"] = Moment(first.scheduled, first.started_monotonic)
+        for pause in _RESEND_PAUSES:
+            if record.error != NotProcessed.__name__:
+                break
+            time.sleep(pause)
+            record = super().send(*where, headers=headers, **what)
+            record.sent_again, record.lateness = True, first.lateness
+        return record
 
     def _new_connection(self, host: str, port: int, record: ClientRecord) -> Any:
-        if self._shared is None:
-            return Exchange(self._open_one(host, port, record), self._settings.read_timeout, is_last=True)
-        # Whoever comes meanwhile waits for the same connection.
-        with self._shared.lock:
-            connection = self._shared.open.get((host, port))
-            if connection is None or not connection.is_open:
-                connection = self._shared.open[host, port] = self._open_one(host, port, record)
-        return Exchange(connection, self._settings.read_timeout, is_last=False)
+        timeout = self._settings.read_timeout
+        if self._shared is not None:
+            # Requests that come meanwhile wait for the same connection.
+            with self._shared.lock:
+                connection = self._shared.open.get((host, port))
+                if connection is None or not connection.is_open:
+                    connection = self._shared.open[host, port] = self._open_one(host, port, record)
+            if connection.takes_more:
+                return Exchange(connection, timeout, self._new_body, is_last=False)
+        return Exchange(self._open_one(host, port, record), timeout, self._new_body, is_last=True)
+
+    def _read(self, response: Any) -> tuple[Body, bool]:
+        return response.read(), True
 
     def _open_one(self, host: str, port: int, record: ClientRecord) -> Http2Connection:
         sock = self._connect(host, port, record)
         record.connected = time.time()
         name = self._shared.next_name() if self._shared else self._next_name()
-        return Http2Connection(name, sock, self._settings.scheme, self._authority)
+        return Http2Connection(name, sock, record.target, self._settings.scheme, self._authority or record.target)
 
     def _settle(self, connection: Any, key: tuple[str, int]) -> None:
         # The exchange is over, its connection may go on.
         self._drop(key)
 
-    def _assess(self, record: ClientRecord, response: Response) -> None:
-        super()._assess(record, response)
-        if record.request_class == ANSWERED and _is_grpc(response.headers):
+    def _assess(self, record: ClientRecord, response: Response, request: Request) -> None:
+        super()._assess(record, response, request)
+        # A proxy may respond to a call with a page of its own.
+        is_call = is_grpc(response.request_headers) or is_grpc(dict(response.headers.items()))
+        if record.request_class == ANSWERED and is_call:
             code = response.headers.get("grpc-status", "none")
             if code != "0":
-                # Its message may have a secret.
-                record.request_class, record.error = HTTP_ERROR, f"{GRPC_STATUS}{code[:_CODE_LENGTH]}"
-                record.detail = f"gRPC's status {code[:_CODE_LENGTH]}"
-
-
-def _is_grpc(headers: Mapping[str, str] | http.client.HTTPMessage) -> bool:
-    return any(name.lower() == "content-type" and value.startswith(_GRPC) for name, value in headers.items())
+                # Any other text, and the header grpc-message, may contain a secret.
+                code = code if _GRPC_CODE.fullmatch(code) else "invalid"
+                record.request_class, record.error = HTTP_ERROR, f"{GRPC_STATUS}{code}"
+                record.detail = f"gRPC's status {code}"

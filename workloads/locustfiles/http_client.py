@@ -1,33 +1,37 @@
 """An HTTP client that sends each request exactly once, and records precisely how it ended.
 
 The clients that come with Locust hide losses: FastHttpUser sends a request again if its connection was reset, and
-HttpUser waits for ever. This one never retries, never tries another address, and always times out. It needs neither
+HttpUser waits for ever. This one never retries, never tries another server, and always times out. It needs neither
 Locust nor gevent, so it can be read and tested on its own.
 """
 
 from __future__ import annotations
 
 import dataclasses
-import functools
 import http.client
 import itertools
 import socket
-import ssl
 import struct
 import time
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple, cast
 
 from pytest_swarm.ledger.client_record import ClientRecord
+from pytest_swarm.load.sending import OR_ADDRESS
 from workloads.locustfiles.assessment import Response, assess, assess_head, encoded
+from workloads.locustfiles.bodies import Body
 from workloads.locustfiles.connection import Connection, StrictResponse
-from workloads.locustfiles.endings import classify, name_of
+from workloads.locustfiles.cookies import Cookies, cookies_in, replaced
+from workloads.locustfiles.endings import record_failure, record_own_failure, reportable
 from workloads.locustfiles.request import Request
+from workloads.locustfiles.sockets import begin_tls, open_socket, tls_context
+from workloads.locustfiles.stalls import CLOCK
 
 _SERVER_CLOSE_SECONDS = 1.0
 _EVENTS_SECONDS = 2.0
 """A stream of events that goes on for longer has no end. Any other answer may take as long as the client waits."""
 _BODY_PIECES = 10
+"""A slow body has at least so many pieces, and so many a second."""
 
 
 class Moment(NamedTuple):
@@ -71,9 +75,9 @@ class SingleShotClient:
         self._settings = settings
         self._serial = itertools.count(1)
         self._open: dict[tuple[str, int], Connection] = {}
-        self._cookies: dict[str, str] = {}
+        self._cookies: Cookies | None = None
         self.answer = b""
-        """The body of the last answer."""
+        """The body of the last response; of a very large one, the beginning."""
         self.content_type = ""
         self.content_encoding = ""
         self.response: Response | None = None
@@ -101,7 +105,7 @@ class SingleShotClient:
         due: Moment | None = None,
         name: str = "",
     ) -> ClientRecord:
-        """Send one request and wait for its end. Never raises for anything that the peer or the network does.
+        """Send one request and wait for its end. Never raises: whatever goes wrong is in the record.
 
         `due` is when it should have been sent, now unless said otherwise; its time counts from there. The body goes out
         in pieces over `body_seconds`. The record has the `name` as its path, by default the path without its query,
@@ -109,7 +113,9 @@ class SingleShotClient:
         """
         begun = Moment.now()
         due = due or begun
-        record = ClientRecord(request_id, f"{host}:{port}", due.epoch, due.monotonic, method=method)
+        record = ClientRecord(
+            request_id, f"{host.partition(OR_ADDRESS)[0]}:{port}", due.epoch, due.monotonic, method=method
+        )
         record.path = name or path.partition("?")[0]
         record.lateness = begun.monotonic - due.monotonic
         record.keeps = self.is_kept or None
@@ -123,11 +129,11 @@ class SingleShotClient:
             else:
                 self._exchange(connection, record, path, body, all_headers)
             self._settle(connection, (host, port))
-        except (OSError, http.client.HTTPException) as error:
-            record.request_class, record.detail = classify(error, record.stage)
-            record.error = name_of(error)
+        except Exception as error:  # noqa: BLE001 - every request needs a record
+            record_failure(record, error, self._settings.mask)
             self._drop((host, port))
         record.finished, record.finished_monotonic = time.time(), time.monotonic()
+        record.stalled = round(CLOCK.stalled(), 3) or None
         return record
 
     def connect(self, host: str, port: int) -> socket.socket:
@@ -144,7 +150,7 @@ class SingleShotClient:
             connection = self._open[host, port] = self._new_connection(host, port, record)
         record.reused = connection.requests > 0
         connection.requests += 1
-        record.connection = connection.name
+        record.connection, record.target = connection.name, connection.target
         record.nth_on_connection = connection.requests
         record.connection_age = time.monotonic() - connection.opened
         record.local_port = connection.local_port
@@ -153,33 +159,19 @@ class SingleShotClient:
     def _new_connection(self, host: str, port: int, record: ClientRecord) -> Connection:
         sock = self._connect(host, port, record)
         record.connected = time.time()
+        host = record.target.rpartition(":")[0]
         return Connection(self._next_name(), host, port, sock, outlive=self._settings.source_port is not None)
 
     def _next_name(self) -> str:
         return f"{self._name}-{next(self._serial)}"
 
     def _connect(self, host: str, port: int, record: ClientRecord) -> socket.socket:
-        # Only the first address: trying the next one after a refusal would be a hidden retry.
-        family, kind, protocol, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
-        sock = socket.socket(family, kind, protocol)
-        try:
-            sock.settimeout(self._settings.connect_timeout)
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            if self._settings.source_port is not None:
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                sock.bind(("", self._settings.source_port))
-            try:
-                sock.connect(address)
-            finally:
-                # The kernel has chosen one before it asked.
-                record.local_port = sock.getsockname()[1] or None
-            if self._settings.scheme == "https":
-                context = _tls_context(self._settings.is_verified, self._settings.cacert, self._settings.protocols)
-                sock = context.wrap_socket(sock, server_hostname=self._settings.server_name)
-            sock.settimeout(self._settings.read_timeout)
-        except BaseException:
-            sock.close()
-            raise
+        settings = self._settings
+        sock = open_socket(host, port, record, settings.connect_timeout, settings.source_port)
+        if settings.scheme == "https":
+            context = tls_context(settings.is_verified, settings.cacert, settings.protocols)
+            sock = begin_tls(sock, context, settings.server_name)
+        sock.settimeout(settings.read_timeout)
         return sock
 
     def _exchange(
@@ -193,7 +185,11 @@ class SingleShotClient:
         record.stage = "send"
         if not self._settings.keep_alive:
             headers["Connection"] = "close"
-        sent_cookies = self._add_cookies(headers)
+        cookie_header = _name_in(headers, "Cookie")
+        own_cookies = headers.get(cookie_header, "")
+        if self._settings.keeps_cookies:
+            self._add_cookies(headers, cookie_header, path, record.target)
+        sent_cookies = cookies_in(headers.get(cookie_header, ""))
         connection.request(record.method, path, body=body, headers=headers)
         record.sent = time.time()
         record.stage = "head"
@@ -202,8 +198,11 @@ class SingleShotClient:
         assess_head(record, response.headers, self._settings.mask)
         record.stage = "body"
         self.content_type = response.headers.get("Content-Type", "")
-        answer, has_ended = self._read(response)
-        self.answer = answer
+        set_cookies = response.headers.get_all("Set-Cookie", [])
+        if self._cookies is not None:
+            self._cookies.store(path, own_cookies, set_cookies)
+        received, has_ended = self._read(response)
+        self.answer = received.kept
         self.content_encoding = response.headers.get("Content-Encoding", "")
         self.response = Response(
             method=record.method,
@@ -211,48 +210,57 @@ class SingleShotClient:
             request_headers=headers,
             status=response.status,
             headers=response.headers,
-            body=answer,
-            is_complete=has_ended,
-            replaced_cookies=self._replaced_cookies(sent_cookies, response.headers.get_all("Set-Cookie", [])),
+            body=self.answer,
+            is_complete=has_ended and not received.is_cut,
+            replaced_cookies=tuple(
+                reportable(name, self._settings.mask) for name in replaced(sent_cookies, path, set_cookies)
+            ),
             had_cookies=bool(sent_cookies),
         )
-        self._assess(record, self.response)
+        try:
+            self._assess(record, self.response, self._left_to_check(received, response.headers))
+        except Exception as error:  # noqa: BLE001 - the record names it
+            record_own_failure(record, error, self._settings.mask)
+        record.body_bytes = received.size
         if not has_ended:
             record.stage = "body"
             response.close()
             connection.close()
 
-    def _read(self, response: StrictResponse) -> tuple[bytes, bool]:
-        """Return the body as far as it matters, and whether that is all of it."""
+    def _new_body(self, headers: http.client.HTTPMessage) -> Body:
+        return Body(encoded(self._settings.contains, headers) if self._settings.contains else b"")
+
+    def _read(self, response: StrictResponse) -> tuple[Body, bool]:
+        """Read the body as far as it matters. Return it, and whether it has ended."""
         settings = self._settings
+        body = self._new_body(response.headers)
         if settings.begins_only:
-            return response.read_begun(settings.read_timeout, encoded(settings.contains, response.headers))
+            return body, response.read_begun(body, settings.read_timeout, until_wanted=True)
         if settings.finds_streams and response.length is None and response.status in settings.expect:
             self.is_listening = True
             are_events = self.content_type.lower().startswith("text/event-stream")
-            return response.read_begun(_EVENTS_SECONDS if are_events else settings.read_timeout, None)
-        return response.read(), True
+            seconds = _EVENTS_SECONDS if are_events else settings.read_timeout
+            return body, response.read_begun(body, seconds, until_wanted=False)
+        response.read_into(body)
+        return body, True
 
-    def _assess(self, record: ClientRecord, response: Response) -> None:
-        assess(record, response, self._settings)
+    def _left_to_check(self, body: Body, headers: http.client.HTTPMessage) -> Settings:
+        """Return the settings without the expected texts that were seen in a body of which only a part is kept."""
+        settings = self._settings
+        if not body.is_cut:
+            return settings
+        until = "" if body.ends_with(encoded(settings.until, headers)) else settings.until
+        return dataclasses.replace(settings, contains="" if body.has_wanted else settings.contains, until=until)
 
-    def _add_cookies(self, headers: dict[str, str]) -> Mapping[str, str]:
-        """Send the cookies that were kept, and return all that go out. A header `Cookie` says the first ones."""
-        name = next((each for each in headers if each.lower() == "cookie"), "Cookie")
-        cookies = cookies_in(headers.get(name, "")) | self._cookies
-        if self._cookies:
-            # One without a value was taken back.
-            headers[name] = "; ".join(f"{each}={value}" for each, value in cookies.items() if value)
-        return cookies
+    def _assess(self, record: ClientRecord, response: Response, request: Request) -> None:
+        assess(record, response, request)
 
-    def _replaced_cookies(self, sent: Mapping[str, str], lines: list[str]) -> tuple[str, ...]:
-        """Keep the cookies of an answer, and return the names of those that replace another value."""
-        given: dict[str, str] = {}
-        for line in lines:
-            given |= cookies_in(line.partition(";")[0])
-        if self._settings.keeps_cookies:
-            self._cookies |= given
-        return tuple(sorted(name for name, value in given.items() if sent.get(name, value) != value))
+    def _add_cookies(self, headers: dict[str, str], name: str, path: str, target: str) -> None:
+        if self._cookies is None:
+            # One jar for all targets: they are the nodes of one site.
+            self._cookies = Cookies(self._settings.scheme, headers.get(_name_in(headers, "Host"), target))
+        if cookies := self._cookies.header(path, headers.pop(name, "")):
+            headers[name] = cookies
 
     def _settle(self, connection: Connection, key: tuple[str, int]) -> None:
         if self._settings.keep_alive and connection.sock is not None:
@@ -267,38 +275,19 @@ class SingleShotClient:
             connection.release()
 
 
-@functools.cache
-def _tls_context(is_verified: bool, cacert: str, protocols: tuple[str, ...]) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.set_alpn_protocols(protocols)
-    if not is_verified:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-    elif cacert:
-        context.load_verify_locations(cadata=cacert)
-    else:
-        context.load_default_certs()
-        if not context.cert_store_stats()["x509_ca"]:
-            # A container may have none of its own. This list comes with Locust.
-            import certifi
-
-            context.load_verify_locations(certifi.where())
-    return context
-
-
-def cookies_in(text: str) -> dict[str, str]:
-    """Read `name=value; other=value`."""
-    pairs = (part.partition("=") for part in text.split(";"))
-    return {name.strip(): value.strip() for name, equals, value in pairs if equals and name.strip()}
+def _name_in(headers: Mapping[str, str], name: str) -> str:
+    """Return the name of a header as it is spelled among these."""
+    return next((each for each in headers if each.lower() == name.lower()), name)
 
 
 def _in_pieces(body: bytes, seconds: float) -> Iterator[bytes]:
     """Yield the body in pieces: the first at once, the last after so many seconds."""
-    size = max(1, -(-len(body) // _BODY_PIECES))
+    size = max(1, len(body) // int(_BODY_PIECES * max(1.0, seconds)))
     starts = range(0, len(body), size)
-    for start in starts:
-        if start:
-            time.sleep(seconds / (len(starts) - 1))
+    began = time.monotonic()
+    for number, start in enumerate(starts):
+        if number:
+            time.sleep(max(0.0, began + seconds * number / (len(starts) - 1) - time.monotonic()))
         yield body[start : start + size]
 
 

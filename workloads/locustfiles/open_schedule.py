@@ -10,6 +10,7 @@ sent at all: it is recorded as unsent, which makes the run invalid.
 from __future__ import annotations
 
 import argparse
+import functools
 import http
 import os
 import pathlib
@@ -25,9 +26,11 @@ from locust.exception import StopUser
 
 from pytest_swarm.ledger.client_record import ANSWERED, CLOSED_EARLY, ONLY_HTTP2, RESET, ClientRecord
 from pytest_swarm.load.sending import HARMLESS, OpenLoad, add_options
+from workloads.locustfiles.bodies import MOST_BODY_BYTES
 from workloads.locustfiles.clients import ClientMaker, has_http2
 from workloads.locustfiles.http_client import Moment, SingleShotClient
 from workloads.locustfiles.run import Run
+from workloads.locustfiles.stalls import CLOCK
 from workloads.locustfiles.targets import Pace, parse_targets
 from workloads.locustfiles.visitor import Visitor
 
@@ -37,6 +40,8 @@ VISITORS = 10
 """At least so many have a session each."""
 MOST_KEPT = 4
 """So few keep no small server from answering others, and each is used often enough not to be closed as idle."""
+_MOST_DOWNLOADS = 4
+"""In flight in a load that adapts, where responses are very large. More would time out on our own bandwidth."""
 _AT_ONCE_SECONDS = 0.2
 _LOOK_SECONDS = 0.05
 _FIRST_BEGINS_SECONDS = 5.0
@@ -98,8 +103,7 @@ class Timetable(User):
         while (number := run.budget.take()) is not None:
             # Sleep even if late, so that the greenlets of earlier requests can run.
             gevent.sleep(max(0.0, due.monotonic - Moment.now().monotonic))
-            while not self._was_answered and run.budget.in_flight > run.options.rate:
-                # Nobody needs to see a hundred times that nothing comes.
+            while self._has_to_wait():
                 gevent.sleep(_LOOK_SECONDS)
                 due = Moment.now()
             if run.budget.in_flight > MOST_IN_FLIGHT:
@@ -114,6 +118,14 @@ class Timetable(User):
         self._under_way.join()
         raise StopUser
 
+    def _has_to_wait(self) -> bool:
+        run = self.run_state
+        if not self._was_answered:
+            # A hundred requests without a response show no more than a few.
+            return bool(run.budget.in_flight > run.options.rate)
+        is_download = run.options.rate_file is not None and run.last_body_bytes > MOST_BODY_BYTES
+        return is_download and run.budget.in_flight > _MOST_DOWNLOADS
+
     def _send(self, number: int, due: Moment) -> None:
         run = self.run_state
         late = Moment.now().monotonic - due.monotonic
@@ -124,7 +136,8 @@ class Timetable(User):
         kept = self._kept.take() if every and number % every == 0 else None
         # Else take the client that was used last: its connection is the least likely to have been closed as idle.
         client = kept or (self._idle.pop(0 if run.options.cookies else -1) if self._idle else run.clients.new())
-        record = run.send(client, number, due, lambda record: kept if met_the_end(record) else None)
+        stalled = CLOCK.stalled()
+        record = run.send(client, number, due, lambda record: kept if met_the_end(record, stalled) else None)
         self._was_answered |= record.request_class == ANSWERED
         if self._visitor is not None and record.request_class == ANSWERED:
             self._visitor.see(client)
@@ -156,17 +169,19 @@ class KeptClients:
             client.close()
 
 
-def met_the_end(record: ClientRecord) -> bool:
+def met_the_end(record: ClientRecord, stalled_before: float) -> bool:
     """Whether the request met a connection that its server was just closing as idle. Browsers send it again then.
 
-    A server that had the request in hand for a while has lost it.
+    A server that had the request in hand for a while has lost it. `stalled_before`: for how many seconds this process
+    had been blocked when the request began.
     """
+    waited = record.finished - (record.sent or record.finished) - ((record.stalled or 0.0) - stalled_before)
     return (
         record.reused is True
         and record.request_class in (CLOSED_EARLY, RESET)
         and record.stage in ("send", "head")
         and record.method in HARMLESS
-        and record.finished - (record.sent or record.finished) < _AT_ONCE_SECONDS
+        and waited < _AT_ONCE_SECONDS
     )
 
 
@@ -179,7 +194,8 @@ def has_first_answer(run: Run, under_way: Group) -> bool:
     give_up = time.monotonic() + _FIRST_LONGEST_SECONDS
     while time.monotonic() < give_up and (number := run.budget.take()) is not None:
         client = run.clients.new(finds_streams=True)
-        asked = under_way.spawn(run.send, client, number, None, lambda record: _in_http2(run.clients, record))
+        again = functools.partial(_in_http2, run.clients)
+        asked = under_way.spawn(run.send, client, number, None, again, at_full_speed=True)
         until = time.monotonic() + _FIRST_BEGINS_SECONDS
         while not asked.ready() and (client.is_listening or time.monotonic() < until):
             gevent.sleep(_GLANCE_SECONDS)
@@ -202,6 +218,8 @@ def has_first_answer(run: Run, under_way: Group) -> bool:
 
 def _in_http2(clients: ClientMaker, record: ClientRecord) -> SingleShotClient | None:
     """Return a client that speaks it, if the server speaks nothing else."""
+    if clients.speaks_only_http2:
+        return None
     wants_it = record.error == ONLY_HTTP2 and has_http2()
     # Some say so only in TLS, and then end the connection.
     wants_it = wants_it or (

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
+import os
 import pathlib
+from collections.abc import Mapping
+from typing import Any, NoReturn
 
 from pytest_swarm.ledger.client_record import ClientRecord
 
 _BATCH = 50
+_STDERR = 2
 
 
 class RequestBudget:
@@ -52,25 +57,52 @@ class RequestBudget:
 
 
 class RecordFile:
-    """Writes records to a file in batches, one line each."""
+    """Writes records to a file in batches, one line each. Ends the process if it cannot."""
 
     def __init__(self, path: pathlib.Path) -> None:
-        self._stream = path.open("w", encoding="utf-8")
+        self._path = path
         self._encode = json.JSONEncoder(separators=(",", ":")).encode
         self._unflushed = 0
+        try:
+            self._stream = path.open("w", encoding="utf-8")
+        except OSError as error:
+            _cannot_write(path, error)
 
     def write(self, record: ClientRecord) -> None:
-        self._stream.write(self._encode(record.to_json()) + "\n")
+        self.write_line(record.to_json())
+
+    def write_line(self, fields: Mapping[str, Any]) -> None:
+        try:
+            self._stream.write(self._encode(fields) + "\n")
+        except OSError as error:
+            _cannot_write(self._path, error)
         self._unflushed += 1
         if self._unflushed >= _BATCH:
             self.flush()
 
     def flush(self) -> None:
-        self._stream.flush()
+        try:
+            self._stream.flush()
+        except OSError as error:
+            _cannot_write(self._path, error)
         self._unflushed = 0
 
     def close(self) -> None:
-        self._stream.close()
+        try:
+            self._stream.close()
+        except OSError as error:
+            _cannot_write(self._path, error)
+
+
+def abort(message: str) -> NoReturn:
+    """End the process at once, with this as its last line. An exception would end only one greenlet."""
+    with contextlib.suppress(OSError):
+        os.write(_STDERR, f"{message}\n".encode(errors="replace"))
+    os._exit(1)
+
+
+def _cannot_write(path: pathlib.Path, error: OSError) -> NoReturn:
+    abort(f"cannot write {path}: {error.strerror or error}")
 
 
 def write_account(path: pathlib.Path, budget: RequestBudget) -> None:
@@ -83,5 +115,8 @@ def write_account(path: pathlib.Path, budget: RequestBudget) -> None:
     }
     # As a whole: it may be read as soon as it is there.
     partial = path.with_suffix(".partial")
-    partial.write_text(json.dumps(account), encoding="utf-8")
-    partial.rename(path)
+    try:
+        partial.write_text(json.dumps(account), encoding="utf-8")
+        partial.rename(path)
+    except OSError as error:
+        _cannot_write(path, error)

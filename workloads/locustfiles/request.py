@@ -44,11 +44,23 @@ class Request:
             fields["body"] = base64.b64decode(fields["body"])
         return cls(**fields)
 
+    def with_user_agent(self, default: str) -> Request:
+        """Add a User-Agent unless the user gives one. An empty one is not sent, as in curl."""
+        headers = {name: value for name, value in self.headers.items() if value or name.lower() != "user-agent"}
+        if "user-agent" not in map(str.lower, self.headers):
+            headers["User-Agent"] = default
+        return dataclasses.replace(self, headers=headers)
+
+    @property
+    def host_header(self) -> str:
+        """The value of the Host header, empty without one."""
+        return next((value for name, value in self.headers.items() if name.lower() == "host"), "")
+
     @property
     def server_name(self) -> str | None:
         """The name by which a server chooses its certificate: of the URL or of the header Host, if there is one."""
         if self.tls_name:
             return self.tls_name
-        host = next((value for name, value in self.headers.items() if name.lower() == "host"), "")
+        host = self.host_header
         # An IPv6 address has brackets.
         return host.rpartition("]")[0].lstrip("[") or host.partition(":")[0] or None

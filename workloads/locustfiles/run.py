@@ -12,8 +12,9 @@ import functools
 import hashlib
 import os
 import pathlib
+import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 import gevent
@@ -21,13 +22,16 @@ from locust import events, stats
 from locust.env import Environment
 
 from pytest_swarm.ledger.client_record import ANSWERED, UNSENT, ClientRecord
-from pytest_swarm.ledger.masking import Mask
+from pytest_swarm.ledger.masking import Mask, printable
 from pytest_swarm.load.sending import HELD, STREAMS_FILE, WEBSOCKETS_FILE, WITH_BODY, Sending, add_options
-from workloads.locustfiles.clients import ClientMaker
+from workloads.locustfiles.clients import ClientMaker, has_http2
 from workloads.locustfiles.control import ControlWatch
+from workloads.locustfiles.deadline import Deadline
+from workloads.locustfiles.endings import record_failure, record_own_failure
 from workloads.locustfiles.http_client import Moment, Settings, SingleShotClient
-from workloads.locustfiles.records import RecordFile, RequestBudget, write_account
+from workloads.locustfiles.records import RecordFile, RequestBudget, abort, write_account
 from workloads.locustfiles.request import Request
+from workloads.locustfiles.stalls import CLOCK
 from workloads.locustfiles.targets import Targets, parse_targets
 
 if TYPE_CHECKING:
@@ -37,6 +41,8 @@ _FLUSH_SECONDS = 0.2
 _LAST_SECONDS = 0.02
 _CSV_SECONDS = 0.25
 _TOTAL_TIMEOUT_MARGIN = 1.0
+_PATH_SHOWN = 200
+_NO_HTTP2 = "gRPC needs the package h2, which this load generator lacks: use `swarm-rollout watch` with the extra http2"
 _KEY = os.urandom(16)
 
 # This is how Locust lets one set it. By default, it writes its CSV once a second, and not at the end.
@@ -52,6 +58,7 @@ def add_arguments(parser: argparse.ArgumentParser, **_: Any) -> None:
     group.add_argument("--targets-file", type=pathlib.Path, help="a file that says them, and may change at any time")
     group.add_argument("--records", default=".", help="folder for requests.jsonl and end.json")
     group.add_argument("--run-id", default="run", help="prefix of every X-Request-Id")
+    group.add_argument("--user-agent", default="swarm-rollout", help="sent unless the request file has one")
     group.add_argument("--request-file", type=pathlib.Path, help="headers, body and good statuses, as request.py reads")
     group.add_argument("--control", default="", help="HOST:PORT of the control target (default: none)")
 
@@ -61,16 +68,22 @@ class Run:
 
     def __init__(self, environment: Environment) -> None:
         options: Any = environment.parsed_options
+        gevent.spawn(CLOCK.tick_forever)
         self.options = options
         self.environment = environment
         self.budget = RequestBudget(options.requests or None)
+        self.last_body_bytes = 0
+        """The size of the last good response to the load's own request."""
         self._directory = pathlib.Path(options.records)
         self.records = RecordFile(self._directory / "requests.jsonl")
         self.beside: list[ControlWatch | HeldConnections] = [self._watch_control()] if options.control else []
         """What goes on beside the requests, and ends with them."""
         request = Request.read(options.request_file) if options.request_file else Request()
+        request = request.with_user_agent(options.user_agent)
         self._request = dataclasses.replace(request, mask=Mask.of_request(request.headers, request.body, options.path))
-        self.clients = ClientMaker(options, self._request, self._host)
+        self.clients = ClientMaker(options, self._request, request.host_header)
+        if self.clients.speaks_only_http2 and not has_http2():
+            abort(_NO_HTTP2)
         self.targets = Targets(options.targets_file or parse_targets(options.targets))
 
     @property
@@ -87,8 +100,7 @@ class Run:
 
     @property
     def _host(self) -> str:
-        named = {name.lower(): value for name, value in self._request.headers.items()}
-        return str(named.get("host") or self.options.targets)
+        return str(self._request.host_header or self.options.targets)
 
     def send(
         self,
@@ -96,47 +108,51 @@ class Run:
         number: int,
         due: Moment | None = None,
         again: Callable[[ClientRecord], SingleShotClient | None] | None = None,
+        *,
+        at_full_speed: bool = False,
     ) -> ClientRecord:
         """Send one request of the budget, and record what became of it.
 
-        `again` says which client sends it once more, if one does. Then only that counts.
+        `again` says which client sends it once more, if one does. Then only that counts. `at_full_speed`: the body is
+        not sent slowly, even if those of other requests are.
         """
-        record = self._ask(client, number, due)
-        if again is not None and (other := again(record)) is not None:
-            record = self._ask(other, number, due)
-            record.sent_again = True
-        self._record(record)
-        return record
-
-    def _ask(self, client: SingleShotClient, number: int, due: Moment | None) -> ClientRecord:
-        host, port = self.targets.next()
         options = self.options
         body = self._request.body
         if body is None and options.method in WITH_BODY:
             body = b"x" * options.body_bytes
-        with self._limit():
-            return client.send(
-                self._request_id(number),
-                host,
-                port,
-                method=options.method,
-                path=options.path,
-                body=body,
-                body_seconds=options.body_seconds,
-                headers=self._request.headers,
-                due=due,
-            )
+        seconds = 0.0 if at_full_speed else options.body_seconds
+        what = {"method": options.method, "path": options.path, "body": body, "body_seconds": seconds, "due": due}
+        record = self._ask(client, number, what)
+        if again is not None and (other := again(record)) is not None:
+            record = self._ask(other, number, what)
+            record.sent_again = True
+        if record.request_class == ANSWERED and record.stage == "done":
+            self.last_body_bytes = record.body_bytes
+        self._record(record)
+        return record
+
+    def _ask(self, client: SingleShotClient, number: int, what: Mapping[str, Any]) -> ClientRecord:
+        """Return the record of a request, whatever is raised: without it, the run would never end."""
+        due = what.get("due") or Moment.now()
+        try:
+            host, port = self.targets.next()
+            with Deadline(self.longest_request):
+                return client.send(self._request_id(number), host, port, headers=self._request.headers, **what)
+        except Exception as error:  # noqa: BLE001 - the record names it
+            record = self._unsent(number, due, "")
+            record.path = what.get("name") or what["path"].partition("?")[0]
+            record_failure(record, error, self._request.mask)
+            return record
 
     def load_file(
         self, client: SingleShotClient, number: int, path: str, judge: Callable[[ClientRecord], None]
     ) -> None:
         """Ask for a file that a page names, as one request of the budget. `judge` may change its record."""
-        host, port = self.targets.next()
-        with self._limit():
-            record = client.send(
-                self._request_id(number), host, port, path=path, headers=self._request.headers, name=_name_of(path)
-            )
-        judge(record)
+        record = self._ask(client, number, {"path": path, "name": _name_of(path, self._request.mask)})
+        try:
+            judge(record)
+        except Exception as error:  # noqa: BLE001 - the record names it
+            record_own_failure(record, error, self._request.mask)
         self._record(record)
 
     def leave_unsent(self, number: int, due: Moment, reason: str) -> None:
@@ -151,9 +167,9 @@ class Run:
         stop_file: pathlib.Path | None = self.options.stop_file
         deadline = time.monotonic() + self.options.deadline
         # A user that a bug has killed never finishes its request: end the run then, and let the account show it.
-        give_up = deadline + self.longest_request + _TOTAL_TIMEOUT_MARGIN
+        give_up = CLOCK.now() + self.options.deadline + self.longest_request + _TOTAL_TIMEOUT_MARGIN
         pause = _FLUSH_SECONDS
-        while not self.budget.spent and time.monotonic() < give_up:
+        while not self.budget.spent and CLOCK.now() < give_up:
             gevent.sleep(pause)
             self.records.flush()
             if time.monotonic() > deadline or (stop_file is not None and stop_file.exists()):
@@ -195,11 +211,6 @@ class Run:
         timeouts = Settings(connect_timeout=self.options.connect_timeout, read_timeout=self.options.read_timeout)
         return ControlWatch(host, port, timeouts, self._directory / "control.jsonl")
 
-    def _limit(self) -> gevent.Timeout:
-        """The client's timeouts are for each read. A peer that sends a byte now and then needs one on the whole."""
-        total = self.longest_request
-        return gevent.Timeout(total, TimeoutError(f"no complete answer within {total:g} s"))
-
     def _request_id(self, number: int) -> str:
         return f"{self.options.run_id}-{number:06d}"
 
@@ -221,10 +232,12 @@ class Run:
             self.records.write(self._unsent(number, Moment.now(), reason))
 
 
-def _name_of(path: str) -> str:
-    """The path with a hash in place of its query, which tells files apart. Nobody can try out what it stands for."""
-    shown, mark, query = path.partition("?")
-    return shown + mark + (hashlib.blake2b(query.encode(), key=_KEY, digest_size=4).hexdigest() if query else "")
+def _name_of(path: str, mask: Mask) -> str:
+    """Return an asset's path as it may be reported. A keyed hash replaces what is hidden, and tells assets apart."""
+    shown = printable(re.split("[?;]", mask(path), maxsplit=1)[0])[:_PATH_SHOWN]
+    if shown == path.removesuffix("?"):
+        return path
+    return f"{shown}?{hashlib.blake2b(path.encode(errors='replace'), key=_KEY, digest_size=4).hexdigest()}"
 
 
 def _fire_request_event(environment: Environment, record: ClientRecord, scheme: str) -> None:

@@ -1,0 +1,84 @@
+"""A clock that stops while this process is blocked, so that its own stalls never count against the service.
+
+The process stalls when it parses something large, when the machine is overloaded, and when it is suspended.
+"""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+_TICK_SECONDS = 0.05
+_STALL_SECONDS = 0.2
+"""A shorter delay is ordinary scheduling."""
+_NEGLIGIBLE_SECONDS = 0.005
+
+Result = TypeVar("Result")
+
+
+class DeadlinePassed(TimeoutError):
+    """The time for a whole request is over, as opposed to the timeout of one socket operation."""
+
+
+class RunningClock:
+    """The monotonic clock minus the stalls. It detects them only while `tick_forever` runs."""
+
+    def __init__(self) -> None:
+        self._stalled = 0.0
+        self._last_tick: float | None = None
+
+    def tick_forever(self) -> None:
+        """Run this on a greenlet of its own."""
+        self._last_tick = time.monotonic()
+        while True:
+            time.sleep(_TICK_SECONDS)
+            self.now()
+
+    def now(self) -> float:
+        """Return the time in seconds. Each call is a tick, since the caller may be the first to run after a stall."""
+        now = time.monotonic()
+        if self._last_tick is not None:
+            if now - self._last_tick > _STALL_SECONDS:
+                self._stalled += now - self._last_tick - _TICK_SECONDS
+            self._last_tick = now
+        return now - self._stalled
+
+    def stalled(self) -> float:
+        """Return for how many seconds the process has been blocked so far."""
+        self.now()
+        return self._stalled
+
+    def left_until(self, deadline: float) -> float:
+        """Return the seconds until a moment on this clock, 0 once it has come."""
+        left = deadline - self.now()
+        return left if left > _NEGLIGIBLE_SECONDS else 0.0
+
+
+CLOCK = RunningClock()
+
+
+def outlasting_stalls(sock: socket.socket, operation: Callable[..., Result], *arguments: Any) -> Result:
+    """Run a socket operation that can be resumed, and extend its timeout by the stalls that occur meanwhile."""
+    timeout, began = sock.gettimeout(), CLOCK.now()
+    is_extended = False
+    try:
+        while True:
+            try:
+                return operation(*arguments)
+            except TimeoutError as error:
+                left = CLOCK.left_until(began + (timeout or 0.0))
+                # With an errno, the kernel has given up the connection.
+                if not left or error.errno or isinstance(error, DeadlinePassed):
+                    raise
+                sock.settimeout(left)
+                is_extended = True
+    finally:
+        if is_extended:
+            sock.settimeout(timeout)
+
+
+def let_others_run() -> None:
+    """Yield to other greenlets. A read never does while a fast server keeps its socket full."""
+    time.sleep(0)
