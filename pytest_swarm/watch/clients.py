@@ -24,6 +24,8 @@ _ORIGIN_STATUSES = ("answers 403", "answers 404")
 _OWN_CODES = "closed-4"
 KEPT_EVERY = 4
 """So many requests are one over a kept connection. The others see more: a port that is closed turns only them away."""
+_PERIOD = 2 * KEPT_EVERY
+"""So many consecutive requests meet the service in about the same state."""
 
 
 def lines_of_clients(pages: Sequence[Entry], began: float) -> list[str]:
@@ -31,13 +33,13 @@ def lines_of_clients(pages: Sequence[Entry], began: float) -> list[str]:
     sent = [entry for entry in pages if entry.request_class != UNSENT]
     kept = [entry for entry in sent if entry.record.keeps]
     lines = []
-    if _differ(kept, sent):
+    if _differ([sent]) and _differ(_periods(sent)):
         others = [entry for entry in sent if not entry.record.keeps]
         lines.append(
             f"clients that keep their connections, as browsers do, lost {_lost(kept)}; those that open a new one for "
             f"each request {_lost(others)}"
         )
-    if again := sum(bool(entry.record.sent_again) and entry.record.scheduled >= began for entry in kept):
+    if again := sum(bool(entry.record.sent_again) and entry.record.scheduled >= began for entry in sent):
         requests, were = ("1 request", "was") if again == 1 else (f"{again} requests", "were")
         lines.append(
             f"{requests} met a kept connection that was just being closed, and {were} sent again, as browsers do"
@@ -45,11 +47,25 @@ def lines_of_clients(pages: Sequence[Entry], began: float) -> list[str]:
     return lines
 
 
-def _differ(some: Sequence[Entry], all_of_them: Sequence[Entry]) -> bool:
-    """Whether some lost more or fewer than their share, by twice what chance does."""
-    lost, share = sum(entry.is_lost for entry in all_of_them), len(some) / max(len(all_of_them), 1)
-    away = sum(entry.is_lost for entry in some) - lost * share
-    return abs(away) > 2 * math.sqrt(lost * share * (1 - share))
+def _periods(sent: Sequence[Entry]) -> list[Sequence[Entry]]:
+    """Split the requests into short periods, without those in which all were lost.
+
+    Totals mislead: while the service stalls, the few keep-alive clients are waiting and send hardly any requests.
+    """
+    ordered = sorted(sent, key=lambda entry: entry.record.scheduled)
+    periods = (ordered[start : start + _PERIOD] for start in range(0, len(ordered), _PERIOD))
+    return [period for period in periods if not all(entry.is_lost for entry in period)]
+
+
+def _differ(periods: Sequence[Sequence[Entry]]) -> bool:
+    """Whether keep-alive clients lost more or less than their share of each period, by two standard deviations."""
+    excess = variance = 0.0
+    for period in periods:
+        kept = [entry for entry in period if entry.record.keeps]
+        lost, share = sum(entry.is_lost for entry in period), len(kept) / max(len(period), 1)
+        excess += sum(entry.is_lost for entry in kept) - lost * share
+        variance += lost * share * (1 - share)
+    return abs(excess) > 2 * math.sqrt(variance)
 
 
 def lines_of_old_files(files: Sequence[Entry]) -> list[str]:
