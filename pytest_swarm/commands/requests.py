@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import argparse
+import importlib.util
+import re
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -10,13 +12,18 @@ from typing import Any
 
 from pytest_swarm.commands.command import WrongCommandLine
 from pytest_swarm.load.request import METHODS, SCHEMES
+from pytest_swarm.load.sending import is_grpc
 
 _FORM = "application/x-www-form-urlencoded"
 _GRPC = "application/grpc"
+_SPEED = re.compile(r"([0-9]{1,12}(?:\.[0-9]+)?)([kmg]?)", re.IGNORECASE)
+_UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
+_LONGEST_UPLOAD_SECONDS = 30.0
+"""The first uploads have to end before the load counts as running."""
 
 
 def add_request_arguments(command: argparse.ArgumentParser, *, has_url: bool = False) -> None:
-    """Declare them: `dest` is the keyword of `load()`. `has_url`: the command has a `url` of its own."""
+    """Declare them: `dest` is the keyword of `load()`, if it has one. `has_url`: the command has its own `url`."""
     keywords = ["url"] if has_url else []
 
     def add(*names: str, **settings: Any) -> None:
@@ -29,6 +36,7 @@ def add_request_arguments(command: argparse.ArgumentParser, *, has_url: bool = F
     add("-H", "--header", dest="headers", action="append", metavar="'NAME: VALUE'", help="may be repeated")
     add("--method", choices=METHODS, help="(default: GET, with --data POST)")
     add("-d", "--data", dest="body", action="append", metavar="TEXT", help="what is sent; @FILE: what this file has")
+    add("--limit-rate", type=_speed, metavar="SPEED", help="upload each request body at this speed, such as 100k")
     add("--expect", default="200-399", help="the statuses of a good answer (default: %(default)s)")
     add("--contains", metavar="TEXT", help="what a good answer has in it")
     add("--until", metavar="TEXT", help="what it ends with, such as the last event of a stream")
@@ -51,9 +59,17 @@ def request_keywords(options: argparse.Namespace) -> dict[str, Any]:
     said = {name: value for name, value in said.items() if value not in (None, False)}
     headers = _headers(said.pop("headers", ()))
     said_type = next((value for name, value in headers.items() if name.lower() == "content-type"), None)
-    is_grpc = (said_type or "").startswith(_GRPC)
-    # Every call of gRPC has a message, which may be empty.
-    body = _body(said.pop("body", ()), is_binary=is_grpc) or (b"" if is_grpc else None)
+    is_binary = (said_type or "").startswith(_GRPC)
+    if is_grpc(headers) and importlib.util.find_spec("h2") is None:
+        raise WrongCommandLine(
+            "gRPC needs HTTP/2: install the extra http2 of pytest-swarm-rollout, or `pip install h2`"
+        )
+    body = _body(said.pop("body", ()), is_binary=is_binary)
+    if body is None and is_binary:
+        # Every gRPC call has a message, which may be empty.
+        body = b""
+    if "limit_rate" in said:
+        said["body_seconds"] = _upload_seconds(body, said.pop("limit_rate"))
     if body is not None:
         said["body"] = body
         if said_type is None:
@@ -63,6 +79,26 @@ def request_keywords(options: argparse.Namespace) -> dict[str, Any]:
     if "cacert" in said:
         said["cacert"] = _read(said["cacert"]).decode(errors="replace")
     return said
+
+
+def _speed(text: str) -> float:
+    """Read bytes per second as curl does."""
+    found = _SPEED.fullmatch(text)
+    if not found or not float(found[1]):
+        raise argparse.ArgumentTypeError(f"expected bytes per second, such as 500, 100k or 2M, not {text!r}")
+    return float(found[1]) * _UNITS[found[2].lower()]
+
+
+def _upload_seconds(body: bytes | None, speed: float) -> float:
+    if not body:
+        raise WrongCommandLine("--limit-rate slows down the request body, and there is none: add --data @FILE")
+    seconds = len(body) / speed
+    if seconds > _LONGEST_UPLOAD_SECONDS:
+        raise WrongCommandLine(
+            f"an upload of {len(body)} bytes would take {seconds:.1f} s, and the limit is "
+            f"{_LONGEST_UPLOAD_SECONDS:g} s: raise --limit-rate, or send less --data"
+        )
+    return seconds
 
 
 def _headers(lines: Sequence[str]) -> dict[str, str]:
