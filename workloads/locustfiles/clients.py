@@ -64,7 +64,7 @@ class ClientMaker:
 
     def _in_http2(self, name: str, settings: Settings, *, is_shared: bool) -> SingleShotClient:
         # Few loads need its library, and not everybody has it.
-        from workloads.locustfiles.http2 import Http2Client, SharedConnections
+        from workloads.locustfiles.http2_client import Http2Client, SharedConnections
 
         if not is_shared:
             return Http2Client(name, settings, self._host)
