@@ -34,6 +34,8 @@ ONLY_HTTP2 = "only-http2"
 """The `error` of a request in HTTP/1.1 to a server that does not speak it."""
 ENDED_STREAM = "ended-stream"
 """The `error` of a request in HTTP/2 to which a server says only that it is over, as gRPC does to what is no call."""
+HEADERS_TOO_LARGE = "headers-too-large"
+"""The `error` of a response with more header bytes than browsers accept."""
 GRPC_STATUS = "grpc-"
 """The `error` of an answer of gRPC whose status is not 0 begins with this, and ends with that status."""
 MISSING_FILE = "missing-file"
@@ -50,7 +52,7 @@ REJECTED = "rejected"
 """The `error` of a response that has a good status and that browsers reject, where they accepted earlier ones."""
 
 _OPTIONAL_FIELDS = (
-    *("held_seconds", "server", "shape", "keeps", "sent_again", "imprint", "cached"),
+    *("held_seconds", "server", "shape", "keeps", "sent_again", "imprint", "cached", "stalled"),
     *("values", "reading_limit", "is_baseline"),
 )
 
@@ -117,6 +119,8 @@ class ClientRecord:
     """The limit because of which a part of the response was not checked: see `reading_limits.py`."""
     is_baseline: bool | None = None
     """True for the first request for an asset of the first page, if it may have been sent after the change began."""
+    stalled: float | None = None
+    """For how many seconds the load generator had been blocked, in total, when this request ended. None for 0."""
 
     @classmethod
     def from_json(cls, line: Mapping[str, Any]) -> ClientRecord:
