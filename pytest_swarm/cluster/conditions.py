@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
+from pytest_swarm.cluster.image_names import satisfies
 from pytest_swarm.steps.expected_error import ExpectedError, is_expected
 from pytest_swarm.steps.waiting import Done, NotYet
 
@@ -71,6 +72,7 @@ def service_converged(
     Raises OperationFailed when the update has ended as something else, or can only do so.
     """
     state = update_state(service)
+    image = _as_specified(service, image)
     completed = _completed(service, tasks, image, superseded)
     wanted = max(0, _wanted_tasks(service, tasks, completed) - completed)
     # Docker's swarm mode calls it a failure if a task ends soon, even if that is what it is for.
@@ -97,7 +99,7 @@ def half_updated(service: ApiObject, tasks: Sequence[ApiObject], image: str, hal
     if update_state(service) not in (*UPDATED, "updating"):
         return Done(None)
     running = [task for task in tasks if is_running(task)]
-    current = sum(_runs(task, image) for task in running)
+    current = sum(_runs(task, _as_specified(service, image)) for task in running)
     if current < half or leaving_tasks(tasks):
         return NotYet(f"{current} of {half} tasks run {image}; {describe_tasks(tasks)}")
     return Done(None)
@@ -259,7 +261,12 @@ def _is(task: ApiObject, state: str) -> bool:
     return bool(task["Status"]["State"] == state)
 
 
+def _as_specified(service: ApiObject, image: str | None) -> str | None:
+    """The wanted image as the service's specification has it: an engine may append a digest to what it was given."""
+    specified = str(service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"])
+    return specified if image is not None and satisfies(specified, image) else image
+
+
 def _runs(task: ApiObject, image: str | None) -> bool:
-    # The engine may append a digest (`web:1@sha256:...`) to the image it was given.
-    actual = str(task["Spec"]["ContainerSpec"]["Image"])
-    return image is None or actual.split("@")[0] == image
+    # Exactly: the old tasks may have the same tag, pinned to another digest.
+    return image is None or task["Spec"]["ContainerSpec"]["Image"] == image

@@ -8,21 +8,25 @@ from __future__ import annotations
 import dataclasses
 import functools
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, cast
 
-from pytest_swarm.cluster.access import SwarmNode
+from pytest_swarm.cluster.access import SwarmAccess, SwarmNode
+from pytest_swarm.cluster.change_log import POLICY, ChangeLog, Restoration
 from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.cluster.endpoints import Endpoint, NoSwarm, endpoint_of_context, endpoint_of_host, open_client
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
-from pytest_swarm.cluster.service_spec import Spec, deployment_of, image_of
+from pytest_swarm.cluster.service_spec import Deployment, Spec, deployment_of, image_of
+from pytest_swarm.cluster.submission import submit
 from pytest_swarm.cluster.swarm import Swarm, try_all
 from pytest_swarm.faults.methods import FaultMethods
 from pytest_swarm.ledger.phases import Operation
+from pytest_swarm.steps.expected_error import ExpectedError
 from pytest_swarm.steps.interruption import ending_before_interrupts
+from pytest_swarm.steps.one_line import one_line
 from pytest_swarm.steps.progress import Progress
 from pytest_swarm.steps.waiting import DeadlineExceeded
 
@@ -34,6 +38,10 @@ _NOWHERE = ("", "0.0.0.0", "127.0.0.1")
 
 class Refused(Exception):
     """What a test asked for may not be done to a swarm that runs, or cannot; the message is one line."""
+
+
+class NotRestored(ExpectedError):
+    """A service keeps a setting of ours; the message is one line and has the command that restores it."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -60,9 +68,47 @@ class Place:
 class SomebodysService(Service):
     """A service that was there before the tests."""
 
+    def __init__(self, cluster: SwarmAccess, service_id: str, deployment: Deployment) -> None:
+        super().__init__(cluster, service_id, deployment)
+        self._changes = ChangeLog()
+
+    def restore(self, names: Collection[str]) -> tuple[Spec, Restoration]:
+        """Restore these settings of `change_log` in one request, without waiting for tasks. Raises NotRestored.
+
+        Returns the specification that was replaced, and the result.
+        """
+        from docker.errors import DockerException
+
+        def attempt() -> tuple[Spec, Restoration]:
+            current = self.inspect()
+            restoration = self._changes.restore(current["Spec"], names)
+            if restoration.spec != current["Spec"]:
+                self._put(lambda _: restoration.spec, current)
+            return current["Spec"], restoration
+
+        command = self._changes.command(self.name, names)
+        self._has_hold_policy = False
+        try:
+            with ending_before_interrupts():
+                return submit(attempt, what=f"restoring {self.name}", timeout=CONVERGE_SECONDS)
+        except (DockerException, OSError, DeadlineExceeded) as error:
+            raise NotRestored(f"{self.name} could not be restored ({one_line(error)}): run {command}") from None
+
+    def has_changed(self, names: Collection[str]) -> bool:
+        """Whether we have sent another value for any of these settings."""
+        return bool(self._changes.command(self.name, names))
+
+    def end_hold(self) -> None:
+        """Restore the update policy after a hold that failed or was interrupted. Raises NotRestored."""
+        if self._has_hold_policy:
+            self.restore(POLICY)
+
     def remove(self, *, timeout: float = CONVERGE_SECONDS) -> None:
         """Refused: nothing would bring it back."""
         raise Refused(f"{self.name} was there before the tests, which do not remove it")
+
+    def _before_sending(self, current: Spec, spec: Spec) -> None:
+        self._changes.record(current, spec)
 
     def _registry_auth(self, spec: Spec) -> str | None:
         from docker.auth import get_config_header, resolve_repository_name
@@ -147,9 +193,13 @@ class ExistingSwarm(Swarm):
         return super().kill_task(task, timeout=timeout)
 
     def reset(self, *, keep: object = ()) -> None:
-        """Make every node available as it was. Raises ExceptionGroup when all have been tried and some failed."""
-        undo = [functools.partial(self._put_back, *each) for each in self._availability_before.items()]
-        try_all(f"nodes of {self.name} are not available as they were", undo)
+        """Restore each node's availability, and each update policy that a hold has left behind.
+
+        Raises ExceptionGroup when all have been tried and some failed.
+        """
+        nodes = [functools.partial(self._put_back, *each) for each in self._availability_before.items()]
+        holds = [cast(SomebodysService, service).end_hold for service in self._services]
+        try_all(f"{self.name} is not fully restored", [*holds, *nodes])
 
     def heal(self, *, wait: bool = True) -> None:
         """Nothing of it breaks for longer than a call takes."""

@@ -23,11 +23,12 @@ from pytest_swarm.cluster.conditions import (
     service_converged,
 )
 from pytest_swarm.cluster.dead_ends import dead_end
+from pytest_swarm.cluster.image_names import version_names
 from pytest_swarm.cluster.observer import TaskObserver, Transition, replacements
 from pytest_swarm.cluster.service_spec import (
     Deployment,
     Spec,
-    image_of,
+    pinned_image_of,
     taken_back,
     with_forced_update,
     with_image,
@@ -59,6 +60,8 @@ class Service:
         self.deployment = deployment
         self._before_halves: Spec | None = None
         """What it was before an update that was held half-way, until the next change."""
+        self._has_hold_policy = False
+        """Whether the update policy may still be the temporary one of a hold."""
         self.observer = TaskObserver(self.tasks)
         self.observer.start()
 
@@ -134,9 +137,9 @@ class Service:
             # The last change that the cluster remembers is the one from a half to all.
             before, self._before_halves = self._before_halves, None
             put = functools.partial(self._put, lambda _: before)
-            return self._change("rollback", put, image_of(before), (), timeout)
+            return self._change("rollback", put, pinned_image_of(before), (), timeout)
         previous = self.inspect().get("PreviousSpec")
-        image = image_of(previous) if previous is not None else None
+        image = pinned_image_of(previous) if previous is not None else None
         return self._change("rollback", self._ask_to_roll_back, image, (), timeout, ends=ROLLED_BACK)
 
     def _update_by_halves(self, image: str, hold: float, timeout: float) -> Operation:
@@ -157,7 +160,9 @@ class Service:
             wait_until(condition, what=f"half of {self.name} to be updated", timeout=timeout, interval=_POLL_SECONDS)
             time.sleep(hold)
             self.reconfigure(lambda spec: {**spec, "UpdateConfig": before.get("UpdateConfig")}, timeout=timeout)
+            self._has_hold_policy = False
 
+        self._has_hold_policy = True
         operation = self._change(
             "update", functools.partial(self._put, first_half), image, (), timeout, meanwhile=keep_both
         )
@@ -171,7 +176,12 @@ class Service:
     def put_back(self, spec: Spec, *, timeout: float = CONVERGE_SECONDS) -> Operation:
         """Give the service a specification that it had before, and wait until that runs everywhere."""
         return self._change(
-            "restore", functools.partial(self._put, lambda _: dict(spec)), image_of(spec), (), timeout, ends=AT_REST
+            "restore",
+            functools.partial(self._put, lambda _: dict(spec)),
+            pinned_image_of(spec),
+            (),
+            timeout,
+            ends=AT_REST,
         )
 
     def take_back(self, before: Spec, changed: Spec, *, timeout: float = CONVERGE_SECONDS) -> Operation:
@@ -180,7 +190,7 @@ class Service:
         Raises ChangedSince, and changes nothing, where others have changed the same.
         """
         change = functools.partial(self._put, lambda spec: taken_back(spec, before, changed))
-        return self._change("restore", change, image_of(before), (), timeout, ends=AT_REST)
+        return self._change("restore", change, pinned_image_of(before), (), timeout, ends=AT_REST)
 
     def scale(self, replicas: int, *, timeout: float = CONVERGE_SECONDS) -> Operation:
         """Change the number of replicas and wait until exactly so many run."""
@@ -300,7 +310,7 @@ class Service:
             nonlocal before
             current = self.inspect()
             # An attempt that failed may have been taken all the same.
-            before = before or image_of(current["Spec"])
+            before = before or pinned_image_of(current["Spec"])
             change(current)
 
         with self.observer.follow():
@@ -321,7 +331,7 @@ class Service:
                 # Clients met it, however it ended.
                 finished = time.time()
                 replaced = replacements(self.transitions, started, finished)
-                images = () if image is None or image == before else (before, image)
+                images = () if image is None else version_names(before, image)
                 name = f"failed {name}" if has_failed else name
                 operation = Operation(name, started, finished, replaced, images, has_failed)
                 self.cluster.operations.append(operation)
@@ -329,8 +339,12 @@ class Service:
 
     def _put(self, change: Callable[[Spec], Spec], current: Spec) -> None:
         spec = change(current["Spec"])
+        self._before_sending(current["Spec"], spec)
         version = current["Version"]["Index"]
         send_spec(self.cluster.api, self.id, spec, version, registry_auth=self._registry_auth(spec))
+
+    def _before_sending(self, current: Spec, spec: Spec) -> None:
+        """Called before each change. A service of a test's own cluster needs no record of it."""
 
     def _registry_auth(self, spec: Spec) -> str | None:
         """The login that the nodes need for the image. Those of a cluster of one's own pull nothing."""

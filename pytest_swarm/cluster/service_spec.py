@@ -166,7 +166,12 @@ def deployment_of(spec: Mapping[str, Any]) -> Deployment:
 
 def image_of(spec: Mapping[str, Any]) -> str:
     """The image of the spec's tasks, without the digest that an engine may have added."""
-    return str(spec["TaskTemplate"]["ContainerSpec"]["Image"]).partition("@")[0]
+    return pinned_image_of(spec).partition("@")[0]
+
+
+def pinned_image_of(spec: Mapping[str, Any]) -> str:
+    """The image of the spec's tasks exactly as it is written there, with its digest if it has one."""
+    return str(spec["TaskTemplate"]["ContainerSpec"]["Image"])
 
 
 def with_image(spec: Mapping[str, Any], image: str) -> Spec:

@@ -37,7 +37,7 @@ def add_stack_commands(areas: argparse._SubParsersAction[argparse.ArgumentParser
     add = check.add_argument
     add("--hold", type=_time, default=0.0, metavar="TIME", help="let both versions serve side by side for so long")
     add("--rollback", action="store_true", help="then go back to the old image, under the same load")
-    check.set_defaults(run=_run, runs=0)
+    check.set_defaults(run=_run, runs=0, allow_downtime=False)
     advise = areas.add_parser(
         "advise",
         help="find the fastest update of your stack that loses nothing",
@@ -47,6 +47,11 @@ def add_stack_commands(areas: argparse._SubParsersAction[argparse.ArgumentParser
     )
     _add_stack_arguments(advise)
     advise.add_argument("--runs", type=count, default=3, metavar="N", help="how often the best has to do it again")
+    advise.add_argument(
+        "--allow-downtime",
+        action="store_true",
+        help="on a swarm that runs already, also try stop-first with all tasks at once, which takes the service down",
+    )
     # What it leaves behind would be the policy that it tried last.
     advise.set_defaults(run=_run, restore=True, hold=0.0, rollback=False)
 
@@ -85,7 +90,7 @@ def _add_stack_arguments(command: argparse.ArgumentParser) -> None:
     add("--swarm-host", default="", metavar="URL", help="the same by its address: unix, tcp or ssh")
     add("--target", default="", metavar="HOST", help="where that swarm answers (default: at its nodes)")
     add("--with-registry-auth", action="store_true", help="give its nodes this machine's login for the image")
-    add("--restore", action="store_true", help="take back there what the command has changed")
+    add("--restore", action="store_true", help="restore the service's image on that swarm afterwards")
     add("--durations", action="store_true", help="say in the end how long each step took")
 
 
@@ -115,7 +120,7 @@ def _run(options: argparse.Namespace, progress: Progress) -> int:
 def _on_existing(options: argparse.Namespace, progress: Progress) -> int:
     # Its libraries take a moment to load.
     from pytest_swarm.cluster.existing import connect
-    from pytest_swarm.stack.check import existing
+    from pytest_swarm.stack.running import existing
 
     wanted, load, session = _wanted(options)
     auth = options.with_registry_auth
@@ -165,6 +170,8 @@ def _wanted(options: argparse.Namespace) -> tuple[Wanted, dict[str, object], Opt
         dict(options.secret + options.config),
         hold=options.hold,
         goes_back=options.rollback,
+        tries_policies=bool(options.runs),
+        allows_downtime=options.allow_downtime or bool(options.files),
     )
     request = request_keywords(options)
     load: dict[str, object] = {"rate": options.rate, "targets": "all-nodes", **request}

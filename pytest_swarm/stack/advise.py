@@ -7,10 +7,10 @@ import statistics
 import sys
 from collections.abc import Iterator
 
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.conditions import OperationFailed, is_running
 from pytest_swarm.load.run import BudgetBroken
 from pytest_swarm.load.traffic import InvalidRun, LoadFailed
-from pytest_swarm.stack.check import Deployed, Place, Wanted, report
+from pytest_swarm.stack.check import Deployed, Place, Wanted, report, say
 from pytest_swarm.stack.outcome import LOST, UNPROVEN, as_options
 from pytest_swarm.steps.progress import Progress
 from pytest_swarm.steps.waiting import DeadlineExceeded
@@ -24,6 +24,10 @@ class TriedPolicy:
 
     order: str
     parallelism: int
+
+    def stops_all(self, tasks: int) -> bool:
+        """Whether none of so many tasks runs at some time during an update."""
+        return self.order == "stop-first" and self.parallelism >= tasks
 
     def lines(self) -> str:
         """For a compose file."""
@@ -61,8 +65,8 @@ def advise(place: Place, wanted: Wanted, progress: Progress, runs: int) -> int:
     A policy that fails then gives way to the next one. Raises as the place does.
     """
     with place as stack:
-        images = [wanted.image, stack.service.deployment.image]
-        trials = [Trial(policy) for policy in candidates(stack.service.deployment.replicas)]
+        images = [stack.new_image, stack.old_image]
+        trials = [Trial(policy) for policy in _allowed(stack, wanted, progress)]
         for trial in trials:
             _try(stack, trial, images, progress)
         best = None
@@ -77,6 +81,23 @@ def advise(place: Place, wanted: Wanted, progress: Progress, runs: int) -> int:
     if best is not None:
         return 0 if stack.is_as_before else LOST
     return UNPROVEN if all(trial.is_unproven for trial in trials) else LOST
+
+
+def _allowed(stack: Deployed, wanted: Wanted, progress: Progress) -> list[TriedPolicy]:
+    """The policies to try; one that takes the service down needs the user's consent."""
+    policies = list(candidates(stack.service.deployment.replicas))
+    if wanted.allows_downtime:
+        return policies
+    running = sum(map(is_running, stack.service.tasks()))
+    say(progress, *(_skipped(each, wanted.service) for each in policies if each.stops_all(running)))
+    return [each for each in policies if not each.stops_all(running)]
+
+
+def _skipped(policy: TriedPolicy, service: str) -> str:
+    return (
+        f"{policy.order} with {policy.parallelism} at a time is not tried, because it stops all tasks of {service}: "
+        "--allow-downtime tries it"
+    )
 
 
 def _try(stack: Deployed, trial: Trial, images: list[str], progress: Progress) -> None:

@@ -15,10 +15,9 @@ from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.cluster.engines import engine_named
-from pytest_swarm.cluster.existing import ExistingSwarm
 from pytest_swarm.cluster.preflight import usable_node_image
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import ChangedSince, Spec, image_of, with_image, with_policy
+from pytest_swarm.cluster.service_spec import with_policy
 from pytest_swarm.cluster.session_cluster import session_cluster
 from pytest_swarm.images.services import find_images
 from pytest_swarm.ledger.budget import Budget
@@ -32,7 +31,7 @@ from pytest_swarm.session import Session, results_directory
 from pytest_swarm.stack.compose_files import BadStack, find_file, resolve
 from pytest_swarm.stack.entrance import find_entrance, settle_port
 from pytest_swarm.stack.outcome import LOST, UNPROVEN, as_options, verdict_of
-from pytest_swarm.stack.plan import StackPlan, plan_stack, stack_name, tagged
+from pytest_swarm.stack.plan import StackPlan, name_in_nodes, plan_stack, stack_name
 from pytest_swarm.stack.stack import deploy, doubts_of, image_sources
 from pytest_swarm.steps.progress import Progress
 from pytest_swarm.steps.waiting import DeadlineExceeded
@@ -62,6 +61,10 @@ class Wanted:
     """For how many seconds both versions serve side by side."""
     goes_back: bool = False
     """Whether the service goes back to its old image afterwards, under the same load."""
+    tries_policies: bool = False
+    """Whether the service is updated several times, with other update policies."""
+    allows_downtime: bool = True
+    """Whether a policy may be tried that stops all tasks at once."""
 
 
 @dataclasses.dataclass
@@ -75,8 +78,9 @@ class Deployed:
     loads: Load
     settings: Mapping[str, Any]
     """The keywords of each load."""
-    left: Spec = dataclasses.field(default_factory=dict)
-    """The service's specification with nothing but what was changed through this object."""
+    old_image: str
+    new_image: str
+    """Both exactly as the nodes get them."""
     advice: str = ""
     """How later checks can be quicker, if they can."""
     is_as_before: bool = True
@@ -84,12 +88,10 @@ class Deployed:
 
     def update(self, image: str, hold: float = 0.0) -> None:
         """Update the service and wait for it. Raises OperationFailed and DeadlineExceeded."""
-        self.left = with_image(self.left, tagged(image)) if self.left else {}
-        self.service.update(image=tagged(image), hold=hold, timeout=patience(self.service))
+        self.service.update(image=image, hold=hold, timeout=patience(self.service))
 
     def set_policy(self, order: str, parallelism: int) -> None:
         """Change how the service is updated."""
-        self.left = with_policy(self.left, order, parallelism) if self.left else {}
         self.service.reconfigure(lambda spec: with_policy(spec, order, parallelism))
 
 
@@ -114,8 +116,9 @@ def deployed(
     place = settle(settings).destination
     entrance, port = find_entrance(plan.configuration["services"], wanted.service, wanted.through, place)
     # Everything that can be missing is named before a cluster boots.
-    images = find_images(image_sources(host, _with_image(plan, wanted)), host, progress)
-    _say(progress, *plan.notes)
+    with_new_image, new_image = _with_image(plan, wanted)
+    images = find_images(image_sources(host, with_new_image), host, progress)
+    say(progress, *plan.notes)
     session = Session(options, progress)
     scenario = f"{files[0].name}::{wanted.service}"
     with (
@@ -124,7 +127,7 @@ def deployed(
         Load(
             cluster,
             scenario,
-            _results(options, scenario),
+            results_of(options, scenario),
             wanted.budget,
             prepares="locustfile" not in settings,
         ) as loads,
@@ -134,50 +137,10 @@ def deployed(
         stack = deploy(cluster, plan)
         through = stack[entrance] if entrance != wanted.service else None
         settled, *notes = settle_port(cluster, stack[entrance], settings, port, is_proxied=through is not None)
-        _say(progress, *doubts_of(stack), *notes)
+        say(progress, *doubts_of(stack), *notes)
         quicker = _quicker(options, stack_name(files[0].parent), cluster.boot_times.total)
-        yield Deployed(session, stack[wanted.service], through, loads, settled, advice=quicker)
-
-
-@contextlib.contextmanager
-def existing(
-    swarm: ExistingSwarm, wanted: Wanted, settings: Mapping[str, Any], options: Options, *, restore: bool
-) -> Iterator[Deployed]:
-    """A service that runs already; with `restore`, what was changed of it is taken back at the end.
-
-    Raises NoSwarm, BadStack, BadLoad, OperationFailed and DeadlineExceeded.
-    """
-    service = swarm.service(wanted.service)
-    name, _, port = wanted.through.partition(":")
-    if port and not port.isdecimal():
-        raise BadStack(f"--through is {wanted.through}: expected SERVICE or SERVICE:PORT")
-    through = swarm.service(name) if name and name != wanted.service else None
-    entrance, number = through or service, int(port) if port else None
-    settled, *notes = settle_port(swarm, entrance, settings, number, is_proxied=through is not None)
-    before: Spec = service.inspect()["Spec"]
-    replicated = before.get("Mode", {}).get("Replicated")
-    require_replicas(wanted, None if replicated is None else replicated.get("Replicas", 1))
-    afterwards = ", and back afterwards" if restore else ""
-    _say(swarm.progress, *notes)
-    sys.stderr.write(
-        f"{swarm.name}: {service.name} is updated from {image_of(before)} to {wanted.image}{afterwards}; "
-        "nothing else is touched\n"
-    )
-    scenario = f"{swarm.name}::{wanted.service}"
-    loads = Load(swarm, scenario, _results(options, scenario), wanted.budget)
-    stack = Deployed(Session(options, swarm.progress), service, through, loads, settled, before)
-    try:
-        with loads:
-            yield stack
-    finally:
-        if restore and stack.left != before:
-            swarm.progress(f"putting {service.name} back")
-            try:
-                service.take_back(before, stack.left, timeout=patience(service))
-            except ChangedSince as error:
-                stack.is_as_before = False
-                _say(swarm.progress, f"{service.name} is not put back: {error}")
-            swarm.progress.clear()
+        service = stack[wanted.service]
+        yield Deployed(session, service, through, loads, settled, service.deployment.image, new_image, quicker)
 
 
 def require_replicas(wanted: Wanted, replicas: int | None) -> None:
@@ -224,11 +187,11 @@ def _update(stack: Deployed, wanted: Wanted) -> tuple[str, int]:
     try:
         with stack.loads(stack.service, through=stack.through, **stack.settings):
             try:
-                stack.update(wanted.image, wanted.hold)
+                stack.update(stack.new_image, wanted.hold)
                 if wanted.goes_back:
                     # The new version shows by itself what it is worth.
                     time.sleep(AFTER_SECONDS)
-                    stack.update(stack.service.deployment.image)
+                    stack.update(stack.old_image)
             except (OperationFailed, DeadlineExceeded) as error:
                 # The load goes on: what was lost so far counts, and is reported.
                 failure = str(error)
@@ -243,7 +206,7 @@ def _update(stack: Deployed, wanted: Wanted) -> tuple[str, int]:
         return "\n".join(filter(None, [problem, failure])), LOST
     if problem and not failure:
         return problem, LOST
-    lines = [verdict_of(run, wanted.service, wanted.image, has_failed=bool(failure))]
+    lines = [verdict_of(run, wanted.service, wanted.image, stack.old_image, has_failed=bool(failure))]
     lines += [failure] if failure else []
     if failure or run.broken:
         # What a run without proof lost has causes that an update would not have.
@@ -253,12 +216,13 @@ def _update(stack: Deployed, wanted: Wanted) -> tuple[str, int]:
     return "\n".join(lines), status
 
 
-def _results(options: Options, scenario: str) -> Callable[[str], Path]:
+def results_of(options: Options, scenario: str) -> Callable[[str], Path]:
     """Makes the folders of loads, where the summary says that they are."""
     return functools.partial(results_directory, (options.report_dir or Path.cwd()).resolve(), scenario)
 
 
-def _say(progress: Progress, *notes: str) -> None:
+def say(progress: Progress, *notes: str) -> None:
+    """Print the notes that are not empty."""
     progress.clear()
     for note in filter(None, notes):
         sys.stderr.write(f"note: {note}\n")
@@ -280,9 +244,10 @@ def _require_room(cluster: Cluster, plan: StackPlan) -> None:
         )
 
 
-def _with_image(plan: StackPlan, wanted: Wanted) -> StackPlan:
-    """The plan with the new image too. Raises BadStack for an unknown service."""
+def _with_image(plan: StackPlan, wanted: Wanted) -> tuple[StackPlan, str]:
+    """The plan with the new image too, and that image's name in the nodes. Raises BadStack for an unknown service."""
     services = plan.configuration["services"]
     if wanted.service not in services:
         raise BadStack(f"--update names {wanted.service}, and the stack has {', '.join(services)}")
-    return dataclasses.replace(plan, images={**plan.images, tagged(wanted.image): wanted.image})
+    name = name_in_nodes(wanted.image, plan.images)
+    return dataclasses.replace(plan, images={**plan.images, name: wanted.image}), name

@@ -11,7 +11,7 @@ UNPROVEN = 6
 """The exit status of a run whose count of losses says nothing about the update; pytest's own codes end at 5."""
 
 
-def verdict_of(run: LoadRun, service: str, image: str, *, has_failed: bool = False) -> str:
+def verdict_of(run: LoadRun, service: str, image: str, old: str, *, has_failed: bool = False) -> str:
     """Say in one line what was updated, by what, and what that shows."""
     by = run.cluster.engine.title
     done = [each for each in run.operations if not each.is_fault]
@@ -22,8 +22,6 @@ def verdict_of(run: LoadRun, service: str, image: str, *, has_failed: bool = Fal
     text = f"{service} was updated to {image} by {by} in {update.seconds:.1f} s"
     if way_back:
         (back,) = way_back
-        # It has none if the service ran this image already.
-        (*_, old) = back.images or (image,)
         if has_failed:
             return f"{text}, and the way back to {old} failed after {back.seconds:.1f} s: {so_far}"
         text += f" and back to {old} in {back.seconds:.1f} s"

@@ -81,7 +81,8 @@ def plan_stack(
     services: dict[str, Any] = configuration.get("services") or {}
     if not services:
         raise BadStack("; ".join(["the compose file has no services", *merged.notes]))
-    images, builds, other_names = {}, {}, {}
+    images: dict[str, str] = {}
+    builds, other_names = {}, {}
     for service, body in services.items():
         build = body.pop("build", None)
         if "image" not in body and build is None:
@@ -89,7 +90,7 @@ def plan_stack(
         project = merged.project or name
         names = [f"{each}{mark}{service}" for each in dict.fromkeys([project, name]) for mark in "-_"]
         wanted = body.get("image") or names[0]
-        body["image"] = tag = tagged(wanted)
+        body["image"] = tag = name_in_nodes(wanted, images)
         images[tag] = wanted
         if wanted == names[0]:
             other_names[tag] = tuple(names[1:])
@@ -135,6 +136,14 @@ def tagged(image: str) -> str:
     if ":" in name.rpartition("/")[2]:
         return name
     return f"{name}:{_OF_DIGEST if digest else 'latest'}"
+
+
+def name_in_nodes(image: str, taken: Mapping[str, str]) -> str:
+    """The image's tagged name, made unique if `taken` has that name for another digest of the same repository."""
+    name, digest = tagged(image), image.partition("@")[2]
+    if taken.get(name, image).partition("@")[2] == digest:
+        return name
+    return f"{name}-{digest.rpartition(':')[2][:12] or 'unpinned'}"
 
 
 def _build(settings: Mapping[str, Any]) -> Build | None:

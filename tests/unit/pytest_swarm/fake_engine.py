@@ -32,11 +32,13 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     server: FakeEngine
 
     def answer(self) -> None:
-        self.rfile.read(int(self.headers.get("Content-Length") or 0))
+        sent = self.rfile.read(int(self.headers.get("Content-Length") or 0))
         request = f"{self.command} {re.sub(r'^/v[0-9.]+', '', self.path).partition('?')[0]}"
         self.server.requests.append(request)
         answers = (answer for pattern, answer in self.server.answers.items() if re.fullmatch(pattern, request))
         answer = next(answers, (404, {"message": "page not found"}))
+        if callable(answer):
+            answer = answer(sent)
         if answer is None:
             self.close_connection = True
             return
@@ -58,7 +60,10 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
 
 class FakeEngine(socketserver.ThreadingUnixStreamServer):
-    """`answers`: "METHOD /path", a pattern -> JSON, (status, JSON), or None to break off. The first that fits wins."""
+    """`answers`: "METHOD /path", a pattern -> JSON, (status, JSON), or None to break off. The first that fits wins.
+
+    A function gets the request's body and returns one of these.
+    """
 
     daemon_threads = True
 

@@ -75,8 +75,16 @@ def test_what_is_to_stop_on_a_node_that_is_down_is_not_waited_for() -> None:
     assert reason(service_converged(service(), tasks)).startswith("1 old tasks have not stopped")
 
 
-def test_an_image_may_carry_a_digest() -> None:
-    assert service_converged(service(1), [task("a", image="web:2@sha256:00")], "web:2") == Done(None)
+def test_tasks_have_to_run_the_digest_of_the_service() -> None:
+    tasks = [task("a", image="web:2@sha256:00")]
+    pinned = service(1)
+    pinned["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = "web:2@sha256:00"
+
+    assert (
+        service_converged(pinned, tasks, "web:2") == service_converged(pinned, tasks, "web:2@sha256:00") == Done(None)
+    )
+    # The update from the pinned image to whatever the tag means now has not begun.
+    assert isinstance(service_converged(service(1), tasks, "web:2"), NotYet)
 
 
 @pytest.mark.parametrize(

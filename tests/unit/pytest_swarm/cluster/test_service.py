@@ -301,3 +301,19 @@ def test_a_wait_that_is_pointless_ends_soon_and_says_which_task_where_and_why() 
         "    Traceback:",
         "    KeyError: 'DATABASE'",
     ]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "versions"),
+    [
+        ("web:1@sha256:aa", "web:2@sha256:bb", ("web:1", "web:2")),
+        ("web:1@sha256:aa", "web:1@sha256:bb", ("web:1@sha256:aa", "web:1@sha256:bb")),
+        ("web:1@sha256:aa", "web@sha256:bb", ("web:1", "web@sha256:bb")),
+        ("web:1@sha256:aa", "web:1", ()),
+    ],
+)
+def test_a_digest_names_a_version_where_no_tag_does(old: str, new: str, versions: tuple[str, ...]) -> None:
+    manager = Manager()
+    manager.image = old
+
+    assert service_of(manager).update(new).images == versions

@@ -62,6 +62,7 @@ def run(monkeypatch: pytest.MonkeyPatch, attempt: Any) -> int:
     class Stack:
         session = SimpleNamespace(any_failed=False)
         is_as_before = True
+        old_image, new_image = "shop:1", "shop:2"
         service = SimpleNamespace(
             deployment=SimpleNamespace(image="shop:1", replicas=4),
             cluster=SimpleNamespace(engine=SimpleNamespace(title="Docker's swarm mode")),

@@ -12,15 +12,13 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cluster.conditions import OperationFailed
-from pytest_swarm.cluster.service_spec import ChangedSince
 from pytest_swarm.commands.requests import add_request_arguments
 from pytest_swarm.ledger.budget import Budget
 from pytest_swarm.ledger.phases import Operation
 from pytest_swarm.load import first_answers
 from pytest_swarm.load.run import BudgetBroken, InvalidRun
 from pytest_swarm.stack import check as module
-from pytest_swarm.stack import entrance
-from pytest_swarm.stack.check import Deployed, Wanted, check, existing, require_replicas
+from pytest_swarm.stack.check import Deployed, Wanted, check, require_replicas
 from pytest_swarm.stack.outcome import LOST, UNPROVEN, as_options, verdict_of
 from pytest_swarm.stack.translation import BadStack
 from pytest_swarm.steps.progress import Progress
@@ -62,7 +60,7 @@ def place(
         kept_connections=lambda since: "",
     )
     session = SimpleNamespace(any_failed=None, progress=Progress(None))
-    return contextlib.nullcontext(Deployed(session, service, None, load, {}))  # type: ignore[arg-type]
+    return contextlib.nullcontext(Deployed(session, service, None, load, {}, "shop:1", "shop:2"))  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize(
@@ -172,77 +170,6 @@ def test_every_advice_names_an_option_that_the_command_has(advice: str) -> None:
     assert not re.search(r"leave out \w", said), said
 
 
-@pytest.fixture
-def staging(monkeypatch: pytest.MonkeyPatch) -> Any:
-    """Somebody's swarm, whose port speaks HTTP."""
-    monkeypatch.setattr(entrance.prober, "probe", lambda ports, **_: dict.fromkeys(ports, ("http", 200)))
-    return SimpleNamespace(name="staging", progress=Progress(None), nodes=(), network=None)
-
-
-class Somebody:
-    """A service that runs, on a swarm of somebody's; `error` is why it cannot be taken back."""
-
-    name = "shop_web"
-    published_ports: Sequence[int] = (80,)
-
-    def __init__(self, error: Exception | None) -> None:
-        self.spec = {"TaskTemplate": {"ContainerSpec": {"Image": "shop:1"}}}
-        self.taken_back: list[tuple[Any, Any]] = []
-        self.error = error
-
-    def inspect(self) -> dict[str, Any]:
-        return {"Spec": self.spec}
-
-    def update(self, **_: object) -> None:
-        pass
-
-    def reconfigure(self, change: object) -> None:
-        pass
-
-    def longest_update(self) -> float:
-        return 100.0
-
-    def take_back(self, before: Any, changed: Any, *, timeout: float) -> None:
-        if self.error is not None:
-            raise self.error
-        self.taken_back.append((before, changed))
-
-
-@pytest.mark.parametrize("error", [None, ChangedSince("its Image is shop:3 by now, not the shop:2 that was put there")])
-def test_what_was_changed_is_taken_back(
-    staging: Any, capsys: pytest.CaptureFixture[str], error: Exception | None
-) -> None:
-    service = Somebody(error)
-    staging.service = lambda name: service
-    options: Any = SimpleNamespace(report_dir=None)
-
-    with existing(staging, Wanted((), "shop_web", "shop:2"), {}, options, restore=True) as stack:
-        stack.update("shop:2")
-        stack.set_policy("start-first", 2)
-
-    said = capsys.readouterr().err
-    assert "shop_web is updated from shop:1 to shop:2, and back afterwards; nothing else is touched" in said
-    assert stack.is_as_before is (error is None)
-    if error is not None:
-        assert f"note: shop_web is not put back: {error}" in said
-        return
-    ((before, changed),) = service.taken_back
-    assert before == service.spec
-    assert changed["TaskTemplate"]["ContainerSpec"]["Image"] == "shop:2"
-    assert changed["UpdateConfig"] == {"Order": "start-first", "Parallelism": 2, "Delay": 0}
-
-
-def test_a_service_that_was_not_changed_is_left_alone(staging: Any) -> None:
-    service = Somebody(None)
-    staging.service = lambda name: service
-    options: Any = SimpleNamespace(report_dir=None)
-
-    with existing(staging, Wanted((), "shop_web", "shop:2"), {}, options, restore=True):
-        pass
-
-    assert not service.taken_back
-
-
 def test_two_versions_side_by_side_need_two_replicas() -> None:
     wanted = Wanted((), "web", "shop:2", hold=30.0)
     require_replicas(wanted, 2)
@@ -258,5 +185,5 @@ def test_the_way_back_from_an_image_that_was_there_already_has_a_verdict() -> No
     run.operations = [Operation("update", 0.0, 1.0), Operation("update", 6.0, 7.0)]
 
     assert " to shop:2 by Docker's swarm mode in 1.0 s and back to shop:2 in 1.0 s: " in verdict_of(
-        run, "web", "shop:2"
+        run, "web", "shop:2", "shop:2"
     )

@@ -256,3 +256,12 @@ def test_a_traefik_that_looks_for_containers_is_told(said: dict[str, Any], is_ex
     found = plan({"services": {"edge": {"image": "traefik:3", **said}}})
 
     assert any("will find no service of a swarm" in note for note in found.notes) is is_expected
+
+
+def test_two_digests_of_one_repository_stay_two_images() -> None:
+    images = {"a": "shop@sha256:aaaa", "b": "shop@sha256:bbbb", "c": "shop@sha256:aaaa"}
+    configuration = {"services": {name: {"image": image} for name, image in images.items()}}
+
+    plan = plan_stack("shop", Merged(configuration), "ingress")
+
+    assert {name: plan.images[body["image"]] for name, body in plan.configuration["services"].items()} == images

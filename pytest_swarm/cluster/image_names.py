@@ -1,0 +1,24 @@
+"""Compares image references, which may be pinned by a digest: `shop:1@sha256:...`. Pure."""
+
+from __future__ import annotations
+
+
+def satisfies(actual: str, wanted: str) -> bool:
+    """Whether `actual` is the wanted image; an engine may have appended a digest to a reference without one."""
+    return wanted in (actual, actual.partition("@")[0])
+
+
+def version_names(old: str, new: str) -> tuple[str, ...]:
+    """The names of both versions of an update, or none if nothing shows that they differ.
+
+    A digest is shown only where the tags do not distinguish the versions.
+    """
+    (old_name, _, old_digest), (new_name, _, new_digest) = old.partition("@"), new.partition("@")
+    if old_name != new_name:
+        return _tag_or_digest(old), _tag_or_digest(new)
+    return (old, new) if old_digest and new_digest and old_digest != new_digest else ()
+
+
+def _tag_or_digest(image: str) -> str:
+    name = image.partition("@")[0]
+    return name if ":" in name.rpartition("/")[2] else image
