@@ -13,9 +13,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import os
-import subprocess
 import tarfile
-import tempfile
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -23,37 +21,21 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
-from pytest_swarm.host.engine_address import engine_environment
 from pytest_swarm.host.folders import draft_folder
-from pytest_swarm.host.ownership import LABEL, Owner
+from pytest_swarm.host.ownership import Owner
+from pytest_swarm.images.building import Build as Build
+from pytest_swarm.images.building import BuildFailed, build_image
 from pytest_swarm.steps.expected_error import ExpectedError
 from pytest_swarm.steps.one_line import one_line
-from pytest_swarm.steps.program import run_program
 
 if TYPE_CHECKING:
     import docker
     from docker.models.images import Image
 
 
-@dataclasses.dataclass(frozen=True)
-class Build:
-    """A folder that an image is built from, and what the build is told; `dockerfile` is a path in the folder."""
-
-    folder: Path
-    dockerfile: str = "Dockerfile"
-    args: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    target: str = ""
-
-    @property
-    def file(self) -> Path:
-        """The Dockerfile."""
-        return self.folder / self.dockerfile
-
-
 Source = Path | str | Build
 Progress = Callable[[str], None]
 
-BUILD_SECONDS = 900
 LOAD_ATTEMPTS = 3
 """An engine that is busy, or was started a moment ago, can break off in the middle."""
 SAVED_KEPT = 8
@@ -224,7 +206,10 @@ def _find(name: str, source: Source, host: docker.DockerClient, progress: Progre
     if isinstance(source, str):
         return _local_image(name, source, host)
     if isinstance(source, Build) or source.is_dir():
-        return _built_image(name, source if isinstance(source, Build) else Build(source), host, progress)
+        try:
+            return build_image(name, source if isinstance(source, Build) else Build(source), host, progress)
+        except BuildFailed as error:
+            raise BadImage(name, str(error)) from None
     if not source.is_file():
         raise BadImage(
             name,
@@ -280,54 +265,6 @@ def _local_image(name: str, reference: str, host: docker.DockerClient) -> Image:
         ) from None
     except (APIError, ValueError) as error:
         raise BadImage(name, f"{reference!r} is no image of the local engine: {one_line(error)}") from None
-
-
-def _built_image(name: str, build: Build, host: docker.DockerClient, progress: Progress) -> Image:
-    from docker.errors import APIError, BuildError
-
-    if not build.file.is_file():
-        raise BadImage(name, f"there is no {build.dockerfile} in {build.folder.absolute()}")
-    progress(f"building {name} from {build.file}")
-    try:
-        # Unnamed: the next build of other sources leaves it to `docker image prune`.
-        image, _ = host.images.build(
-            path=str(build.folder),
-            dockerfile=build.dockerfile,
-            buildargs=dict(build.args),
-            target=build.target or None,
-            labels={LABEL: "service-image"},
-            rm=True,
-            forcerm=True,
-            timeout=BUILD_SECONDS,
-        )
-    except (APIError, BuildError, TypeError) as error:
-        if "BuildKit" in str(error):
-            return _built_with_buildkit(name, build, host)
-        raise BadImage(name, f"building {build.file} failed: {one_line(error)}") from error
-    return image
-
-
-def _built_with_buildkit(name: str, build: Build, host: docker.DockerClient) -> Image:
-    """Build what only BuildKit can, such as `RUN --mount`: only the docker command speaks with it."""
-    with tempfile.TemporaryDirectory() as directory:
-        identifier = Path(directory) / "image"
-        options = ["--label", f"{LABEL}=service-image", "--iidfile", str(identifier), "--file", str(build.file)]
-        options += [word for key, value in build.args.items() for word in ("--build-arg", f"{key}={value}")]
-        options += ["--target", build.target] if build.target else []
-        try:
-            command = ["docker", "build", *options, str(build.folder)]
-            result = run_program(command, BUILD_SECONDS, engine_environment() | {"DOCKER_BUILDKIT": "1"})
-        except FileNotFoundError:
-            reason = "there is no docker command"
-        except subprocess.TimeoutExpired:
-            reason = f"docker build did not end within {BUILD_SECONDS} s"
-        else:
-            if result.returncode == 0:
-                return host.images.get(identifier.read_text())
-            lines = [line for line in result.stderr.decode(errors="replace").splitlines() if line.strip()]
-            reason = lines[-1] if lines else f"docker build ended with status {result.returncode}"
-    advice = "build the image yourself, and give its name instead of the folder"
-    raise BadImage(name, f"{build.file} needs BuildKit: {reason}; {advice}")
 
 
 def _cached(cache: Path, image_id: str) -> Archive:
