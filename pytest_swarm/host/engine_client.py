@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import socket as socket_module
 import struct
 import threading
@@ -26,6 +27,9 @@ if TYPE_CHECKING:
     from testcontainers.core.container import DockerContainer
 
 API_TIMEOUT_SECONDS = 60
+TRANSFER_TIMEOUT_SECONDS = 900
+"""For requests that move a whole image or file tree: the engine sends nothing while it packs or unpacks one."""
+_TRANSFER = re.compile(r"/(images/(load|create|(.+/)?get)|containers/[^/]+/(archive|export)|commit)$")
 # Docker 20.10, the first with private control groups for a container: without them nodes would share theirs.
 OLDEST_API = (1, 41)
 # What the engines of a swarm put on the container of a task.
@@ -61,6 +65,7 @@ def connect_host() -> docker.DockerClient:
         if url.startswith(_UNIX_SCHEME):
             _probe(url.removeprefix(_UNIX_SCHEME))
         client = docker.from_env(timeout=API_TIMEOUT_SECONDS, environment=engine_environment())
+        _allow_slow_transfers(client.api)
         _require_suitable(client.version(), address.url)
     except (DockerException, OSError) as error:
         raise DockerUnavailable(_explain(url.removeprefix("http+"), address, error)) from None
@@ -94,7 +99,20 @@ def connect_node(socket: Path) -> docker.DockerClient:
     client.api.trust_env = False
     client.api.get_adapter(client.api.base_url).close()
     client.api.mount(client.api.base_url, ClosingAdapter(f"{_UNIX_SCHEME}{socket}", timeout=API_TIMEOUT_SECONDS))
+    _allow_slow_transfers(client.api)
     return client
+
+
+def _allow_slow_transfers(api: Any) -> None:
+    """Give transfers their own timeout: docker-py has one for all requests, and most of its methods take no other."""
+    request = api.request
+
+    def request_with_timeout(method: str, url: str, **options: Any) -> Any:
+        if _TRANSFER.search(url):
+            options["timeout"] = TRANSFER_TIMEOUT_SECONDS
+        return request(method, url, **options)
+
+    api.request = request_with_timeout
 
 
 def engine_errors() -> tuple[type[Exception], ...]:

@@ -31,6 +31,7 @@ _ADVICE = (
     ),
     (r"failed to fetch http", "let this machine reach that mirror, or its Docker Engine a registry"),
     (r"^(page )?not found$", "what answers is no Docker Engine: correct DOCKER_HOST, or choose another context"),
+    (r"Docker Engine did not respond", "check whether its machine is overloaded (uptime), then try again"),
     (r"connection to the Docker Engine broke", "see whether it runs (systemctl status docker), then try again"),
 )
 """What to do about a message in which this stands; the first that fits counts."""
@@ -89,6 +90,8 @@ def _text(error: BaseException, *, for_test: bool) -> str:
         return one_line(error)
     if isinstance(error, RequestException | HTTPError):
         *_, cause = causes_of(error)
+        if any(isinstance(each, TimeoutError) for each in causes_of(error)):
+            return "the Docker Engine did not respond before the timeout"
         return f"the connection to the Docker Engine broke: {one_line(cause)}"
     if isinstance(error, OSError) and error.strerror:
         return f"{error.filename}: {error.strerror}" if error.filename else error.strerror

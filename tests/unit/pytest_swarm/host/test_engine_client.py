@@ -8,6 +8,7 @@ import socket
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import MagicMock
 
@@ -29,6 +30,7 @@ class Engine:
     def __init__(self, **version: str) -> None:
         self._version = {"Os": "linux", "ApiVersion": "1.41", "Version": "20.10.24", **version}
         self.closed = False
+        self.api = SimpleNamespace(request=None)
 
     def version(self) -> dict[str, str]:
         return self._version
