@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -23,7 +24,7 @@ from pytest_swarm.load.judge import Evidence
 from pytest_swarm.load.place import LoadPlace, can_be_joined, files_of, place_beside
 from pytest_swarm.load.server_log import LogCollector
 from pytest_swarm.load.settings import LoadSettings
-from pytest_swarm.load.targets import LoadTargets
+from pytest_swarm.load.targets import FILE_NAME, LoadTargets
 from pytest_swarm.load.traffic import AFTER_SECONDS, RecordReader, Traffic, user_folder
 
 _SHORTEST_REST_SECONDS = 1.0
@@ -62,9 +63,14 @@ class LoadRunner:
         self._is_proxied = entrance is not service
         self._name = name
         files = files_of(cluster, name)
+        targets = LoadTargets(cluster, entrance, settings.targets, settings.port)
+        place = prepared or place_beside(cluster, name, files, results, user_folder(settings))
+        if settings.locustfile is not None and targets.are_followed:
+            environment = {**settings.env, "SWARM_TARGETS": f"{place.files}/{FILE_NAME}"}
+            settings = dataclasses.replace(settings, env=environment)
         self._traffic = Traffic(
-            LoadTargets(cluster, entrance, settings.targets, settings.port),
-            prepared or place_beside(cluster, name, files, results, user_folder(settings)),
+            targets,
+            place,
             files,
             settings,
             run_id,

@@ -42,7 +42,8 @@ class LoadTargets:
         self._current: list[str] = []
         self._lock = threading.Lock()
         self._following = contextlib.ExitStack()
-        self._are_followed = wanted == "task-nodes" or entrance.deployment.publish_mode == "host"
+        self.are_followed = wanted == "task-nodes" or entrance.deployment.publish_mode == "host"
+        """Whether they change with the tasks."""
 
     @property
     def current(self) -> list[str]:
@@ -53,7 +54,7 @@ class LoadTargets:
     def start(self, directory: Path) -> None:
         """Write them to FILE_NAME there; if tasks are followed, again on every change, until `stop`."""
         names = [node.name for node in self._cluster.nodes]
-        if self._are_followed:
+        if self.are_followed:
             self._names = {node_id: name for name, node_id in self._cluster.node_ids().items()}
             names = self._serving(self._entrance.tasks()) or names
         elif isinstance(self._wanted, tuple):
@@ -63,7 +64,7 @@ class LoadTargets:
         with self._lock:
             self._path = directory / FILE_NAME
             self._write(names, self._path)
-        if self._are_followed:
+        if self.are_followed:
             self._following.enter_context(self._entrance.observer.follow(self._follow))
 
     def stop(self) -> None:

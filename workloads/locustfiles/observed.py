@@ -39,6 +39,7 @@ from pytest_swarm.ledger.placeholders import url_without_secrets, without_secret
 from workloads.locustfiles.assessment import held_seconds
 from workloads.locustfiles.control import ControlWatch
 from workloads.locustfiles.endings import classify, name_of
+from workloads.locustfiles.following import follow_tasks
 from workloads.locustfiles.http_client import Settings
 from workloads.locustfiles.records import RecordFile
 from workloads.locustfiles.shapes import shape_of
@@ -303,6 +304,8 @@ def clean_reports(environment: Environment) -> None:
 
 @events.test_start.add_listener  # type: ignore[untyped-decorator]
 def start(environment: Environment, **_: Any) -> None:
+    if targets := os.environ.get("SWARM_TARGETS"):
+        follow_tasks(str(environment.host), pathlib.Path(targets))
     clean_reports(environment)
     observer = Observer(environment)
     note_forgotten(observer.note)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import http.server
 import json
+import threading
 from collections import Counter
 from pathlib import Path
 
@@ -82,6 +84,19 @@ class Visitor(HttpUser):
         raise ValueError("no http://me:secret@shop/pay?card=secret")
 """
 
+FOLLOWING = """
+from locust import FastHttpUser, HttpUser, constant, task
+
+def visit(user):
+    user.client.get("/", name=type(user).__name__)
+
+class Plain(HttpUser):
+    tasks, wait_time = [visit], constant(0.2)
+
+class Fast(FastHttpUser):
+    tasks, wait_time = [visit], constant(0.2)
+"""
+
 
 def run(directory: Path, name: str, source: str, **words: object) -> tuple[int, str, list[ClientRecord]]:
     """Run the file as a load container does, but for its folders: its exit code, what it prints, and its records."""
@@ -134,3 +149,25 @@ def test_a_file_that_fails_says_where(tmp_path: Path) -> None:
     assert errors_in(output, str(tmp_path)) == [
         "visitors.py:7: FileNotFoundError: [Errno 2] No such file or directory: 'load/paths.json'"
     ]
+
+
+class Task(http.server.BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        self.send_response(200)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+
+def test_connections_follow_a_task_that_has_left_the_node_of_the_host(tmp_path: Path) -> None:
+    with http.server.ThreadingHTTPServer(("127.0.0.2", 0), Task) as server:
+        threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}).start()
+        (tmp_path / "targets").write_text(f"127.0.0.2:{server.server_port}")
+        try:
+            environment = {"SWARM_TARGETS": str(tmp_path / "targets")}
+            _, output, records = run(tmp_path, "visitors.py", FOLLOWING, users=2, env=environment)
+        finally:
+            server.shutdown()
+
+    assert {(each.path, each.request_class) for each in records} == {("Plain", "answered"), ("Fast", "answered")}, (
+        output
+    )
