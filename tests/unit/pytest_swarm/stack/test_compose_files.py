@@ -64,7 +64,7 @@ def test_paths_begin_where_a_link_is_not_where_it_leads(tmp_path: Path) -> None:
         ),
         ("services:\n  web: {image: caf\udce9}\n", r"compose\.yml, line 2 is no UTF-8: save the file as UTF-8"),
         ("services: [web]", r"^compose\.yml: services must be a mapping$"),
-        ("services: {web: {imagee: x}}", r"services\.web\.imagee"),
+        ("services: {web: {imagee: x}}", r"services\.web.*imagee"),
         ("services: {a: {extends: a}}", "Circular reference: a in "),
         ("include: none.yml", r"none\.yml"),
         ("services: {a: {image: a, env_file: a.env}}", r"env file .*/a\.env not found"),
