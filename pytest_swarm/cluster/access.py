@@ -39,6 +39,8 @@ class SwarmAccess(Protocol):
     engine: Engine
     operations: list[Operation]
     """What was done to it, for the phases of a load."""
+    confidential: set[str]
+    """Values that the user supplied, which messages and archives mask."""
 
     @property
     def api(self) -> Any:

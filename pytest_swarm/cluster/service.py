@@ -22,6 +22,7 @@ from pytest_swarm.cluster.conditions import (
     nodes_down,
     service_converged,
 )
+from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.dead_ends import dead_end
 from pytest_swarm.cluster.image_names import version_names
 from pytest_swarm.cluster.observer import TaskObserver, Transition, replacements
@@ -264,11 +265,14 @@ class Service:
     def _with_evidence(self, reason: str) -> str:
         """Why it did not converge, with the names of nodes, and what its healthcheck and its log say."""
         said, words = "", []
+        clean = OutputFilter({}, self.cluster.confidential)
         with contextlib.suppress(*engine_errors()):  # without them the reason still counts
+            clean = OutputFilter(self.inspect()["Spec"], self.cluster.confidential)
             for name, node_id in self.cluster.node_ids().items():
                 reason = reason.replace(node_id, name)
-            said = complaint_of_check(self.cluster.nodes, self.id)
-            words = self.last_words()
+            said = complaint_of_check(self.cluster.nodes, self.id, clean)
+            words = [clean(line) for line in self.last_words()]
+        reason = clean.literally(reason)
         reason = f"{reason}; its healthcheck says: {said}" if said else reason
         return "\n    ".join([f"{reason}\nThe log of {self.name} ends:", *words]) if words else reason
 

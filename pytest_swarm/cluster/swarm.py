@@ -64,6 +64,7 @@ class Swarm(abc.ABC):
     def __init__(self, progress: Progress) -> None:
         self.progress = progress
         self.operations: list[Operation] = []
+        self.confidential: set[str] = set()
         self._services: list[Service] = []
 
     @property

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.host.engine_client import SERVICE_LABEL, engine_errors
@@ -45,7 +45,7 @@ def lines_of_failed(text: str, tasks: Sequence[Mapping[str, Any]], count: int) -
     return [] if failed else [line for lines in by_task.values() for line in lines][-count:]
 
 
-def complaint_of_check(nodes: Iterable[SwarmNode], service_id: str) -> str:
+def complaint_of_check(nodes: Iterable[SwarmNode], service_id: str, clean: Callable[[str], str] = str) -> str:
     """What the healthcheck of an unhealthy task printed, such as that its command is missing; empty without one."""
     filters = {"label": f"{SERVICE_LABEL}={service_id}"}
     said: list[tuple[str, str]] = []
@@ -57,7 +57,7 @@ def complaint_of_check(nodes: Iterable[SwarmNode], service_id: str) -> str:
             for each in node.client.api.containers(all=True, filters=filters):
                 health = node.client.api.inspect_container(each["Id"])["State"].get("Health") or {}
                 if health.get("Status") == "unhealthy":
-                    said += [(str(run["End"]), " ".join(run["Output"].split())) for run in health["Log"]]
+                    said += [(str(run["End"]), " ".join(clean(run["Output"]).split())) for run in health["Log"]]
         except errors:
             continue
     words = [output for _, output in sorted(said) if output]

@@ -17,14 +17,17 @@ from pathlib import Path
 from types import TracebackType
 from typing import Unpack
 
+from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import UpdatePolicy, update_policy
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.ledger.budget import Budget, breach_report
+from pytest_swarm.ledger.masking import request_values
 from pytest_swarm.ledger.phases import Operation
 from pytest_swarm.load.facts import facts_of
 from pytest_swarm.load.judge import JudgedLoad
 from pytest_swarm.load.place import InCluster, LoadPlace, can_be_joined, copy_locustfiles, files_of
+from pytest_swarm.load.request import read_body
 from pytest_swarm.load.runner import LoadRunner
 from pytest_swarm.load.settings import BadLoad, LoadOptions, LoadSettings, settle
 from pytest_swarm.load.targets import where_the_url_leads
@@ -187,6 +190,9 @@ class Load:
         if settled.locustfile is not None and not settled.locustfile.is_file():
             raise BadLoad(f"there is no locustfile {settled.locustfile.absolute()}")
         settled = where_the_url_leads(self._cluster, through or service, settled)
+        body = None if settled.body is None else read_body(settled.body)
+        sent = request_values(settled.headers, body, settled.path)
+        self._cluster.confidential.update(sent, secret_values(settled.env.items()))
         if settled.locustfile is not None:
             # It is run as it would be anywhere else, from the start.
             self._end_prepared()

@@ -66,7 +66,7 @@ def take(cluster: Cluster, test: str, directory: Path, *, deadline: float = DEAD
     collected, missing = _collect(sources, deadline)
     if missing:
         collected["missing.txt"] = "\n".join(missing) + "\n"
-    collected = without_values(collected)
+    collected = without_values(collected, cluster.confidential)
     directory.mkdir(parents=True, exist_ok=True)
     path = directory / f"{folder_name(test)}.tar.gz"
     _write(path, collected)

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from pytest_swarm.host.ownership import LABEL
+from pytest_swarm.ledger.masking import Mask, printable
 
 HIDDEN = "***"
 
@@ -31,15 +32,18 @@ _LOGIN = re.compile(r"(?<=://)[^\s/@\"']+(?=@)")
 _PASSWORD = re.compile(r"://[^\s/@:]*:([^\s/@]+)@")
 
 
-def without_values(files: Mapping[str, str]) -> dict[str, str]:
-    """Return the texts without values, by the same names; those that are JSON, or a line of it each, stay so."""
+def without_values(files: Mapping[str, str], supplied: Collection[str] = ()) -> dict[str, str]:
+    """Return the texts without values, by the same names; those that are JSON, or a line of it each, stay so.
+
+    `supplied` are values that no specification shows, such as the contents of secrets and the headers of a load.
+    """
     parsed = {name: _parse(text) for name, text in files.items()}
     values, names = set[str](), set[str]()
     for documents in parsed.values():
         for document in documents or ():
             values.update(_values_in(document))
             names.update(_names_in(document))
-    hide = _hider(values - names)
+    hide = _hider(values - names, Mask.of(each for each in supplied if each not in names))
     return {
         name: hide(files[name])
         if documents is None
@@ -59,14 +63,15 @@ def _parse(text: str) -> list[Any] | None:
     return None
 
 
-def _hider(values: Iterable[str]) -> Callable[[str], str]:
+def _hider(values: Iterable[str], mask: Mask) -> Callable[[str], str]:
     """Hides these values in a text, and the logins in its URLs."""
     parts = {line.strip() for value in values for line in (*value.splitlines(), *_PASSWORD.findall(value))}
     words = sorted((part for part in parts if len(part) >= _SHORTEST), key=len, reverse=True)
     known = re.compile("|".join(rf"(?<!\w){re.escape(word)}(?!\w)" for word in words)) if words else None
 
     def hide(text: str) -> str:
-        return _LOGIN.sub(HIDDEN, known.sub(HIDDEN, text) if known is not None else text)
+        text = printable(text)
+        return _LOGIN.sub(HIDDEN, mask(known.sub(HIDDEN, text) if known is not None else text))
 
     return hide
 

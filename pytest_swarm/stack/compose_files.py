@@ -12,11 +12,14 @@ import json
 import os
 import re
 import subprocess
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from pytest_swarm.cluster.confidential import secret_values
+from pytest_swarm.ledger.masking import Mask, printable
 from pytest_swarm.stack.compose_program import compose_command
+from pytest_swarm.stack.env_errors import env_file_error
 from pytest_swarm.stack.translation import BadStack, Body, translate
 
 __all__ = ["BadStack", "Merged", "find_file", "resolve"]
@@ -32,7 +35,6 @@ _UNSET = re.compile(r'The \\"(\w+)\\" variable is not set')
 _WARNING = re.compile(r"^time=\S+ level=(?:warning|info)")
 _LINE = re.compile(r"(?:\bL(?=\d+\.C\d)|yaml: line )(\d+)")
 """Where YAML is wrong, in the words of newer and of older versions."""
-_UTF_16 = re.compile(r"failed to read (.+?): .*\\xff\\xfe")
 _WITHOUT_A_NAME = "project name must not be empty"
 
 
@@ -46,6 +48,8 @@ class Merged:
     notes: tuple[str, ...] = ()
     hint: str = ""
     """What may be the reason when an image or a file is missing."""
+    confidential: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    """Values from `.env` and `env_file`, and those of variables that look secret: no message may show them."""
 
 
 def find_file(path: Path) -> Path:
@@ -73,12 +77,17 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:
         if (size := file.stat().st_size) > _LARGEST_BYTES:
             raise BadStack(f"{file} has {size:,} bytes: expected a compose file of at most {_LARGEST_BYTES:,}")
     compose = _Compose(compose_command(progress), files)
-    model, warnings = compose.read()
+    named = {name for file in files for name in _VARIABLE.findall(_text(file).replace("$$", ""))}
+    from_shell = list(secret_values((name, os.environ.get(name, "")) for name in sorted(named)))
+    try:
+        model, warnings = compose.read()
+    except BadStack as error:
+        # Compose quotes a value that it rejects, with the variables filled in.
+        raise BadStack(_masked(str(error), files, [*from_shell, *compose.known_values(named)])) from None
     notes = compose.notes
     written = compose.read_all()
     if left_out := [name for name in written.get("services") or () if name not in (model.get("services") or ())]:
         notes.append(f"left out, as COMPOSE_PROFILES does not name their profiles: {', '.join(left_out)}")
-    named = {name for file in files for name in _VARIABLE.findall(_text(file).replace("$$", ""))}
     values = compose.settings(written, named)
     if values:
         notes.append(f"{', '.join(values)} from {compose.settings_file}, which docker stack deploy does not read")
@@ -91,7 +100,23 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:
     unset = [name for name in unset if name in named]
     hint = f"{', '.join(unset)} {'is' if len(unset) == 1 else 'are'} not set" if unset else ""
     configuration, ignored = translate(model, {**os.environ, **values})
-    return Merged(configuration, str(model["name"]), tuple(filter(None, [*notes, hint, *ignored])), hint)
+    confidential = (*from_shell, *values.values(), *_confidential_environment(model, written))
+    return Merged(configuration, str(model["name"]), tuple(filter(None, [*notes, hint, *ignored])), hint, confidential)
+
+
+def _confidential_environment(model: Body, written: Body) -> Iterator[str]:
+    """The values that services get from an `env_file`, which `written` lacks, and those that look secret."""
+    for name, body in (model.get("services") or {}).items():
+        variables = {key: value for key, value in (body.get("environment") or {}).items() if value}
+        own = ((written.get("services") or {}).get(name) or {}).get("environment") or {}
+        yield from secret_values(variables.items())
+        yield from (value for key, value in variables.items() if key not in own)
+
+
+def _masked(message: str, files: Sequence[Path], values: Sequence[str]) -> str:
+    """An error without the values; one that is a part of a file's path stays, or the path could not be read."""
+    paths = " ".join(map(str, files))
+    return printable(Mask.of(" ".join(each.split()) for each in values if each not in paths)(message))
 
 
 class _Compose:
@@ -139,6 +164,13 @@ class _Compose:
         found: dict[str, str] = _model(printed)[_VALUES]
         return {name: value for name, value in found.items() if value and (name in wanted or (name, value) in pairs)}
 
+    def known_values(self, named: Collection[str]) -> list[str]:
+        """The values that `.env` gives these variables; none if it cannot be read."""
+        try:
+            return list(self.settings({}, named).values())
+        except BadStack:
+            return []
+
     def _run(self, files: Sequence[Path], *words: str, given: str = "") -> tuple[bytes, str]:
         """What the program prints on both streams; what is `given` counts as a file. Raises BadStack."""
         named = [word for file in files or ("-",) for word in ("--file", str(file))]
@@ -178,8 +210,8 @@ def _text(file: Path) -> str:
 
 def _cause(files: Sequence[Path], problem: str) -> str:
     """What is wrong with a file as text: compose names neither the file nor the character."""
-    if settings := _UTF_16.search(problem):
-        return f"{settings[1]} is UTF-16: save the file as UTF-8"
+    if message := env_file_error(problem):
+        return message
     line = _LINE.search(problem)
     for file in files:
         lines = ["", *_text(file).splitlines(), ""]

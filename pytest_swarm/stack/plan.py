@@ -63,6 +63,8 @@ class StackPlan:
     """What may be the reason for that."""
     machines: tuple[str, ...] = ()
     """Labels that one node each gets: it stands in for a machine that a constraint names."""
+    confidential: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    """As in Merged."""
 
 
 def plan_stack(
@@ -122,6 +124,7 @@ def plan_stack(
         tuple(dict.fromkeys([*missing, *without])),
         merged.hint,
         machines,
+        merged.confidential,
     )
 
 

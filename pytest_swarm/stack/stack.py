@@ -15,11 +15,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from pytest_swarm.cluster.access import ClusterAccess
+from pytest_swarm.cluster.confidential import values_in_file
 from pytest_swarm.cluster.leftovers import MARK, Labels, marked, note_paths, note_stack
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.images.services import Source, has_image
+from pytest_swarm.ledger.masking import Mask, printable
 from pytest_swarm.stack.compose_files import BadStack
 from pytest_swarm.stack.plan import StackPlan
 from pytest_swarm.steps.expected_error import is_expected
@@ -132,6 +134,7 @@ def deploy(cluster: StackCluster, plan: StackPlan, timeout: float = CONVERGE_SEC
     Raises BadStack with what the command refused, DeadlineExceeded, and OperationFailed for a task that cannot start.
     """
     with cluster.progress.durations.of(f"deploying {plan.name}"):
+        cluster.confidential.update(plan.confidential, _values_of_secrets(plan))
         note_stack(cluster.directory, {})
         if plan.mounts or plan.empty:
             archive = _archive(plan.mounts)
@@ -163,6 +166,14 @@ def doubts_of(stack: Stack) -> list[str]:
     return list(dict.fromkeys(said))
 
 
+def _values_of_secrets(plan: StackPlan) -> Iterator[str]:
+    for secret in (plan.configuration.get("secrets") or {}).values():
+        if "content" in secret:
+            yield from values_in_file(str(secret["content"]).encode())
+        elif "file" in secret:
+            yield from values_in_file(Path(secret["file"]).read_bytes())
+
+
 def _furnish(node: Node, archive: bytes, plan: StackPlan) -> None:
     """Give a node what containers mount from it."""
     folders = sorted(str(each.path) for each in plan.empty if not each.is_file)
@@ -178,7 +189,8 @@ def _deploy(manager: Node, plan: StackPlan) -> None:
     manager.container.put_archive("/", stack_archive(plan))
     status, output = manager.container.exec_run(["sh", "-c", _DEPLOY, "sh", f"/{_FOLDER}", plan.name])
     if status != 0:
-        raise BadStack(f"docker stack deploy: {' '.join(output.decode(errors='replace').split())}")
+        printed = printable(Mask.of(plan.confidential)(output.decode(errors="replace")))
+        raise BadStack(f"docker stack deploy: {' '.join(printed.split())}")
 
 
 def stack_archive(plan: StackPlan) -> bytes:

@@ -35,6 +35,7 @@ from pytest_swarm.ledger.client_record import (
     ClientRecord,
     Shape,
 )
+from pytest_swarm.ledger.masking import Mask, printable
 from pytest_swarm.ledger.placeholders import url_without_secrets, without_secrets
 from workloads.locustfiles.assessment import held_seconds
 from workloads.locustfiles.control import ControlWatch
@@ -138,9 +139,12 @@ class Observer:
         failure = _failure_without_answer(response)
         record.request_class, record.error, detail = fate_of(failure or verdict)
         detail = f"{detail}; the locustfile calls it good" if failure and not verdict else detail
-        record.detail = detail and " ".join(without_secrets(detail, str(event.get("url")), name).split())
+        is_good = record.request_class == ANSWERED
+        mask = Mask() if is_good else _mask_of(response)
+        if detail := detail and without_secrets(detail, str(event.get("url")), name):
+            record.detail = " ".join(printable(mask(detail)).split())
         record.stage = _STAGES.get(record.request_class, "head")
-        record.shape = _shape_of(response, is_good=record.request_class == ANSWERED)
+        record.shape = _shape_of(response, mask, is_good=is_good)
         return record
 
     def _clients(self) -> set[str]:
@@ -181,7 +185,17 @@ def _note_answer(record: ClientRecord, response: object) -> None:
     record.held_seconds = held_seconds(map(str, timing if isinstance(timing, list) else [timing]))
 
 
-def _shape_of(response: object, *, is_good: bool) -> Shape | None:
+def _mask_of(response: object) -> Mask:
+    """Masks what the request of this response sent: an error may repeat it."""
+    request = getattr(response, "request", None)
+    headers = getattr(request, "headers", None)
+    sent = {str(name): str(value) for name, value in headers.items()} if isinstance(headers, Mapping) else {}
+    body = getattr(request, "body", None) or getattr(request, "payload", None)
+    body = body.encode(errors="replace") if isinstance(body, str) else body
+    return Mask.of_request(sent, body if isinstance(body, bytes) else None, str(getattr(request, "url", "")))
+
+
+def _shape_of(response: object, mask: Mask, *, is_good: bool) -> Shape | None:
     """The shape of an answer whose body the client has read. What was streamed is the file's to read."""
     headers = getattr(response, "headers", None)
     read = (getattr(response, name, None) for name in _BODIES)
@@ -191,6 +205,8 @@ def _shape_of(response: object, *, is_good: bool) -> Shape | None:
     # The clients follow redirects: the last one tells where to.
     redirects = getattr(response, "history", None) or [response]
     location = str(redirects[-1].headers.get("Location") or "")
+    if mask.values:
+        body = mask(body.decode(errors="replace")).encode()
     return shape_of(str(headers.get("Content-Type") or ""), "", location, body, is_good=is_good)
 
 
@@ -285,7 +301,10 @@ def _is_verdict(error: object) -> bool:
 
 
 def clean_reports(environment: Environment) -> None:
-    """Cut the URLs in what Locust's own reports show: names of requests, their errors, and those of the file."""
+    """Remove URLs' secrets and the request's own values from Locust's reports: names, errors, and those of the file."""
+    # Listeners run in order, and Locust's own gets no response.
+    current: dict[str, Any] = {}
+    environment.events.request._handlers.insert(0, lambda **event: current.update(response=event.get("response")))
     stats, runner = environment.stats, environment.runner
     assert runner is not None
     log_request, log_error, log_exception = stats.log_request, stats.log_error, runner.log_exception
@@ -294,7 +313,8 @@ def clean_reports(environment: Environment) -> None:
         log_request(method, url_without_secrets(str(name)), response_time, content_length)
 
     def note_error(method: str, name: str, error: Exception | str | None) -> None:
-        log_error(method, url_without_secrets(str(name)), without_secrets(StatsError.parse_error(error), str(name)))
+        text = without_secrets(StatsError.parse_error(error), str(name))
+        log_error(method, url_without_secrets(str(name)), printable(_mask_of(current.get("response"))(text)))
 
     def note_exception(node_id: str, msg: str, formatted_tb: str) -> None:
         log_exception(node_id, without_secrets(msg), without_secrets(formatted_tb))

@@ -80,7 +80,7 @@ def answer(status: int, body: dict[str, Any]) -> Response:
 
 def service_of(manager: Manager, forgotten: list[Service] | None = None) -> Service:
     forget = (forgotten if forgotten is not None else []).append
-    cluster: Any = SimpleNamespace(api=manager, operations=[], nodes=(), forget=forget)
+    cluster: Any = SimpleNamespace(api=manager, operations=[], nodes=(), forget=forget, confidential=set())
     deployment = Deployment(image="web:1", name="web", replicas=1, publish={}, publish_mode="ingress")
     service = Service(cluster, "service", deployment)
     service.stop_watching()

@@ -51,7 +51,12 @@ def fake_cluster(*, engine: str = "orchestrator", down: bool = False) -> Any:
     node = SimpleNamespace(name="n1", is_down=down, container=FakeContainer(), client=SimpleNamespace(api=api))
     operations = [Operation("n1 killed", 1.0, float("inf"), is_fault=True)]
     return SimpleNamespace(
-        nodes=[node], engine=SimpleNamespace(name=engine), api=api, booted_at=1.0, operations=operations
+        nodes=[node],
+        engine=SimpleNamespace(name=engine),
+        api=api,
+        confidential=set(),
+        booted_at=1.0,
+        operations=operations,
     )
 
 

@@ -90,3 +90,9 @@ def test_a_name_that_is_also_a_value_can_be_read() -> None:
 
     assert files["n1/node.log"] == "orders-db.1 is on"
     assert json.loads(files["services.json"]) == [{"Name": "orders-db", "Env": [f"DB_HOST={HIDDEN}", f"MODE={HIDDEN}"]}]
+
+
+def test_supplied_values_and_control_characters_are_removed_from_logs() -> None:
+    cleaned = without_values({"n1/node.log": "\x1b[2Jcannot use wombat-walks"}, ["wombat-walks"])
+
+    assert cleaned == {"n1/node.log": "cannot use *"}

@@ -297,3 +297,42 @@ def test_a_config_may_be_a_text_and_a_secret_a_variable(tmp_path: Path) -> None:
 
     assert found["configs"] == {"site": {"content": "costs $5"}}
     assert found["secrets"] == {"key": {"content": "a\nb"}}
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        ("A=1\nKEY='wombat walks\nB=2\n", "line 2: a quote is not closed"),
+        ("A=1\nKEY=wom${bat\n", "line 2: a $ begins no valid variable: put the value in single quotes"),
+        ("KEY=-----BEGIN\nwom+bat/\n", "line 2: unexpected character in a variable name: quote a value that has"),
+    ],
+)
+def test_an_error_in_a_file_of_variables_names_only_the_line(tmp_path: Path, content: str, message: str) -> None:
+    (tmp_path / "web.env").write_text(content)
+
+    with pytest.raises(BadStack) as caught:
+        merged(tmp_path, "services: {web: {image: w, env_file: web.env}}")
+
+    assert str(caught.value).startswith(f"{tmp_path}/web.env, {message}")
+    assert "bat" not in str(caught.value).removeprefix(str(tmp_path))
+
+
+def test_a_rejected_value_from_the_settings_is_masked(tmp_path: Path) -> None:
+    (tmp_path / ".env").write_text("PORT=wombat")
+
+    with pytest.raises(BadStack, match=r"\*") as caught:
+        merged(tmp_path, "services: {web: {image: w, ports: ['${PORT}:80']}}")
+
+    assert "wombat" not in str(caught.value)
+
+
+def test_what_messages_have_to_mask(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SHOP_TOKEN", "heron")
+    (tmp_path / ".env").write_text("PIN=otter")
+    (tmp_path / "web.env").write_text("LICENCE=wombat")
+
+    _, found = service(
+        tmp_path, "env_file: web.env, command: '${PIN} ${SHOP_TOKEN}', environment: [DB_PASS=lynx, A=dev]"
+    )
+
+    assert set(found.confidential) == {"heron", "otter", "wombat", "lynx"}

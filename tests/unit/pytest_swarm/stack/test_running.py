@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+import docker
 import pytest
 
 from pytest_swarm.cluster.existing import connect
@@ -41,6 +42,7 @@ class Manager:
         self.changes: list[dict[str, Any]] = []
         self.after: dict[int, Callable[[], object]] = {}
         self.accepts = 100
+        self.status: dict[str, Any] = {}
 
     @property
     def images(self) -> list[str]:
@@ -51,7 +53,7 @@ class Manager:
         return {
             "GET /nodes": [node],
             "GET /info": {"Swarm": {"NodeID": "n1"}},
-            "GET /services/web": lambda _: {"ID": "web", "Version": {"Index": 1}, "Spec": self.spec},
+            "GET /services/web": lambda _: {"ID": "web", "Version": {"Index": 1}, "Spec": self.spec, **self.status},
             "GET /tasks": self._tasks,
             "POST /services/web/update": self._update,
         }
@@ -189,3 +191,20 @@ def test_a_refused_restore_prints_the_command(manager: Manager, capsys: pytest.C
 
     command = f"docker service update --image={OLD} --update-parallelism=1 --update-delay=2s web"
     assert f"note: web could not be restored (read-only): run {command}\n" in capsys.readouterr().err
+
+
+def test_the_log_of_a_failed_update_has_no_secrets_and_no_control_characters(
+    manager: Manager, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    variables = ["STRIPE_KEY=wombat-walks", "DB=pg://shop:otter-swims@db/shop", "MODE=production"]
+    manager.spec["TaskTemplate"]["ContainerSpec"] |= {"Env": variables, "Args": ["--password", "heron-flies"]}
+    manager.after[1] = lambda: manager.status.update(UpdateStatus={"State": "paused"})
+    log = (
+        b"\x1b[2Jproduction: wombat-walks otter-swims heron-flies\x07\ngot lynx-hides, mole-digs, hare-runs; token=bat"
+    )
+    monkeypatch.setattr(docker.APIClient, "service_logs", lambda *_, **__: [log])
+    monkeypatch.setattr(docker.APIClient, "containers", lambda *_, **__: [])
+
+    assert manager.run("check -H X-Shop:lynx-hides -d pin=mole-digs --path /?k=hare-runs") == 1
+
+    assert "ends:\n    production: * * *\ufffd\n    got *, *, *; token=*\n" in capsys.readouterr().out

@@ -6,7 +6,10 @@ import http.server
 import json
 import threading
 from collections import Counter
+from collections.abc import Iterator
 from pathlib import Path
+
+import pytest
 
 from pytest_swarm.ledger.ledger import ClientRecord, balance
 from pytest_swarm.ledger.phases import split_into_phases
@@ -97,6 +100,20 @@ class Fast(FastHttpUser):
     tasks, wait_time = [visit], constant(0.2)
 """
 
+ECHOED = """
+from locust import FastHttpUser, HttpUser, constant, task
+
+def visit(user):
+    with user.client.post("/", json={"pin": "otter-swims"}, headers={"X-Key": "wombat"}, catch_response=True) as answer:
+        answer.failure("\\x1b[2Jbad key wombat for otter-swims")
+
+class Plain(HttpUser):
+    tasks, wait_time = [visit], constant(0.5)
+
+class Fast(FastHttpUser):
+    tasks, wait_time = [visit], constant(0.5)
+"""
+
 
 def run(directory: Path, name: str, source: str, **words: object) -> tuple[int, str, list[ClientRecord]]:
     """Run the file as a load container does, but for its folders: its exit code, what it prints, and its records."""
@@ -157,17 +174,30 @@ class Task(http.server.BaseHTTPRequestHandler):
         self.send_header("Content-Length", "0")
         self.end_headers()
 
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.do_GET()
 
-def test_connections_follow_a_task_that_has_left_the_node_of_the_host(tmp_path: Path) -> None:
+
+@pytest.fixture
+def moved_task(tmp_path: Path) -> Iterator[dict[str, str]]:
+    """The environment of a load whose only task is on another node than that of `--host`."""
     with http.server.ThreadingHTTPServer(("127.0.0.2", 0), Task) as server:
         threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}).start()
         (tmp_path / "targets").write_text(f"127.0.0.2:{server.server_port}")
-        try:
-            environment = {"SWARM_TARGETS": str(tmp_path / "targets")}
-            _, output, records = run(tmp_path, "visitors.py", FOLLOWING, users=2, env=environment)
-        finally:
-            server.shutdown()
+        yield {"SWARM_TARGETS": str(tmp_path / "targets")}
+        server.shutdown()
 
-    assert {(each.path, each.request_class) for each in records} == {("Plain", "answered"), ("Fast", "answered")}, (
-        output
-    )
+
+def test_connections_follow_a_task_that_has_moved(tmp_path: Path, moved_task: dict[str, str]) -> None:
+    _, _, records = run(tmp_path, "visitors.py", FOLLOWING, users=2, env=moved_task)
+
+    assert {(each.path, each.request_class) for each in records} == {("Plain", "answered"), ("Fast", "answered")}
+
+
+def test_no_report_repeats_what_a_request_sent(tmp_path: Path, moved_task: dict[str, str]) -> None:
+    _, _, records = run(tmp_path, "visitors.py", ECHOED, users=2, env=moved_task)
+
+    assert {each.detail for each in records} == {"CatchResponseError: bad key * for *"}
+    reports = [path for path in tmp_path.iterdir() if path.suffix not in (".py", "")]
+    assert [path.name for path in reports if "wombat" in path.read_text()] == []
