@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import http.server
 import json
+import threading
 from collections import Counter
+from collections.abc import Iterator
 from pathlib import Path
+
+import pytest
 
 from pytest_swarm.ledger.ledger import ClientRecord, balance
 from pytest_swarm.ledger.phases import split_into_phases
@@ -82,6 +87,33 @@ class Visitor(HttpUser):
         raise ValueError("no http://me:secret@shop/pay?card=secret")
 """
 
+FOLLOWING = """
+from locust import FastHttpUser, HttpUser, constant, task
+
+def visit(user):
+    user.client.get("/", name=type(user).__name__)
+
+class Plain(HttpUser):
+    tasks, wait_time = [visit], constant(0.2)
+
+class Fast(FastHttpUser):
+    tasks, wait_time = [visit], constant(0.2)
+"""
+
+ECHOED = """
+from locust import FastHttpUser, HttpUser, constant, task
+
+def visit(user):
+    with user.client.post("/", json={"pin": "otter-swims"}, headers={"X-Key": "wombat"}, catch_response=True) as answer:
+        answer.failure("\\x1b[2Jbad key wombat for otter-swims")
+
+class Plain(HttpUser):
+    tasks, wait_time = [visit], constant(0.5)
+
+class Fast(FastHttpUser):
+    tasks, wait_time = [visit], constant(0.5)
+"""
+
 
 def run(directory: Path, name: str, source: str, **words: object) -> tuple[int, str, list[ClientRecord]]:
     """Run the file as a load container does, but for its folders: its exit code, what it prints, and its records."""
@@ -134,3 +166,38 @@ def test_a_file_that_fails_says_where(tmp_path: Path) -> None:
     assert errors_in(output, str(tmp_path)) == [
         "visitors.py:7: FileNotFoundError: [Errno 2] No such file or directory: 'load/paths.json'"
     ]
+
+
+class Task(http.server.BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        self.send_response(200)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.do_GET()
+
+
+@pytest.fixture
+def moved_task(tmp_path: Path) -> Iterator[dict[str, str]]:
+    """The environment of a load whose only task is on another node than that of `--host`."""
+    with http.server.ThreadingHTTPServer(("127.0.0.2", 0), Task) as server:
+        threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}).start()
+        (tmp_path / "targets").write_text(f"127.0.0.2:{server.server_port}")
+        yield {"SWARM_TARGETS": str(tmp_path / "targets")}
+        server.shutdown()
+
+
+def test_connections_follow_a_task_that_has_moved(tmp_path: Path, moved_task: dict[str, str]) -> None:
+    _, _, records = run(tmp_path, "visitors.py", FOLLOWING, users=2, env=moved_task)
+
+    assert {(each.path, each.request_class) for each in records} == {("Plain", "answered"), ("Fast", "answered")}
+
+
+def test_no_report_repeats_what_a_request_sent(tmp_path: Path, moved_task: dict[str, str]) -> None:
+    _, _, records = run(tmp_path, "visitors.py", ECHOED, users=2, env=moved_task)
+
+    assert {each.detail for each in records} == {"CatchResponseError: bad key * for *"}
+    reports = [path for path in tmp_path.iterdir() if path.suffix not in (".py", "")]
+    assert [path.name for path in reports if "wombat" in path.read_text()] == []
