@@ -129,8 +129,15 @@ class DockerBridgeNetworks(BridgeNetworks):
 
 
 def _is_same(existing: Mapping[str, Any], body: Mapping[str, Any]) -> bool:
-    return bool(
-        existing["IPAM"]["Config"] == body["IPAM"]["Config"]
-        and existing["Options"] == body["Options"]
+    """Whether the network has what the body requests. The engine adds keys and subnets of its own and its defaults."""
+    # To request no range is to request the whole subnet.
+    pool = {"IPRange": ""} | body["IPAM"]["Config"][0]
+    return (
+        any(_includes(found, pool) for found in existing["IPAM"]["Config"] or ())
+        and _includes(existing["Options"] or {}, body["Options"])
         and existing["Internal"] == body["Internal"]
     )
+
+
+def _includes(found: Mapping[str, Any], requested: Mapping[str, str]) -> bool:
+    return all((found.get(key) or "") == value for key, value in requested.items())

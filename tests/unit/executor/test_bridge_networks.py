@@ -53,3 +53,41 @@ def test_a_network_that_containers_know_by_another_name_is_kept_as_it_is() -> No
     networks = DockerBridgeNetworks(engine)  # type: ignore[arg-type]
     assert asyncio.run(networks.ensure(a_network("10.0.1.2"), "sw-n1"))
     assert networks.name_of("n1") == "swarm-n1"
+
+
+POOL = {"Subnet": "10.0.1.0/24", "Gateway": "10.0.1.2"}
+OPTIONS = network_body(a_network("10.0.1.2"), "sw-n1")["Options"]
+
+
+def ensure_with(reported: dict[str, Any]) -> bool:
+    engine = Engine(network_body(a_network("10.0.1.2"), "sw-n1") | reported)
+    return asyncio.run(DockerBridgeNetworks(engine).ensure(a_network("10.0.1.2"), "sw-n1"))  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize(
+    "reported",
+    [
+        {"IPAM": {"Config": [POOL | {"IPRange": ""}]}},
+        {"IPAM": {"Config": [POOL | {"IPRange": None, "AuxiliaryAddresses": {}}]}},
+        {"IPAM": {"Config": [{"Subnet": "fd00:1::/64", "Gateway": "fd00:1::1"}, POOL]}},
+        {"Options": OPTIONS | {"com.docker.network.bridge.host_binding_ipv4": "127.0.0.1"}},
+    ],
+    ids=["Docker 29.0", "empty fields", "IPv6 by default", "default-network-opts"],
+)
+def test_what_the_engine_adds_to_a_network_is_no_difference(reported: dict[str, Any]) -> None:
+    assert ensure_with(reported)
+
+
+@pytest.mark.parametrize(
+    "reported",
+    [
+        {"IPAM": {"Config": [POOL | {"IPRange": "10.0.1.8/29"}]}},
+        {"IPAM": {"Config": None}},
+        {"Options": OPTIONS | {OPTION_MTU: "1500"}},
+        {"Options": None},
+        {"Internal": True},
+    ],
+)
+def test_a_network_that_lacks_what_was_requested_is_not_used(reported: dict[str, Any]) -> None:
+    with pytest.raises(NetworkRefused):
+        ensure_with(reported)
