@@ -24,14 +24,13 @@ from orchestrator.duties import end_duties, start_duty
 from orchestrator.interfaces import BridgeNetworks, DataPlane
 from orchestrator.model.network import Endpoint, NetworkConfiguration
 from orchestrator.model.session import Flows
-from orchestrator.network import guard_rules
+from orchestrator.network import guard_rules, kernel_settings
 from orchestrator.network.balancing.avoidance_rules import without_nodes
 from orchestrator.network.balancing.conntrack import Conntrack, FlowTable
 from orchestrator.network.balancing.ingress import Ingress, uses_nftables
 from orchestrator.network.balancing.ingress_rules import ingress_script, virtual_addresses
 from orchestrator.network.balancing.port_claims import PortClaims
 from orchestrator.network.http.http_ingress import HttpIngress
-from orchestrator.network.kernel_settings import has_node_settings, restore_node_settings, set_node_settings
 from orchestrator.network.names.server import NameServer
 from orchestrator.network.nftables import RuleTable, an_address_in, latest_change
 from orchestrator.network.overlay.bridge_addresses import BridgeAddresses, introduce
@@ -105,7 +104,7 @@ class KernelDataPlane(DataPlane):
         serving = frozenset(address for endpoint in endpoints for address in endpoint.all_addresses)
         wanted = virtual_addresses(configuration)
         released = self._released.follow(configuration, asyncio.get_running_loop().time())
-        await asyncio.to_thread(set_node_settings)
+        await asyncio.to_thread(kernel_settings.set_node_settings)
         await self._tunnel_guard.load(guard_rules.tunnels_script(configuration))
         self._refused = await self._overlay.apply(configuration)
         await self._overlay.forget_neighbours(sorted(serving - self._serving))
@@ -122,6 +121,9 @@ class KernelDataPlane(DataPlane):
         if self._name_server is not None:
             await self._name_server.apply(living, not_carried=self._refused)
         await self._flows.follow(living)
+        if self._applied is None:
+            # Last, because the rules of an earlier version depend on these settings.
+            await asyncio.to_thread(kernel_settings.restore_retired_settings)
         self._applied = configuration
         return self._refused
 
@@ -199,7 +201,7 @@ class KernelDataPlane(DataPlane):
             return "iptables rules"
         if look % _DEVICES_EVERY:
             return ""
-        if not await asyncio.to_thread(has_node_settings):
+        if not await asyncio.to_thread(kernel_settings.has_node_settings):
             return "kernel settings"
         if self._devices.has_changed():
             self._whole = self._subnets = None
@@ -268,4 +270,4 @@ class KernelDataPlane(DataPlane):
             self._applied, self._avoided, self._refused = None, frozenset(), frozenset()
             self._released.forget()
             await self._overlay.remove()
-            await asyncio.to_thread(restore_node_settings)
+            await asyncio.to_thread(kernel_settings.restore_node_settings)

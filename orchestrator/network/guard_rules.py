@@ -1,8 +1,8 @@
 """Who may send into this node's tunnels, and who may ask its name server: two nftables tables. Pure: text in, text out.
 
 **Tunnels.** VXLAN has no authentication: whoever reaches the port could send packets into every overlay network. So
-only the cluster's nodes may. Only packets with the number of one of our networks are looked at, so other tunnels of the
-machine are not affected.
+only the cluster's nodes may. Only packets to this node with the number of one of our networks are checked, so other
+tunnels of the machine, and those of its guests, are not affected.
 
 The nodes are a named set, which stays when the script is loaded again. So no packet of a node that was in it before
 finds it empty. Packets from elsewhere are dropped, and their senders remembered for a while: a node may send from
@@ -67,7 +67,7 @@ def tunnels_script(configuration: NetworkConfiguration) -> str:
     nodes = sorted({address for peer in configuration.peers for address in (peer.address, peer.data_path) if address})
     port = configuration.data_path_port
     guards = [
-        f'    iifname != "lo" udp dport {port} {_NUMBER} {number} jump guard\n'
+        f'    iifname != "lo" udp dport {port} {_NUMBER} {number} fib daddr type local jump guard\n'
         for number in sorted(network.vni for network in configuration.networks)
     ]
     return _TUNNELS_TEMPLATE % {

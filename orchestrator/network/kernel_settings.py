@@ -4,7 +4,7 @@ What the machine had is kept, so that it gets it back when its node is taken awa
 """
 
 import json
-from collections.abc import Iterator
+from collections.abc import Mapping
 from pathlib import Path
 
 from orchestrator.durable_files import write_atomically
@@ -25,11 +25,11 @@ _NODE_SETTINGS = {
     # shorter way: it would send all that is for that address to the one task it was balanced to first.
     "ipv4/conf/all/send_redirects": "0",
 }
-_OPTIONAL_NODE_SETTINGS = {
-    # Frames between tasks are switched, not routed. Were they tracked as well, a task that reaches itself through the
-    # mesh would be translated inside the bridge, which does not send a frame back where it came from.
+_RETIRED_SETTINGS = {
+    # This disables the firewall on all bridges, and with it Docker's `icc=false`. See `switching_rules`.
     "bridge/bridge-nf-call-iptables": "0",
 }
+"""What earlier versions set, and an upgraded node may still have."""
 _BRIDGE_SETTINGS = {
     # Lets clients on the node's loopback reach tasks; the rules drop loopback addresses that come in from outside.
     "route_localnet": "1",
@@ -40,8 +40,8 @@ _BRIDGE_SETTINGS = {
 def set_node_settings() -> None:
     """Change the settings for the whole network namespace. Raises `OSError`."""
     found = {}
-    for path, value in _node_settings():
-        name, now = str(path.relative_to(_NET)), _read(path)
+    for name, value in _NODE_SETTINGS.items():
+        now = _read(_NET / name)
         # The engine needs forwarding, too, and may find it as it wants it: nobody may take it away again.
         if now != value and name != _FORWARDING:
             found[name] = now
@@ -49,23 +49,28 @@ def set_node_settings() -> None:
         _FOUND.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         # Before the change: whoever is ended in between still knows them.
         write_atomically(_FOUND, json.dumps(_found() | found).encode())
-    for path, value in _node_settings():
-        _write(path, value)
+    for name, value in _NODE_SETTINGS.items():
+        _write(_NET / name, value)
 
 
 def restore_node_settings() -> None:
     """Give the machine its own values again, except where others have set new ones since. Raises `OSError`."""
-    found = _found()
-    for path, value in _node_settings():
-        own = found.get(str(path.relative_to(_NET)), value)
-        if path.exists() and _read(path) == value:
-            _write(path, own)
+    _restore(_NODE_SETTINGS | _RETIRED_SETTINGS, _found())
     _FOUND.unlink(missing_ok=True)
+
+
+def restore_retired_settings() -> None:
+    """Restore, once, the settings that only earlier versions changed. Raises `OSError`."""
+    found = _found()
+    remaining = {name: own for name, own in found.items() if name not in _RETIRED_SETTINGS}
+    if remaining != found:
+        _restore(_RETIRED_SETTINGS, found)
+        write_atomically(_FOUND, json.dumps(remaining).encode())
 
 
 def has_node_settings() -> bool:
     """Whether nobody has changed them since. Raises `OSError`."""
-    return all(_read(path) == value for path, value in _node_settings())
+    return all(_read(_NET / name) == value for name, value in _NODE_SETTINGS.items())
 
 
 def set_bridge_settings(bridge: str) -> None:
@@ -74,11 +79,11 @@ def set_bridge_settings(bridge: str) -> None:
         _write(_NET / "ipv4" / "conf" / bridge / name, value)
 
 
-def _node_settings() -> Iterator[tuple[Path, str]]:
-    yield from ((_NET / name, value) for name, value in _NODE_SETTINGS.items())
-    for name, value in _OPTIONAL_NODE_SETTINGS.items():
-        if (_NET / name).exists():
-            yield _NET / name, value
+def _restore(settings: Mapping[str, str], found: Mapping[str, str]) -> None:
+    for name, value in settings.items():
+        path = _NET / name
+        if path.exists() and _read(path) == value:
+            _write(path, found.get(name, value))
 
 
 def _found() -> dict[str, str]:

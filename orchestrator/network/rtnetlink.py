@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from orchestrator.network.netlink import ROUTE, attribute, attributes, change, dump_request, split_messages, whole_list
 
-BRIDGE, VXLAN = "bridge", "vxlan"
+BRIDGE, VXLAN, VETH = "bridge", "vxlan", "veth"
 
 _NEW_LINK, _DELETE_LINK, _GET_LINK = 16, 17, 18
 _NEW_ADDRESS, _DELETE_ADDRESS, _GET_ADDRESS = 20, 21, 22
@@ -32,7 +32,8 @@ _NUMBER = struct.Struct("=I")
 _PORT = struct.Struct(">H")
 
 _LINK_NAME, _LINK_MTU, _LINK_MASTER, _LINK_INFO, _LINK_FILTER = 3, 4, 10, 18, 29
-_INFO_KIND, _INFO_DATA = 1, 2
+_INFO_KIND, _INFO_DATA, _INFO_PORT_DATA = 1, 2, 5
+_PORT_HAIRPIN = 4
 _VXLAN_ID, _VXLAN_LEARNING, _VXLAN_PORT = 1, 7, 15
 _WITHOUT_STATISTICS = _NUMBER.pack(8)
 _ADDRESS_OF_PEER, _ADDRESS_LOCAL, _ADDRESS_LIFETIME = 1, 2, 6
@@ -65,6 +66,8 @@ class Link(Struct, frozen=True):
     vni: int = 0
     """Tunnels only, as is the port."""
     port: int = 0
+    has_hairpin: bool = False
+    """Whether its bridge may send a frame back through it."""
 
 
 class Address(Struct, frozen=True):
@@ -126,6 +129,7 @@ def parse_link(body: bytes) -> Link:
         is_up=bool(flags & _FLAG_UP),
         vni=_NUMBER.unpack(tunnel[_VXLAN_ID])[0] if _VXLAN_ID in tunnel else 0,
         port=_PORT.unpack(tunnel[_VXLAN_PORT])[0] if _VXLAN_PORT in tunnel else 0,
+        has_hairpin=kind == VETH and attributes(info.get(_INFO_PORT_DATA, b"")).get(_PORT_HAIRPIN) == b"\1",
     )
 
 
@@ -168,6 +172,12 @@ def delete_link(index: int) -> None:
 def attach_link(index: int, bridge: int) -> None:
     """Attach an interface to a bridge, and activate it."""
     _change(_NEW_LINK, _LINK.pack(0, 0, index, _FLAG_UP, _FLAG_UP) + attribute(_LINK_MASTER, _NUMBER.pack(bridge)))
+
+
+def enable_hairpin(index: int) -> None:
+    """Let a bridge send frames back through this port. The port may have left the bridge by now."""
+    info = attribute(_LINK_INFO, attribute(_INFO_PORT_DATA, attribute(_PORT_HAIRPIN, b"\1")))
+    _change(_NEW_LINK, _LINK.pack(0, 0, index, 0, 0) + info, ignored=(errno.ENODEV, errno.EOPNOTSUPP))
 
 
 def add_peer(tunnel: int, address: str) -> None:

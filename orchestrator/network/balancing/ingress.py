@@ -1,9 +1,10 @@
 """The routing mesh of this node: loads the rules from `ingress_rules`, and lets their traffic pass the firewall.
 
-For that, the machine's own firewall gets rules for three kinds of packets, made with `iptables` like the engine's:
+For that, the machine's own firewall gets rules for four kinds of packets, made with `iptables` like the engine's:
 
 * Forwarded to a task: the engine drops what is not its own. It runs the chain `DOCKER-USER` first, and never changes
   it.
+* Switched between tasks: the firewall sees these, too, if the machine filters bridged traffic (`switching_rules`).
 * Redirected to haproxy, if the node has a port of the HTTP ingress: a firewall that admits only what is listed does not
   know the port where haproxy listens. Ports of the mesh, and of the engine, never ask it either.
 * From tasks to the node's name server: such a firewall would leave them without names. The engine's own server is
@@ -40,6 +41,9 @@ Rule = tuple[str, ...]
 
 _USER_CHAIN = "DOCKER-USER"
 _FORWARDED: Rule = (_USER_CHAIN, "-m", "connmark", "--mark", f"{MARK:#x}/{MARK_MASK:#x}", "-j", "ACCEPT")
+_SWITCHED: Rule = tuple(
+    f"{_USER_CHAIN} -i {BRIDGE_PREFIX}+ -o {BRIDGE_PREFIX}+ -m conntrack --ctstate UNTRACKED -j ACCEPT".split()
+)
 _TO_USER_CHAIN: Rule = ("FORWARD", "-j", _USER_CHAIN)
 """The engine's own rule. If others have thrown it away, the engine makes it again only with its next network."""
 _REDIRECTED: Rule = tuple(f"INPUT -p tcp --dport {HTTP_PORT} -m conntrack --ctstate DNAT -j ACCEPT".split())
@@ -118,13 +122,13 @@ async def uses_nftables() -> bool:
 
 async def _remove_from_firewall() -> None:
     """Remove the rules. Idempotent. Raises `OSError`."""
-    for rule in (_FORWARDED, _REDIRECTED, *_ASKED):
+    for rule in (_FORWARDED, _SWITCHED, _REDIRECTED, *_ASKED):
         while await _succeeds("--check", *rule):
             await run(*_IPTABLES, "--delete", *rule)
 
 
 def _rules(*, http: bool) -> tuple[Rule, ...]:
-    always = (_FORWARDED, _TO_USER_CHAIN, *_ASKED)
+    always = (_FORWARDED, _SWITCHED, _TO_USER_CHAIN, *_ASKED)
     return (*always, _REDIRECTED) if http else always
 
 

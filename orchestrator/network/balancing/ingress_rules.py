@@ -47,6 +47,7 @@ from orchestrator.model.service import PortConfig, PublishMode
 from orchestrator.network.http.settings_rules import PORT as HTTP_PORT
 from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX, TUNNEL_PREFIX, bridge_name
 from orchestrator.network.overlay.released_addresses_rules import ReleasedAddress, places_of
+from orchestrator.network.overlay.switching_rules import mark_frames_for_node, untrack_switched
 
 MARK = 0x53000000
 """High byte of the connection mark of every connection that this node balances."""
@@ -64,7 +65,6 @@ _PROTOCOLS = ("tcp", "udp")
 _BEGINS = {"tcp": " tcp flags & (fin | syn | rst | ack) == syn", "udp": ""}
 """How to recognise the first packet of a connection, for each protocol."""
 _IS_OURS = f"ct mark & {MARK_MASK:#010x} == {MARK:#010x}"
-_IS_NOT_OURS = f"ct mark & {MARK_MASK:#010x} != {MARK:#010x}"
 
 _TEMPLATE = f"""\
 add table ip swarm
@@ -79,6 +79,9 @@ table ip swarm {{
   chain foreign {{
     type filter hook prerouting priority -299; policy accept;
 %(foreign)s  }}
+  chain switched {{
+    type filter hook prerouting priority -298; policy accept;
+%(switched)s  }}
   chain services {{
 %(balanced)s  }}
   chain virtual {{
@@ -117,7 +120,8 @@ table ip swarm {{
 %(apart)s  }}
   chain forward {{
     type filter hook forward priority {_FILTER_BEFORE_DOCKER}; policy accept;
-    {_IS_NOT_OURS} jump apart
+    {_IS_OURS} accept
+    jump apart
   }}
 }}
 table bridge swarm {{
@@ -172,6 +176,7 @@ def ingress_script(
             if not shares or port.protocol == "tcp":
                 refused.append(_refuse(port))
     addresses = (*virtual_addresses(configuration), *places_of(released))
+    arriving = (*_drop_neighbour_requests("iifname", addresses), *_put_off(stopping))
     return _TEMPLATE % {
         "balanced": _indented(balanced),
         "refused": _indented([*refused, *_refuse_virtual(addresses)]),
@@ -179,8 +184,9 @@ def ingress_script(
         "members": _indented(_members(configuration, released)),
         "not_balanced": _indented(f"ip daddr {address} dnat to {address}" for _, address in addresses),
         "foreign": _indented(_drop_foreign(configuration)),
+        "switched": _indented(untrack_switched(configuration.networks)),
         "apart": _indented(_keep_apart(configuration)),
-        "arriving": _indented([*_drop_neighbour_requests("iifname", addresses), *_put_off(stopping)]),
+        "arriving": _indented([*arriving, *mark_frames_for_node(configuration.networks)]),
         "leaving": _indented(_drop_neighbour_requests("oifname", addresses)),
     }
 

@@ -20,7 +20,7 @@ from orchestrator.network import rtnetlink
 from orchestrator.network.kernel_settings import set_bridge_settings
 from orchestrator.network.overlay import overlay_rules
 from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX, Tunnel, TunnelChanges, bridge_name, plan_tunnels
-from orchestrator.network.rtnetlink import BRIDGE, VXLAN, indexes
+from orchestrator.network.rtnetlink import BRIDGE, VETH, VXLAN, indexes
 
 Answer = TypeVar("Answer")
 
@@ -86,6 +86,14 @@ class Tunnels:
                 rtnetlink.forget_neighbour(index, address)
 
 
+def _enable_hairpin() -> None:
+    """Put the containers' ports into hairpin mode (`switching_rules`). Not the tunnels: they would flood in a loop."""
+    bridges = indexes(BRIDGE, BRIDGE_PREFIX).values()
+    for link in rtnetlink.links(VETH):
+        if link.master in bridges and not link.has_hairpin:
+            rtnetlink.enable_hairpin(link.index)
+
+
 class Overlay:
     def __init__(self, bridge_networks: BridgeNetworks) -> None:
         self._bridge_networks = bridge_networks
@@ -117,6 +125,8 @@ class Overlay:
         if changes != TunnelChanges():
             await asyncio.to_thread(lambda: self._tunnels.change(changes))
             logger.info("overlay changed", extra={"revision": configuration.revision, "tunnels": len(desired)})
+        # A task's container exists before the configuration that makes it an endpoint.
+        await asyncio.to_thread(_enable_hairpin)
         return frozenset(self._refusals)
 
     async def is_whole(self, configuration: NetworkConfiguration) -> bool:

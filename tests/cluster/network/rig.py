@@ -204,9 +204,14 @@ class Rig:
 
     def add_member(self, task_id: str, node: Node, address: str, network_id: str, gateway: str) -> TaskServer:
         """A task on a network that the node carries already; its way out is the gateway."""
+        task = self.add_neighbour(task_id, node, address, bridge_name(network_id))
+        ip("-n", task.namespace, "route", "add", "default", "via", gateway)
+        return task
+
+    def add_neighbour(self, task_id: str, node: Node, address: str, bridge: str) -> TaskServer:
+        """A server on any bridge of the node, without a default route."""
         namespace = self._namespace(f"{self.prefix}{task_id}")
-        self._plug(namespace, f"{address}/24", node.name, bridge_name(network_id))
-        ip("-n", namespace, "route", "add", "default", "via", gateway)
+        self._plug(namespace, f"{address}/24", node.name, bridge)
         task = TaskServer(namespace, task_id, node.name, address)
         self._stack.callback(task.close)
         return task

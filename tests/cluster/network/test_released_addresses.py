@@ -80,5 +80,8 @@ def test_an_ended_task_is_succeeded_or_refused_at_once(networks: Networks, monke
     keep_in_mind(networks.rig.nodes[1])
     ip("-n", gone.namespace, "link", "set", "eth0", "down")
     configure([client, stranger], [])
-    assert in_namespace(client.namespace, lambda: ask(address)) != gone.endpoint.task_id
-    wait_until(lambda: not in_namespace(client.namespace, answers_soon))
+    with in_namespace(client.namespace, lambda: socket.create_connection((address, TARGET_PORT), 5.0)) as lasting:
+        # The client's neighbour entry outlives the address, and so does its connection.
+        wait_until(lambda: not in_namespace(client.namespace, answers_soon))
+        lasting.sendall(b"who")
+        assert lasting.recv(64).decode() in answers

@@ -1,18 +1,26 @@
 """The kernel settings that a node changes, on files in place of /proc/sys/net."""
 
+import json
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from orchestrator.network import kernel_settings
-from orchestrator.network.kernel_settings import has_node_settings, restore_node_settings, set_node_settings
+from orchestrator.network.kernel_settings import (
+    has_node_settings,
+    restore_node_settings,
+    restore_retired_settings,
+    set_node_settings,
+)
 
+FILTERING = "bridge/bridge-nf-call-iptables"
 OWN = {
     "ipv4/ip_forward": "1",
     "ipv4/conf/all/send_redirects": "1",
     "netfilter/nf_conntrack_tcp_be_liberal": "0",
     "netfilter/nf_conntrack_tcp_timeout_time_wait": "90",
-    "bridge/bridge-nf-call-iptables": "1",
+    FILTERING: "1",
 }
 """The machine's own. An administrator has chosen the 90 s."""
 
@@ -72,8 +80,34 @@ def test_a_reboot_forgets_what_was_found_before(net: Path) -> None:
     assert settings(net) == OWN
 
 
-def test_a_setting_whose_module_is_gone_is_passed_over(net: Path) -> None:
+@pytest.mark.parametrize("own", ["0", "1"])
+def test_filtering_of_bridges_stays_as_the_machine_has_it(net: Path, own: str) -> None:
+    (net / FILTERING).write_text(own)
     set_node_settings()
+    restore_retired_settings()
+    assert has_node_settings()
+    assert settings(net)[FILTERING] == own
+
+
+def run_earlier_version(net: Path) -> None:
+    set_node_settings()
+    record = net.parent / "run" / "found.json"
+    record.write_text(json.dumps(json.loads(record.read_text()) | {FILTERING: "1"}))
+    (net / FILTERING).write_text("0")
+
+
+@pytest.mark.parametrize("restore", [restore_retired_settings, restore_node_settings])
+def test_filtering_that_an_earlier_version_disabled_is_restored_once(net: Path, restore: Callable[[], None]) -> None:
+    run_earlier_version(net)
+    restore()
+    assert settings(net)[FILTERING] == "1"
+    (net / FILTERING).write_text("0")
+    restore_node_settings()
+    assert settings(net) == OWN | {FILTERING: "0"}
+
+
+def test_a_setting_whose_module_is_gone_is_passed_over(net: Path) -> None:
+    run_earlier_version(net)
     (net / "bridge/bridge-nf-call-iptables").unlink()
     restore_node_settings()
     assert (net / "ipv4/conf/all/send_redirects").read_text() == "1"

@@ -1,0 +1,105 @@
+"""Filtering of bridged traffic is the machine's choice: other bridges keep it, and ours work with or without it."""
+
+import contextlib
+import json
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from orchestrator.network import kernel_settings
+from tests.cluster.network.clients import Clients, ask_here
+from tests.cluster.network.namespaces import in_namespace, ip, run
+from tests.cluster.network.rig import Node, Rig, ask, eventually, missing_for_rig
+from tests.cluster.network.task_server import TARGET_PORT
+from tests.cluster.network.test_virtual_addresses import ask_tcp
+
+NAME = "bridge/bridge-nf-call-iptables"
+SETTING = Path("/proc/sys/net") / NAME
+MISSING = missing_for_rig() or ("" if SETTING.exists() else "needs the module br_netfilter")
+pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
+
+
+@pytest.fixture(autouse=True)
+def record(built_rig: Rig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The file with the machine's own settings. Every test begins with filtering enabled."""
+    monkeypatch.setattr(kernel_settings, "_FOUND", tmp_path / "found.json")
+    for node in built_rig.nodes:
+        set_filtering(node, "1")
+    return tmp_path / "found.json"
+
+
+def set_filtering(node: Node, value: str) -> None:
+    in_namespace(node.name, lambda: SETTING.write_text(value))
+
+
+def filtering(node: Node) -> str:
+    return in_namespace(node.name, SETTING.read_text).strip()
+
+
+@contextlib.contextmanager
+def other_bridge(rig: Rig, node: Node, name: str, prefix: str) -> Iterator[tuple[str, str]]:
+    """The namespace of a client and the address of a server, both on a bridge that is not the swarm's."""
+    ip("-n", node.name, "link", "add", name, "up", "type", "bridge")
+    try:
+        client, server = (
+            rig.add_neighbour(f"{name}{number}", node, f"{prefix}.{number}", name) for number in (201, 202)
+        )
+        yield client.namespace, server.endpoint.address
+    finally:
+        ip("-n", node.name, "link", "delete", name)
+
+
+@pytest.mark.parametrize(("name", "prefix"), [("own", "172.30.0"), ("same", "10.0.1")], ids=["own", "overlay's subnet"])
+def test_the_firewall_still_filters_other_bridges(cluster: Rig, name: str, prefix: str) -> None:
+    """The node's policy drops them, as Docker does for `icc=false`. A stateful rule admits them."""
+    node = cluster.nodes[0]
+    with other_bridge(cluster, node, name, prefix) as (client, server):
+        with pytest.raises(TimeoutError):
+            in_namespace(client, lambda: ask_tcp(server, timeout=0.5))
+        rule = f"iptables -A FORWARD -i {name} -m conntrack --ctstate NEW,ESTABLISHED -j ACCEPT"
+        in_namespace(node.name, lambda: run(*rule.split()))
+        assert in_namespace(client, lambda: ask_tcp(server)) == f"{name}202"
+
+
+@pytest.mark.parametrize("value", ["0", "1"])
+def test_tasks_reach_all_tasks_directly_and_through_the_mesh(cluster: Rig, value: str) -> None:
+    for node in cluster.nodes:
+        set_filtering(node, value)
+    cluster.serve_all()
+    node, client = cluster.nodes[1], cluster.tasks[1]
+    everyone = {task.endpoint.task_id for task in cluster.tasks}
+
+    direct = [partial(ask_here, task.endpoint.address, TARGET_PORT) for task in cluster.tasks]
+    assert {in_namespace(client.namespace, request) for request in direct} == everyone
+    for address in (node.address, node.gateway):
+        assert {ask(client.namespace, address) for _ in cluster.tasks} == everyone
+    assert filtering(node) == value
+
+
+def test_switched_connections_are_not_tracked(cluster: Rig) -> None:
+    client, server = cluster.tasks[1], cluster.tasks[3]
+    count = Path("/proc/sys/net/netfilter/nf_conntrack_count")
+    before = int(in_namespace(cluster.nodes[1].name, count.read_text))
+    for _ in range(50):
+        in_namespace(client.namespace, lambda: ask_here(server.endpoint.address, TARGET_PORT))
+    assert int(in_namespace(cluster.nodes[1].name, count.read_text)) < before + 25
+
+
+def test_an_upgrade_restores_filtering_and_loses_no_connection(cluster: Rig, record: Path) -> None:
+    node, client = cluster.nodes[0], cluster.tasks[0]
+    set_filtering(node, "0")
+    record.write_text(json.dumps({NAME: "1"}))
+    in_namespace(node.name, lambda: run("nft", "flush", "chain", "ip", "swarm", "switched"))
+    ip("-n", node.name, "link", "set", "p100111", "type", "bridge_slave", "hairpin", "off")
+    node.restart()
+
+    with Clients(client.namespace, node.address) as clients:
+        assert eventually(lambda: clients.outcomes.total() > 20)
+        cluster.serve_all()
+        before = clients.outcomes.total()
+        assert eventually(lambda: clients.outcomes.total() > before + 40)
+
+    assert filtering(node) == "1"
+    assert set(clients.outcomes) == {task.endpoint.task_id for task in cluster.tasks}
