@@ -33,6 +33,8 @@ _NOBODY_SECONDS = 1.0
 """A task that does not listen refuses at once; where no task is left, nobody refuses and a proxy waits."""
 _IN_THE_END_SECONDS = 3.0
 """A load goes on for longer than that once a proxy asks no ended task any more."""
+_STALE_SECONDS = 30.0
+"""How long a balancer may still send connections to a task that has ended."""
 _CUT_OFF = ("closed-early", "reset", "truncated", "timed-out", "http-error")
 _EXAMPLES = 3
 _BY_ANSWERS = {*ABOUT_VERSIONS, Cause.OVERLOADED, Cause.OWN_FAILURE, Cause.UNEXPLAINED}
@@ -150,6 +152,8 @@ def _cause_of(entry: Entry, run: _Run) -> Cause:
     # Any task may have had it, where nothing tells which.
     asked = [life for life in lives if life.task in entry.task_ids] or lives
     is_new = any(run.is_new(life, ended) for life in asked)
+    if not facts.is_proxied and _was_not_accepted(entry, lives):
+        return Cause.BACKLOG_FULL
     if facts.is_proxied and (found := _cause_behind_proxy(entry, run, is_new)):
         return found
     if not _is_changing(operations, lives, began, ended) and not (was_refused and is_new):
@@ -166,6 +170,23 @@ def _cause_of(entry: Entry, run: _Run) -> Cause:
     if is_new:
         return Cause.HEALTHY_TOO_EARLY if facts.has_healthcheck else Cause.NOT_LISTENING
     return Cause.UNEXPLAINED
+
+
+def _was_not_accepted(entry: Entry, lives: Sequence[TaskLife]) -> bool:
+    """Whether a connection attempt timed out at a task that was in service. One that does not listen refuses at once.
+
+    Where the task is unknown, every task that a balancer may have chosen must have been in service.
+    """
+    record = entry.record
+    if entry.request_class != TIMED_OUT or record.stage != "connect":
+        return False
+    began = record.scheduled
+    possible = [life for life in lives if life.task in entry.task_ids] or [
+        life for life in lives if life.started - life.near <= began <= life.finished + _STALE_SECONDS
+    ]
+    return bool(possible) and all(
+        began < min(life.told_to_stop + life.near, life.finished - life.near) for life in possible
+    )
 
 
 def _cause_behind_proxy(entry: Entry, run: _Run, is_new: bool) -> Cause | None:

@@ -23,6 +23,7 @@ class Cause(Enum):
     STOPPED_BUSY = "a task was stopped with requests in hand"
     CLOSED_IDLE = "a kept connection was closed just when a request was sent on it"
     NOT_LISTENING = "a new task got requests before it listened"
+    BACKLOG_FULL = "a running task did not accept connections in time"
     HEALTHY_TOO_EARLY = "a new task got requests before it could serve, though its healthcheck had passed"
     OLD_VERSION_BROKEN = "the old version failed once the new one had begun"
     NEW_VERSION_TOO_EARLY = "the new version failed as long as the old one still ran"
@@ -71,6 +72,11 @@ def advice_on(cause: Cause, facts: Facts, slowest: float, late: float = 0.0) -> 
         return ABOUT_VERSIONS[cause], ""
     return {
         Cause.CLOSED_IDLE: ("The service never got it: let clients send it again, as browsers do.", ""),
+        Cause.BACKLOG_FULL: (
+            "Connection attempts are dropped when a server stalls and its listen backlog is full. Raise the backlog"
+            " (Python's http.server has 5), and check whether the task was paused, blocked or short of CPU.",
+            "",
+        ),
         Cause.NO_TASK_LEFT: ("It was removed, or scaled to zero, while clients still asked for it.", ""),
         Cause.NODE_DIED: ("Requests in hand die with their node; more replicas on other nodes keep the rest.", ""),
         Cause.TASK_KILLED: ("Requests in hand die with their task; more replicas keep the rest.", ""),

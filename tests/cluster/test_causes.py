@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import threading
+import time
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
@@ -13,7 +15,7 @@ from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Healthcheck
 from pytest_swarm.ledger.causes import Cause
 from pytest_swarm.load.run import InvalidRun, Load, LoadRun
-from tests.cluster.conftest import NEXT_IMAGE, QUICK
+from tests.cluster.conftest import IMAGE, NEXT_IMAGE, QUICK, command_of
 
 pytestmark = pytest.mark.cluster
 
@@ -126,3 +128,22 @@ def test_a_task_that_ends_by_itself_is_told_from_one_that_is_killed(
 
     assert run.lost > 0
     assert {finding.cause for finding in run.causes} == {cause}, run.explain()
+
+
+def test_a_stalled_task_with_a_short_backlog_is_named_and_does_not_delay_the_update(swarm: Cluster, load: Load) -> None:
+    web = swarm.deploy(f"{IMAGE}:1", name="web", command=command_of("stalling_server.py"), replicas=2)
+    task = web.tasks()[0]
+    node, process = swarm.node_of(task), str(task["Status"]["ContainerStatus"]["PID"])
+    resume = threading.Timer(6.0, node.run_command, [["sh", "-c", f"kill -CONT {process}"]])
+
+    with load(web, rate=RATE, connect_timeout=1.5) as run:
+        node.run_command(["sh", "-c", f"kill -STOP {process}"])
+        resume.start()
+        # Some clients give up before the task is withdrawn.
+        time.sleep(1.5)
+        began = time.time()
+        web.update(image=NEXT_IMAGE)
+        resume.join()
+
+    assert [finding.cause for finding in run.causes] == [Cause.BACKLOG_FULL], run.explain()
+    assert not web.kept_connections(began)

@@ -9,7 +9,9 @@ no answer that passes this node is cut off. The reasons:
 2. *Entries only get fewer.* So one dump at the withdrawal finds all of them, and after that each is looked up by itself
    (a dump reads the table of the whole machine, 10 ms here; a look-up takes 20 us). An entry counts until its last byte
    is acknowledged or it is reset. A SYN repeated for a connection in SYN_SENT or a later state belongs to that
-   connection, so it is counted.
+   connection, so it is counted. But an entry in SYN_SENT is deleted if the task does not respond, as when its listen
+   backlog is full. A client that gives up sends nothing, so its entry would stay for two minutes. One that is still
+   connecting is balanced to another task with its next SYN.
 3. *A reused source port.* Linux itself balances a SYN afresh that meets an entry in TIME_WAIT, or one that the client
    reset: it deletes the entry and looks again (nf_conntrack_proto_tcp.c, "Attempt to reopen a closed/aborted
    connection"). Not so after a reset by the server: there the SYN would follow the old entry to the old endpoint. Such
@@ -59,6 +61,8 @@ kernel rounds: it says two seconds after one."""
 LIFE_WITH_UNACKNOWLEDGED_S = 300
 """The kernel shortens an entry's life to this while one side has not acknowledged data."""
 
+SYN_ANSWER_WAIT_S = 0.5
+"""How long after the withdrawal a SYN may wait for its response. Clients retransmit it after a second."""
 UDP_ANSWER_WAIT_S = 5.0
 """How long after the withdrawal a datagram may wait for its answer."""
 
@@ -129,6 +133,8 @@ def fate_of_withdrawn(flow: Flow, withdrawn_for: float) -> Fate:
     if flow.protocol != PROTOCOL_TCP:
         return Fate.OPEN if not flow.is_answered and withdrawn_for < UDP_ANSWER_WAIT_S else Fate.FORGET
     if flow.state == TcpState.CLOSE:
+        return Fate.FORGET
+    if flow.state == TcpState.SYN_SENT and withdrawn_for >= SYN_ANSWER_WAIT_S:
         return Fate.FORGET
     if flow.state == TcpState.TIME_WAIT:
         return Fate.LEAVE

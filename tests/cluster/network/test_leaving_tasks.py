@@ -4,15 +4,21 @@ import asyncio
 import socket
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from orchestrator.model.replacing import replace
+from orchestrator.model.service import PortConfig
 from orchestrator.network.balancing.connections import NamespaceConnections
+from orchestrator.network.balancing.conntrack import Conntrack
+from orchestrator.network.balancing.flow_rules import TcpState
+from orchestrator.network.balancing.ingress_rules import endpoint_mark
 from tests.cluster.network.namespaces import in_namespace, run
 from tests.cluster.network.rig import PUBLISHED_PORT, Rig, ask, connect, eventually, missing_for_rig, read_all
 from tests.cluster.network.task_server import TARGET_PORT
 
-KEPT_PORT = 81
+KEPT_PORT, STALLED_PORT = 81, 82
 HELD_S = 0.5
 MISSING = missing_for_rig()
 pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
@@ -55,6 +61,31 @@ def test_an_answered_connection_that_the_client_keeps_does_not_count(cluster: Ri
         withdrawn = cluster.configuration(node, [new], [old])
         node.apply(withdrawn)
         assert eventually(lambda: node.flows(withdrawn) == {})
+
+
+def test_attempts_at_a_full_backlog_do_not_count_and_move_to_another_task(cluster: Rig) -> None:
+    node, (old, new, *_) = cluster.nodes[0], cluster.tasks
+    stalled = cluster.configuration(node, [old])
+    service = replace(stalled.services[0], ports=(PortConfig(STALLED_PORT, PUBLISHED_PORT),))
+    node.apply(replace(stalled, services=(service,)))
+
+    def attempts() -> int:
+        flows = in_namespace(node.name, lambda: Conntrack().flows(endpoint_mark(old.endpoint.address), 0xFFFFFFFF))
+        return sum(flow.state == TcpState.SYN_SENT for flow in flows)
+
+    with (
+        in_namespace(old.namespace, lambda: socket.create_server(("", STALLED_PORT), backlog=0)),
+        in_namespace(node.name, lambda: socket.create_connection((old.endpoint.address, STALLED_PORT), 5)),
+        ThreadPoolExecutor(1) as threads,
+    ):
+        with pytest.raises(TimeoutError):
+            in_namespace(cluster.client, lambda: socket.create_connection((node.address, PUBLISHED_PORT), 0.1))
+        waiting = threads.submit(ask, cluster.client, node.address)
+        assert eventually(lambda: attempts() == 2)
+        withdrawn = cluster.configuration(node, [new], [old])
+        node.apply(withdrawn)
+        assert eventually(lambda: node.flows(withdrawn) == {})
+        assert waiting.result() == "t1"
 
 
 def test_what_lingers_answers_on(cluster: Rig) -> None:

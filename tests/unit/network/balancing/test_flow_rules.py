@@ -8,6 +8,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.network.balancing.flow_rules import (
     PROTOCOL_TCP,
     SILENCE_S,
+    SYN_ANSWER_WAIT_S,
     UDP_ANSWER_WAIT_S,
     Fate,
     Flow,
@@ -53,6 +54,11 @@ def test_only_the_tasks_own_node_counts_a_silent_connection() -> None:
     assert silence(established, week - 1, week) < SILENCE_S <= silence(established, week - 2, week)
     assert fate_of_withdrawn(replace(TCP, silent_for=SILENCE_S), 0.0) is Fate.WATCH
     assert fate_of_withdrawn(replace(TCP, state=TcpState.LAST_ACK, silent_for=SILENCE_S), 0.0) is Fate.OPEN
+
+
+def test_a_connection_attempt_that_the_task_does_not_accept_is_not_waited_for() -> None:
+    assert fate_of_withdrawn(replace(TCP, state=TcpState.SYN_SENT), SYN_ANSWER_WAIT_S) is Fate.FORGET
+    assert fate_of_withdrawn(replace(TCP, state=TcpState.SYN_RECV), SYN_ANSWER_WAIT_S) is Fate.OPEN
 
 
 def test_an_entry_with_unacknowledged_data_is_not_silent() -> None:

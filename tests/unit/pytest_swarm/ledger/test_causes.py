@@ -54,6 +54,32 @@ def test_the_end_of_a_task_is_no_cause_for_what_went_to_another() -> None:
     assert cause("old") is Cause.STOPPED_BUSY
 
 
+@pytest.mark.parametrize(
+    ("task", "at", "is_backlog"),
+    [
+        ("old", 19.0, True),
+        ("old", 22.5, True),
+        ("old", 27.0, False),
+        ("other", 36.0, True),
+        ("new", 36.0, True),
+        ("", 21.0, True),
+        ("", 36.0, False),
+    ],
+)
+def test_a_connection_timeout_at_a_task_in_service_is_a_full_backlog(task: str, at: float, is_backlog: bool) -> None:
+    """A task that is stopping or gone explains it as well, also where the request's task is unknown."""
+    lives = [TaskLife(1, 0.0, 33.0, told_to_stop=22.0, task="old"), TaskLife(1, 34.0, math.inf, task="new")]
+    lives.append(dataclasses.replace(OTHER, task="other"))
+    loss = dataclasses.replace(record(1, "timed-out", at=at, seconds=5.0), stage="connect")
+    led_to = {loss.request_id: TaskPlace(f"web.1.{task}", "n1", "shop:1", frozenset(), 0.0)} if task else {}
+    books = balance([loss], [], split_into_phases(0.0, 50.0, [UPDATE]), 1, led_to)
+
+    (finding,) = find_causes(books, lives, TWO)
+
+    assert (finding.cause is Cause.BACKLOG_FULL) == is_backlog
+    assert ("listen backlog" in finding.advice) == is_backlog
+
+
 def test_the_log_tells_which_task_had_the_request_though_managers_learn_late_of_its_end() -> None:
     """Docker's do behind their mesh. Another task had begun meanwhile."""
     old = TaskLife(1, -60.0, 29.0, told_to_stop=20.5, task="old")
