@@ -99,7 +99,8 @@ class NetworkFollower:
             return
         if self._state.must_apply(clock.monotonic()):
             self._state.note_refused(await self._data_plane.apply(newest), clock.monotonic())
-        has_news = self._state.note_measured(newest, await self._measure(newest))
+        flows = await self._measure(newest)
+        has_news = self._state.note_measured(newest, flows, self._data_plane.recently_resolved(newest))
         async with self._carried:
             self._carried.notify_all()
         if has_news:

@@ -28,13 +28,14 @@ class NetworkProgress:
         """Ids of networks that the engine will not have as they should be for now."""
         self._retry_at = 0.0
         self._flows: Flows = ()
+        self._resolved: tuple[str, ...] | None = None
         self._has_draining = False
         """Whether the configuration in force has withdrawn tasks. A node looks ten times a second while it has."""
 
     @property
     def said(self) -> Heartbeat:
         """The revision in force and the flows measured after it took effect."""
-        return Heartbeat(self._applied.revision if self._applied else 0, self._flows)
+        return Heartbeat(self._applied.revision if self._applied else 0, self._flows, resolved=self._resolved)
 
     def follow(self, configuration: NetworkConfiguration) -> bool:
         """Make this the configuration to reach; returns whether that is news."""
@@ -60,15 +61,19 @@ class NetworkProgress:
         self._refused = network_ids
         self._retry_at = now + RETRY_INTERVAL_S
 
-    def note_measured(self, configuration: NetworkConfiguration, flows: Flows) -> bool:
+    def note_measured(
+        self, configuration: NetworkConfiguration, flows: Flows, resolved: frozenset[str] | None = None
+    ) -> bool:
         """The configuration is in force, and with it there are these flows; returns whether the managers are to hear.
 
-        Both at once: a revision is only ever reported with flows measured after it took effect.
+        Both at once: a revision is only ever reported with flows measured after it took effect. `resolved` has the ids
+        of the tasks that a recent DNS response named.
         """
         before = self.said
         if configuration is not self._applied:
             self._has_draining = any(service.draining for service in configuration.services)
         self._applied, self._flows = configuration, flows
+        self._resolved = tuple(sorted(resolved)) if flows and resolved is not None else None
         return self.said != before
 
     def carries(self, task: Task) -> bool:

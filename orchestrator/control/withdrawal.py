@@ -60,6 +60,8 @@ class _Known(Struct):
     flows: dict[str, tuple[int, str]] = field(default_factory=dict)
     """By task id: the most connections to it that any one node sees, and that node. The task's own node sees all of
     them, other nodes only those that they forward."""
+    resolved: set[str] = field(default_factory=set)
+    """Ids of the tasks that a client may just have resolved by DNS."""
     all_count_askers: bool = True
     """Whether every node counts clients that have looked up the task (`Hello.counts_askers`)."""
     all_count_all_askers: bool = True
@@ -81,6 +83,8 @@ def _known_to(situation: Situation) -> _Known:
             known.heard_revision = min(known.heard_revision, seen.revision)
             for task_id, count in seen.flows:
                 known.flows[task_id] = max(known.flows.get(task_id, (0, "")), (count, node.id))
+                if count and (seen.resolved is None or task_id in seen.resolved):
+                    known.resolved.add(task_id)
         elif seen is not None and seen.still_balances:
             known.heard_revision = min(known.heard_revision, seen.revision)
     return known
@@ -192,7 +196,8 @@ def _names_rest_until(state: ClusterState, task: Task, switches: ZeroLossSwitche
     """When no client can still use an answer that names the task, seconds since the epoch.
 
     Nodes count the clients that may among the connections. If the drain has waited for all of these, nobody can. Where
-    clients repeat their requests, it has waited for the task's own node alone, so the others are looked at here.
+    clients repeat their requests, it has waited for the task's own node alone, so the others are looked at here: only
+    for DNS responses, because a busy client's connections through their balancers never pause.
     """
     if not switches.withdraw or not state.is_on_named_network(task):
         return task.confirmed_at
@@ -203,7 +208,7 @@ def _names_rest_until(state: ClusterState, task: Task, switches: ZeroLossSwitche
 
 def _has_no_askers(task: Task, switches: ZeroLossSwitches, reports: _Reports) -> bool:
     if switches.repeats_requests:
-        return reports.known.all_count_all_askers and not reports.connections(task.id)
+        return reports.known.all_count_all_askers and task.id not in reports.known.resolved
     return reports.known.all_count_askers
 
 

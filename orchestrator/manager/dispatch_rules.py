@@ -69,11 +69,14 @@ class Observations:
             flows=heartbeat.flows,
             period=period,
             memory=heartbeat.memory,
+            resolved=heartbeat.resolved,
             machine=None,
             lacks_daemon=False,
         )
+        if before is None or before.resolved != heartbeat.resolved:
+            return True
         said = (heartbeat.revision, heartbeat.flows, period, heartbeat.memory is None)
-        return before is None or (before.revision, before.flows, before.period, before.memory is None) != said
+        return (before.revision, before.flows, before.period, before.memory is None) != said
 
     def note_hello(self, node_id: str, hello: Hello) -> None:
         """Note what a node says once a session: the networks that its interfaces are on, and what it counts."""

@@ -112,6 +112,8 @@ class Heartbeat(Struct, frozen=True):
     """Measured after `revision` was applied."""
     memory: MemoryUse | None = None
     """Only while tasks are withdrawn."""
+    resolved: tuple[str, ...] | None = None
+    """Ids of the tasks in `flows` that a recent DNS response named, sorted. None = unknown: any of them."""
 
 
 class StatusReport(Struct, frozen=True):
@@ -275,6 +277,8 @@ class NodeObservation(Struct, frozen=True):
     counts_all_askers: bool = False
     """As in its last `Hello`."""
     memory: MemoryUse | None = None
+    """As in its last heartbeat."""
+    resolved: tuple[str, ...] | None = None
     """As in its last heartbeat."""
 
     @property

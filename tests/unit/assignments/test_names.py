@@ -282,6 +282,17 @@ def test_where_clients_repeat_their_requests_it_rests_only_while_another_node_co
     assert reconcile(scene.situation).actions == (ReleaseEndpoint("task4"),)
 
 
+@pytest.mark.parametrize(("resolved", "is_released"), [((), True), (("task4",), False)])
+def test_a_balanced_connection_is_not_taken_for_a_dns_client(resolved: tuple[str, ...], is_released: bool) -> None:
+    """A proxy reaches a task through its node's balancer when it uses the address of an ended task."""
+    scene = Named()
+    withdrawn(scene, **{"swarm.drain-idle": "0s"})
+    other = next(node_id for node_id in scene.state.nodes if node_id != scene.state.task("task4").node_id)
+    scene.hear(counts_askers=True, counts_all_askers=True)
+    scene.observations[other] = replace(scene.observations[other], flows=(("task4", 1),), resolved=resolved)
+    assert bool(reconcile(scene.situation).actions) == is_released
+
+
 def test_nor_beside_a_node_of_an_older_version() -> None:
     scene = Named()
     withdrawn(scene)
