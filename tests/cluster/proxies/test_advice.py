@@ -114,3 +114,17 @@ def test_one_replica_behind_nginx_needs_nothing_but_start_first(
     web.update(image=f"{IMAGE}:1")
     run = update(load, web, front)
     assert run.lost == 0, run.explain()
+
+
+def test_a_load_waits_until_traefik_has_discovered_a_new_service(
+    deploy: Callable[..., Service], start: Callable[..., Service], load: Load, proxied: str
+) -> None:
+    """Traefik has just polled, and returns 404 until its next poll."""
+    known = PROXIES["traefik"]
+    front = start("traefik", list(known.command), options=known.options)
+    web = deploy(labels=known.labels, replicas=1, networks=[proxied], publish={}, env=GRACEFUL)
+
+    with load(web, through=front, url=f"http://{HOST}/", requests=50) as run:
+        pass
+
+    assert run.lost == 0, run.explain()
