@@ -101,20 +101,22 @@ def _news(
         if new := difference(record, usual) or of_values.get(record.request_id):
             found[new][place] = record
     for new, those in found.items():
-        if _is_new(list(those), usual.with_cookies if new.is_of_cookies else usual.count):
+        places, known = list(those), usual.with_cookies if new.is_of_cookies else usual.count
+        # A loss that was certain once stays one: a live budget may have acted on it.
+        counts = range(1, len(places) + 1) if new.error else [len(places)]
+        if any(_is_new(count, places[count - 1] - places[0] + 1, known) for count in counts):
             yield new, list(those.values())
 
 
-def _is_new(places: Sequence[int], before: int) -> bool:
-    """Whether something is new that the answers at these places in their row have, and none of so many had before.
+def _is_new(count: int, meanwhile: int, before: int) -> bool:
+    """Whether something is new that `count` of `meanwhile` consecutive responses have, and none of `before` had.
 
     It is not if it may come and go by itself, and only chance have kept it out of them. That is Fisher's exact test:
     the share of all ways to mix the answers in which none of these comes before.
     """
-    if len(places) < _LEAST:
+    if count < _LEAST:
         return False
-    meanwhile = places[-1] - places[0] + 1
-    return _log_choices(meanwhile, len(places)) - _log_choices(meanwhile + before, len(places)) <= math.log(_CHANCE)
+    return _log_choices(meanwhile, count) - _log_choices(meanwhile + before, count) <= math.log(_CHANCE)
 
 
 def _log_choices(total: int, chosen: int) -> float:

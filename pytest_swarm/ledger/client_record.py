@@ -9,7 +9,7 @@ from __future__ import annotations
 import dataclasses
 import functools
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 ANSWERED = "answered"
 HTTP_ERROR = "http-error"
@@ -55,6 +55,17 @@ _OPTIONAL_FIELDS = (
     *("held_seconds", "server", "shape", "keeps", "sent_again", "imprint", "cached", "stalled"),
     *("values", "reading_limit", "is_baseline"),
 )
+
+
+class Instant(NamedTuple):
+    """A moment in seconds since the epoch, and for how long the load generator had been blocked until then."""
+
+    time: float
+    stalled: float = 0.0
+
+    def since(self, earlier: Instant) -> float:
+        """The seconds between them in which the load generator ran: its own stall is no downtime of the service."""
+        return max(self.time - earlier.time - max(self.stalled - earlier.stalled, 0.0), 0.0)
 
 
 @dataclasses.dataclass
@@ -141,6 +152,11 @@ class ClientRecord:
         if self.shape is not None:
             fields["shape"] = self.shape.to_json()
         return fields
+
+    @property
+    def end(self) -> Instant:
+        """When the request ended."""
+        return Instant(self.finished, self.stalled or 0.0)
 
     @property
     def seconds(self) -> float:

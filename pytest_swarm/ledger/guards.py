@@ -153,8 +153,12 @@ def _host_trouble(control: Control) -> list[str]:
 
 def _why_unsent(ledger: Ledger) -> str:
     """Only a load with a rate gives reasons."""
-    reasons = [entry.record.detail for entry in ledger.entries if entry.request_class == UNSENT and entry.record.detail]
-    return f" (first: {reasons[0]}): use a lower rate=" if reasons else ""
+    unsent = (entry.record for entry in ledger.entries if entry.request_class == UNSENT)
+    first = next((record for record in unsent if record.detail), None)
+    if first is None:
+        return ""
+    # With an error, the load generator failed, and was not merely late.
+    return f" (first: {first.detail})" + ("" if first.error else ": use a lower rate=")
 
 
 def _log_gaps(ledger: Ledger, problems: Sequence[str]) -> list[str]:

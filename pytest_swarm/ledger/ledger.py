@@ -27,6 +27,7 @@ from pytest_swarm.ledger.client_record import (
     LOST_CLASSES,
     UNSENT,
     ClientRecord,
+    Instant,
 )
 from pytest_swarm.ledger.entry import FINISHED, RECEIVED, Entry, ServerEvent
 from pytest_swarm.ledger.kinds import UNVERSIONED, said
@@ -180,15 +181,19 @@ class Ledger:
         """The longest time without an answer, in seconds, and the moment when it began."""
         if not self.entries:
             return 0.0, 0.0
-        moments = [self.began]
-        moments += sorted(entry.record.finished for entry in self._good())
+        first = min(entry.record.end for entry in self.entries)
+        moments = [Instant(self.began, first.stalled), *sorted(entry.record.end for entry in self._good())]
         # Requests that hang since long before the last answer, and end after it, are no silence: nobody asked any more.
-        unheard = [entry.record.finished for entry in self.entries if entry.record.scheduled >= moments[-1]]
+        unheard = [entry.record.end for entry in self.entries if entry.record.scheduled >= moments[-1].time]
         moments.append(max(unheard, default=moments[-1]))
         # Nor is the wait for the last slow answers, after the load has ended.
         last_due = max(entry.record.scheduled for entry in self.entries)
-        pairs = [each for each in itertools.pairwise(moments) if each[0] <= last_due and each[1] > self.untouched_until]
-        return max(((later - earlier, earlier) for earlier, later in pairs), default=(0.0, moments[-1]))
+        silences = [
+            (later.since(earlier), earlier.time)
+            for earlier, later in itertools.pairwise(moments)
+            if earlier.time <= last_due and later.time > self.untouched_until
+        ]
+        return max(silences, default=(0.0, moments[-1].time))
 
     @property
     def operations_seconds(self) -> float:

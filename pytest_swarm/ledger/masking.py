@@ -33,13 +33,16 @@ _JSON_VALUE = re.compile(r'("(?:[^"\\]|\\.)*")(\s*:)?|(\d+)')
 _FORM = re.compile(r"[^\s=&<>]+=[^\r\n]*")
 _BETWEEN_VALUES = re.compile(r"""[\r\n<>"']+""")
 _ESCAPE_SEQUENCE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]{0,200}(?:\x07|\x1b\\))")
+_RUNNER_COMMAND = re.compile(r"##(?=\w*\[)")
 _UNPRINTABLE = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufffe\uffff]")
 """Control characters, line separators, overrides of the text direction, and what XML or UTF-8 cannot hold."""
 
 
 def printable(text: str) -> str:
     """Remove terminal escape sequences, and replace other control characters than tab and newline with U+FFFD."""
-    return _UNPRINTABLE.sub("\ufffd", _ESCAPE_SEQUENCE.sub("", text.replace("\r\n", "\n")))
+    plain = _UNPRINTABLE.sub("\ufffd", _ESCAPE_SEQUENCE.sub("", text.replace("\r\n", "\n")))
+    # CI runners execute `##[...]` and `##vso[...]` anywhere in a line of a log.
+    return _RUNNER_COMMAND.sub("## ", plain)
 
 
 @dataclasses.dataclass(frozen=True)

@@ -9,6 +9,7 @@ from pytest_swarm.ledger.client_record import (
     ANSWERED,
     BAD_CERTIFICATE,
     ENDED_STREAM,
+    HEADERS_TOO_LARGE,
     HTTP_ERROR,
     ONLY_HTTP2,
     REFUSED,
@@ -37,6 +38,7 @@ _HINTS = {
 }
 _NO_HTTP = "port=, or scheme='https' if the service speaks TLS"
 
+_PERMANENT = (ONLY_HTTP2, HEADERS_TOO_LARGE)
 _LACKS = {WITHOUT_TEXT: "contains=", WITHOUT_END: "until="}
 
 
@@ -51,7 +53,7 @@ def patience(records: Iterable[ClientRecord], *, is_own: bool) -> float:
     `is_own`: the Locust file is the user's own, who may begin with what is refused on purpose.
     """
     is_wrong = all(
-        record.request_class == HTTP_ERROR and (0 < (record.status or 0) < 500 or record.error == ONLY_HTTP2)
+        record.request_class == HTTP_ERROR and (0 < (record.status or 0) < 500 or record.error in _PERMANENT)
         for record in records
     )
     return _PATIENCE_WITH_WRONG_QUESTIONS if is_wrong and not is_own else _PATIENCE
@@ -80,6 +82,8 @@ def _seen(record: ClientRecord) -> tuple[str, str]:
                 f"--header {call}",
             )
         how = f"{record.request_class}, {record.detail or 'no detail'}"
+        if record.error == HEADERS_TOO_LARGE:
+            return f"{record.target}: {how}", "path="
         hint = "port=" if record.request_class == REFUSED else _NO_HTTP
         if record.error == BAD_CERTIFICATE:
             return f"{record.target}: its certificate is not good for the URL", "insecure=True, or cacert="

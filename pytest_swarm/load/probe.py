@@ -35,9 +35,8 @@ def ask(address: str, port: int, path: str, scheme: str, host: str = "") -> int:
             context.verify_mode = ssl.CERT_NONE
             name = host.rpartition("]")[0].lstrip("[") or host.partition(":")[0] or address
             connection = stack.enter_context(context.wrap_socket(connection, server_hostname=name))
-        connection.sendall(
-            f"GET {path} HTTP/1.1\r\nHost: {host or f'{address}:{port}'}\r\nConnection: close\r\n\r\n".encode()
-        )
+        headers = f"Host: {host or f'{address}:{port}'}\r\nUser-Agent: swarm-rollout\r\nConnection: close"
+        connection.sendall(f"GET {path} HTTP/1.1\r\n{headers}\r\n\r\n".encode())
         return _status(stack.enter_context(connection.makefile("rb")))
     return 0
 

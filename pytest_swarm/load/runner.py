@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -22,6 +23,7 @@ from pytest_swarm.load.behind_proxy import ArrivalCounter, wait_while_sent_to_en
 from pytest_swarm.load.connections import ConnectionFollower
 from pytest_swarm.load.judge import Evidence
 from pytest_swarm.load.place import LoadPlace, can_be_joined, files_of, place_beside
+from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.load.server_log import LogCollector
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.load.targets import FILE_NAME, LoadTargets
@@ -62,6 +64,7 @@ class LoadRunner:
         self._service = service
         self._is_proxied = entrance is not service
         self._name = name
+        self._wait_for_route = functools.partial(wait_for_route, cluster, service, entrance, settings)
         files = files_of(cluster, name)
         targets = LoadTargets(cluster, entrance, settings.targets, settings.port)
         place = prepared or place_beside(cluster, name, files, results, user_folder(settings))
@@ -110,6 +113,7 @@ class LoadRunner:
         try:
             with self._durations.of(f"{self._name}: the first answers"):
                 self._traffic.prepare()
+                self._wait_for_route()
                 self._follow()
                 self._traffic.start()
         except BaseException:

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol
 
-from pytest_swarm.ledger.client_record import ClientRecord
+from pytest_swarm.ledger.client_record import ClientRecord, Instant
 from pytest_swarm.ledger.guards import ClientAccount, Control
 from pytest_swarm.ledger.placeholders import without_secrets
 from pytest_swarm.load.first_answers import complaint, has_answer, patience
@@ -118,7 +118,7 @@ class Traffic:
     ) -> None:
         self.reader = RecordReader(results / "requests.jsonl")
         self._control = RecordReader(results / "control.jsonl")
-        self._last_record = (0.0, time.monotonic())
+        self._last_record = (Instant(0.0), time.monotonic())
         """The latest record's time, and when it was first seen here."""
         self._settings = settings
         self._run_id = run_id
@@ -174,7 +174,7 @@ class Traffic:
         is_stuck = silent > self._settings.read_timeout + _SILENCE_SECONDS
         return (self._full_disk() or f"the load generator recorded nothing for {silent:.0f} s") if is_stuck else ""
 
-    def measured_until(self) -> float:
+    def measured_until(self) -> Instant:
         """When the load generator last recorded a request, to the service or to the control target."""
         return max(self.reader.latest(), self._control.latest())
 
@@ -321,7 +321,7 @@ class RecordReader:
         self._bytes_read = 0
         self._records: list[ClientRecord] = []
         self._counts: Counter[str] = Counter()
-        self._latest = 0.0
+        self._latest = Instant(0.0)
         self._lock = threading.Lock()
 
     def records(self) -> list[ClientRecord]:
@@ -336,7 +336,7 @@ class RecordReader:
             self._read_on()
             return self._counts.copy()
 
-    def latest(self) -> float:
+    def latest(self) -> Instant:
         """Return when the last request so far ended; 0 without any."""
         with self._lock:
             self._read_on()
@@ -352,7 +352,7 @@ class RecordReader:
         new = [ClientRecord.from_json(json.loads(line)) for line in whole.splitlines()]
         self._bytes_read += len(whole) + len(newline)
         self._records += new
-        self._latest = max([self._latest, *(record.finished for record in new)])
+        self._latest = max([self._latest, *(record.end for record in new)])
         self._counts.update(record.request_class for record in new)
 
 

@@ -90,7 +90,7 @@ def _watch(options: argparse.Namespace, progress: Progress) -> int:
     elif options.websocket_message or options.websocket_heartbeat:
         raise WrongCommandLine("--websocket-message and --websocket-heartbeat need --websocket PATH")
     rate = options.rate
-    if rate is None and settings.until is not None:
+    if rate is None and (settings.until is not None or settings.body_seconds):
         rate = pace.STREAM_RATE
     elif rate is None and settings.method not in HARMLESS:
         # What changes something there is not sent more often than it has to be.

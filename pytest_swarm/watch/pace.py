@@ -16,7 +16,7 @@ FIRST_RATE = 20.0
 """Until it is known how fast it answers."""
 HIGHEST_RATE = 250.0
 STREAM_RATE = 2.0
-"""For answers that have to reach their end: they may last for minutes."""
+"""For streams and slow uploads: each may last for minutes."""
 MOST_REQUESTS = 100_000
 """After these a long command gets FIRST_RATE again: most of its time goes into building an image."""
 _AT_ONCE = 2.0

@@ -73,6 +73,9 @@ def leads_to(records: Sequence[ClientRecord], settings: LoadSettings) -> str:
 
 def path_at(settings: LoadSettings, address: str) -> str:
     """The path of an address that is at the place where the requests go; empty for any other, and for the same path."""
+    if "*" in address:
+        # The record has no more than this of an id or a masked value.
+        return ""
     try:
         own, other = read_url(_asked(settings)), read_url(address)
     except ValueError:

@@ -11,7 +11,7 @@ import math
 from collections.abc import Sequence
 
 from pytest_swarm.ledger.budget import Budget, Verdict
-from pytest_swarm.ledger.client_record import ANSWERED, LOST_CLASSES, ClientRecord
+from pytest_swarm.ledger.client_record import ANSWERED, LOST_CLASSES, ClientRecord, Instant
 from pytest_swarm.ledger.ledger import Ledger, balance, classify
 from pytest_swarm.ledger.phases import Operation, Phase
 
@@ -56,7 +56,7 @@ class Undone:
 
 
 def broken_now(
-    budget: Budget, records: Sequence[ClientRecord], update: Operation, now: float, to_come: int = 0
+    budget: Budget, records: Sequence[ClientRecord], update: Operation, now: Instant, to_come: int = 0
 ) -> list[Verdict]:
     """The limits that the update has broken for good, whatever is answered from now on.
 
@@ -125,11 +125,12 @@ def _rounded(broken: Verdict) -> Verdict:
     return dataclasses.replace(broken, seen=math.ceil((broken.seen or 0) * 10_000) / 10_000)
 
 
-def _longest_gap(records: Sequence[ClientRecord], began: float, now: float) -> float:
+def _longest_gap(records: Sequence[ClientRecord], began: float, now: Instant) -> float:
     """The longest time without an answer since the update began, also if it has not ended yet."""
-    answered = sorted(each.finished for each in records if each.request_class == ANSWERED)
-    moments = [*answered, now - _UNSEEN_SECONDS]
-    return max((later - max(earlier, began) for earlier, later in itertools.pairwise(moments)), default=0.0)
+    answered = sorted(each.end for each in records if each.request_class == ANSWERED)
+    moments = [*answered, now._replace(time=now.time - _UNSEEN_SECONDS)]
+    gaps = (min(later.since(earlier), later.time - began) for earlier, later in itertools.pairwise(moments))
+    return max(gaps, default=0.0)
 
 
 def _good_again(ledger: Ledger, last_lost: float) -> float | None:

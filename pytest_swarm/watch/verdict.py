@@ -34,6 +34,8 @@ _ADVICE = {
 _NO_ANSWER = "nothing was answered"
 _NOTICED_SECONDS = 0.1
 """Nobody notices a shorter time without an answer, and a busy machine has many."""
+_UPLOAD_BYTES = 100_000
+_FAST_UPLOADS = "uploads ran at full speed: to see whether slow ones are cut off, add --limit-rate, such as 100k"
 _UPDATES_FOR_TRUST = 10
 
 
@@ -94,7 +96,7 @@ def lines_of(run: WatchRun, end: CommandEnd) -> list[str]:
         since = _when(outage.started - began)
         lines.append(f"longest time without an answer: {_time(outage.seconds)}, from {since}")
     lines += [_of_files(run), *lines_of_old_files(run.files), *ledger.broken_links] if run.settings.assets else []
-    lines += ledger.caveats
+    lines += [*ledger.caveats, *_of_uploads(run)]
     for kind, held in ((WEBSOCKETS, ledger.websockets), (STREAMS, ledger.streams)):
         lines += [_of_held(kind, held), *lines_of_held(kind, held)] if held else []
     lines.append(_percentiles(ledger))
@@ -110,7 +112,14 @@ def lines_of(run: WatchRun, end: CommandEnd) -> list[str]:
 def lines_of_changes(run: WatchRun) -> list[str]:
     """What clients have noticed of a run that passed: even a quiet command prints this."""
     held = ((WEBSOCKETS, run.ledger.websockets), (STREAMS, run.ledger.streams))
-    return [*run.ledger.change_lines(), *(_of_held(kind, each) for kind, each in held if each and each.cuts)]
+    cuts = [_of_held(kind, each) for kind, each in held if each and each.cuts]
+    return [*run.ledger.change_lines(), *cuts, *run.ledger.caveats, *_of_uploads(run)]
+
+
+def _of_uploads(run: WatchRun) -> list[str]:
+    """A deploy rarely meets an upload that takes milliseconds, and those of users take seconds."""
+    is_fast = len(run.settings.body or b"") >= _UPLOAD_BYTES and not run.settings.body_seconds
+    return [_FAST_UPLOADS] if is_fast and not run.ledger.lost else []
 
 
 def _verdict(run: WatchRun, end: CommandEnd) -> str:

@@ -205,9 +205,7 @@ def _shape_of(response: object, mask: Mask, *, is_good: bool) -> Shape | None:
     # The clients follow redirects: the last one tells where to.
     redirects = getattr(response, "history", None) or [response]
     location = str(redirects[-1].headers.get("Location") or "")
-    if mask.values:
-        body = mask(body.decode(errors="replace")).encode()
-    return shape_of(str(headers.get("Content-Type") or ""), "", location, body, is_good=is_good)
+    return shape_of(str(headers.get("Content-Type") or ""), "", location, body, is_good=is_good, mask=mask)
 
 
 def _failure_without_answer(response: object) -> BaseException | None:

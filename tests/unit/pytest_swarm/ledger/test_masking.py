@@ -42,4 +42,5 @@ def test_a_mask_does_not_show_its_values():
 
 def test_text_stays_text():
     assert printable("\x1b[31mred\x1b[0m\x1b]0;title\x07 é\r\n\tnext") == "red é\n\tnext"
+    assert printable("500 ##[add-mask]lost") == "500 ## [add-mask]lost"
     assert printable("a\x00\x07\r\x9b\u202e\ud83d\uffff") == "a" + "\ufffd" * 7

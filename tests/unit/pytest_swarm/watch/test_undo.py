@@ -9,7 +9,7 @@ from collections.abc import Sequence
 import pytest
 
 from pytest_swarm.ledger.budget import Budget
-from pytest_swarm.ledger.client_record import ANSWERED, HTTP_ERROR, REFUSED, ClientRecord
+from pytest_swarm.ledger.client_record import ANSWERED, HTTP_ERROR, REFUSED, ClientRecord, Instant, Shape
 from pytest_swarm.ledger.ledger import balance
 from pytest_swarm.ledger.phases import Operation, split_into_phases
 from pytest_swarm.watch.undo import Undone, broken_in_the_end, broken_now, have_ended, lines_of
@@ -37,7 +37,7 @@ def ten_a_second(seconds: int, fates: dict[float, str] | None = None) -> list[Cl
 
 def broken(budget: str, records: Sequence[ClientRecord], now: float = 20.0, to_come: int = 0) -> list[str]:
     update = Operation("update", BEGAN, now)
-    return [each.key for each in broken_now(Budget.parse(budget), records, update, now, to_come)]
+    return [each.key for each in broken_now(Budget.parse(budget), records, update, Instant(now), to_come)]
 
 
 def test_a_limit_is_broken_with_the_first_loss_beyond_it() -> None:
@@ -67,10 +67,30 @@ def test_a_service_that_answers_nobody_has_a_gap_before_any_request_has_ended() 
     assert broken("longest_gap=2s", away_before) == []
 
 
+def test_a_stall_of_the_load_generator_is_no_downtime() -> None:
+    before = ten_a_second(12)
+    after = [dataclasses.replace(each, stalled=4.0) for each in ten_a_second(20) if each.scheduled >= 16]
+    budget, update = Budget.parse("longest_gap=1s"), Operation("update", BEGAN, 20.0)
+    assert broken_now(budget, before, update, Instant(16.0, stalled=4.0)) == []
+    assert broken_now(budget, [*before, *after], update, Instant(20.0, stalled=4.0)) == []
+    ledger = balance([*before, *after], [], split_into_phases(0, 20, [update]), 160)
+    assert ledger.longest_gap == pytest.approx(0.1)
+
+
+def test_an_error_page_that_was_undone_stays_a_loss_when_it_returns_much_later() -> None:
+    def page(each: ClientRecord) -> ClientRecord:
+        is_down = 12.0 <= each.scheduled < 12.35 or each.scheduled == 290.0
+        return dataclasses.replace(each, status=200, shape=Shape(title="Under maintenance" if is_down else "Shop"))
+
+    records = list(map(page, ten_a_second(300)))
+    assert broken("lost=0", records[:130], now=13.0) == ["lost"]
+    assert balance(records, [], split_into_phases(0, 300, [Operation("update", BEGAN, 295.0)]), 3000).lost == 5
+
+
 def test_what_only_the_end_can_show_waits_for_it() -> None:
     slow = [dataclasses.replace(each, finished_monotonic=each.finished + 5) for each in ten_a_second(20)]
     budget = Budget.parse("p99=1s,duplicates=0,lost=0")
-    assert broken_now(budget, slow, Operation("update", BEGAN, 20.0), 20.0) == []
+    assert broken_now(budget, slow, Operation("update", BEGAN, 20.0), Instant(20.0)) == []
     ledger = balance(slow, [], split_into_phases(0, 20, []), len(slow))
     # Nobody can tell of duplicates here: that is no reason to undo anything.
     assert [each.key for each in broken_in_the_end(budget.judge(ledger))] == ["p99"]
@@ -101,7 +121,11 @@ def test_whatever_is_undone_has_broken_its_budget_in_the_end_too(seed: int) -> N
     for now in (BEGAN, 12.0, 15.0, 18.0, 20.0, 24.0):
         so_far = [each for each in records if each.finished <= now]
         seen = broken_now(
-            budget, so_far, dataclasses.replace(update, finished=min(now, 20.0)), now, len(records) - len(so_far)
+            budget,
+            so_far,
+            dataclasses.replace(update, finished=min(now, 20.0)),
+            Instant(now),
+            len(records) - len(so_far),
         )
         assert {each.key for each in seen} <= in_the_end, now
 
@@ -116,7 +140,7 @@ def test_a_run_is_over_when_all_that_was_due_until_then_has_ended() -> None:
 
 def said(fates: dict[float, str], **changes: object) -> list[str]:
     records = ten_a_second(25, fates)
-    verdicts = broken_now(Budget.parse("lost=0"), records, Operation("update", BEGAN, 12.5), 12.5)
+    verdicts = broken_now(Budget.parse("lost=0"), records, Operation("update", BEGAN, 12.5), Instant(12.5))
     undone = dataclasses.replace(Undone("./back.sh", verdicts[:1], 12.5, 12.6, 13.6), **changes)
     return lines_of(undone, balance(records, [], split_into_phases(0, 25, [undone.operation]), len(records)), BEGAN)
 
