@@ -36,15 +36,7 @@ _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _TAG = re.compile(r"[^-\s\x00][^\s\x00]*")
 _WORDS_LENGTH_MAX = 32 * 1024
 """Of all words of a kind together; the system takes no command line of any length."""
-_OWN_VARIABLES = (
-    "HOME",
-    "PYTHONPATH",
-    "PYTHONDONTWRITEBYTECODE",
-    "SWARM_RECORDS",
-    "SWARM_RUN_ID",
-    "SWARM_CONTROL",
-    "SWARM_TARGETS",
-)
+_OWN_VARIABLES = ("HOME", "PYTHONPATH", "PYTHONDONTWRITEBYTECODE", "SWARM_RECORDS", "SWARM_RUN_ID", "SWARM_CONTROL")
 _INSTEAD = {
     "locustfile=": ("-f", "--locustfile"),
     "users=": ("-u", "--users"),

@@ -57,7 +57,9 @@ FAKE_LOAD = """
         nothing = lambda **options: None
         directory = tmp_path_factory.mktemp("cluster")
         engine = SimpleNamespace(name="orchestrator")
-        return SimpleNamespace(directory=directory, services=[], reset=nothing, heal=nothing, engine=engine)
+        return SimpleNamespace(
+            directory=directory, services=[], reset=nothing, heal=nothing, engine=engine, confidential=set()
+        )
 
 
     @pytest.fixture(autouse=True)

@@ -34,7 +34,9 @@ Visit = Callable[[Service], LoadRun]
 def visiting(swarm: Cluster, load: Load, proxy: Proxy) -> Visit:
     """Visitors of the service who ask the proxy, at a steady rate."""
     front = swarm.service(proxy_name(proxy))
-    return functools.partial(load, through=front, url=f"http://{HOST}/", rate=RATE, read_timeout=ANSWER_SECONDS)
+    # Beside the rest of the gate, the load container can wait for a CPU longer than the default of half a second.
+    timing = {"rate": RATE, "late_after": 5, "read_timeout": ANSWER_SECONDS}
+    return functools.partial(load, through=front, url=f"http://{HOST}/", **timing)
 
 
 def update(web: Service) -> None:

@@ -130,7 +130,7 @@ class Stage:
             id="service",
             name="shop",
             published_ports=[8080],
-            inspect=lambda: {"Spec": {}},
+            inspect=lambda: {"Spec": {}, "UpdatedAt": "2020-01-01T00:00:00Z"},
             transitions=(),
             observer=SimpleNamespace(follow=contextlib.nullcontext),
             deployment=Deployment("shop:1", "shop"),
@@ -170,5 +170,6 @@ def behind_a_proxy(stage: Stage) -> LoadRun:
     proxy: Any = SimpleNamespace(
         id="proxy", name="front", published_ports=[80], deployment=Deployment("proxy:1", "proxy")
     )
+    proxy.inspect, proxy.tasks = stage.run.service.inspect, list
     whole = stage.run
     return LoadRun(whole.cluster, whole.service, whole.settings, "load2", "test", stage.results, through=proxy)

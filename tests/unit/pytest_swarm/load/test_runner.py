@@ -52,15 +52,17 @@ def test_what_the_container_gets_needs_nothing_else_of_the_plugin(stage: Stage) 
 def test_no_two_loads_share_a_request_id(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A service of a wider scope, and one on a cluster that is used again, logs the requests of all its loads."""
     prefixes = set()
+    monkeypatch.setattr(
+        "pytest_swarm.load.place._tell_prepared", lambda _, words: prefixes.add(words[words.index("--run-id") + 1])
+    )
     for number in range(3):
         stage = Stage(tmp_path / str(number), monkeypatch)
         stage.results.mkdir()
         (stage.results / "requests.jsonl").write_text(ANSWERED_LINE)
         with contextlib.suppress(KeyError), stage.run:
-            (file,) = stage.results.rglob(COMMAND_FILE)
-            command = json.loads(file.read_text())
+            # It may have a query with a secret.
+            assert list(stage.results.rglob(COMMAND_FILE)) == []
             raise KeyError
-        prefixes.add(command[command.index("--run-id") + 1])
 
     assert len(prefixes) == 3
     assert all(prefix.startswith("load1-") for prefix in prefixes)

@@ -40,12 +40,14 @@ def test_assets_that_browsers_reject_since_the_deploy_are_lost(capfd: pytest.Cap
     status, run, seen = watch(script, "--assets", "-H", f"X-Key: {KEY}")
 
     output = capfd.readouterr().out
-    assert (status, run["kinds"]) == (1, {"http-error-rejected": 2 * seen["/app.mjs"]})
+    assert (status, list(run["kinds"])) == (1, ["http-error-rejected"])
+    # The load may end between the two scripts of a visit.
+    assert 2 * seen["/app.mjs"] - run["lost"] in (0, 1)
     assert "/app.mjs: browsers reject the response (it is a module, but its media type is not JavaScript)" in output
     assert "/lib.js: browsers reject the response (it does not match the integrity hash in the page)" in output
     assert "browsers reject /site.False.css from the start, so this is not counted: it is a stylesheet" in output
     records = next(Path("swarm-report").rglob("requests.jsonl")).read_text()
-    assert '"/*/a.png"' in records
+    assert '"/*/a.png?' in records
     assert KEY not in records
 
 

@@ -259,7 +259,8 @@ def test_an_undo_outlives_a_cancelled_job():
 
 
 def test_ctrl_c_reaches_the_deploy_once_and_the_load_shows_what_it_left_behind():
-    deploy = "trap 'echo INT >> signals; touch new' INT; read word; touch $word; sleep 60; sleep 0.3"
+    # Short steps: a shell runs its trap only after the current one, which may have started just after the signal.
+    deploy = f"trap 'echo INT >> signals; touch new' INT; read word; : > $word; {until_file('signals')}; sleep 0.3"
     with site() as url, terminal_with(arguments(url, deploy)) as (process, keyboard):
         keyboard.write(b"typed\n")
         appears("typed")
