@@ -28,6 +28,7 @@ _ASSIGNMENT = re.compile(r"\w+=")
 _SUBCOMMAND = re.compile(r"[a-z]{2,12}")
 _SCRIPT = re.compile(r"\./[\w./-]+|[\w./-]+\.(?:sh|bash|py|rb|js|ts|yml|yaml)")
 _WORDS_LENGTH = 60
+_ROUNDS = 3
 _SIGNALLED = 128
 _PAUSE_SECONDS = 0.05
 
@@ -47,8 +48,13 @@ def require_command(words: Sequence[str]) -> None:
         return
     if "/" in name and os.path.isfile(name):
         raise CannotRun(f"{name}: permission denied; chmod +x {name}", NOT_EXECUTABLE)
-    advice = f"; leave out the quotes, or write sh -c '{name}'" if " " in name else ""
-    raise CannotRun(f"{name}: command not found{advice}", NOT_FOUND)
+    # Whatever follows a space or an equals sign may be a secret.
+    if _ASSIGNMENT.match(name):
+        raise CannotRun(f"{name.partition('=')[0]}=...: command not found; put env before the variable", NOT_FOUND)
+    if len(name.split()) > 1:
+        advice = "leave out the quotes, or put sh -c before them"
+        raise CannotRun(f"'{name.split()[0]} ...': command not found; {advice}", NOT_FOUND)
+    raise CannotRun(f"{name}: command not found", NOT_FOUND)
 
 
 def shown(command: Sequence[str]) -> str:
@@ -113,6 +119,16 @@ class RunningCommand:
             self._kill_at = time.monotonic() + GRACE_SECONDS
             self._terminated = self._members()
             _send(self._terminated, signal.SIGTERM)
+
+    def end(self) -> bool:
+        """Terminate the command and its steps, also those that start meanwhile; return whether all have ended."""
+        for _ in range(_ROUNDS):
+            self.terminate()
+            self.wait(math.inf)
+            if self.status is None or not any(map(_runs, self._members())):
+                break
+            self._kill_at = math.inf
+        return self.status is not None and not any(map(_runs, self._members()))
 
     def wait(self, seconds: float) -> bool:
         """Wait at most so long, and return whether the command and the steps that were terminated have ended."""

@@ -28,7 +28,7 @@ from pytest_swarm.watch.command import CannotRun, RunningCommand, gets_ctrl_c, s
 from pytest_swarm.watch.console import Console
 from pytest_swarm.watch.run import UPDATE, WatchRun
 from pytest_swarm.watch.undo import Undone, have_ended
-from pytest_swarm.watch.verdict import CommandEnd
+from pytest_swarm.watch.verdict import SURVIVED, CommandEnd
 from pytest_swarm.watch.watch import Watch, Watched
 
 _POLL_SECONDS = 0.05
@@ -57,6 +57,7 @@ class Supervisor:
         self._began = 0.0
         self._finished: float | None = None
         self._is_half_done = False
+        self._has_deploy_survived = False
         self._next_check = 0.0
         self._broken: Sequence[Verdict] = ()
         self._load_failure = ""
@@ -78,7 +79,8 @@ class Supervisor:
         traffic = self._load.traffic
         cut_short = self._load_failure or ("" if has_account else "the run was interrupted")
         account = traffic.account() if has_account else traffic.account_so_far()
-        end = CommandEnd(shown(self._watched.command), status, bool(self._signals), self._is_half_done)
+        words = shown(self._watched.command)
+        end = CommandEnd(words, status, bool(self._signals), self._is_half_done, self._has_deploy_survived)
         self._console.progress.clear()
         return self._load.conclude(account, self._update(), self._undone, cut_short), end
 
@@ -187,8 +189,9 @@ class Supervisor:
         words = undo_command.shown_undo(self._watched.undo)
         self._console.alert(f"note: the budget broke ({'; '.join(map(str, self._broken))}), so `{words}` runs now")
         # No signal cuts this wait short: the undo must not run beside the deploy, and must not be skipped.
-        deploy.terminate()
-        deploy.wait(math.inf)
+        if not deploy.end():
+            self._has_deploy_survived = True
+            self._console.alert(f"warning: {SURVIVED}")
         started = time.time()
         self._finished = self._finished or started
         self._undo_limit = time.monotonic() + undo_command.LONGEST_SECONDS

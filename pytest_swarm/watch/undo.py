@@ -80,13 +80,20 @@ def broken_now(
     return [_rounded(each) for each in verdicts if not each.is_kept]
 
 
-def broken_in_the_end(verdicts: Sequence[Verdict], *, has_lost_before: bool = False) -> list[Verdict]:
-    """The limits of the final verdict that call for a rollback. A limit that could not be measured does not.
+def broken_in_the_end(budget: Budget, ledger: Ledger, began: float) -> list[Verdict]:
+    """The limits of the final verdict that call for a rollback of an update that `began` at this moment.
 
-    If requests were lost before the update, the verdict's counts include them, and only `broken_now` judges those.
+    A limit that could not be measured does not, and neither does one that only earlier requests have broken. If some of
+    those were lost, the verdict's counts include them, and only `broken_now` judges the counts.
     """
-    broken = [each for each in verdicts if each.seen is not None and not each.is_kept]
-    return [each for each in broken if not (has_lost_before and each.key in _AT_ONCE)]
+    since = dataclasses.replace(ledger, entries=tuple(each for each in ledger.entries if each.record.finished >= began))
+    return [
+        whole
+        for whole, own in zip(budget.judge(ledger), budget.judge(since), strict=True)
+        if whole.seen is not None
+        and not whole.is_kept
+        and (not ledger.lost_before if whole.key in _AT_ONCE else not own.is_kept)
+    ]
 
 
 def have_ended(records: Sequence[ClientRecord], moment: float) -> bool:

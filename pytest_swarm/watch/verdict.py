@@ -31,6 +31,7 @@ _ADVICE = {
     CACHED: "use a URL that is not cached, or reach the origin server with --connect-to",
     UNDER_WAY: "if the deploy still went on, raise --after, such as to 60s; if not, a server has kept the old version",
 }
+SURVIVED = "the deploy could not be ended before the undo, and may run as another user: check what is deployed"
 _NO_ANSWER = "nothing was answered"
 _NOTICED_SECONDS = 0.1
 """Nobody notices a shorter time without an answer, and a busy machine has many."""
@@ -48,6 +49,8 @@ class CommandEnd:
     was_interrupted: bool = False
     is_half_done: bool = False
     """Whether it was the command that was interrupted, and not the requests after it."""
+    has_survived: bool = False
+    """Whether a part of it still ran when the undo began."""
 
 
 def in_its_words(text: str) -> str:
@@ -74,7 +77,7 @@ def lines_of(run: WatchRun, end: CommandEnd) -> list[str]:
     """The verdict, when requests were lost and how, the longest gap, the times, and what a zero is worth."""
     ledger, began = run.ledger, run.update.started
     outage = run.outage
-    lines = [_verdict(run, end) + _of_outage(outage, run)]
+    lines = [_verdict(run, end) + _of_undo(run, end) + _of_outage(outage, run)]
     if not (end.status or end.was_interrupted):
         lines += [_ADVICE[gap] for gap in run.gaps if gap in _ADVICE]
         if UNCHANGED in run.gaps:
@@ -138,6 +141,14 @@ def _verdict(run: WatchRun, end: CommandEnd) -> str:
     if run.doubt:
         return f"{run.address}, `{end.words}` in {seconds}: {run.ledger.lost} of {run.ledger.sent} lost; {run.doubt}"
     return f"{run.address} was updated by `{end.words}` in {seconds}: {in_its_words(run.verdict)}"
+
+
+def _of_undo(run: WatchRun, end: CommandEnd) -> str:
+    """What the headline has not said of it yet."""
+    parts = [SURVIVED] if end.has_survived else []
+    if run.undone and (end.status or end.was_interrupted):
+        parts.insert(0, f"its undo {run.undone.failure}" if run.undone.failure else "it was undone")
+    return "".join(f"; {part}" for part in parts)
 
 
 def _of_outage(outage: Outage, run: WatchRun) -> str:

@@ -137,7 +137,7 @@ class Watch:
     def broken_in_the_end(self, update: Operation) -> list[Verdict]:
         """The limits that the verdict would report as broken."""
         run = self._judge(self.traffic.account_so_far(), update.started, update.finished)
-        return broken_in_the_end(run.verdicts, has_lost_before=bool(run.ledger.lost_before))
+        return broken_in_the_end(self._watched.budget, run.ledger, update.started)
 
     def conclude(self, account: ClientAccount, update: Operation, undone: Undone | None, cut_short: str) -> WatchRun:
         """Judge the run; `cut_short` is the reason if the load ended too early."""

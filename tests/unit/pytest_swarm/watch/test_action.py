@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -120,7 +121,8 @@ def test_it_installs_itself_whatever_the_caller_has_set_for_uv(tmp_path: Path, m
     installed = subprocess.check_output([tmp_path / "swarm-rollout/bin/python", "-m", "pip", "freeze"], text=True)
     locked = (CHECKOUT / "pytest_swarm/images/locked_versions.txt").read_text().lower().split()
     assert "h2==" in installed
-    assert [each for each in installed.lower().replace("_", "-").split() if "==" in each and each not in locked] == []
+    pins = [each.partition("==") for each in installed.lower().split() if "==" in each]
+    assert {re.sub("[_.]", "-", name) + f"=={version}" for name, _, version in pins} <= set(locked)
     with scripted_server(shop) as server:
         ended = run(DEPLOY, tmp_path, url=f"http://127.0.0.1:{server.port}/", run="touch new", after="1s")
     assert (ended.returncode, ended.stdout.count("\n")) == (0, 1)

@@ -93,14 +93,15 @@ def test_what_only_the_end_can_show_waits_for_it() -> None:
     assert broken_now(budget, slow, Operation("update", BEGAN, 20.0), Instant(20.0)) == []
     ledger = balance(slow, [], split_into_phases(0, 20, []), len(slow))
     # Nobody can tell of duplicates here: that is no reason to undo anything.
-    assert [each.key for each in broken_in_the_end(budget.judge(ledger))] == ["p99"]
+    assert [each.key for each in broken_in_the_end(budget, ledger, BEGAN)] == ["p99"]
 
 
-def test_in_the_end_every_broken_limit_undoes_unless_it_was_broken_before() -> None:
-    records = ten_a_second(20, {12.0: REFUSED})
-    verdicts = Budget.parse("lost=0").judge(balance(records, [], split_into_phases(0, 20, []), len(records)))
-    assert [each.key for each in broken_in_the_end(verdicts)] == ["lost"]
-    assert broken_in_the_end(verdicts, has_lost_before=True) == []
+@pytest.mark.parametrize(("moment", "keys"), [(12.0, ["lost", "slowest"]), (2.0, [])])
+def test_in_the_end_every_limit_undoes_that_the_update_has_broken(moment: float, keys: list[str]) -> None:
+    records = [*ten_a_second(20, {moment: REFUSED}), record(201, moment, 2.0)]
+    records[-1].finished_monotonic = moment + 2.0
+    ledger = balance(records, [], split_into_phases(0, 20, [Operation("update", BEGAN, 15.0)]), len(records))
+    assert [each.key for each in broken_in_the_end(Budget.parse("lost=0,slowest=1s"), ledger, BEGAN)] == keys
 
 
 @pytest.mark.parametrize("seed", range(40))

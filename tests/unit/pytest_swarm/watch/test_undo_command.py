@@ -6,11 +6,14 @@ import json
 import re
 from pathlib import Path
 
+import psutil
 import pytest
 
 from pytest_swarm.command_line import main
 from pytest_swarm.watch import undo_command
+from pytest_swarm.watch.command import RunningCommand
 from tests.unit.pytest_swarm.scripted_server import scripted_server
+from tests.until import wait_until
 
 
 def fate(identity: str) -> str:
@@ -86,13 +89,15 @@ def test_an_undo_that_never_ends_is_ended(monkeypatch: pytest.MonkeyPatch, capfd
     ("undo", "status", "complaint"),
     [
         ("./bakc.sh --now", 127, "--undo: ./bakc.sh: command not found\n"),
-        ("echo 'it", 127, "--undo: "),
+        ("./back.sh", 126, "./back.sh: permission denied; chmod +x ./back.sh\n"),
+        ("echo 'it", 127, "--undo: the shell reports a syntax error"),
         (" ", 2, "argument --undo: expected a command such as ./back.sh, not an empty text\n"),
     ],
 )
 def test_an_undo_that_cannot_run_is_found_before_anything_is_updated(
     undo: str, status: int, complaint: str, capfd: pytest.CaptureFixture[str]
 ) -> None:
+    Path("back.sh").touch()
     try:
         ended = main(["watch", "http://127.0.0.1:1/", "--undo", undo, "--", "touch", "updated"])
     except SystemExit as error:
@@ -105,3 +110,28 @@ def test_an_undo_that_cannot_run_is_found_before_anything_is_updated(
 @pytest.mark.parametrize("undo", ["cd / && ls", "(exit 0)", "if true; then ls; fi", "A=1 ls", "$HOME/x", "! ls # it's"])
 def test_what_a_shell_can_read_is_taken(undo: str) -> None:
     undo_command.require_shell_command(undo)
+
+
+@pytest.mark.parametrize(
+    ("undo", "is_relative"),
+    [
+        ("kubectl rollout undo deployment/web -n $NS && kubectl rollout status deployment/web --timeout=60s", True),
+        ("helm rollback web --wait --timeout 5m", True),
+        ("docker service update --rollback web2", True),
+        ("kubectl rollout undo deployment/web --to-revision=7", False),
+        ('helm rollback web "$GOOD"', False),
+        ("kamal rollback e5d9d7c2b8", False),
+        ("./rollback.sh", False),
+    ],
+)
+def test_an_undo_that_names_no_version_is_recognised(undo: str, is_relative: bool) -> None:
+    assert undo_command.names_no_version(undo) == is_relative
+
+
+def test_a_step_that_starts_while_the_deploy_is_ended_is_ended_too() -> None:
+    trap = "trap 'sleep 60 & echo $! > late; exit' TERM"
+    deploy = RunningCommand(["sh", "-c", f"{trap}; touch begun; while :; do sleep 0.05; done"])
+    wait_until(Path("begun").exists)
+    assert deploy.end()
+    late = int(Path("late").read_text())
+    assert not psutil.pid_exists(late) or psutil.Process(late).status() == psutil.STATUS_ZOMBIE

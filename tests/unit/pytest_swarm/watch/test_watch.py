@@ -161,7 +161,6 @@ def test_nothing_is_updated_that_does_not_answer(tmp_path: Path, monkeypatch: py
     ("command", "status", "complaint"),
     [
         ("no-such-command", 127, "command not found"),
-        ("sleep 1", 127, "command not found; leave out the quotes, or write sh -c 'sleep 1'"),
         ("./deploy.sh", 126, "permission denied; chmod +x ./deploy.sh"),
     ],
 )
@@ -171,3 +170,15 @@ def test_a_command_that_cannot_run_asks_nobody(
     Path("deploy.sh").touch()
     assert watch(1, command=[command]) == status
     assert capfd.readouterr().err == f"{command}: {complaint}\n"
+
+
+@pytest.mark.parametrize(
+    ("command", "complaint"),
+    [
+        ("./ship opensesame", "'./ship ...': command not found; leave out the quotes, or put sh -c before them"),
+        ("KEY=opensesame", "KEY=...: command not found; put env before the variable"),
+    ],
+)
+def test_a_misquoted_command_is_not_repeated(capfd: pytest.CaptureFixture[str], command: str, complaint: str) -> None:
+    assert watch(1, command=[command]) == 127
+    assert capfd.readouterr().err == f"{complaint}\n"

@@ -28,6 +28,7 @@ from pytest_swarm.watch.containers import replaced
 from pytest_swarm.watch.endpoint import choose
 from pytest_swarm.watch.pace import rate_for, settled
 from pytest_swarm.watch.run import WatchRun, as_sent, lost_before, update_between, without_versions
+from pytest_swarm.watch.undo import Undone
 from pytest_swarm.watch.verdict import CommandEnd, in_its_words, lines_of, status_of
 from workloads.locustfiles.targets import CROWD, Pace
 
@@ -116,6 +117,13 @@ def test_a_new_text_alone_is_not_called_an_update() -> None:
     summary = summarize_run(run)
     assert summary.verdict == dict(properties_of([run]))["swarm.load1.verdict"] == run.verdict
     assert "\n".join(run_lines(summary)).count("only the text of its answers") == 1
+
+
+def test_the_headline_has_what_went_wrong_with_the_undo() -> None:
+    run = run_of([record(n / 10) for n in range(250)])
+    run.undone = Undone("./back.sh", [], 21.0, 21.0, 22.0, "failed with status 4")
+    headline = lines_of(run, CommandEnd("sudo", 3, has_survived=True))[0]
+    assert "; its undo failed with status 4; the deploy could not be ended before the undo" in headline
 
 
 def reconnecting(**fields: Any) -> list[ClientRecord]:
