@@ -116,13 +116,14 @@ def test_an_update_that_does_not_wait_for_the_proxy_is_as_short_as_without_it(
 ) -> None:
     """With the label, idle connections are closed at once, and the proxy repeats what it has just sent on them."""
     alone = swarm.deploy(f"{IMAGE}:1", name="alone", command=COMMAND, env=DIES, networks=[proxied], publish={})
-    without = seconds_of(update, alone)
     web, _ = deploy_behind(replicas=3, env=DIES, labels={"swarm.drain-idle": "0s"})
 
     with visiting(web) as run:
         took = seconds_of(update_twice, web) / 2
+        # Under the same load: on two cores it slows every step of an update.
+        without = seconds_of(update_twice, alone) / 2
         time.sleep(AFTERWARDS_SECONDS)
 
-    print(f"an update: {without:.0f} s without a proxy, {took:.0f} s behind one, {run.explain()}")  # noqa: T201
+    print(f"an update: {without:.1f} s without a proxy, {took:.1f} s behind one, {run.explain()}")  # noqa: T201
     assert run.lost == 0, run.explain()
     assert took < 1.3 * without
