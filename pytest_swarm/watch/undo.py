@@ -84,7 +84,8 @@ def broken_in_the_end(budget: Budget, ledger: Ledger, began: float) -> list[Verd
     """The limits of the final verdict that call for a rollback of an update that `began` at this moment.
 
     A limit that could not be measured does not, and neither does one that only earlier requests have broken. If some of
-    those were lost, the verdict's counts include them, and only `broken_now` judges the counts.
+    those were lost, the verdict's counts include them, and only `broken_now` judges the counts. It always judges the
+    downtime, because it also sees the responses that follow a last request that hangs.
     """
     since = dataclasses.replace(ledger, entries=tuple(each for each in ledger.entries if each.record.finished >= began))
     return [
@@ -92,6 +93,7 @@ def broken_in_the_end(budget: Budget, ledger: Ledger, began: float) -> list[Verd
         for whole, own in zip(budget.judge(ledger), budget.judge(since), strict=True)
         if whole.seen is not None
         and not whole.is_kept
+        and whole.key != _GAP
         and (not ledger.lost_before if whole.key in _AT_ONCE else not own.is_kept)
     ]
 

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 import pytest
 
 from pytest_swarm.ledger.budget import Budget
-from pytest_swarm.ledger.client_record import ANSWERED, HTTP_ERROR, REFUSED, ClientRecord, Instant, Shape
+from pytest_swarm.ledger.client_record import ANSWERED, HTTP_ERROR, REFUSED, TIMED_OUT, ClientRecord, Instant, Shape
 from pytest_swarm.ledger.ledger import balance
 from pytest_swarm.ledger.phases import Operation, split_into_phases
 from pytest_swarm.watch.undo import Undone, broken_in_the_end, broken_now, have_ended, lines_of
@@ -102,6 +102,12 @@ def test_in_the_end_every_limit_undoes_that_the_update_has_broken(moment: float,
     records[-1].finished_monotonic = moment + 2.0
     ledger = balance(records, [], split_into_phases(0, 20, [Operation("update", BEGAN, 15.0)]), len(records))
     assert [each.key for each in broken_in_the_end(Budget.parse("lost=0,slowest=1s"), ledger, BEGAN)] == keys
+
+
+def test_a_last_request_that_hangs_undoes_nothing_as_downtime() -> None:
+    records = [*ten_a_second(20), record(201, 20.0, 4.0, TIMED_OUT)]
+    ledger = balance(records, [], split_into_phases(0, 24, [Operation("update", BEGAN, 15.0)]), len(records))
+    assert broken_in_the_end(Budget.parse("longest_gap=2s"), ledger, BEGAN) == []
 
 
 @pytest.mark.parametrize("seed", range(40))
