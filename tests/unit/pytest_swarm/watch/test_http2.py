@@ -2,20 +2,38 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from pytest_swarm.command_line import main
 from tests.unit.pytest_swarm.watch.http2_server import Http2Server, http2_server
 from tests.unit.pytest_swarm.watch.test_held import once_begun, the_run
+from tests.until import wait_until
 
 GRPC = ("--header", "Content-Type: application/grpc", "--data", "item")
 
 
+def shared(server: Http2Server) -> int:
+    """How many connections have had several requests."""
+    return sum(len(each) > 1 for each in server.seen)
+
+
 def watch(server: Http2Server, how: str, *options: str) -> int:
-    """Watch a command that lasts for a second. Shortly after its beginning the server ends the shared connection."""
-    ending = once_begun(lambda: server.end_the_shared(how))
+    """Watch a command during which the server ends a shared connection. It lasts until another one is in use."""
+
+    def end_one() -> None:
+        try:
+            wait_until(lambda: shared(server) == 2, limit_s=30)
+            server.end_the_shared(how)
+            wait_until(lambda: shared(server) > 2, limit_s=30)
+        finally:
+            Path("replaced").touch()
+
+    ending = once_begun(end_one)
     url = f"http://127.0.0.1:{server.port}/shop.Shop/Get"
-    status = main(["watch", url, "--after", "1s", "--rate", "40", *options, "--", "sh", "-c", "touch begun; sleep 1"])
+    deploy = "touch begun; until [ -e replaced ]; do sleep 0.1; done"
+    status = main(["watch", url, "--after", "1s", "--rate", "40", *options, "--", "sh", "-c", deploy])
     ending.join(10)
     return status
 
@@ -32,7 +50,7 @@ def test_what_cuts_a_shared_connection_loses_what_is_on_it() -> None:
     assert status == 1
     assert run["sent"] == sum(map(len, server.seen))
     # A quarter of the requests came on two connections and one that took the place of the first, the others alone.
-    assert sum(len(each) > 1 for each in server.seen) == 3
+    assert shared(server) == 3
     assert server.bodies == {b"\0\0\0\0\x04item"}
 
 
@@ -41,7 +59,7 @@ def test_a_server_that_says_goodbye_loses_nothing() -> None:
         status = watch(server, "goodbye")
 
     assert (status, the_run()["lost"]) == (0, 0)
-    assert sum(len(each) > 1 for each in server.seen) == 3
+    assert shared(server) == 3
 
 
 def test_a_call_that_fails_is_lost_with_its_status(capfd: pytest.CaptureFixture[str]) -> None:

@@ -18,11 +18,11 @@ JAVASCRIPT = (200, "text/javascript", "x")
 
 
 def watch(
-    script: Callable[[str], Answer], *options: str, after: str = "1s"
+    script: Callable[[str], Answer], *options: str, after: str = "1s", deploy: str = "touch new"
 ) -> tuple[int, dict[str, Any], Counter[str]]:
     with visited_server(script) as server:
         url = f"http://127.0.0.1:{server.port}/"
-        status = main(["watch", url, "--rate", "40", "--after", after, *options, "--", "touch", "new"])
+        status = main(["watch", url, "--rate", "40", "--after", after, *options, "--", "sh", "-c", deploy])
     (run,) = json.loads(Path("swarm-report/summary.json").read_text())["runs"]
     return status, run, server.seen
 
@@ -30,6 +30,8 @@ def watch(
 def test_assets_that_browsers_reject_since_the_deploy_are_lost(capfd: pytest.CaptureFixture[str]) -> None:
     def script(path: str) -> Answer:
         is_new = Path("new").exists()
+        if path == "/app.mjs":
+            Path("again" if Path("once").exists() else "once").touch()
         if path != "/":
             return JAVASCRIPT if path.endswith(".js") else (200, "text/plain", "x")
         # The stylesheet had the wrong media type before, too, under another name.
@@ -37,7 +39,9 @@ def test_assets_that_browsers_reject_since_the_deploy_are_lost(capfd: pytest.Cap
         broken = '<script type=module src=/app.mjs></script><script src=/lib.js integrity="sha384-AAAA"></script>'
         return 200, "text/html", page + (broken if is_new else "<script src=/lib.js></script>")
 
-    status, run, seen = watch(script, "--assets", "-H", f"X-Key: {KEY}")
+    # The deploy lasts for a whole visit of the new page, which takes seconds on a busy machine.
+    deploy = "touch new; for _ in $(seq 600); do [ -e again ] && break; sleep 0.1; done"
+    status, run, seen = watch(script, "--assets", "-H", f"X-Key: {KEY}", deploy=deploy)
 
     output = capfd.readouterr().out
     assert (status, list(run["kinds"])) == (1, ["http-error-rejected"])
