@@ -43,7 +43,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # pytest would each collect all tests, which costs a quarter more.
 PARTS := parts-watch parts-clients parts-load parts-plugin parts-api parts-others parts-whole
 # These wait for most of their time.
-WATCH := tests/unit/pytest_swarm/watch
+WATCH := tests/unit/pytest_swarm/cli
 CLIENTS := $(wildcard $(addprefix $(WATCH)/test_, a*.py c*.py h*.py s*.py))
 LOAD := $(WATCH) $(addprefix tests/unit/,pytest_swarm/load pytest_swarm/test_ruler.py workloads)
 PLUGIN := tests/unit/pytest_swarm

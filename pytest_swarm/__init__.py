@@ -9,61 +9,63 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.old_names import keep_old_names
+from pytest_swarm.compat.finder import keep_old_names
 
 if TYPE_CHECKING:
-    from pytest_swarm.cluster.cluster import Cluster as Cluster
+    from pytest_swarm.analysis.budget import BadBudget as BadBudget
+    from pytest_swarm.analysis.budget import Budget as Budget
+    from pytest_swarm.analysis.entry import Entry as Entry
+    from pytest_swarm.analysis.ledger import Ledger as Ledger
+    from pytest_swarm.analysis.phases import Operation as Operation
     from pytest_swarm.cluster.conditions import OperationFailed as OperationFailed
-    from pytest_swarm.cluster.existing import ExistingSwarm as ExistingSwarm
-    from pytest_swarm.cluster.existing import Refused as Refused
     from pytest_swarm.cluster.node import Node as Node
     from pytest_swarm.cluster.service import Service as Service
     from pytest_swarm.cluster.service_spec import Healthcheck as Healthcheck
     from pytest_swarm.cluster.swarm import NoSuchService as NoSuchService
+    from pytest_swarm.dns.ledger import DnsLedger as DnsLedger
+    from pytest_swarm.dns.watcher import DnsWatch as DnsWatch
     from pytest_swarm.faults.fault import Fault as Fault
     from pytest_swarm.faults.fault import NodeIsDown as NodeIsDown
     from pytest_swarm.host.engine_client import DockerUnavailable as DockerUnavailable
     from pytest_swarm.images.services import BadImage as BadImage
-    from pytest_swarm.ledger.budget import BadBudget as BadBudget
-    from pytest_swarm.ledger.budget import Budget as Budget
-    from pytest_swarm.ledger.entry import Entry as Entry
-    from pytest_swarm.ledger.ledger import Ledger as Ledger
-    from pytest_swarm.ledger.phases import Operation as Operation
-    from pytest_swarm.load.run import BudgetBroken as BudgetBroken
-    from pytest_swarm.load.run import Load as Load
-    from pytest_swarm.load.run import LoadRun as LoadRun
+    from pytest_swarm.load.generator import InvalidRun as InvalidRun
+    from pytest_swarm.load.generator import LoadFailed as LoadFailed
     from pytest_swarm.load.settings import BadLoad as BadLoad
-    from pytest_swarm.load.traffic import InvalidRun as InvalidRun
-    from pytest_swarm.load.traffic import LoadFailed as LoadFailed
-    from pytest_swarm.names.ledger import DnsLedger as DnsLedger
-    from pytest_swarm.names.watch import DnsWatch as DnsWatch
+    from pytest_swarm.measure.load import BudgetBroken as BudgetBroken
+    from pytest_swarm.measure.load import Load as Load
+    from pytest_swarm.measure.load import LoadRun as LoadRun
+    from pytest_swarm.providers.existing import ExistingSwarm as ExistingSwarm
+    from pytest_swarm.providers.existing import Refused as Refused
+    from pytest_swarm.providers.local import Cluster as Cluster
+    from pytest_swarm.runtime.errors import SwarmError as SwarmError
+    from pytest_swarm.runtime.waiting import DeadlineExceeded as DeadlineExceeded
     from pytest_swarm.stack.compose_files import BadStack as BadStack
     from pytest_swarm.stack.stack import Stack as Stack
-    from pytest_swarm.steps.waiting import DeadlineExceeded as DeadlineExceeded
 
 _HOMES = {
-    "cluster.cluster": ("Cluster",),
+    "analysis.budget": ("BadBudget", "Budget"),
+    "analysis.entry": ("Entry",),
+    "analysis.ledger": ("Ledger",),
+    "analysis.phases": ("Operation",),
     "cluster.conditions": ("OperationFailed",),
-    "cluster.existing": ("ExistingSwarm", "Refused"),
     "cluster.node": ("Node",),
     "cluster.service": ("Service",),
     "cluster.service_spec": ("Healthcheck",),
     "cluster.swarm": ("NoSuchService",),
+    "dns.ledger": ("DnsLedger",),
+    "dns.watcher": ("DnsWatch",),
     "faults.fault": ("Fault", "NodeIsDown"),
     "host.engine_client": ("DockerUnavailable",),
     "images.services": ("BadImage",),
-    "ledger.budget": ("BadBudget", "Budget"),
-    "ledger.entry": ("Entry",),
-    "ledger.ledger": ("Ledger",),
-    "ledger.phases": ("Operation",),
-    "load.run": ("BudgetBroken", "Load", "LoadRun"),
+    "load.generator": ("InvalidRun", "LoadFailed"),
     "load.settings": ("BadLoad",),
-    "load.traffic": ("InvalidRun", "LoadFailed"),
-    "names.ledger": ("DnsLedger",),
-    "names.watch": ("DnsWatch",),
+    "measure.load": ("BudgetBroken", "Load", "LoadRun"),
+    "providers.existing": ("ExistingSwarm", "Refused"),
+    "providers.local": ("Cluster",),
+    "runtime.errors": ("SwarmError",),
+    "runtime.waiting": ("DeadlineExceeded",),
     "stack.compose_files": ("BadStack",),
     "stack.stack": ("Stack",),
-    "steps.waiting": ("DeadlineExceeded",),
 }
 _HOME_OF = {name: module for module, names in _HOMES.items() for name in names}
 __all__ = sorted(_HOME_OF)

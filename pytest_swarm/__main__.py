@@ -2,6 +2,6 @@
 
 import sys
 
-from pytest_swarm.command_line import main
+from pytest_swarm.cli.main import main
 
 sys.exit(main())

@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, cast
 
-from pytest_swarm.ledger.baseline import Tolerance, parse_tolerances
-from pytest_swarm.ledger.budget import Budget
+from pytest_swarm.analysis.baseline import Tolerance, parse_tolerances
+from pytest_swarm.analysis.budget import Budget
 
 if TYPE_CHECKING:
     import pytest

@@ -14,8 +14,8 @@ from pytest_swarm.cluster.boot import BootPlan, boot
 from pytest_swarm.cluster.cleanup import owning
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.session import Session
-from pytest_swarm.steps.interruption import sigterm_as_interrupt
+from pytest_swarm.runtime.signals import sigterm_as_interrupt
+from pytest_swarm.session.session import Session
 
 if TYPE_CHECKING:
     import docker

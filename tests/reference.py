@@ -14,8 +14,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest_swarm
-from pytest_swarm import fixtures
 from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.plugin import fixtures
 
 PAGE = Path(__file__).parents[1] / "docs" / "reference.md"
 INTRODUCTION = """\

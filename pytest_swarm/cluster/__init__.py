@@ -1,1 +1,1 @@
-"""The cluster a test works with: its nodes, its services, and what orchestrates it."""
+"""Nodes, services and tasks of a swarm, through the Docker Engine API."""

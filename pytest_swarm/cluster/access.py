@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.ledger.phases import Operation
 
 if TYPE_CHECKING:
     import docker

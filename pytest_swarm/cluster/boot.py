@@ -22,10 +22,10 @@ from pytest_swarm.cluster.node import BootPlan as BootPlan
 from pytest_swarm.cluster.node import Node, NodePlan, start_node
 from pytest_swarm.host.ownership import DIRECTORY_LABEL
 from pytest_swarm.host.subnets import SUBNETS, dynamic_range, free_subnets, gateway_of, node_address, parse_routes
-from pytest_swarm.steps.expected_error import ExpectedError
-from pytest_swarm.steps.interruption import ending_before_interrupts
-from pytest_swarm.steps.progress import Progress
-from pytest_swarm.steps.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.runtime.signals import ending_before_interrupts
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 if TYPE_CHECKING:
     import docker

@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.folder import holding, is_in_use, is_standing
-from pytest_swarm.commands.command import status_of, with_engine
+from pytest_swarm.host.entry_point import run_command, with_engine
 from pytest_swarm.host.folders import new_folder, owned_folders, remove_folders
 from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, Owner, OwnerState, life_of
-from pytest_swarm.steps.interruption import ending_before_interrupts
-from pytest_swarm.steps.one_line import one_line
-from pytest_swarm.steps.progress import Progress
-from pytest_swarm.steps.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.runtime.signals import ending_before_interrupts
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 if TYPE_CHECKING:
     import docker
@@ -173,7 +173,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="pytest-swarm-cleanup", description=DESCRIPTION)
     add_arguments(parser)
     options, silent = parser.parse_args(arguments), Progress(None)
-    return status_of(lambda: prune_command(options, silent), silent, "pytest-swarm-cleanup: ")
+    return run_command(lambda: prune_command(options, silent), silent, "pytest-swarm-cleanup: ")
 
 
 def _clean_up(client: docker.DockerClient, remains: Remains, *, dry_run: bool) -> int:

@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.cluster.image_names import satisfies
-from pytest_swarm.steps.expected_error import ExpectedError, is_expected
-from pytest_swarm.steps.waiting import Done, NotYet
+from pytest_swarm.runtime.errors import ExpectedError, is_expected
+from pytest_swarm.runtime.waiting import Done, NotYet
 
 __tracebackhide__ = is_expected
 ApiObject = Mapping[str, Any]

@@ -7,8 +7,8 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
-from pytest_swarm.ledger.masking import Mask, printable, request_values
-from pytest_swarm.ledger.placeholders import text_without_secrets, without_secrets
+from swarm_loadgen.masking import Mask, printable, request_values
+from swarm_loadgen.placeholders import text_without_secrets, without_secrets
 
 _SECRET_NAME = re.compile(r"pass|pwd|secret|token|key|credential|auth|private|salt|cookie|dsn", re.IGNORECASE)
 _NAMES_A_FILE = re.compile(r"[_-](file|path)$", re.IGNORECASE)

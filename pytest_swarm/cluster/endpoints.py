@@ -15,8 +15,8 @@ from urllib.parse import urlsplit
 
 from pytest_swarm.host.engine_address import NoSuchContext, configuration_folder, read_context
 from pytest_swarm.host.engine_client import API_TIMEOUT_SECONDS, OLDEST_API, causes_of
-from pytest_swarm.steps.expected_error import ExpectedError
-from pytest_swarm.steps.one_line import one_line
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.one_line import one_line
 
 if TYPE_CHECKING:
     import docker

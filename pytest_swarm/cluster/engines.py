@@ -9,8 +9,9 @@ import subprocess
 from pathlib import Path
 from typing import Literal
 
+from pytest_swarm.host.engine_client import API_MOUNT
+
 # Where each node's API socket appears on the host: a folder of the host, mounted into the node.
-API_MOUNT = "/run/swarm-api"
 API_SOCKET = f"{API_MOUNT}/docker.sock"
 
 PublishMode = Literal["ingress", "host"]

@@ -20,7 +20,7 @@ from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.submission import submit
 from pytest_swarm.host.engine_client import SERVICE_LABEL as SERVICE_ID_LABEL
 from pytest_swarm.host.ownership import SERVICE_LABEL
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 REMOVAL_SECONDS = 60.0
 MARK = {SERVICE_LABEL: "stack"}

@@ -8,11 +8,11 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.cluster.engines import API_MOUNT, API_SOCKET, Engine
-from pytest_swarm.host.engine_client import connect_node
+from pytest_swarm.cluster.engines import API_SOCKET, Engine
+from pytest_swarm.host.engine_client import API_MOUNT, connect_node
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.images.unpacked import SEEN_AT, Unpacked
-from pytest_swarm.steps.waiting import Done, NotYet
+from pytest_swarm.runtime.waiting import Done, NotYet
 
 if TYPE_CHECKING:
     import docker

@@ -14,30 +14,14 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
-from pytest_swarm.ledger.phases import Replacement
+from pytest_swarm.analysis.phases import Replacement
+from pytest_swarm.analysis.task_lifetimes import Transition
 
 _POLL_SECONDS = 0.2
 _REST_SECONDS = 1.0
 
 Tasks = Sequence[Mapping[str, Any]]
 Follower = Callable[[Tasks], None]
-
-
-@dataclasses.dataclass(frozen=True)
-class Transition:
-    """A task was seen in a new state. `time` is seconds since the epoch, and late by `unseen_seconds` at most.
-
-    A running task that the cluster no longer lists has the state "removed".
-    """
-
-    time: float
-    task: str
-    slot: int
-    node: str
-    state: str
-    desired: str
-    unseen_seconds: float = 0.0
-    """For how long nobody had looked before: it may have happened so much earlier."""
 
 
 class TaskObserver:

@@ -17,15 +17,15 @@ import docker
 from docker.errors import APIError
 from docker.types import Mount
 
-from pytest_swarm.commands.command import status_of
 from pytest_swarm.host.engine_client import DockerUnavailable, connect_host
+from pytest_swarm.host.entry_point import run_command
+from pytest_swarm.host.error_format import advice_for
 from pytest_swarm.host.folders import cache_directory, draft_folder
 from pytest_swarm.host.ownership import Owner
-from pytest_swarm.host.sentence import advice_on
 from pytest_swarm.host.short_lived import short_lived_container
 from pytest_swarm.images.locust import ensure_locust
 from pytest_swarm.images.node import ensure_node_image, ensure_service_images, node_run_options
-from pytest_swarm.steps.progress import Progress
+from pytest_swarm.runtime.progress import Progress
 
 TRIAL_SECONDS = 60
 # The engine looks for what is to be mounted before it looks for the image: nothing has to be there, or is made.
@@ -93,7 +93,7 @@ def check_capabilities(client: docker.DockerClient, node_image: str) -> None:
     try:
         refusal = _try_what_a_node_needs(client, node_image)
     except APIError as error:
-        if advice_on(error):
+        if advice_for(error):
             raise
         refusal = str(error.explanation or error)
     if refusal is not None:
@@ -132,7 +132,7 @@ def main() -> int:
             ensure_locust(client, node_image, Owner.current(), progress=progress)
         return 0
 
-    return status_of(run, progress)
+    return run_command(run, progress)
 
 
 if __name__ == "__main__":

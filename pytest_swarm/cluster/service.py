@@ -8,6 +8,8 @@ import time
 from collections.abc import Callable, Collection
 from typing import Any
 
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.cluster.access import SwarmAccess
 from pytest_swarm.cluster.conditions import (
     AT_REST,
@@ -23,9 +25,8 @@ from pytest_swarm.cluster.conditions import (
     service_converged,
 )
 from pytest_swarm.cluster.confidential import OutputFilter
-from pytest_swarm.cluster.dead_ends import dead_end
 from pytest_swarm.cluster.image_names import version_names
-from pytest_swarm.cluster.observer import TaskObserver, Transition, replacements
+from pytest_swarm.cluster.observer import TaskObserver, replacements
 from pytest_swarm.cluster.service_spec import (
     Deployment,
     Spec,
@@ -37,12 +38,12 @@ from pytest_swarm.cluster.service_spec import (
     with_replicas,
 )
 from pytest_swarm.cluster.submission import send_spec, submit
+from pytest_swarm.cluster.task_failures import dead_end
 from pytest_swarm.cluster.task_logs import complaint_of_check, lines_of_failed, plain_log
 from pytest_swarm.cluster.update_limits import held_seconds, kept_connections, longest_update
 from pytest_swarm.host.engine_client import SERVICE_LABEL, engine_errors
-from pytest_swarm.ledger.phases import Operation
-from pytest_swarm.steps.expected_error import is_expected
-from pytest_swarm.steps.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 __tracebackhide__ = is_expected
 CONVERGE_SECONDS = 120.0

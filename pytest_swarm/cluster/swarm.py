@@ -8,16 +8,16 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from pytest_swarm.analysis.phases import Operation, Replacement
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.conditions import AT_REST, is_running, node_is_empty, place_of
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import deployment_of
 from pytest_swarm.cluster.submission import submit
-from pytest_swarm.ledger.phases import Operation, Replacement
-from pytest_swarm.steps.expected_error import ExpectedError, is_expected
-from pytest_swarm.steps.progress import Progress
-from pytest_swarm.steps.waiting import wait_until
+from pytest_swarm.runtime.errors import ExpectedError, is_expected
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.runtime.waiting import wait_until
 
 if TYPE_CHECKING:
     from docker.models.networks import Network

@@ -8,7 +8,7 @@ from typing import Any
 
 import durationpy
 
-from pytest_swarm.cluster.observer import Transition
+from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.cluster.service_spec import stop_grace_seconds, update_policy
 
 STEADY_SECONDS = 120.0

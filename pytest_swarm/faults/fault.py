@@ -11,9 +11,10 @@ from collections.abc import Callable, Sequence
 from types import TracebackType
 from typing import Protocol
 
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.faults.network_rules import Cut
-from pytest_swarm.ledger.phases import Operation
+from pytest_swarm.runtime.errors import SwarmError
 
 logger = logging.getLogger(__name__)
 
@@ -29,7 +30,7 @@ class Kind(enum.Enum):
     CLOCK = enum.auto()
 
 
-class NodeIsDown(ValueError):
+class NodeIsDown(SwarmError, ValueError):
     """Nothing can be done inside the node while another fault keeps it down."""
 
 

@@ -16,8 +16,8 @@ from pytest_swarm.cluster.node import Node
 from pytest_swarm.faults.fault import STOPPED, Fault, Kind, NodeIsDown
 from pytest_swarm.faults.inside_node import Process, process_id
 from pytest_swarm.faults.network_rules import Cut, rule_set, usable_managers
-from pytest_swarm.steps.one_line import one_line
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 LIMIT_SECONDS = 60.0
 RECOVER_SECONDS = 90.0

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pytest_swarm.host.ownership import PREFIX
-from pytest_swarm.steps.expected_error import ExpectedError
+from pytest_swarm.runtime.errors import ExpectedError
 
 _SOCKET = Path("/var/run/docker.sock")
 _UNIX = "unix://"

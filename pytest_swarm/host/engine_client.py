@@ -19,8 +19,8 @@ from pytest_swarm.host.engine_address import (
     engine_environment,
     names_a_node,
 )
-from pytest_swarm.steps.expected_error import ExpectedError
-from pytest_swarm.steps.one_line import one_line
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.one_line import one_line
 
 if TYPE_CHECKING:
     import docker
@@ -31,6 +31,8 @@ TRANSFER_TIMEOUT_SECONDS = 900
 """For requests that move a whole image or file tree: the engine sends nothing while it packs or unpacks one."""
 _TRANSFER = re.compile(r"/(images/(load|create|(.+/)?get)|containers/[^/]+/(archive|export)|commit)$")
 # Docker 20.10, the first with private control groups for a container: without them nodes would share theirs.
+API_MOUNT = "/run/swarm-api"
+"""The folder in a node that has its API socket."""
 OLDEST_API = (1, 41)
 # What the engines of a swarm put on the container of a task.
 SERVICE_LABEL = "com.docker.swarm.service.id"

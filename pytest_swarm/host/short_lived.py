@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.host.ownership import Owner
-from pytest_swarm.steps.interruption import ending_before_interrupts
+from pytest_swarm.runtime.signals import ending_before_interrupts
 
 if TYPE_CHECKING:
     import docker

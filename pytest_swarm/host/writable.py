@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 
-def obstacle(folder: Path) -> str | None:
+def write_problem(folder: Path) -> str | None:
     """Say what keeps this user from writing there, or from making the folder; None when nothing does.
 
     To be asked before anything slow begins whose results would go there.
@@ -23,7 +23,7 @@ def obstacle(folder: Path) -> str | None:
     return None
 
 
-def write_whole(path: Path, text: str) -> None:
+def write_atomically(path: Path, text: str) -> None:
     """Write a file. On a full disk an earlier one stays as it was."""
     new = path.with_name(f"{path.name}.new")
     try:

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING
 from pytest_swarm.host.engine_address import engine_environment
 from pytest_swarm.host.ownership import LABEL
 from pytest_swarm.images.legacy_builder import first_difference
-from pytest_swarm.steps.one_line import one_line
-from pytest_swarm.steps.program import run_program
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.program import run_program
 
 if TYPE_CHECKING:
     import docker

@@ -12,8 +12,8 @@ import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
 
-from pytest_swarm.steps.one_line import cause_in
-from pytest_swarm.steps.program import run_program
+from pytest_swarm.runtime.one_line import cause_in
+from pytest_swarm.runtime.program import run_program
 
 SUITE = "trixie"
 BOOTSTRAP_SECONDS = 900.0

@@ -32,9 +32,9 @@ from pytest_swarm.images.debian_base import EXCLUDED_PATHS, BootstrapError, stre
 from pytest_swarm.images.packages import LOCKED_VERSIONS, NODE_PYTHON, DownloadError, download
 from pytest_swarm.images.sample_service import ServiceImageError, build_archives
 from pytest_swarm.images.services import has_image, refusal_in
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.one_line import cause_in, one_line
 from pytest_swarm.sources import ROOT
-from pytest_swarm.steps.expected_error import ExpectedError
-from pytest_swarm.steps.one_line import cause_in, one_line
 
 DISTRIBUTION = "pytest-swarm-rollout"
 

@@ -23,9 +23,9 @@ from packaging.requirements import Requirement
 
 from pytest_swarm.host.folders import cache_directory, draft_folder
 from pytest_swarm.host.ownership import Owner
-from pytest_swarm.steps.expected_error import ExpectedError
-from pytest_swarm.steps.one_line import cause_in
-from pytest_swarm.steps.program import run_program
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.one_line import cause_in
+from pytest_swarm.runtime.program import run_program
 
 # Debian trixie's Python, which is not the one that runs pytest.
 NODE_PYTHON = "3.13"

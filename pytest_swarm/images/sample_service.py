@@ -17,8 +17,8 @@ from pathlib import Path
 import docker
 
 from pytest_swarm.host.short_lived import short_lived_container
+from pytest_swarm.runtime.one_line import cause_in
 from pytest_swarm.sources import ROOT
-from pytest_swarm.steps.one_line import cause_in
 
 NAME = "docker-swarm-test"
 VERSIONS = ("1", "2")

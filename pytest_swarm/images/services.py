@@ -25,8 +25,8 @@ from pytest_swarm.host.folders import draft_folder
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.images.building import Build as Build
 from pytest_swarm.images.building import BuildFailed, build_image
-from pytest_swarm.steps.expected_error import ExpectedError
-from pytest_swarm.steps.one_line import one_line
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.one_line import one_line
 
 if TYPE_CHECKING:
     import docker

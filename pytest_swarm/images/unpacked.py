@@ -21,7 +21,7 @@ from pytest_swarm.host.engine_client import connect_node
 from pytest_swarm.host.folders import draft_folder
 from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, PREFIX, Owner
 from pytest_swarm.host.short_lived import output_of, short_lived_container
-from pytest_swarm.host.writable import write_whole
+from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.images import layer_links
 from pytest_swarm.images.services import (
     Archive,
@@ -32,9 +32,9 @@ from pytest_swarm.images.services import (
     saved,
     stream_images,
 )
-from pytest_swarm.steps.one_line import one_line
-from pytest_swarm.steps.progress import Progress
-from pytest_swarm.steps.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 if TYPE_CHECKING:
     import docker
@@ -115,7 +115,7 @@ def _unpack(
     if archive not in index.archives:
         _write_archive(host, node_image, index.volume, archive, sorted(set(ids.values())))
         index.archives.append(archive)
-        write_whole(cache / _INDEX, json.dumps(dataclasses.asdict(index)))
+        write_atomically(cache / _INDEX, json.dumps(dataclasses.asdict(index)))
     return Unpacked(index.volume, f"{SEEN_AT}/{archive}", ids)
 
 
@@ -156,7 +156,7 @@ def _new_volume(cache: Path, host: docker.DockerClient) -> _Index:
 @contextlib.contextmanager
 def _engine(host: docker.DockerClient, node_image: str, volume: str) -> Iterator[docker.DockerClient]:
     """An engine that does nothing but unpack images into the volume."""
-    from pytest_swarm.cluster.engines import API_MOUNT
+    from pytest_swarm.host.engine_client import API_MOUNT
     from pytest_swarm.images.node import node_run_options
 
     owner = Owner.current()

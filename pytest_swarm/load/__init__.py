@@ -1,1 +1,1 @@
-"""The load on a service while a test changes it."""
+"""Configures, starts and stops the load generator."""

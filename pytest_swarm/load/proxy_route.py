@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 from pytest_swarm.cluster.conditions import is_running, moment_of
 from pytest_swarm.host.short_lived import output_of
 from pytest_swarm.load import probe as prober
-from pytest_swarm.load.place import can_be_joined
-from pytest_swarm.load.request import read_statuses
+from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.load.validation import read_statuses
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.service import Service
@@ -46,7 +46,7 @@ def wait_for_route(cluster: Swarm, service: Service, entrance: Service, settings
         "host": next((value for name, value in headers.items() if name.lower() == "host"), ""),
         "not_yet": sorted(_NO_ROUTE - read_statuses(settings.expect)),
     }
-    if not can_be_joined(cluster):
+    if not has_local_network(cluster):
         prober.probe(**arguments)
         return
     output_of(

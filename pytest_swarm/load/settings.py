@@ -8,8 +8,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
-from pytest_swarm.load import request as load_request
-from pytest_swarm.load.sending import (
+from pytest_swarm.load import validation as load_request
+from pytest_swarm.load.url import Destination, destination, read_connect_to, read_url
+from pytest_swarm.load.user_agent import USER_AGENT
+from pytest_swarm.runtime.errors import ExpectedError
+from swarm_loadgen.config import (
     GOOD_STATUSES,
     READABLE_ENCODINGS,
     WITH_BODY,
@@ -19,9 +22,6 @@ from pytest_swarm.load.sending import (
     Sending,
     options_of,
 )
-from pytest_swarm.load.url import Destination, destination, read_connect_to, read_url
-from pytest_swarm.load.user_agent import USER_AGENT
-from pytest_swarm.steps.expected_error import ExpectedError
 
 Targets = Literal["one-node", "all-nodes", "task-nodes"] | tuple[str, ...]
 
@@ -210,7 +210,7 @@ class LoadSettings(OpenLoad, ClosedLoad, Sending):
         return wanted if self.requests is None else min(self.requests, wanted)
 
 
-def settle(words: Mapping[str, Any]) -> LoadSettings:
+def parse_settings(words: Mapping[str, Any]) -> LoadSettings:
     """Read the keywords of a load. Raises BadLoad for a mixture of open and closed, and for an unknown one."""
     known = list(LoadOptions.__annotations__)
     for name in words:
@@ -336,14 +336,14 @@ def own_file_command(settings: LoadSettings, target: str, file: str, files: str,
     A path that Locust does not take has to be in SWARM_LOCUSTFILE: see `needs_a_stand_in`.
     """
     if needs_a_stand_in(file):
-        file = f"{files}/workloads/locustfiles/by_path.py"
+        file = f"{files}/swarm_loadgen/locustfiles/by_path.py"
     return [
         # What is said last counts.
         *settings.options,
         *(["--tags", *settings.tags] if settings.tags else []),
         *(["--exclude-tags", *settings.exclude_tags] if settings.exclude_tags else []),
         *["--headless", "--only-summary", "--exit-code-on-error", "0"],
-        *["-f", f"{file},{files}/workloads/locustfiles/observed.py"],
+        *["-f", f"{file},{files}/swarm_loadgen/locustfiles/recorder.py"],
         *["-u", str(settings.users), "-r", str(settings.users), "--host", f"{settings.scheme}://{target}"],
         # Locust takes whole seconds only.
         *["--run-time", f"{math.ceil(settings.deadline)}s", "--stop-timeout", f"{math.ceil(settings.read_timeout)}s"],
@@ -363,7 +363,7 @@ def locust_command(
     is_open = settings.rate is not None
     users = 1 if is_open else settings.users
     command = ["--headless", "--only-summary", "--exit-code-on-error", "0"]
-    command += ["-f", f"{files}/workloads/locustfiles/{'open_schedule' if is_open else 'single_shot'}.py"]
+    command += ["-f", f"{files}/swarm_loadgen/locustfiles/{'open_load' if is_open else 'closed_load'}.py"]
     command += ["-u", str(users), "-r", str(users)]
     command += ["--html", f"{results}/locust.html", "--csv", f"{results}/locust"]
     command += ["--records", results, "--run-id", run_id, "--user-agent", USER_AGENT]

@@ -10,8 +10,8 @@ import urllib.parse
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from pytest_swarm.ledger.placeholders import url_without_secrets
-from pytest_swarm.load.request import shortened
+from pytest_swarm.load.validation import shortened
+from swarm_loadgen.placeholders import url_without_secrets
 
 DEFAULT_PORTS = {"http": 80, "https": 443}
 _HOST = re.compile(r"[A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\]")

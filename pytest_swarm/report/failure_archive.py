@@ -17,12 +17,12 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.ledger.naming import folder_name
+from pytest_swarm.analysis.scenario_names import folder_name
 from pytest_swarm.report.redaction import without_values
 
 if TYPE_CHECKING:
-    from pytest_swarm.cluster.cluster import Cluster
     from pytest_swarm.cluster.node import Node
+    from pytest_swarm.providers.local import Cluster
 
 DEADLINE_SECONDS = 20.0
 COMMAND_SECONDS = 10

@@ -9,7 +9,9 @@ from typing import Any
 
 import msgspec
 
-from pytest_swarm.ledger.client_record import (
+from pytest_swarm.analysis.entry import Entry, ServerEvent
+from pytest_swarm.report.timeline import FAULT, OPERATION, PART, Bar, Bin, Lane, Timeline
+from swarm_loadgen.record import (
     ANSWERED,
     CLASSES,
     CLOSED_EARLY,
@@ -22,8 +24,6 @@ from pytest_swarm.ledger.client_record import (
     TRUNCATED,
     UNSENT,
 )
-from pytest_swarm.ledger.entry import Entry, ServerEvent
-from pytest_swarm.report.timeline import FAULT, OPERATION, PART, Bar, Bin, Lane, Timeline
 
 HELD = "held"
 """Stands for the part of a request's time in which it waited for a task. The request itself is in a class."""

@@ -8,14 +8,14 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.ledger.baseline import Comparison
-from pytest_swarm.ledger.kinds import times
-from pytest_swarm.ledger.masking import printable
+from pytest_swarm.analysis.baseline import Comparison
+from pytest_swarm.analysis.kinds import format_times
 from pytest_swarm.report.model import RunSummary
+from swarm_loadgen.masking import printable
 
 if TYPE_CHECKING:
-    from pytest_swarm.load.run import LoadRun
-    from pytest_swarm.watch.run import WatchRun
+    from pytest_swarm.analysis.url_findings import WatchRun
+    from pytest_swarm.measure.load import LoadRun
 
 # GitHub refuses the summary of a step from 1 MiB on, and shows at most 10 errors of a step.
 SUMMARY_BYTES_MAX = 1024 * 1024 - 1
@@ -33,7 +33,7 @@ def step_summary(runs: Sequence[RunSummary], comparison: Comparison | None, base
     lines = ["### Requests lost", "", tabulate([_row(run) for run in runs], headers="keys", tablefmt="github"), ""]
     for run in runs:
         if _complaints(run):
-            groups = [f"{times(group.count)} {group.what}" for group in run.loss_groups or ()]
+            groups = [f"{format_times(group.count)} {group.what}" for group in run.loss_groups or ()]
             told = [*_complaints(run), *groups[:_GROUPS]]
             lines += [f"<details open><summary>{_escaped(run.scenario)}</summary>", ""]
             lines += ["<pre>", *map(_escaped, told), "</pre>", "</details>", ""]

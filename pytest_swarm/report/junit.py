@@ -10,14 +10,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
+from pytest_swarm.analysis.baseline import Figures
+from pytest_swarm.analysis.budget import figures_of, is_figure
 from pytest_swarm.host.writable import naming_full_disk
-from pytest_swarm.ledger.baseline import Figures
-from pytest_swarm.ledger.budget import figures_of, is_figure
-from pytest_swarm.ledger.masking import printable
+from swarm_loadgen.masking import printable
 
 if TYPE_CHECKING:
-    from pytest_swarm.load.run import LoadRun
-    from pytest_swarm.watch.run import WatchRun
+    from pytest_swarm.analysis.url_findings import WatchRun
+    from pytest_swarm.measure.load import LoadRun
 
 _PREFIX = "swarm"
 _VALID = "valid"

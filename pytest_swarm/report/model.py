@@ -10,7 +10,7 @@ from typing import Annotated, Any
 
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
-from pytest_swarm.ledger.ledger import TaskCounts
+from pytest_swarm.analysis.ledger import TaskCounts
 
 # Raise it whenever a reader of the old form would misread the new one.
 SCHEMA_VERSION = 3

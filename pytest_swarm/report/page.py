@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
 
-from pytest_swarm.host.writable import write_whole
-from pytest_swarm.ledger.client_record import CLASSES
+from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.report.figure import COLOURS, figure_of, packed
 from pytest_swarm.report.model import Drawing, RunSummary, Summary
 from pytest_swarm.report.timeline import draw_up
+from swarm_loadgen.record import CLASSES
 
 if TYPE_CHECKING:
-    from pytest_swarm.load.run import LoadRun
-    from pytest_swarm.watch.run import WatchRun
+    from pytest_swarm.analysis.url_findings import WatchRun
+    from pytest_swarm.measure.load import LoadRun
 
 FILE_NAME = "report.html"
 _FOLDER = Path(__file__).with_name("page")
@@ -50,7 +50,7 @@ def write_page(directory: Path, summary: Summary, drawings: Sequence[Drawing]) -
     chapters = [Chapter(*pair) for pair in zip(summary.runs, drawings, strict=True)]
     directory.mkdir(parents=True, exist_ok=True)
     path = directory / FILE_NAME
-    write_whole(path, render(summary, chapters))
+    write_atomically(path, render(summary, chapters))
     return path
 
 

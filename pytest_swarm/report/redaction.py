@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from pytest_swarm.host.ownership import LABEL
-from pytest_swarm.ledger.masking import Mask, printable
+from swarm_loadgen.masking import Mask, printable
 
 HIDDEN = "***"
 

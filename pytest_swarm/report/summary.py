@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from pytest_swarm.host.writable import write_whole
-from pytest_swarm.ledger.budget import Verdict
-from pytest_swarm.ledger.client_record import CLASSES
-from pytest_swarm.ledger.entry import Entry, ServerEvent
-from pytest_swarm.ledger.ledger import Ledger
-from pytest_swarm.ledger.loss_groups import groups_of
-from pytest_swarm.ledger.naming import folder_name, in_its_file
-from pytest_swarm.ledger.phases import Operation, Phase
-from pytest_swarm.ledger.sight import shortest_gap_seen
-from pytest_swarm.ledger.websockets import WebSockets
+from pytest_swarm.analysis.budget import Verdict
+from pytest_swarm.analysis.entry import Entry, ServerEvent
+from pytest_swarm.analysis.held_connections import WebSockets
+from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.loss_groups import groups_of
+from pytest_swarm.analysis.phases import Operation, Phase
+from pytest_swarm.analysis.resolution import shortest_gap_seen
+from pytest_swarm.analysis.scenario_names import folder_name, in_its_file
+from pytest_swarm.analysis.url_findings import WatchRun
+from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.report.model import (
     SCHEMA_VERSION,
     BootSeconds,
@@ -42,13 +42,13 @@ from pytest_swarm.report.model import (
     Summary,
     WebSocketsSummary,
 )
-from pytest_swarm.watch.run import WatchRun
+from swarm_loadgen.record import CLASSES
 
 if TYPE_CHECKING:
-    from pytest_swarm.cluster.cluster import Cluster
-    from pytest_swarm.load.run import LoadRun
+    from pytest_swarm.measure.load import LoadRun
+    from pytest_swarm.providers.local import Cluster
     from pytest_swarm.report.failure_archive import FailureArchive
-    from pytest_swarm.session import Session
+    from pytest_swarm.session.session import Session
 
 SCHEMA_FILE = Path(__file__).with_name("summary.schema.json")
 _LOSSES_LISTED = 100
@@ -70,7 +70,7 @@ def write_summary(directory: Path, summary: Summary) -> Path:
     """Write `summary.json` into the folder and return its path."""
     directory.mkdir(parents=True, exist_ok=True)
     path = directory / "summary.json"
-    write_whole(path, json.dumps(msgspec.to_builtins(summary), indent=2) + "\n")
+    write_atomically(path, json.dumps(msgspec.to_builtins(summary), indent=2) + "\n")
     return path
 
 

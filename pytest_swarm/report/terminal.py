@@ -8,17 +8,17 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
+from pytest_swarm.analysis.baseline import Comparison
+from pytest_swarm.analysis.budget import format_figure
+from pytest_swarm.analysis.kinds import format_kinds
+from pytest_swarm.analysis.ledger import share_bound
+from pytest_swarm.analysis.scenario_names import by_itself, short_names
 from pytest_swarm.cluster.engines import engine_named
-from pytest_swarm.ledger.baseline import Comparison
-from pytest_swarm.ledger.budget import shown
-from pytest_swarm.ledger.client_record import LOST_CLASSES
-from pytest_swarm.ledger.kinds import said
-from pytest_swarm.ledger.ledger import share_bound
-from pytest_swarm.ledger.naming import by_itself, short_names
 from pytest_swarm.report.model import ClusterSummary, FailureSummary, RunSummary, Summary
+from swarm_loadgen.record import LOST_CLASSES
 
 if TYPE_CHECKING:
-    from pytest_swarm.cluster.cluster import Cluster
+    from pytest_swarm.providers.local import Cluster
 
 # The number of the repetition, which the plugin adds to the parameters in a test's id.
 _REPETITION = re.compile(r"(?<=[\[-])run\d+(-|(?=\]))")
@@ -61,12 +61,12 @@ def run_lines(run: RunSummary) -> list[str]:
     where = f"on {engine_named(run.engine).title}, " if run.engine else ""
     lines = [f"{where}{run.balance}; {run.verdict}"]
     if run.kinds:
-        lines.append(f"lost: {said(run.kinds)}")
+        lines.append(f"lost: {format_kinds(run.kinds)}")
     lines += [f"{each.count} lost because {each.cause}" for each in run.causes]
     lines += [f"changed for clients: {text}" for text in run.changes or ()]
     if run.held:
         requests = "1 request" if run.held.requests == 1 else f"{run.held.requests} requests"
-        lines.append(f"{requests} waited for a task, the longest {shown(run.held.longest_seconds, 'seconds')}")
+        lines.append(f"{requests} waited for a task, the longest {format_figure(run.held.longest_seconds, 'seconds')}")
     lines += run.notes
     lines += [f"over budget: {text}" for text in run.broken]
     return [f"{run.scenario}: {line}" for line in lines]

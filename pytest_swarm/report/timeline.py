@@ -11,10 +11,10 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
-from pytest_swarm.ledger.client_record import ANSWERED, CLASSES, UNSENT
-from pytest_swarm.ledger.entry import Entry
-from pytest_swarm.ledger.ledger import Ledger, answer_time
-from pytest_swarm.ledger.phases import Operation
+from pytest_swarm.analysis.entry import Entry
+from pytest_swarm.analysis.ledger import Ledger, latency_percentile
+from pytest_swarm.analysis.phases import Operation
+from swarm_loadgen.record import ANSWERED, CLASSES, UNSENT
 
 # Rates are counted in bins: of the shortest of these lengths that needs at most so many bins.
 _BIN_SECONDS = (0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 600.0, 3600.0)
@@ -204,6 +204,6 @@ def _bin(started: float, width: float, bars: Sequence[Bar]) -> Bin:
         started,
         width,
         {name: counts[name] / width for name in CLASSES if counts[name]},
-        answer_time(answers, 50),
-        answer_time(answers, 99),
+        latency_percentile(answers, 50),
+        latency_percentile(answers, 99),
     )

@@ -17,10 +17,10 @@ from pathlib import Path
 from typing import Any
 
 from pytest_swarm.cluster.confidential import secret_values
-from pytest_swarm.ledger.masking import Mask, printable
 from pytest_swarm.stack.compose_program import compose_command
 from pytest_swarm.stack.env_errors import env_file_error
 from pytest_swarm.stack.translation import BadStack, Body, translate
+from swarm_loadgen.masking import Mask, printable
 
 __all__ = ["BadStack", "Merged", "find_file", "resolve"]
 

@@ -13,8 +13,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 from pytest_swarm.images.packages import DownloadError, kept_package
+from pytest_swarm.runtime.program import run_program
 from pytest_swarm.stack.translation import BadStack
-from pytest_swarm.steps.program import run_program
 
 OLDEST = (2, 38, 1)
 """The oldest version that was tested. 2.33 lacks `config --no-env-resolution`."""

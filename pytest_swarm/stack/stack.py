@@ -21,11 +21,11 @@ from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.images.services import Source, has_image
-from pytest_swarm.ledger.masking import Mask, printable
+from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack.compose_files import BadStack
 from pytest_swarm.stack.plan import StackPlan
-from pytest_swarm.steps.expected_error import is_expected
-from pytest_swarm.steps.progress import Progress
+from swarm_loadgen.masking import Mask, printable
 
 if TYPE_CHECKING:
     import docker
@@ -157,7 +157,7 @@ def deploy(cluster: StackCluster, plan: StackPlan, timeout: float = CONVERGE_SEC
         return Stack(plan.name, services)
 
 
-def doubts_of(stack: Stack) -> list[str]:
+def caveats_of(stack: Stack) -> list[str]:
     """What is not quite as the file has it though all tasks run, such as a published port where nothing listens."""
     running = [(name, task["Status"]) for name in stack for task in stack[name].tasks()]
     said = [

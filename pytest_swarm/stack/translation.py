@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from pytest_swarm.steps.expected_error import ExpectedError
+from pytest_swarm.runtime.errors import ExpectedError
 
 Body = dict[str, Any]
 

@@ -11,8 +11,8 @@ from locust import User, constant, events, task
 from locust.env import Environment
 from locust.exception import StopUser
 
-from pytest_swarm.ledger.client_record import ANSWERED
-from workloads.locustfiles.http_client import Settings, SingleShotClient
+from swarm_loadgen.http_client import Settings, SingleShotClient
+from swarm_loadgen.record import ANSWERED
 
 
 @events.init_command_line_parser.add_listener  # type: ignore[untyped-decorator]

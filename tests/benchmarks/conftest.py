@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
+from pytest_swarm.providers.local import Cluster
 from tests.benchmarks.book import Book, book_of
 from tests.cluster.conftest import deploy, swarm_images
 

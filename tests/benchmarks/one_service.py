@@ -7,13 +7,13 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service_spec import Spec
 from pytest_swarm.cluster.submission import send_spec, submit
 from pytest_swarm.host.engine_client import SERVICE_LABEL
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.conftest import COMMAND, IMAGE
 
 POLL_SECONDS = 0.02

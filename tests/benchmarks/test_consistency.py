@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
+from pytest_swarm.providers.local import Cluster
 from tests.benchmarks.book import print_past_capture
 from tests.consistency.cluster_target import ClusterTarget
 from tests.consistency.live_run import LiveRun

@@ -14,12 +14,12 @@ from typing import Protocol
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.names.ledger import DnsLedger, Life, Sample, Span, judge_answers
-from pytest_swarm.names.watch import LINGER_SECONDS
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.dns.ledger import DnsLedger, Life, Sample, Span, judge_answers
+from pytest_swarm.dns.watcher import LINGER_SECONDS
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.benchmarks.book import Book, print_past_capture
 from tests.benchmarks.results import names_table, table_of
 from tests.cluster.conftest import IMAGE, overlay_network

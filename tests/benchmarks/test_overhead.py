@@ -18,8 +18,8 @@ from pathlib import Path
 import pytest
 from tabulate import tabulate
 
-from pytest_swarm.ledger.ledger import balance
-from pytest_swarm.ledger.phases import split_into_phases
+from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.phases import split_into_phases
 from tests.benchmarks.fast_server import FastServer, fast_server
 from tests.unit.pytest_swarm.locust_runs import CLOSED, records_in
 

@@ -11,11 +11,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from pytest_swarm.cluster.cluster import Cluster
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.ledger.phases import Operation
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 IMAGE = "docker-swarm-test:1"
 COMMAND_SECONDS = "60"

@@ -10,11 +10,11 @@ from typing import Any, Protocol
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
+from pytest_swarm.analysis.causes import Cause
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Healthcheck
-from pytest_swarm.ledger.causes import Cause
-from pytest_swarm.load.run import InvalidRun, Load, LoadRun
+from pytest_swarm.measure.load import InvalidRun, Load, LoadRun
+from pytest_swarm.providers.local import Cluster
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, QUICK, command_of
 
 pytestmark = pytest.mark.cluster

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from pytest_swarm.command_line import main
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.cli.main import main
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.apart import run_apart
 from tests.cluster.remains import folders, labelled, runs_of
 
@@ -31,7 +31,7 @@ COMMAND_SECONDS = 300.0
 # A shell starts its background jobs with SIGINT ignored, and whoever they start inherits that.
 INTERRUPTIBLE = (
     "import signal, sys; signal.signal(signal.SIGINT, signal.default_int_handler); "
-    "from pytest_swarm.command_line import main; sys.exit(main())"
+    "from pytest_swarm.cli.main import main; sys.exit(main())"
 )
 
 

@@ -9,9 +9,9 @@ from collections.abc import Callable
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.steps.waiting import wait_until
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import wait_until
 from tests.cluster.command_line import IMAGE, read
 from tests.cluster.conftest import IMAGE as SAMPLE
 from tests.cluster.conftest import QUICK

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.cluster.service import Service
+from pytest_swarm.providers.local import Cluster
 from tests.cluster.conftest import IMAGE, overlay_network
 
 pytestmark = pytest.mark.cluster

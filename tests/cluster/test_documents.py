@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
-from pytest_swarm.load.run import Load
+from pytest_swarm.measure.load import Load
+from pytest_swarm.providers.local import Cluster
 from tests.documents import CHECKOUT, Example, examples
 
 pytestmark = pytest.mark.cluster

@@ -11,11 +11,11 @@ from functools import partial
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.host.engine_client import SERVICE_LABEL
-from pytest_swarm.load.run import Load
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.measure.load import Load
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import begin_update, noted, succeed
 from tests.cluster.conftest import COMMAND, IMAGE, NEXT_IMAGE, QUICK, command_of
 from tests.cluster.losses import assert_nothing_lost

@@ -20,7 +20,7 @@ import pytest
 from pytest_swarm.cluster.cleanup import main as clean_up
 from pytest_swarm.cluster.cleanup import remove_owned
 from pytest_swarm.host.ownership import Owner
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.remains import find_dead_owners, folders, labelled, runs_of
 
 if TYPE_CHECKING:

@@ -10,11 +10,11 @@ from collections.abc import Callable
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
+from pytest_swarm.analysis.causes import Cause
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.ledger.causes import Cause
-from pytest_swarm.load.run import Load
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.measure.load import Load
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import begin_update, noted, succeed, wait_for_update
 from tests.cluster.conftest import COMMAND, IMAGE, NEXT_IMAGE, QUICK
 from tests.cluster.losses import assert_nothing_lost

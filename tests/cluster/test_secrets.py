@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.load.run import Load
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.measure.load import Load
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import IMAGE, read, succeed
 
 pytestmark = pytest.mark.cluster

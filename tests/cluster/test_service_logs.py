@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import read
 
 pytestmark = pytest.mark.cluster

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.load.run import Load
+from pytest_swarm.measure.load import Load
 
 pytestmark = pytest.mark.cluster
 

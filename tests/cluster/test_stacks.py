@@ -17,16 +17,16 @@ from typing import TYPE_CHECKING
 import pytest
 from docker.errors import ImageNotFound
 
-from pytest_swarm import command_line
-from pytest_swarm.cluster.cluster import Cluster
-from pytest_swarm.command_line import INTERRUPTED
+from pytest_swarm.cli import main
+from pytest_swarm.cli.check_verdict import UNPROVEN
+from pytest_swarm.cli.main import INTERRUPTED
 from pytest_swarm.host.folders import cache_directory
-from pytest_swarm.ledger.client_record import LOST_CLASSES
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.stack.compose_files import resolve
-from pytest_swarm.stack.outcome import UNPROVEN
 from pytest_swarm.stack.plan import plan_stack
 from pytest_swarm.stack.stack import stack_archive
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from swarm_loadgen.record import LOST_CLASSES
 from tests.cluster.proxies.conftest import PROXIES
 from tests.cluster.proxies.images import NoBinary, ensure_archive
 
@@ -49,7 +49,7 @@ def local_images(
     request: pytest.FixtureRequest, swarm_host: docker.DockerClient, swarm_images: Mapping[str, Path]
 ) -> Iterator[None]:
     """The images that the stacks name, in the local engine, as somebody has built or pulled them."""
-    from pytest_swarm.session import session_of
+    from pytest_swarm.session.session import session_of
     from tests.cluster.proxies.edge import ensure_edge_image
 
     edge = ensure_edge_image(swarm_host, progress=session_of(request.config).progress)
@@ -362,4 +362,4 @@ def test_a_second_check_on_the_same_cluster_finds_nothing_of_the_first(tmp_path:
             clusters += re.findall("pytest-swarm-cleanup (.*)", result.stdout)
         assert clusters[0] == clusters[1]
     finally:
-        assert command_line.main(["cluster", "rm", name]) == 0
+        assert main.main(["cluster", "rm", name]) == 0

@@ -10,9 +10,9 @@ from ipaddress import ip_interface, ip_network
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import IMAGE, command, docker, remove_services, succeed, tasks_of
 
 pytestmark = pytest.mark.cluster

@@ -16,8 +16,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from orchestrator.state.levels import LEVEL
-from pytest_swarm.cluster import standing
-from pytest_swarm.cluster.cluster import Cluster
+from pytest_swarm.cluster import persistent
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import with_forced_update
@@ -25,8 +24,9 @@ from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.host.ownership import LABEL, Owner
 from pytest_swarm.images.node import ENTRYPOINT, SITE_PACKAGES
 from pytest_swarm.images.packages import download
-from pytest_swarm.load.run import Load
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.measure.load import Load
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests import earlier_code
 from tests.benchmarks.one_service import change
 from tests.cluster.conftest import COMMAND, IMAGE, QUICK, crashes
@@ -274,7 +274,7 @@ def test_a_kept_cluster_comes_up_whole(swarm_host: docker.DockerClient, tmp_path
     command = [sys.executable, "-m", "pytest_swarm", "cluster"]
     try:
         subprocess.run([*command, "create", "--name", name, "--nodes", "3"], cwd=tmp_path, check=True, timeout=300)
-        found = standing.find(swarm_host, name)
+        found = persistent.find(swarm_host, name)
         with contextlib.closing(docker.DockerClient(f"unix://{found.socket('n1')}")) as client:
             furnished = furnish(client.api)
             wait_until_furnished(client, furnished)

@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.faults.fault import Fault as FaultInForce
+from pytest_swarm.providers.local import Cluster
 from tests.consistency.nemesis import FAULTS, Fault, FaultKind
 
 _OF_SWARMD = (FaultKind.CRASH, FaultKind.SKEW)

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.consistency.docker_client import DockerClient
 
 

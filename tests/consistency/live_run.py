@@ -14,7 +14,7 @@ from pathlib import Path
 from random import Random
 from typing import Protocol
 
-from pytest_swarm.steps.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from tests.consistency.checker import check, two_leaders
 from tests.consistency.digests import wait_digests
 from tests.consistency.docker_client import DockerClient, replicas_for

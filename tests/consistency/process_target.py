@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.consistency.cluster_target import LEADERSHIP
 from tests.consistency.docker_client import DockerClient
 from tests.consistency.nemesis import FAULTS, Fault, FaultKind

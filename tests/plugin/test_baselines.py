@@ -10,8 +10,8 @@ FAKE_RUNS = """
     from types import SimpleNamespace
 
     import pytest
-    from pytest_swarm.ledger.ledger import ClientRecord, balance
-    from pytest_swarm.ledger.phases import split_into_phases
+    from pytest_swarm.analysis.ledger import ClientRecord, balance
+    from pytest_swarm.analysis.phases import split_into_phases
     from pytest_swarm.report.junit import properties_of
 
 

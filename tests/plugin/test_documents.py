@@ -20,11 +20,12 @@ import pytest
 import yaml
 
 from orchestrator import __main__ as swarmd
-from pytest_swarm import command_line, options
+from pytest_swarm import options
+from pytest_swarm.analysis.advice import Cause
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.cli import main as command_line
 from pytest_swarm.cluster import cleanup
 from pytest_swarm.faults.methods import FaultMethods
-from pytest_swarm.ledger.budget import Budget
-from pytest_swarm.ledger.remedies import Cause
 from pytest_swarm.load.settings import LoadSettings
 from tests.documents import CHECKOUT, DOCUMENTS, Example, anchors, commands, examples, first_column, inline, languages
 
@@ -46,8 +47,8 @@ PRELUDE = """\
 from pathlib import Path
 from typing import Any
 import pytest
-from pytest_swarm.cluster.cluster import Cluster
-from pytest_swarm.load.run import Load
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.measure.load import Load
 from pytest_swarm.cluster.service import Service
 """
 MISUSED = """\
@@ -314,12 +315,12 @@ def test_every_link_leads_somewhere(path: Path) -> None:
 @pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.stem)
 def test_every_python_name_in_a_sentence_exists(path: Path) -> None:
     """`swarm.x`, `run.x` and the like in inline code."""
-    from pytest_swarm.cluster.cluster import Cluster
+    from pytest_swarm.analysis.ledger import Ledger
+    from pytest_swarm.dns.ledger import DnsLedger
+    from pytest_swarm.dns.watcher import DnsWatch
     from pytest_swarm.faults.fault import Fault
-    from pytest_swarm.ledger.ledger import Ledger
-    from pytest_swarm.load.run import LoadRun
-    from pytest_swarm.names.ledger import DnsLedger
-    from pytest_swarm.names.watch import DnsWatch
+    from pytest_swarm.measure.load import LoadRun
+    from pytest_swarm.providers.local import Cluster
 
     owners = {
         "swarm": {*dir(Cluster), *names_of("cluster/cluster", "Cluster")},

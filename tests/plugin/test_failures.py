@@ -11,7 +11,7 @@ from pytest_swarm.report.failure_archive import FailureArchive
 
 CONFTEST = """
     import pytest
-    from pytest_swarm.cluster.cluster import Cluster
+    from pytest_swarm.providers.local import Cluster
 
 
     class Fake(Cluster):
@@ -113,7 +113,7 @@ def test_what_a_cluster_says_is_shown_without_the_plugin_s_own_lines(
 ) -> None:
     pytester.makepyfile(
         f"""
-        from pytest_swarm.steps.waiting import NotYet, wait_until
+        from pytest_swarm.runtime.waiting import NotYet, wait_until
 
         def test_waits():
             wait_until(lambda: {answer}, what="the service", timeout=0)

@@ -14,7 +14,7 @@ FAKE_CLUSTER = """
 
     import pytest
     import pytest_swarm.cluster.cleanup
-    import pytest_swarm.cluster.cluster
+    import pytest_swarm.providers.local
     from pytest_swarm.cluster.boot import Booted, BootTimes
 
 
@@ -62,7 +62,7 @@ FAKE_CLUSTER = """
             is_down=False,
         )
         booted = Booted((node,), SimpleNamespace(), BootTimes(1.0, 1.0, 1.0, 1.0), "26.1.5")
-        patch.setattr(pytest_swarm.cluster.cluster, "boot", lambda plan, progress: booted)
+        patch.setattr(pytest_swarm.providers.local, "boot", lambda plan, progress: booted)
         patch.setattr(pytest_swarm.cluster.cleanup, "remove_owned", lambda host, owner: note("removed cluster"))
         yield
         patch.undo()
@@ -171,14 +171,14 @@ def test_a_boot_that_fails_keeps_nothing(
         TWO_TESTS.format(first=True, second=True),
         plugin_that_breaks_the_boot="""
         import pytest
-        import pytest_swarm.cluster.cluster
+        import pytest_swarm.providers.local
 
         @pytest.fixture(autouse=True, scope="session")
         def broken(fake_cluster):
             def fail(plan, progress):
                 raise RuntimeError("no boot today")
 
-            pytest_swarm.cluster.cluster.boot = fail
+            pytest_swarm.providers.local.boot = fail
         """,
     )
     # Nobody takes the broken boot back.

@@ -12,9 +12,9 @@ FAKE_LOAD = """
 
     import pytest
     from pytest_swarm.load import run as load_module
-    from pytest_swarm.ledger.guards import Control
-    from pytest_swarm.ledger.ledger import balance
-    from pytest_swarm.ledger.phases import split_into_phases
+    from pytest_swarm.analysis.guards import Control
+    from pytest_swarm.analysis.ledger import balance
+    from pytest_swarm.analysis.phases import split_into_phases
     from pytest_swarm.cluster.service_spec import update_policy
 
 

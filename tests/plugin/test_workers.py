@@ -13,9 +13,9 @@ CONFTEST = """
     import pytest
     from pytest_swarm import failure_archive
     from pytest_swarm.cluster.boot import BootTimes
-    from pytest_swarm.cluster.cluster import Cluster
+    from pytest_swarm.providers.local import Cluster
     from pytest_swarm.report.failure_archive import FailureArchive
-    from pytest_swarm.session import session_of
+    from pytest_swarm.session.session import session_of
 
 
     class Fake(Cluster):

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.steps.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from tests.recorded.normal_form import normal_form
 
 pytestmark = [pytest.mark.cluster, pytest.mark.soak]

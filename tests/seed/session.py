@@ -12,7 +12,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import Answer, command
 
 Row = dict[str, str]

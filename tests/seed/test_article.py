@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.seed.session import (
     CURL,
     SETTLE_SECONDS,

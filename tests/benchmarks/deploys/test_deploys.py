@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.host.folders import cache_directory
-from pytest_swarm.steps.progress import Progress
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.progress import Progress
 from tests.benchmarks.deploys.machine import CADDY, TRAEFIK, Machine, with_compose
 from tests.benchmarks.deploys.page import MEASURED, SWARM_COMMAND, WAYS, write_rows
 from tests.benchmarks.watched import watched

@@ -17,9 +17,9 @@ from pytest_swarm.host.ownership import Owner
 from pytest_swarm.host.short_lived import short_lived_container
 from pytest_swarm.images.node import layer_tags, node_run_options
 from pytest_swarm.images.services import stream_images
-from pytest_swarm.steps.expected_error import ExpectedError
-from pytest_swarm.steps.one_line import cause_in
-from pytest_swarm.steps.progress import Progress
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.one_line import cause_in
+from pytest_swarm.runtime.progress import Progress
 
 SHARED = "/shared"
 SECONDS = 900

@@ -11,7 +11,7 @@ from pytest_swarm.host.engine_client import connect_host
 from pytest_swarm.host.folders import cache_directory
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.images.node import ensure_node_image
-from pytest_swarm.steps.progress import Progress
+from pytest_swarm.runtime.progress import Progress
 from tests.benchmarks.deploys.machine import CADDY, TRAEFIK
 from tests.cluster.proxies.edge import ensure_edge_image
 from tests.cluster.proxies.haproxy import ensure_haproxy

@@ -19,12 +19,12 @@ from pathlib import Path
 
 import psutil
 
-from pytest_swarm.commands.command import status_of
+from pytest_swarm.host.entry_point import run_command
 from pytest_swarm.host.folders import cache_directory, draft_folder
 from pytest_swarm.host.ownership import Owner
-from pytest_swarm.steps.expected_error import ExpectedError
-from pytest_swarm.steps.one_line import cause_in
-from pytest_swarm.steps.progress import Progress
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.one_line import cause_in
+from pytest_swarm.runtime.progress import Progress
 from tests.benchmarks.mesh.disk import ensure_disk
 from tests.benchmarks.mesh.kernel import ensure_kernel
 
@@ -132,7 +132,7 @@ def main(arguments: Sequence[str]) -> int:
     """Entry point of the command."""
     progress = Progress.on_standard_error()
     folder, *command = arguments
-    return status_of(lambda: run(Path(folder), command, progress), progress)
+    return run_command(lambda: run(Path(folder), command, progress), progress)
 
 
 if __name__ == "__main__":

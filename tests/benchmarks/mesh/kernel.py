@@ -18,8 +18,8 @@ from pathlib import Path
 from pytest_swarm.host.folders import cache_directory, draft_folder
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.images.debian_base import host_mirrors
-from pytest_swarm.steps.expected_error import ExpectedError
-from pytest_swarm.steps.one_line import cause_in
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.one_line import cause_in
 
 OPTIONS = Path(__file__).with_name("kernel.config")
 NEEDED = {

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.load.run import InvalidRun, Load
+from pytest_swarm.measure.load import InvalidRun, Load
+from pytest_swarm.providers.local import Cluster
 from tests.benchmarks.book import Book
 from tests.benchmarks.mesh.guest import LOAD
 from tests.benchmarks.test_matrix import figures

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import read
 
 CONNECT_SECONDS = 1.5

@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.host.engine_client import SERVICE_LABEL
-from pytest_swarm.load.run import Load
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.measure.load import Load
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import rows, succeed
 from tests.cluster.faults.tasks import containers, others, report, running, spread_over_all_nodes, wait_running
 from tests.cluster.membership.test_nodes import wait_status

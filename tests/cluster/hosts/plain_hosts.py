@@ -21,7 +21,7 @@ from pytest_swarm.host.ownership import Owner
 from pytest_swarm.images.debian_base import stream_root_file_system
 from pytest_swarm.images.node import node_run_options
 from pytest_swarm.images.sample_service import IMPORT_CHANGES
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.documents import CHECKOUT, tokens
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.hosts.plain_hosts import Host, Hosts, answers, commands, until, until_ready, until_running
 
 pytestmark = [pytest.mark.soak, pytest.mark.cluster]

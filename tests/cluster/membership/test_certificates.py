@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from orchestrator.pki.authority import new_root
-from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.load.run import Load
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.measure.load import Load
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import command, docker, succeed
 
 pytestmark = pytest.mark.cluster

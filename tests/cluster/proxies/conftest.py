@@ -13,11 +13,11 @@ from urllib.error import URLError
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.host.folders import cache_directory
 from pytest_swarm.images.services import Archive, load_archive
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import command, succeed
 from tests.cluster.conftest import overlay_network
 from tests.cluster.proxies.fronts import CONFIGURATION
@@ -135,7 +135,7 @@ def deploy_behind(swarm: Cluster, deploy: Callable[..., Service], proxied: str, 
 @pytest.fixture(scope="module")
 def images(request: pytest.FixtureRequest, swarm: Cluster) -> Mapping[str, str]:
     """Those of all proxies, in every node."""
-    from pytest_swarm.session import session_of
+    from pytest_swarm.session.session import session_of
     from tests.cluster.proxies.edge import ensure_edge_image
 
     cache = cache_directory()

@@ -12,11 +12,11 @@ from collections.abc import Callable
 import pytest
 import yaml
 
-from pytest_swarm.cluster.cluster import Cluster
+from pytest_swarm.analysis.causes import Cause
+from pytest_swarm.analysis.proxies import NGINX, TRAEFIK, Proxy
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.ledger.causes import Cause
-from pytest_swarm.ledger.proxies import NGINX, TRAEFIK, Proxy
-from pytest_swarm.load.run import Load, LoadRun
+from pytest_swarm.measure.load import Load, LoadRun
+from pytest_swarm.providers.local import Cluster
 from tests.cluster.command_line import succeed
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, command_of
 from tests.cluster.proxies.conftest import HOST, NETWORK, PROXIES, wait_for_route

@@ -13,8 +13,8 @@ from collections.abc import Callable
 
 import pytest
 
-from pytest_swarm.cluster.cluster import Cluster
 from pytest_swarm.cluster.service import Service
+from pytest_swarm.providers.local import Cluster
 from tests.benchmarks.book import book_of
 from tests.benchmarks.watched import Row, watched
 from tests.cluster.command_line import succeed

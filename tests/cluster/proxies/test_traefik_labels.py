@@ -20,11 +20,11 @@ from urllib.error import URLError
 import pytest
 import yaml
 
+from pytest_swarm.analysis.advice import Cause, advice_on
+from pytest_swarm.analysis.proxies import TRAEFIK, version_of
+from pytest_swarm.analysis.service_facts import ServiceFacts
 from pytest_swarm.host.folders import cache_directory
-from pytest_swarm.ledger.facts import Facts
-from pytest_swarm.ledger.proxies import TRAEFIK, version_of
-from pytest_swarm.ledger.remedies import Cause, advice_on
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.proxies.images import NoBinary, Wheel, program_of
 
 pytestmark = pytest.mark.weekly
@@ -119,7 +119,7 @@ def test_traefik_sends_to_the_service_s_own_address(version: str, is_known: bool
     except NoBinary as reason:
         pytest.skip(str(reason))
     image = f"traefik:v{version}" if is_known else "traefik:latest"
-    facts = Facts(
+    facts = ServiceFacts(
         2, "stop-first", has_healthcheck=True, proxy=TRAEFIK, proxy_version=version_of(image), labels=frozenset(own)
     )
 

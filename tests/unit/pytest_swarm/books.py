@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_swarm.ledger.ledger import ClientRecord, ServerEvent
+from pytest_swarm.analysis.ledger import ClientRecord, ServerEvent
 
 
 def record(

@@ -14,10 +14,10 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-import workloads.locustfiles
-from pytest_swarm.ledger.ledger import ClientRecord
+import swarm_loadgen.locustfiles
+from pytest_swarm.analysis.ledger import ClientRecord
 
-CLOSED = Path(workloads.locustfiles.__file__).with_name("single_shot.py")
+CLOSED = Path(swarm_loadgen.locustfiles.__file__).with_name("closed_load.py")
 LONGEST_SECONDS = 120
 PATIENCE = "10"
 """Seconds that a client waits for an answer. On a busy machine half a second is too little."""

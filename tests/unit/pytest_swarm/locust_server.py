@@ -21,9 +21,9 @@ def run(arguments: list[str], directory: str, environment: dict[str, str], outpu
     sys.path[:0] = [directory, *filter(None, environment.get("PYTHONPATH", "").split(os.pathsep))]
     sys.argv = ["locust", *arguments]
     if is_prepared:
-        from workloads.locustfiles import prepared
+        from swarm_loadgen import launch
 
-        prepared.main()
+        launch.main()
     else:
         main()
 

@@ -7,17 +7,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from types import SimpleNamespace
 from typing import Any, cast
 
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.guards import Control
+from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
+from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
+from pytest_swarm.analysis.result import RunResult
 from pytest_swarm.cluster.boot import BootTimes
 from pytest_swarm.cluster.service_spec import update_policy
-from pytest_swarm.ledger.budget import Budget
-from pytest_swarm.ledger.guards import Control
-from pytest_swarm.ledger.ledger import ClientRecord, Ledger, ServerEvent, balance
-from pytest_swarm.ledger.phases import Operation, Replacement, split_into_phases
-from pytest_swarm.ledger.result import RunResult
-from pytest_swarm.load.run import LoadRun
+from pytest_swarm.measure.load import LoadRun
 from pytest_swarm.options import resolve
-from pytest_swarm.session import Session
-from pytest_swarm.steps.progress import Progress
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.session.session import Session
 from tests.unit.pytest_swarm.books import record
 
 STARTED = 1_700_000_000.0

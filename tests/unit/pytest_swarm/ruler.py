@@ -7,9 +7,9 @@ import dataclasses
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from pytest_swarm.ledger.ledger import Ledger, ServerEvent, balance
-from pytest_swarm.ledger.phases import split_into_phases
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.analysis.ledger import Ledger, ServerEvent, balance
+from pytest_swarm.analysis.phases import split_into_phases
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.unit.pytest_swarm.locust_runs import run_closed, run_open
 from tests.unit.pytest_swarm.scripted_server import ScriptedServer, refusing_port, scripted_server
 

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from typing import Protocol, TypeVar
 
-from pytest_swarm.ledger.ledger import ServerEvent
+from pytest_swarm.analysis.ledger import ServerEvent
 
 _OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nX-Version: 7\r\n\r\nok"
 _NEWER = _OK.replace(b"X-Version: 7", b"X-Version: 8")

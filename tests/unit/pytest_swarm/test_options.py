@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.ledger.budget import Budget
+from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.options import Options, resolve
 
 LOST = "swarm_loss_budget"

@@ -16,8 +16,8 @@ from pytest_swarm.cluster.boot import form_swarm, prepare_node
 from pytest_swarm.cluster.engines import Orchestrator
 from pytest_swarm.cluster.node import BootPlan, Node, NodePlan
 from pytest_swarm.host.ownership import Owner
-from pytest_swarm.steps.progress import Progress
-from pytest_swarm.steps.waiting import DeadlineExceeded, NotYet
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.runtime.waiting import DeadlineExceeded, NotYet
 
 
 def test_a_node_that_has_ended_is_not_waited_for(tmp_path: Path) -> None:

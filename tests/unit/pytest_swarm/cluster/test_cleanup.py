@@ -15,7 +15,7 @@ from docker.errors import APIError, NotFound
 from pytest_swarm.cluster import cleanup
 from pytest_swarm.cluster.cleanup import Remains
 from pytest_swarm.cluster.folder import holding, mark_standing
-from pytest_swarm.commands import command
+from pytest_swarm.host import entry_point
 from pytest_swarm.host.folders import cache_directory, draft_folder, new_folder
 from pytest_swarm.host.ownership import LABEL, Owner, OwnerState
 from pytest_swarm.images.node import node_run_options
@@ -107,7 +107,7 @@ def test_a_removal_by_others_is_waited_for() -> None:
 
 def test_a_refusal_is_one_line(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     engine = Engine(network=refusal(403, "network swarm has active endpoints"))
-    monkeypatch.setattr(command, "connect_host", lambda: engine)
+    monkeypatch.setattr(entry_point, "connect_host", lambda: engine)
 
     assert cleanup.main([]) == 1
 
@@ -122,7 +122,7 @@ def test_the_storage_of_a_node_goes_once_its_container_is_gone(
 ) -> None:
     """`docker rm -f` leaves it, and its label names no owner."""
     engine = Engine(is_empty=True)
-    monkeypatch.setattr(command, "connect_host", lambda: engine)
+    monkeypatch.setattr(entry_point, "connect_host", lambda: engine)
     mounts = cast(list[dict[str, Any]], node_run_options()["mounts"])
     labels = mounts[0]["VolumeOptions"]["Labels"]
     engine.own_volumes = [{"Name": name, "Labels": labels} for name in ("left", "used")]
@@ -142,7 +142,7 @@ def test_a_folder_of_a_dead_run_is_found_though_nothing_else_tells_of_it(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     engine = Engine(is_empty=True)
-    monkeypatch.setattr(command, "connect_host", lambda: engine)
+    monkeypatch.setattr(entry_point, "connect_host", lambda: engine)
     temporary, draft = new_folder(DEAD), new_folder(DEAD, cache_directory())
     (draft / "half a download").write_text("half")
     living = new_folder(Owner.current())
@@ -188,7 +188,7 @@ def test_only_what_is_gone_for_sure_is_removed_unasked(
 def test_the_run_of_another_machine_is_named_and_left_until_it_is_asked_for(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(command, "connect_host", lambda: Engine(is_empty=True))
+    monkeypatch.setattr(entry_point, "connect_host", lambda: Engine(is_empty=True))
     folder, standing = new_folder(ELSEWHERE), new_folder(DEAD)
     mark_standing(standing)
 
@@ -212,7 +212,7 @@ def test_the_run_of_another_machine_is_named_and_left_until_it_is_asked_for(
 def test_a_run_whose_folder_is_held_stays_though_it_is_named(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(command, "connect_host", lambda: Engine(is_empty=True))
+    monkeypatch.setattr(entry_point, "connect_host", lambda: Engine(is_empty=True))
     folder = new_folder(ELSEWHERE)
 
     with holding(folder, as_owner=True):
@@ -243,7 +243,7 @@ def test_a_folder_that_only_looks_like_ours_stays() -> None:
 def test_a_folder_that_cannot_be_removed_is_said(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(command, "connect_host", lambda: Engine(is_empty=True))
+    monkeypatch.setattr(entry_point, "connect_host", lambda: Engine(is_empty=True))
     folder = new_folder(DEAD)
 
     def refuse(path: Path) -> None:

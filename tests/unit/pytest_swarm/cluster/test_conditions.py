@@ -16,7 +16,7 @@ from pytest_swarm.cluster.conditions import (
     old_tasks_noticed,
     service_converged,
 )
-from pytest_swarm.steps.waiting import Done, NotYet
+from pytest_swarm.runtime.waiting import Done, NotYet
 
 
 def node(name: str, state: str = "ready", *, manager: bool = False, leader: bool = False) -> dict[str, Any]:

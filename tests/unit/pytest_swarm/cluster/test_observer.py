@@ -8,10 +8,10 @@ import threading
 import pytest
 from docker.errors import NotFound
 
+from pytest_swarm.analysis.phases import Replacement
+from pytest_swarm.analysis.task_lifetimes import Transition, lifetimes_of
 from pytest_swarm.cluster import observer as observer_module
-from pytest_swarm.cluster.observer import TaskObserver, Transition, replacements
-from pytest_swarm.ledger.lives import lives_of
-from pytest_swarm.ledger.phases import Replacement
+from pytest_swarm.cluster.observer import TaskObserver, replacements
 
 TASK = {"ID": "a", "Slot": 1, "NodeID": "n1", "Status": {"State": "running"}, "DesiredState": "running"}
 
@@ -39,7 +39,7 @@ def test_the_tasks_of_a_removed_service_have_ended() -> None:
         ("a", "running", "running"),
         ("a", "removed", "remove"),
     ]
-    (life,) = lives_of(observer.transitions)
+    (life,) = lifetimes_of(observer.transitions)
     assert life.started < life.finished == observer.transitions[-1].time
     assert not life.has_failed
 

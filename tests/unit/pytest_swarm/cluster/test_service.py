@@ -11,10 +11,10 @@ import pytest
 from docker.errors import APIError
 from requests import Response
 
+from pytest_swarm.analysis.phases import images_in_service
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import ChangedSince, Deployment, taken_back, with_image, with_policy
-from pytest_swarm.ledger.phases import images_in_service
 
 NO_LEADER = APIError("503", explanation="rpc error: code = Unknown desc = The swarm does not have a leader. ...")
 LATE = APIError("500", explanation="rpc error: code = DeadlineExceeded desc = context deadline exceeded")

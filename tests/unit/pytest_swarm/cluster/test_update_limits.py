@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.cluster.observer import Transition
+from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.cluster.update_limits import STEADY_SECONDS, held_seconds, kept_connections, longest_update
 
 PORTS = {"Ports": [{"PublishedPort": 80, "TargetPort": 80}]}

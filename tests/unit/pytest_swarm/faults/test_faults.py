@@ -10,13 +10,13 @@ from typing import Any
 import pytest
 from docker.errors import APIError
 
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.faults import fault
 from pytest_swarm.faults import faults as faults_module
 from pytest_swarm.faults.faults import Faults
 from pytest_swarm.faults.methods import FaultMethods
-from pytest_swarm.ledger.phases import Operation
-from pytest_swarm.steps.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 
 class Container:

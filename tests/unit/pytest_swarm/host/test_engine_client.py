@@ -19,7 +19,7 @@ from testcontainers.core.config import testcontainers_config
 from testcontainers.core.container import DockerContainer, Reaper
 from testcontainers.core.labels import LABEL_SESSION_ID, create_labels
 
-from pytest_swarm import earlier
+from pytest_swarm.compat import removed
 from pytest_swarm.host import engine_client
 from pytest_swarm.host.engine_client import DockerUnavailable, connect_host
 
@@ -177,7 +177,7 @@ def test_containers_and_networks_are_made_where_the_cluster_is(
     if context is not None:
         monkeypatch.setattr(testcontainers.core.docker_client, "get_docker_host", lambda: context)
 
-    for made in (engine_client.new_container("image"), earlier.new_network("network", {})):
+    for made in (engine_client.new_container("image"), removed.new_network("network", {})):
         assert made._docker.client.api.base_url == "http+docker://localhost"
         assert made._docker.client.api.get_adapter("http+docker://localhost").socket_path == "/var/run/docker.sock"
         made._docker.client.close()

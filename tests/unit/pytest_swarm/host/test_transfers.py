@@ -12,7 +12,7 @@ import pytest
 from requests import ReadTimeout
 
 from pytest_swarm.host import engine_client
-from pytest_swarm.host.sentence import sentence_of
+from pytest_swarm.host.error_format import format_error
 from tests.unit.pytest_swarm.fake_engine import FakeEngine, engine_at
 
 
@@ -41,4 +41,4 @@ def test_another_request_times_out_and_says_so(api: Any) -> None:
     with pytest.raises(ReadTimeout) as caught:
         api.containers()
 
-    assert sentence_of(caught.value).startswith("the Docker Engine did not respond before the timeout; check whether")
+    assert format_error(caught.value).startswith("the Docker Engine did not respond before the timeout; check whether")

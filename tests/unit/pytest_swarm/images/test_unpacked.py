@@ -15,7 +15,7 @@ from pytest_swarm.host.ownership import DIRECTORY_LABEL
 from pytest_swarm.images import unpacked as module
 from pytest_swarm.images.services import Archive, Found
 from pytest_swarm.images.unpacked import Unpacked, unpack
-from pytest_swarm.steps.progress import Progress
+from pytest_swarm.runtime.progress import Progress
 
 
 class Host:

@@ -12,16 +12,16 @@ from typing import Any
 
 import pytest
 
-import pytest_swarm.load.place
-import pytest_swarm.load.runner
+import pytest_swarm.load.launcher
+import pytest_swarm.measure.service_target
+from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.service_spec import Deployment
 from pytest_swarm.host.ownership import Owner
-from pytest_swarm.ledger.budget import Budget
-from pytest_swarm.ledger.client_record import ClientRecord
-from pytest_swarm.load.run import LoadRun
 from pytest_swarm.load.settings import LoadSettings
-from pytest_swarm.steps.progress import Progress
+from pytest_swarm.measure.load import LoadRun
+from pytest_swarm.runtime.progress import Progress
+from swarm_loadgen.record import ClientRecord
 
 
 class Container:
@@ -135,12 +135,12 @@ class Stage:
             observer=SimpleNamespace(follow=contextlib.nullcontext),
             deployment=Deployment("shop:1", "shop"),
         )
-        monkeypatch.setattr(pytest_swarm.load.place, "ensure_locust", lambda *args, **kwargs: results)
-        monkeypatch.setattr(pytest_swarm.load.place, "new_container", lambda image: self.container)
-        monkeypatch.setattr(pytest_swarm.load.runner, "LogCollector", lambda *args: self.logs)
+        monkeypatch.setattr(pytest_swarm.load.launcher, "ensure_locust", lambda *args, **kwargs: results)
+        monkeypatch.setattr(pytest_swarm.load.launcher, "new_container", lambda image: self.container)
+        monkeypatch.setattr(pytest_swarm.measure.service_target, "LogCollector", lambda *args: self.logs)
         nothing: Any = SimpleNamespace(start=lambda: None, stop=lambda: None, tasks_of=lambda records: {})
-        monkeypatch.setattr(pytest_swarm.load.runner, "ConnectionFollower", lambda *args: nothing)
-        monkeypatch.setattr(pytest_swarm.load.place, "ControlTarget", lambda *args: Target(self.deeds))
+        monkeypatch.setattr(pytest_swarm.measure.service_target, "ConnectionFollower", lambda *args: nothing)
+        monkeypatch.setattr(pytest_swarm.load.launcher, "ControlTarget", lambda *args: Target(self.deeds))
         self.run = LoadRun(
             cluster, service, settings or LoadSettings(requests=1), "load1", "test", results, budget=budget
         )

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from pytest_swarm.ledger.placeholders import url_without_secrets, without_secrets
+from swarm_loadgen.placeholders import url_without_secrets, without_secrets
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,9 @@ import json
 import time
 from pathlib import Path
 
-from pytest_swarm.cluster.observer import Transition
-from pytest_swarm.load.runner import LiveLine
-from pytest_swarm.load.traffic import RecordReader
+from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.load.generator import RecordReader
+from pytest_swarm.measure.service_target import LiveLine
 from tests.unit.pytest_swarm.books import record
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_swarm.load.traffic import errors_in, last_word
+from pytest_swarm.load.generator import errors_in, last_word
 
 ON_START = """\
 [2026-01-01 00:00:00,000] box/INFO/locust.runners: Ramping to 5 users at a rate of 5.00 per second

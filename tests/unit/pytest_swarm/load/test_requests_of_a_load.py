@@ -18,12 +18,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from pytest_swarm.ledger.kinds import kind_of
-from pytest_swarm.load.first_answers import complaint
-from pytest_swarm.load.settings import settle
+from pytest_swarm.analysis.kinds import kind_of
+from pytest_swarm.load.first_responses import diagnose
+from pytest_swarm.load.settings import parse_settings
+from swarm_loadgen.http_client import Settings, SingleShotClient
 from tests.unit.pytest_swarm.locust_runs import run_closed
 from tests.unit.pytest_swarm.scripted_server import scripted_server
-from workloads.locustfiles.http_client import Settings, SingleShotClient
 
 
 class Shop(http.server.BaseHTTPRequestHandler):
@@ -81,7 +81,7 @@ def certificate(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def arguments(directory: Path, port: int, **words: Any) -> tuple[str, ...]:
-    settings = settle(words)
+    settings = parse_settings(words)
     (directory / "request.json").write_text(json.dumps(settings.request_message))
     sent = ("--request-file", str(directory / "request.json"), "--method", settings.method, "--path", settings.path)
     return ("--requests", "8", "--targets", f"127.0.0.1:{port}", *sent)
@@ -133,7 +133,7 @@ def test_a_url_names_its_host_to_whoever_is_in_front(
         }
     else:
         assert {record.error for record in records} == {"SSLCertVerificationError"}
-        assert re.search("certificate is not good for the URL; use insecure=True", complaint(records, is_own=False))
+        assert re.search("certificate is not good for the URL; use insecure=True", diagnose(records, is_own=False))
 
 
 @pytest.mark.parametrize(

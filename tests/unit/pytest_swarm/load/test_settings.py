@@ -15,12 +15,12 @@ from pytest_swarm.load.settings import (
     LoadSettings,
     locust_command,
     own_file_command,
-    settle,
+    parse_settings,
 )
 
 
 def command(**words: Any) -> list[str]:
-    return locust_command(settle(words), "load1", "/files/targets", "control:80", "/files", "/results")
+    return locust_command(parse_settings(words), "load1", "/files/targets", "control:80", "/files", "/results")
 
 
 def test_an_editor_knows_every_keyword() -> None:
@@ -31,32 +31,32 @@ def test_an_editor_knows_every_keyword() -> None:
 
 
 def test_a_closed_load_is_the_default() -> None:
-    assert settle({}) == LoadSettings(users=10, requests=500)
-    assert settle({"users": 3, "requests": 7}).warm_up == 3
-    assert settle({"users": 3, "requests": 2}).warm_up == 2
+    assert parse_settings({}) == LoadSettings(users=10, requests=500)
+    assert parse_settings({"users": 3, "requests": 7}).warm_up == 3
+    assert parse_settings({"users": 3, "requests": 2}).warm_up == 2
 
 
 @pytest.mark.parametrize(("rate", "duration", "requests"), [(20, 30, 600), (0.1, 30, 3), (3, 0.5, 2), (0.1, 1, 1)])
 def test_an_open_load_has_a_request_for_each_interval(rate: float, duration: float, requests: int) -> None:
-    settings = settle({"rate": rate, "duration": duration})
+    settings = parse_settings({"rate": rate, "duration": duration})
 
     assert (settings.users, settings.requests) == (0, requests)
     assert settings.deadline == duration + settings.late_after
 
 
 def test_an_open_load_runs_after_a_second_s_worth_of_requests() -> None:
-    assert settle({"rate": 20, "duration": 30}).warm_up == 20
-    assert settle({"rate": 0.5, "duration": 30}).warm_up == 1
-    assert settle({"rate": 20, "duration": 0.5}).warm_up == 10
+    assert parse_settings({"rate": 20, "duration": 30}).warm_up == 20
+    assert parse_settings({"rate": 0.5, "duration": 30}).warm_up == 1
+    assert parse_settings({"rate": 20, "duration": 0.5}).warm_up == 10
 
 
 @pytest.mark.parametrize("words", [{"requests": None}, {"rate": 20}, {"locustfile": "f.py"}], ids=str)
 def test_a_load_without_an_end_lasts_until_the_change_is_over(words: dict[str, Any]) -> None:
-    settings = settle(words)
+    settings = parse_settings(words)
 
     assert settings.lasts_until_done
     assert settings.deadline == LONGEST_SECONDS
-    assert settle({"requests": None, "deadline": 60}).deadline == 60
+    assert parse_settings({"requests": None, "deadline": 60}).deadline == 60
     if "locustfile" not in words:
         line = command(**words)
         assert line[line.index("--requests") + 1] == "0"
@@ -65,7 +65,7 @@ def test_a_load_without_an_end_lasts_until_the_change_is_over(words: dict[str, A
 
 @pytest.mark.parametrize("words", [{}, {"rate": 20, "duration": 9}, {"locustfile": "f.py", "duration": 9}], ids=str)
 def test_a_load_with_an_end_is_not_stopped(words: dict[str, Any]) -> None:
-    assert not settle(words).lasts_until_done
+    assert not parse_settings(words).lasts_until_done
 
 
 @pytest.mark.parametrize(
@@ -131,35 +131,35 @@ def test_a_load_with_an_end_is_not_stopped(words: dict[str, Any]) -> None:
 )
 def test_what_makes_no_load_is_said(words: dict[str, Any], message: str) -> None:
     with pytest.raises(BadLoad, match=message) as caught:
-        settle(words)
+        parse_settings(words)
     assert "secret" not in str(caught.value)
 
 
 def test_a_failed_assertion_shows_no_secrets_of_a_load() -> None:
     private = {"url": "https://shop/?a=secret", "headers": {"Cookie": "secret"}, "body": "secret"}
 
-    assert "secret" not in repr(settle(private)) + repr(settle({"path": "/?a=secret"}))
-    assert "secret" not in repr(settle({"locustfile": "f.py", "options": ["--key", "secret"]}))
+    assert "secret" not in repr(parse_settings(private)) + repr(parse_settings({"path": "/?a=secret"}))
+    assert "secret" not in repr(parse_settings({"locustfile": "f.py", "options": ["--key", "secret"]}))
 
 
 def test_each_kind_has_its_locust_file() -> None:
     closed, opened = command(users=3, requests=9), command(rate=20, duration=2)
 
-    assert "/files/workloads/locustfiles/single_shot.py" in closed
+    assert "/files/swarm_loadgen/locustfiles/closed_load.py" in closed
     assert closed[closed.index("-u") + 1] == "3"
     assert "--rate" not in closed
-    assert "/files/workloads/locustfiles/open_schedule.py" in opened
+    assert "/files/swarm_loadgen/locustfiles/open_load.py" in opened
     assert opened[opened.index("-u") + 1] == "1"
     assert opened[opened.index("--rate") + 1] == "20"
     assert "--failure-pause" not in opened
 
 
 def test_a_locust_file_of_one_s_own_runs_beside_our_observer() -> None:
-    settings = settle({"locustfile": "load/theirs.py", "users": 3, "duration": 12.5, "read_timeout": 4})
+    settings = parse_settings({"locustfile": "load/theirs.py", "users": 3, "duration": 12.5, "read_timeout": 4})
     theirs = own_file_command(settings, "n1:80", "/user/theirs.py", "/files", "/results")
 
     assert settings.locustfile == Path("load/theirs.py")
-    assert theirs[theirs.index("-f") + 1] == "/user/theirs.py,/files/workloads/locustfiles/observed.py"
+    assert theirs[theirs.index("-f") + 1] == "/user/theirs.py,/files/swarm_loadgen/locustfiles/recorder.py"
     assert theirs[theirs.index("--host") + 1] == "http://n1:80"
     assert theirs[theirs.index("--run-time") + 1] == "13s"
     assert theirs[theirs.index("--stop-timeout") + 1] == "4s"
@@ -168,7 +168,9 @@ def test_a_locust_file_of_one_s_own_runs_beside_our_observer() -> None:
 def test_what_a_locust_file_is_given_stands_before_what_the_load_needs() -> None:
     """Locust goes by what is said last."""
     words = {"options": ["--shop", "7"], "tags": "smoke", "exclude_tags": ["slow", "wip"], "scheme": "https"}
-    theirs = own_file_command(settle({"locustfile": "f.py", "duration": 9, **words}), "n1:80", "/u/f.py", "/f", "/r")
+    theirs = own_file_command(
+        parse_settings({"locustfile": "f.py", "duration": 9, **words}), "n1:80", "/u/f.py", "/f", "/r"
+    )
 
     assert theirs[:8] == ["--shop", "7", "--tags", "smoke", "--exclude-tags", "slow", "wip", "--headless"]
     assert theirs[theirs.index("--host") + 1] == "https://n1:80"
@@ -176,13 +178,13 @@ def test_what_a_locust_file_is_given_stands_before_what_the_load_needs() -> None
 
 @pytest.mark.parametrize("name", ["a,b.py", "f.py ", "shoppers"])
 def test_a_name_that_locust_does_not_take_is_loaded_by_its_path(name: str) -> None:
-    theirs = own_file_command(settle({"locustfile": name, "duration": 9}), "n1:80", f"/user/{name}", "/f", "/r")
+    theirs = own_file_command(parse_settings({"locustfile": name, "duration": 9}), "n1:80", f"/user/{name}", "/f", "/r")
 
-    assert theirs[theirs.index("-f") + 1].startswith("/f/workloads/locustfiles/by_path.py,")
+    assert theirs[theirs.index("-f") + 1].startswith("/f/swarm_loadgen/locustfiles/by_path.py,")
 
 
 def test_a_body_makes_a_post_and_goes_into_a_file() -> None:
-    settings = settle({"body": "{}", "headers": {"Accept": "text/html"}, "expect": (200, 404)})
+    settings = parse_settings({"body": "{}", "headers": {"Accept": "text/html"}, "expect": (200, 404)})
 
     assert settings.method == "POST"
     assert settings.request_message == {
@@ -200,7 +202,7 @@ def test_a_body_makes_a_post_and_goes_into_a_file() -> None:
     [(307, {307}), ([200, 404], {200, 404}), (range(200, 203), {200, 201, 202}), ("200-201, 404", {200, 201, 404})],
 )
 def test_good_statuses_are_said_in_several_ways(expect: Any, statuses: set[int]) -> None:
-    assert settle({"expect": expect}).expect == statuses
+    assert parse_settings({"expect": expect}).expect == statuses
 
 
 def test_settings_reach_locust() -> None:

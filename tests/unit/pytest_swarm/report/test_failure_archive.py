@@ -9,7 +9,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from pytest_swarm.ledger.phases import Operation
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.report import failure_archive
 from pytest_swarm.report.failure_archive import cut_to_size, digest, take
 

@@ -10,13 +10,13 @@ from typing import Any, cast
 import pytest
 from markdown_it import MarkdownIt
 
+from pytest_swarm.analysis.baseline import compare, parse_tolerances
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.guards import Control
+from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.cluster.service_spec import update_policy
-from pytest_swarm.ledger.baseline import compare, parse_tolerances
-from pytest_swarm.ledger.budget import Budget
-from pytest_swarm.ledger.guards import Control
-from pytest_swarm.ledger.ledger import balance
-from pytest_swarm.ledger.phases import split_into_phases
-from pytest_swarm.load.run import LoadRun
+from pytest_swarm.measure.load import LoadRun
 from pytest_swarm.report.github import SUMMARY_BYTES_MAX, annotations_of, append_summary, error_commands, step_summary
 from pytest_swarm.report.model import RunSummary
 from pytest_swarm.report.summary import summarize_run

@@ -16,14 +16,15 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_swarm.ledger.phases import Operation
-from pytest_swarm.load.run import LoadRun
-from pytest_swarm.report import conclude, conclude_command, page
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.measure.load import LoadRun
+from pytest_swarm.report import page
 from pytest_swarm.report.figure import lane_label
-from pytest_swarm.report.outcome import from_message, joined, outcome_of, to_message
 from pytest_swarm.report.page import Drawing, draw, write_page
 from pytest_swarm.report.summary import summarize
 from pytest_swarm.report.timeline import Lane
+from pytest_swarm.session.outcome import from_message, joined, outcome_of, to_message
+from pytest_swarm.session.reports import conclude, conclude_command
 from tests.unit.pytest_swarm.drawings import a_loss, any_drawing
 from tests.unit.pytest_swarm.rollouts import books, load_run, session_of
 

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from PIL import Image, ImageColor
 
-from pytest_swarm.ledger.ledger import balance
-from pytest_swarm.ledger.phases import split_into_phases
+from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.report.figure import COLOURS, HELD
 from pytest_swarm.report.page import draw, write_page
 from pytest_swarm.report.summary import summarize

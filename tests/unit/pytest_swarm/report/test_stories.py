@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from pytest_swarm.ledger.ledger import balance
-from pytest_swarm.ledger.phases import split_into_phases
+from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.report.figure import Stories
 from pytest_swarm.report.timeline import draw_up
 from tests.unit.pytest_swarm.books import record

@@ -12,18 +12,18 @@ from typing import Any, cast
 import jsonschema
 import pytest
 
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.guards import Control
+from pytest_swarm.analysis.ledger import TaskCounts, balance
+from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
 from pytest_swarm.cluster.service_spec import update_policy
-from pytest_swarm.ledger.budget import Budget
-from pytest_swarm.ledger.client_record import CLASSES
-from pytest_swarm.ledger.guards import Control
-from pytest_swarm.ledger.ledger import TaskCounts, balance
-from pytest_swarm.ledger.phases import Operation, Replacement, split_into_phases
 from pytest_swarm.options import resolve
 from pytest_swarm.report.model import SCHEMA_VERSION
 from pytest_swarm.report.summary import SCHEMA_FILE, summarize, write_summary
 from pytest_swarm.report.terminal import boot_line, run_lines, run_table
-from pytest_swarm.session import Session
-from pytest_swarm.steps.progress import Progress
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.session.session import Session
+from swarm_loadgen.record import CLASSES
 from tests.summary_schema import schema
 from tests.unit.pytest_swarm.books import received, record
 from tests.unit.pytest_swarm.rollouts import FakeRun, cluster_of

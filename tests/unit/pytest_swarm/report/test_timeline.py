@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_swarm.ledger.ledger import ClientRecord, Ledger, ServerEvent, balance
-from pytest_swarm.ledger.phases import Operation, Replacement, split_into_phases
+from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
+from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
 from pytest_swarm.report.timeline import FAULT, OPERATION, PART, Timeline, draw_up, pack
 from tests.unit.pytest_swarm.books import finished, received, record
 from tests.unit.pytest_swarm.rollouts import STARTED, books

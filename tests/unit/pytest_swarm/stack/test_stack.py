@@ -14,7 +14,7 @@ from docker.errors import APIError, ImageNotFound
 
 from pytest_swarm.stack.compose_files import BadStack, Merged
 from pytest_swarm.stack.plan import StackPlan, plan_stack
-from pytest_swarm.stack.stack import Stack, doubts_of, image_sources, stack_archive
+from pytest_swarm.stack.stack import Stack, caveats_of, image_sources, stack_archive
 
 
 def plan(hint: str = "", **configuration: Any) -> StackPlan:
@@ -106,7 +106,7 @@ def test_a_port_that_nobody_serves_is_told_once() -> None:
     dead = "nothing listens on published port 8443/tcp"
     stack = Stack("shop", {"web": service(("running", dead), ("running", dead), ("failed", "x")), "db": service()})
 
-    assert doubts_of(stack) == [f"web: {dead}"]
+    assert caveats_of(stack) == [f"web: {dead}"]
 
 
 def test_a_stack_gives_its_services_and_is_not_updated_itself() -> None:

@@ -1,0 +1,171 @@
+"""Compares the figures of a session with those of an earlier one, the baseline, and finds what got worse. Pure.
+
+    --swarm-compare-fail=lost:0,p99:10%
+
+A tolerance is how much higher than the baseline a figure may be: in its own unit, or in percent of the baseline.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+
+from pytest_swarm.analysis.budget import BadBudget, format_figure, is_figure, read_limit, require_kept, unit_of
+from pytest_swarm.analysis.scenario_names import name_of_format_1
+
+Figures = Mapping[str, float | None]
+"""The figures of one run, by the keys of a budget. None stands for what the run could not show."""
+
+# These figures are always listed. A class of loss is listed only if it changed.
+_ALWAYS_LISTED = ("lost", "duplicates", "longest_gap", "p50", "p99", "update")
+_PERCENT = re.compile(r"([0-9]+(?:\.[0-9]+)?)%")
+
+
+@dataclasses.dataclass(frozen=True)
+class Tolerance:
+    """How much a figure may rise: `amount` in its own unit, or in percent."""
+
+    amount: float
+    is_percent: bool = False
+
+    def ceiling(self, baseline: float) -> float:
+        """Return the highest value that is no regression."""
+        return baseline * (1 + self.amount / 100) if self.is_percent else baseline + self.amount
+
+
+@dataclasses.dataclass(frozen=True)
+class Row:
+    """One figure of one run, in the baseline and now."""
+
+    run: str
+    key: str
+    baseline: float | None
+    now: float | None
+    tolerance: Tolerance | None = None
+
+    @property
+    def is_regression(self) -> bool:
+        """Whether the figure rose too much. A figure with a tolerance that cannot be compared is a regression, too."""
+        if self.tolerance is None:
+            return False
+        if self.baseline is None or self.now is None:
+            return True
+        return self.now > self.tolerance.ceiling(self.baseline)
+
+    def cells(self) -> dict[str, str]:
+        """Return the cells of its row in a table."""
+        return {
+            "scenario": self.run,
+            "figure": self.key,
+            "baseline": self._shown(self.baseline),
+            "now": self._shown(self.now),
+            "change": self._change(),
+            "may rise by": self._allowed(),
+            "": "REGRESSION" if self.is_regression else "",
+        }
+
+    def __str__(self) -> str:
+        return f"{self.run}: {self.key} was {self._shown(self.baseline)}, is {self._shown(self.now)}"
+
+    def _change(self) -> str:
+        if self.baseline is None or self.now is None:
+            return "-"
+        difference = self.now - self.baseline
+        sign = "+" if difference > 0 else "-" if difference < 0 else ""
+        percent = f" ({difference / self.baseline:+.1%})" if self.baseline and difference else ""
+        return f"{sign}{format_figure(abs(difference), unit_of(self.key))}{percent}"
+
+    def _allowed(self) -> str:
+        if self.tolerance is None:
+            return ""
+        if self.tolerance.is_percent:
+            return f"{self.tolerance.amount:g} %"
+        return format_figure(self.tolerance.amount, unit_of(self.key))
+
+    def _shown(self, value: float | None) -> str:
+        return "-" if value is None else format_figure(value, unit_of(self.key))
+
+
+@dataclasses.dataclass(frozen=True)
+class Comparison:
+    """The result of a comparison with a baseline."""
+
+    rows: tuple[Row, ...]
+    only_now: tuple[str, ...]
+    """Runs of this session that the baseline does not have."""
+    only_then: tuple[str, ...]
+    """Runs of the baseline that this session does not have."""
+    is_gate: bool
+    """Whether a regression fails the session."""
+    ambiguous: tuple[str, ...] = ()
+    """Runs of the baseline whose short name fits several tests of this session."""
+
+    @property
+    def regressions(self) -> list[str]:
+        """One sentence for each figure that rose too much, and for each run that a gate could not compare."""
+        unclear = [
+            f"{run}: several tests of this session have this name in the baseline: save it again with --swarm-save"
+            for run in self.ambiguous
+            if self.is_gate
+        ]
+        if self.is_gate and not self.rows and not unclear:
+            return ["no run of this session has a counterpart in the baseline: nothing was compared"]
+        return [str(row) for row in self.rows if row.is_regression] + unclear
+
+
+def parse_tolerances(text: str) -> Mapping[str, Tolerance]:
+    """Read `lost:0,p99:10%`. Raises BadBudget for an unknown figure or a tolerance of the wrong kind."""
+    tolerances: dict[str, Tolerance] = {}
+    for part in text.split(","):
+        key, colon, amount = (each.strip() for each in part.partition(":"))
+        if not colon:
+            raise BadBudget(f"expected FIGURE:RISE[,FIGURE:RISE...] such as lost:0,p99:10%, not {part.strip()!r}")
+        unit_of(key)
+        require_kept(key)
+        percent = _PERCENT.fullmatch(amount)
+        rise = Tolerance(float(percent[1]), is_percent=True) if percent else Tolerance(read_limit(key, amount))
+        tolerances[key.replace("-", "_")] = rise
+    return tolerances
+
+
+def compare(then: Mapping[str, Figures], now: Mapping[str, Figures], tolerances: Mapping[str, Tolerance]) -> Comparison:
+    """Compare the runs that both sessions have."""
+    rows = [row for run in now if run in then for row in _rows(run, then[run], now[run], tolerances)]
+    return Comparison(
+        rows=tuple(rows),
+        only_now=tuple(run for run in now if run not in then),
+        only_then=tuple(run for run in then if run not in now),
+        is_gate=bool(tolerances),
+    )
+
+
+def with_whole_names(
+    then: Mapping[str, Figures], tests: Iterable[str]
+) -> tuple[Mapping[str, Figures], tuple[str, ...]]:
+    """Give the runs of a baseline of format 1 the whole names of these tests.
+
+    Returns also the runs whose short name fits several tests.
+    """
+    meant = defaultdict(list)
+    for test in sorted(set(tests)):
+        meant[name_of_format_1(test)].append(test)
+    named, ambiguous = {}, []
+    for run, figures in then.items():
+        short, _, load = run.rpartition(" ")
+        candidates = meant.get(short, [short])
+        if len(candidates) == 1:
+            named[f"{candidates[0]} {load}"] = figures
+        else:
+            ambiguous.append(run)
+    return named, tuple(ambiguous)
+
+
+def _rows(run: str, then: Figures, now: Figures, tolerances: Mapping[str, Tolerance]) -> Iterable[Row]:
+    keys = dict.fromkeys([*_ALWAYS_LISTED, *tolerances, *(key for key in now if _class_changed(key, then, now))])
+    return [Row(run, key, then.get(key), now.get(key), tolerances.get(key)) for key in keys]
+
+
+def _class_changed(key: str, then: Figures, now: Figures) -> bool:
+    return is_figure(key) and unit_of(key) == "count" and then.get(key) != now.get(key)

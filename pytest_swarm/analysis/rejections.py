@@ -1,0 +1,64 @@
+"""Counts responses that browsers reject as lost, unless they rejected such responses before the change, too. Pure.
+
+The standards leave nothing to chance, so one response is enough, and an asset with a new name needs no history.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import posixpath
+from collections.abc import Sequence
+
+from swarm_loadgen.placeholders import path_without_ids
+from swarm_loadgen.record import ANSWERED, HTTP_ERROR, REJECTED, ClientRecord
+
+_NOTES = 3
+
+
+def with_rejections(records: Sequence[ClientRecord], began: float) -> Sequence[ClientRecord]:
+    """Return the records, with new rejections as losses."""
+    rejected = [each for each in records if _reason(each)]
+    if not rejected:
+        return records
+    before = [each for each in records if each.request_class == ANSWERED and _is_before(each, began)]
+    if not before:
+        return records
+    paths = {path_without_ids(each.path) for each in before}
+    by_path = {(_reason(each), path_without_ids(each.path)) for each in before}
+    by_extension = {(reason, _extension(path)) for reason, path in by_path}
+
+    def is_new(record: ClientRecord) -> bool:
+        path = path_without_ids(record.path)
+        if path in paths:
+            return (_reason(record), path) not in by_path
+        # A build renames its assets, and the server treats the new ones as it treated the old ones.
+        return (_reason(record), _extension(path)) not in by_extension
+
+    lost = {each.request_id: _as_loss(each) for each in rejected if is_new(each)}
+    return [lost.get(each.request_id, each) for each in records] if lost else records
+
+
+def rejection_notes(records: Sequence[ClientRecord], began: float) -> list[str]:
+    """Say what browsers rejected already before the change."""
+    first: dict[str, str] = {}
+    for record in records:
+        if (reason := _reason(record)) and _is_before(record, began):
+            first.setdefault(reason, record.path.partition("?")[0])
+    notes = [f"browsers reject {path} from the start, so this is not counted: it {why}" for why, path in first.items()]
+    return notes[:_NOTES]
+
+
+def _reason(record: ClientRecord) -> str:
+    return record.shape.rejected if record.shape and record.request_class == ANSWERED else ""
+
+
+def _is_before(record: ClientRecord, began: float) -> bool:
+    return record.finished < began or bool(record.is_baseline)
+
+
+def _extension(path: str) -> str:
+    return posixpath.splitext(path.partition("?")[0])[1]
+
+
+def _as_loss(record: ClientRecord) -> ClientRecord:
+    return dataclasses.replace(record, request_class=HTTP_ERROR, error=REJECTED, detail=f"it {_reason(record)}")

@@ -1,0 +1,1 @@
+"""The command `swarm-rollout`: `watch`, `check`, `advise`, `cluster` and `clean`."""

@@ -1,0 +1,168 @@
+"""`swarm-rollout clean`: give back the disk space that this package has taken, wherever nothing uses it."""
+
+from __future__ import annotations
+
+import argparse
+import dataclasses
+import shutil
+import sys
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pytest_swarm.cluster import cleanup
+from pytest_swarm.host.entry_point import with_engine
+from pytest_swarm.host.folders import cache_path
+from pytest_swarm.host.ownership import LABEL, PREFIX, OwnerState
+from pytest_swarm.images.unpacked import VOLUME_KIND
+from pytest_swarm.runtime.progress import Progress
+
+if TYPE_CHECKING:
+    import docker
+
+DESCRIPTION = (
+    "Remove what this package keeps on this machine and nothing uses: what crashed runs left behind, its images, and "
+    "its cache. The next run makes the images and the cache again, which takes a minute or two."
+)
+_REPOSITORIES = "swarm-rollout-"
+_KEPT = ("build.lock", "set-up.lock", "environment-", PREFIX)
+"""How the names begin of what stays: locks, the dependencies of this project's clones, and the folders of runs, which
+have owners. Without the locks, two builds that wait for one could run at once."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Image:
+    """An image of the engine. `size` includes what it shares with the images that it is built on."""
+
+    id: str
+    tags: tuple[str, ...]
+    layers: tuple[str, ...]
+    size: int
+    is_ours: bool
+    is_used: bool = False
+    """Some container was made from it."""
+
+    @property
+    def name(self) -> str:
+        """What people know it by."""
+        return ", ".join(self.tags) or self.id.removeprefix("sha256:")[:12]
+
+    def is_below(self, other: Image) -> bool:
+        """Whether the other one is built on it, or is the same but for its settings."""
+        return self.layers == other.layers[: len(self.layers)]
+
+
+def add_clean_command(areas: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    """Declare it."""
+    clean = areas.add_parser("clean", help="give back the disk space that nothing uses", description=DESCRIPTION)
+    clean.add_argument("-a", "--all", action="store_true", help="the clusters of `cluster create` too")
+    clean.add_argument("--dry-run", action="store_true", help="only say what would be removed")
+    clean.set_defaults(run=_clean, runs=[])
+
+
+def removable(images: Sequence[Image]) -> list[tuple[Image, int]]:
+    """Our images that nothing needs, those first that are built on others, each with the bytes that it gives back."""
+    needed = [image for image in images if image.is_used or not image.is_ours]
+    staying = [image for image in images if any(image.is_below(other) for other in needed)]
+    going = sorted(
+        (image for image in images if image not in staying), key=lambda image: len(image.layers), reverse=True
+    )
+    return [(image, image.size - _shared(image, [*staying, *going[place:]])) for place, image in enumerate(going, 1)]
+
+
+def _shared(image: Image, others: Iterable[Image]) -> int:
+    return max((other.size for other in others if other.is_below(image)), default=0)
+
+
+@with_engine
+def _clean(host: docker.DockerClient, options: argparse.Namespace, progress: Progress) -> int:
+    status = cleanup.prune(host, options)
+    users = [each.owner for each in cleanup.find_remains(host) if each.life is OwnerState.ALIVE or each.is_in_use]
+    if users:
+        # It may be about to load an image, or to read a file of the cache.
+        sys.stderr.write(f"the images and the cache are left: process {users[0].process_id} uses them\n")
+        return status
+    found = [
+        *(
+            (f"image {image.name}", size, partial(_remove_image, host, image))
+            for image, size in removable(_images(host))
+        ),
+        *((f"volume {name}", size, partial(host.api.remove_volume, name)) for name, size in _volumes(host)),
+        *((str(path), _size(path), partial(_remove_path, path)) for path in _cached()),
+    ]
+    freed = 0
+    for name, size, remove in found:
+        progress(f"removing {name}")
+        if options.dry_run or _is_removed(name, remove):
+            progress.clear()
+            sys.stdout.write(f"{name}: {_readable(size)}\n")
+            freed += size
+    verb = "would be" if options.dry_run else "were"
+    sys.stdout.write(f"{_readable(freed)} of images and cache {verb} removed\n")
+    return status
+
+
+def _images(host: docker.DockerClient) -> list[Image]:
+    used = {container["ImageID"] for container in host.api.containers(all=True)}
+    images = []
+    for listed in host.api.images():
+        details: dict[str, Any] = host.api.inspect_image(listed["Id"])
+        tags = tuple(details.get("RepoTags") or ())
+        layers = tuple((details.get("RootFS") or {}).get("Layers") or ())
+        # An image that somebody has built on ours has our label too, but a name of its own.
+        is_ours = LABEL in (listed.get("Labels") or {}) and all(tag.startswith(_REPOSITORIES) for tag in tags)
+        images.append(Image(listed["Id"], tags, layers, details["Size"], is_ours, listed["Id"] in used))
+    return images
+
+
+def _is_removed(name: str, remove: Callable[[], object]) -> bool:
+    """Remove it; what the engine or the system keeps is named."""
+    from docker.errors import APIError
+
+    try:
+        remove()
+    except APIError as error:
+        sys.stderr.write(f"{name} is left: {error.explanation}\n")
+    except OSError as error:
+        sys.stderr.write(f"{name} is left: {error.strerror}\n")
+    else:
+        return True
+    return False
+
+
+def _remove_image(host: docker.DockerClient, image: Image) -> None:
+    for name in image.tags or (image.id,):
+        host.api.remove_image(name)
+
+
+def _volumes(host: docker.DockerClient) -> list[tuple[str, int]]:
+    """The names and sizes of the volumes with unpacked images."""
+    volumes = host.api.df()["Volumes"] or []
+    ours = [volume for volume in volumes if (volume.get("Labels") or {}).get(LABEL) == VOLUME_KIND]
+    return [(str(volume["Name"]), int((volume.get("UsageData") or {}).get("Size", 0))) for volume in ours]
+
+
+def _cached() -> list[Path]:
+    """What lies in the cache and can be made again by the next run."""
+    folder = cache_path()
+    if not folder.is_dir():
+        return []
+    return sorted(path for path in folder.iterdir() if not path.name.startswith(_KEPT))
+
+
+def _remove_path(path: Path) -> None:
+    if path.is_dir() and not path.is_symlink():
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)
+
+
+def _size(path: Path) -> int:
+    files = [path, *path.rglob("*")] if path.is_dir() else [path]
+    return sum(file.lstat().st_blocks * 512 for file in files)
+
+
+def _readable(size: int) -> str:
+    """A number of bytes as the docker command writes it, in steps of a thousand."""
+    return f"{size / 1e9:.2f} GB" if size >= 1e9 else f"{size / 1e6:.1f} MB"

@@ -1,0 +1,53 @@
+"""The output of `watch`. A failure to write it must not end a deploy or cost a report."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from collections.abc import Iterable
+from typing import TextIO
+
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.runtime.signals import discard_output
+from swarm_loadgen.masking import printable
+
+
+class Console:
+    """Results go to standard output, all else to standard error. A quiet console holds notes back."""
+
+    def __init__(self, progress: Progress, *, is_quiet: bool = False) -> None:
+        self.progress = Progress(None) if is_quiet else progress
+        self.is_quiet = is_quiet
+        self._held: list[str] = []
+
+    def note(self, line: str) -> None:
+        """Write a line that matters only if the run fails."""
+        if self.is_quiet:
+            self._held.append(line)
+        else:
+            self.alert(line)
+
+    def alert(self, line: str) -> None:
+        """Write a line at once, even if the console is quiet."""
+        self._write(sys.stderr, line)
+
+    def result(self, lines: Iterable[str]) -> None:
+        """Write each line as soon as it is there."""
+        for line in lines:
+            self._write(sys.stdout, line)
+
+    def stop_being_quiet(self) -> None:
+        """Write the notes that were held back."""
+        held, self._held, self.is_quiet = self._held, [], False
+        for line in held:
+            self.alert(line)
+
+    def _write(self, stream: TextIO, line: str) -> None:
+        self.progress.clear()
+        encoding = stream.encoding or "utf-8"
+        try:
+            stream.write(printable(line).encode(encoding, "backslashreplace").decode(encoding) + "\n")
+            stream.flush()
+        except OSError:
+            with contextlib.suppress(OSError):
+                discard_output(stream.fileno())

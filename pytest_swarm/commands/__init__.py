@@ -1,1 +1,0 @@
-"""The commands of `swarm-rollout`, one file for each area."""

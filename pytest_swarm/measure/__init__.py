@@ -1,0 +1,1 @@
+"""The measurement core: applies a change to a target under load, and returns a result."""

@@ -1,0 +1,202 @@
+"""Runs a deploy or undo command, forwards signals to it, and ends it together with its steps."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import math
+import os
+import re
+import secrets
+import shutil
+import signal
+import subprocess
+import time
+from collections.abc import Iterable, Sequence
+
+import psutil
+
+from swarm_loadgen.placeholders import without_secrets
+
+NOT_FOUND, NOT_EXECUTABLE = 127, 126
+"""As a shell has them."""
+GRACE_SECONDS = 10.0
+"""How long a command has to clean up, from SIGINT to SIGTERM and from SIGTERM to SIGKILL."""
+_MARKER = "SWARM_ROLLOUT_COMMAND"
+"""This environment variable identifies the steps of a script that has exited."""
+_ASSIGNMENT = re.compile(r"\w+=")
+_SUBCOMMAND = re.compile(r"[a-z]{2,12}")
+_SCRIPT = re.compile(r"\./[\w./-]+|[\w./-]+\.(?:sh|bash|py|rb|js|ts|yml|yaml)")
+_WORDS_LENGTH = 60
+_ROUNDS = 3
+_SIGNALLED = 128
+_PAUSE_SECONDS = 0.05
+
+
+class CannotRun(Exception):
+    """There is no such command; the message is one line, `status` what a shell would end with."""
+
+    def __init__(self, message: str, status: int) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+def require_command(words: Sequence[str]) -> None:
+    """Raise CannotRun if there is no such command: nobody is asked anything for it."""
+    name = words[0]
+    if shutil.which(name) is not None:
+        return
+    if "/" in name and os.path.isfile(name):
+        raise CannotRun(f"{name}: permission denied; chmod +x {name}", NOT_EXECUTABLE)
+    # Whatever follows a space or an equals sign may be a secret.
+    if _ASSIGNMENT.match(name):
+        raise CannotRun(f"{name.partition('=')[0]}=...: command not found; put env before the variable", NOT_FOUND)
+    if len(name.split()) > 1:
+        advice = "leave out the quotes, or put sh -c before them"
+        raise CannotRun(f"'{name.split()[0]} ...': command not found; {advice}", NOT_FOUND)
+    raise CannotRun(f"{name}: command not found", NOT_FOUND)
+
+
+def shown(command: Sequence[str]) -> str:
+    """Name a command by its program and its subcommand or script: any other argument may be a secret."""
+    program, *rest = [word for word in command if not _ASSIGNMENT.match(word)] or ["the command"]
+    second = rest[0] if rest and not _SCRIPT.fullmatch(program) and rest[0] not in os.environ.values() else ""
+    is_named = _SUBCOMMAND.fullmatch(second) or _SCRIPT.fullmatch(second)
+    return without_secrets(f"{program} {second}" if is_named else program)[:_WORDS_LENGTH]
+
+
+def has_terminal() -> bool:
+    """Whether this process has a controlling terminal."""
+    return _foreground_group() is not None
+
+
+def gets_ctrl_c() -> bool:
+    """Whether Ctrl-C reaches this process, and so the commands that it runs."""
+    return _foreground_group() == os.getpgrp()
+
+
+def _foreground_group() -> int | None:
+    with contextlib.suppress(OSError), open("/dev/tty", "rb", buffering=0) as terminal:
+        return os.tcgetpgrp(terminal.fileno())
+    return None
+
+
+class RunningCommand:
+    """A command that has been started. Raises CannotRun.
+
+    On a terminal it shares our process group, so that it can prompt for a password. Elsewhere it has a group of its
+    own and gets each signal exactly once, from us: some programs skip their cleanup on a second SIGINT.
+    """
+
+    def __init__(self, words: Sequence[str]) -> None:
+        self._marker = secrets.token_hex(8)
+        self._has_own_group = not has_terminal()
+        try:
+            self._process = self._start(list(words))
+        except FileNotFoundError:
+            raise CannotRun(f"{words[0]}: command not found", NOT_FOUND) from None
+        except OSError as error:
+            raise CannotRun(f"{words[0]}: {error.strerror}", NOT_EXECUTABLE) from None
+        self._terminate_at = self._kill_at = math.inf
+        self._terminated: list[psutil.Process] = []
+
+    @property
+    def status(self) -> int | None:
+        """The exit status as a shell reports it; None while the command runs."""
+        returned = self._process.poll()
+        return None if returned is None else _status(returned)
+
+    def interrupt(self) -> None:
+        """Deliver SIGINT as a terminal does, unless the terminal has; SIGTERM follows after the grace period."""
+        if self.status is None:
+            self._terminate_at = min(self._terminate_at, time.monotonic() + GRACE_SECONDS)
+            if self._has_own_group or not gets_ctrl_c():
+                _send(self._members(), signal.SIGINT)
+
+    def terminate(self) -> None:
+        """Send SIGTERM to the command and its steps, once; SIGKILL follows after the grace period."""
+        if self._kill_at == math.inf:
+            self._kill_at = time.monotonic() + GRACE_SECONDS
+            self._terminated = self._members()
+            _send(self._terminated, signal.SIGTERM)
+
+    def end(self) -> bool:
+        """Terminate the command and its steps, also those that start meanwhile; return whether all have ended."""
+        for _ in range(_ROUNDS):
+            self.terminate()
+            self.wait(math.inf)
+            if self.status is None or not any(map(_runs, self._members())):
+                break
+            self._kill_at = math.inf
+        return self.status is not None and not any(map(_runs, self._members()))
+
+    def wait(self, seconds: float) -> bool:
+        """Wait at most so long, and return whether the command and the steps that were terminated have ended."""
+        limit = time.monotonic() + seconds
+        while self.status is None or any(map(_runs, self._terminated)):
+            now = time.monotonic()
+            if now >= self._kill_at:
+                _send([*self._terminated, *self._members()], signal.SIGKILL)
+                # A process of another user cannot be killed, and is not waited for.
+                self._terminated = []
+                if now >= self._kill_at + GRACE_SECONDS:
+                    break
+            elif now >= self._terminate_at:
+                self.terminate()
+            if now >= limit:
+                return False
+            time.sleep(_PAUSE_SECONDS)
+        return True
+
+    def _start(self, words: list[str]) -> subprocess.Popen[bytes]:
+        environment = {**os.environ, _MARKER: self._marker}
+        group = 0 if self._has_own_group else None
+        try:
+            return subprocess.Popen(words, env=environment, process_group=group)
+        except OSError as error:
+            if error.errno != errno.ENOEXEC:
+                raise
+            # A script without a #! line. Shells run it, too.
+            script = ["/bin/sh", shutil.which(words[0]) or words[0], *words[1:]]
+            return subprocess.Popen(script, env=environment, process_group=group)
+
+    def _members(self) -> list[psutil.Process]:
+        """The command first, then its steps. A process in a session of its own is a service, and is left alone."""
+        tree: list[psutil.Process] = []
+        if self.status is None:
+            with contextlib.suppress(psutil.Error):
+                root = psutil.Process(self._process.pid)
+                tree = [root, *filter(_is_in_our_session, root.children(recursive=True))]
+        orphans = filter(self._was_started_by_it, filter(_is_in_our_session, psutil.process_iter()))
+        return list(dict.fromkeys([*tree, *orphans]))
+
+    def _was_started_by_it(self, process: psutil.Process) -> bool:
+        with contextlib.suppress(psutil.Error, OSError):
+            is_in_its_group = self._has_own_group and os.getpgid(process.pid) == self._process.pid
+            return is_in_its_group or process.environ().get(_MARKER) == self._marker
+        return False
+
+
+def _is_in_our_session(process: psutil.Process) -> bool:
+    try:
+        return os.getsid(process.pid) == os.getsid(0)
+    except OSError:
+        return False
+
+
+def _runs(process: psutil.Process) -> bool:
+    """A container may have no init process that reaps zombies."""
+    try:
+        return bool(process.is_running() and process.status() != psutil.STATUS_ZOMBIE)
+    except psutil.Error:
+        return False
+
+
+def _send(processes: Iterable[psutil.Process], number: signal.Signals) -> None:
+    for each in processes:
+        with contextlib.suppress(psutil.Error):
+            each.send_signal(number)
+
+
+def _status(returned: int) -> int:
+    return returned if returned >= 0 else _SIGNALLED - returned

@@ -1,1 +1,0 @@
-"""Watches what a cluster's name servers answer over time."""

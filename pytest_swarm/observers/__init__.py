@@ -1,0 +1,1 @@
+"""Collects server-side evidence during a measurement: logs, connections and container events."""

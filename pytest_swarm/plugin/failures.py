@@ -1,0 +1,39 @@
+"""Archives the cluster of a failed test, before anything cleans it up."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_swarm.session.session import Session
+
+SECTION = "swarm: the cluster when it failed"
+
+
+def note(session: Session, item: pytest.Item, report: pytest.TestReport) -> None:
+    """Remember that a test failed, and archive its cluster if it had one: once a test, `ARCHIVES_MAX` times a session.
+
+    An error in here does not add to the test's own failure. The report mentions it instead.
+    """
+    session.any_failed = True
+    cluster = getattr(item, "funcargs", {}).get("swarm")
+    if cluster is None:
+        return
+    from pytest_swarm.providers.local import Cluster
+    from pytest_swarm.report import failure_archive
+
+    test = item.nodeid
+    if not isinstance(cluster, Cluster) or test in {archive.test for archive in session.failure_archives}:
+        return
+    if len(session.failure_archives) >= failure_archive.ARCHIVES_MAX:
+        session.failures_not_archived.append(f"{test}: {failure_archive.ARCHIVES_MAX} failures are archived already")
+        return
+    session.progress("archiving the failure")
+    try:
+        archive = failure_archive.take(cluster, test, session.failures_directory)
+    except Exception as error:  # noqa: BLE001 - the test's own failure is what counts
+        session.failures_not_archived.append(f"{test}: {error}")
+    else:
+        session.failure_archives.append(archive)
+        report.sections.append((SECTION, f"{archive.path}\n{archive.digest}\n"))
+    finally:
+        session.progress.clear()

@@ -1,0 +1,1 @@
+"""The swarms that tests get: a local cluster in containers, or an existing swarm."""

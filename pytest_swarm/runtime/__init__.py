@@ -1,0 +1,1 @@
+"""Errors, messages, waits, signals and progress output: what every other part uses."""

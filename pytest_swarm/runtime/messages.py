@@ -1,0 +1,70 @@
+"""Messages that name settings, which each front end spells differently. Pure.
+
+A template has ordinary format fields for its parameters, and two for settings:
+
+    field                  in a test        on the command line
+    {name.path}            path             --path
+    {use.path}             path=            --path
+    {use.expect:{status}}  expect=404       --expect 404
+
+Text from users and servers goes into parameters, which are never interpreted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+
+class Dialect:
+    """How a front end spells settings. This one uses the keywords of `load()`."""
+
+    def name(self, setting: str) -> str:
+        """Return the setting as the subject or object of a sentence."""
+        return setting
+
+    def use(self, setting: str, value: str) -> str:
+        """Return what the user types to set it; `value` is a Python literal, or empty."""
+        return f"{setting}={value}"
+
+
+KEYWORDS = Dialect()
+
+
+class Message:
+    """A template and its parameters. A parameter may be another Message."""
+
+    def __init__(self, template: str, /, **params: object) -> None:
+        self.template = template
+        self.params = params
+
+    @classmethod
+    def join(cls, separator: str, parts: Iterable[object]) -> Message:
+        """Join messages and plain texts, as `str.join` does."""
+        params = {f"part{index}": part for index, part in enumerate(parts)}
+        return Message(separator.join(f"{{{key}}}" for key in params), **params)
+
+    def render(self, dialect: Dialect = KEYWORDS) -> str:
+        """Return the text as one front end shows it."""
+        params = {key: each.render(dialect) if isinstance(each, Message) else each for key, each in self.params.items()}
+        names = _Field(lambda setting, _: dialect.name(setting))
+        return self.template.format_map({**params, "name": names, "use": _Field(dialect.use)})
+
+    def __str__(self) -> str:
+        return self.render()
+
+    def __repr__(self) -> str:
+        return f"Message({self.render()!r})"
+
+
+class _Field:
+    """The value of `name` and `use` in a template: the attribute is the setting, and the format spec its value."""
+
+    def __init__(self, spell: Callable[[str, str], str], setting: str = "") -> None:
+        self._spell = spell
+        self._setting = setting
+
+    def __getattr__(self, setting: str) -> _Field:
+        return _Field(self._spell, setting)
+
+    def __format__(self, value: str) -> str:
+        return self._spell(self._setting, value)

@@ -1,0 +1,60 @@
+"""Keeps baselines as files: `.swarm/NAME.json` has the figures of each valid run of a session."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from pytest_swarm.analysis.baseline import Figures
+from pytest_swarm.host.writable import write_atomically
+
+# Raise it whenever a reader of the old form would misread the new one.
+FORMAT = 2
+"""In it, a run has the whole node id of its test."""
+SHORT_NAMES_FORMAT = 1
+"""In it, a run has the id without folders, so that several tests may have the same name."""
+
+
+class BadBaseline(Exception):
+    """There is no baseline of this name, or its file cannot be used. The message is one line and says what to do."""
+
+
+def save(storage: Path, name: str, engines: Sequence[str], runs: Mapping[str, Figures]) -> Path:
+    """Write a baseline and return its path. An earlier one of the same name is replaced."""
+    storage.mkdir(parents=True, exist_ok=True)
+    path = storage / f"{name}.json"
+    content: dict[str, Any] = {"format": FORMAT, "created": time.time(), "engines": list(engines), "runs": dict(runs)}
+    write_atomically(path, json.dumps(content, indent=2) + "\n")
+    return path
+
+
+def load(storage: Path, name: str) -> Mapping[str, Figures]:
+    """Read the runs of a baseline. Raises BadBaseline."""
+    return read(storage, name)[0]
+
+
+def read(storage: Path, name: str) -> tuple[Mapping[str, Figures], int]:
+    """Read the runs of a baseline, and its format. Raises BadBaseline."""
+    path = storage / f"{name}.json"
+    try:
+        # From bytes, json detects UTF-16 and a byte order mark, which editors on Windows write.
+        content = json.loads(path.read_bytes())
+    except FileNotFoundError:
+        there = ", ".join(sorted(each.stem for each in storage.glob("*.json"))) or "none"
+        raise BadBaseline(f"there is no {path}; there are: {there}; save one with --swarm-save={name}") from None
+    except (OSError, ValueError) as error:
+        raise BadBaseline(f"{path} cannot be read: {error}") from None
+    known = isinstance(content, dict) and content.get("format") in (SHORT_NAMES_FORMAT, FORMAT)
+    if not known or not _are_runs(content.get("runs")):
+        raise BadBaseline(f"{path} is no baseline of this version: save it again with --swarm-save={name}")
+    return content["runs"], content["format"]
+
+
+def _are_runs(runs: Any) -> bool:
+    return isinstance(runs, dict) and all(
+        isinstance(figures, dict) and all(value is None or isinstance(value, int | float) for value in figures.values())
+        for figures in runs.values()
+    )

@@ -1,1 +1,0 @@
-"""How slow steps behave: they wait with a deadline, say what they do, can be interrupted, and are undone as a whole."""

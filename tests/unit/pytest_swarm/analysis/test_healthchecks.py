@@ -1,0 +1,101 @@
+"""Each advised healthcheck, run with the program itself: it passes while the service answers, and only then."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+import ssl
+import subprocess
+import threading
+from collections.abc import Iterator, Sequence
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+import pytest
+import yaml
+
+from orchestrator.model.node import NodeRole
+from pytest_swarm.analysis.healthchecks import checks_of, lines_of, untried_check
+from tests.unit.manager.port import self_signed
+
+COUNT = len(list(checks_of(80, "/")))
+
+
+@pytest.fixture(scope="module")
+def secure(tmp_path_factory: pytest.TempPathFactory) -> ssl.SSLContext:
+    """For a certificate that nobody knows."""
+    own, path = self_signed("shop", NodeRole.WORKER), tmp_path_factory.mktemp("certificate") / "shop.pem"
+    path.write_text(own.key_pem + own.certificate_pem)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(path)
+    return context
+
+
+@contextlib.contextmanager
+def server(status: int, secure: ssl.SSLContext | None) -> Iterator[int]:
+    """Answers everything with this status. Returns its port."""
+
+    class Shop(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(status)
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+
+        def log_message(self, *_: object) -> None:
+            """Not in the test's output."""
+
+    with HTTPServer(("127.0.0.1", 0), Shop) as shop:
+        if secure:
+            shop.socket = secure.wrap_socket(shop.socket, server_side=True)
+        thread = threading.Thread(target=shop.serve_forever, kwargs={"poll_interval": 0.01})
+        thread.start()
+        try:
+            yield shop.server_port
+        finally:
+            shop.shutdown()
+            thread.join()
+
+
+def passes(check: Sequence[str]) -> bool:
+    return subprocess.run(check, capture_output=True, timeout=30, check=False).returncode == 0
+
+
+@pytest.mark.parametrize("index", range(COUNT))
+def test_a_check_passes_only_while_the_service_answers(index: int, secure: ssl.SSLContext) -> None:
+    words = " ".join(list(checks_of(80, "/"))[index])
+    context = secure if "https://" in words else None
+    with server(200, context) as port:
+        check = list(checks_of(port, "/"))[index]
+        if shutil.which(check[0]) is None:
+            pytest.skip(f"this machine has no {check[0]}")
+        assert passes(check)
+    assert not passes(check)
+
+    with server(503, context) as port:
+        check = list(checks_of(port, "/"))[index]
+        assert passes(check) is ("://" not in words)
+
+
+def test_no_check_leaves_the_address_to_the_program() -> None:
+    """For `localhost`, BusyBox's wget asks only `::1`, where a server on 0.0.0.0 does not listen."""
+    for check in [*checks_of(80, "/"), untried_check(80, speaks_http=True), untried_check(9000, speaks_http=False)]:
+        assert "127.0.0.1" in " ".join(check)
+        assert "localhost" not in " ".join(check)
+
+
+def test_what_clients_ask_for_comes_first() -> None:
+    first, *_ = checks_of(80, "/ready/~1?verbose")
+
+    assert first == ("curl", "-f", "http://127.0.0.1:80/ready/~1")
+
+
+def test_a_path_that_would_need_quotes_is_left_out() -> None:
+    assert not any("it's" in " ".join(check) for check in checks_of(80, "/it's"))
+
+
+def test_a_compose_file_has_the_same_command() -> None:
+    """It takes one dollar for a variable."""
+    for check in [*checks_of(80, "/ready"), ("sh", "-c", 'test "$HOME"')]:
+        test = yaml.safe_load(lines_of(check))["healthcheck"]["test"]
+
+        assert [word.replace("$$", "$") for word in test] == ["CMD", *check]
+        assert "$" not in " ".join(test).replace("$$", "")

@@ -1,0 +1,175 @@
+"""A run that lost nothing because nothing happened to the service says so, wherever its verdict stands."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_swarm.analysis.guards import verdict
+from pytest_swarm.analysis.ledger import ClientRecord, ServerEvent, balance
+from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
+from pytest_swarm.analysis.reachability import Arrivals, Route, doubt_about, gaps, is_reached
+from pytest_swarm.observers.proxy_traffic import ArrivalCounter, packets_in
+from pytest_swarm.report.github import step_summary
+from pytest_swarm.report.junit import properties_of
+from pytest_swarm.report.page import Chapter
+from pytest_swarm.report.summary import summarize, summarize_run
+from pytest_swarm.report.terminal import run_table
+from tests.unit.pytest_swarm.books import finished, record
+from tests.unit.pytest_swarm.rollouts import books, load_run, session_of
+
+UPDATE = Operation("update", 2.0, 8.0, (Replacement("slot 1", 3.0, 5.0),), ("api:1", "api:2"))
+SAME_AGAIN = Operation("update", 2.0, 2.1)
+NAMELESS = [record(n, at=float(n), version=None) for n in range(10)]
+TOO_FEW, ENOUGH = Arrivals(requests=100, packets=3), Arrivals(requests=100, packets=400)
+UNREACHED = "no request reached api; use path=, or url= if the proxy goes by the name"
+
+
+def found(
+    way: Route,
+    operation: Operation = UPDATE,
+    records: Sequence[ClientRecord] = NAMELESS,
+    log: Sequence[ServerEvent] = (),
+) -> list[str]:
+    ledger = balance(records, log, split_into_phases(0.0, 12.0, [operation]), len(records))
+    return gaps(ledger, [operation], way)
+
+
+def test_an_update_that_replaced_no_task_proves_nothing() -> None:
+    assert found(Route("api"), SAME_AGAIN) == ["the update replaced no task: this image ran already"]
+    assert found(Route("api")) == []
+    assert found(Route("api"), Operation("scale 3 to 3", 2.0, 2.1)) == []
+
+
+@pytest.mark.parametrize(
+    ("way", "expected"),
+    [
+        (Route("api", is_proxied=True, arrivals=TOO_FEW), [UNREACHED]),
+        (
+            Route("api", is_proxied=True, arrivals=TOO_FEW, is_own_file=True),
+            ["no request reached api; let the locustfile ask for what it serves"],
+        ),
+        (Route("api", is_proxied=True, arrivals=ENOUGH), []),
+        (Route("api", is_proxied=True), []),
+        (Route("api", arrivals=TOO_FEW), []),
+    ],
+    ids=["a proxy answers itself", "so it does to a Locust file", "it asks", "nobody knows", "there is no proxy"],
+)
+def test_a_service_that_nobody_asked_proves_nothing(way: Route, expected: list[str]) -> None:
+    assert found(way) == expected
+
+
+@pytest.mark.parametrize(
+    ("records", "log"),
+    [
+        (NAMELESS, [finished(1)]),
+        ([record(1, version="1"), record(2, version="2")], []),
+        (
+            [record(1, version=None), ClientRecord("run-2", "n1:80", 1.0, 0.0, request_class="http-error", status=502)],
+            [],
+        ),
+    ],
+    ids=["by its log", "by its versions", "by its proxy's complaints"],
+)
+def test_a_service_that_was_reached_shows_it(records: Sequence[ClientRecord], log: Sequence[ServerEvent]) -> None:
+    assert found(Route("api", is_proxied=True, arrivals=TOO_FEW), records=records, log=log) == []
+
+
+def test_what_nothing_tells_is_not_known() -> None:
+    ledger = balance(NAMELESS, [], split_into_phases(0.0, 12.0, [UPDATE]), len(NAMELESS))
+
+    assert is_reached(ledger, Route("api", is_proxied=True)) is None
+    assert is_reached(ledger, Route("api", is_proxied=True, arrivals=TOO_FEW)) is False
+    assert is_reached(ledger, Route("api", is_proxied=True, arrivals=ENOUGH)) is True
+    assert is_reached(ledger, Route("api")) is True
+
+
+@pytest.mark.parametrize(
+    ("clings", "gap", "doubt"),
+    [
+        (True, "the proxy keeps sending to tasks of api that have ended", ""),
+        (None, "", "whether edge still sends to tasks of api that have ended is not known"),
+        (False, "", ""),
+    ],
+)
+def test_what_a_proxy_would_lose_later_is_no_zero(clings: bool | None, gap: str, doubt: str) -> None:
+    """What it has lost already says enough."""
+    way = Route("api", is_proxied=True, arrivals=ENOUGH, clings=clings)
+    ledger = balance(NAMELESS, [], split_into_phases(0.0, 12.0, [UPDATE]), len(NAMELESS))
+    records = [*NAMELESS, record(11, "reset")]
+    with_loss = balance(records, [], split_into_phases(0.0, 12.0, [UPDATE]), len(records))
+
+    assert "; ".join(found(way)).startswith(gap)
+    assert bool(found(way)) is bool(gap)
+    assert doubt_about(ledger, way, "edge") == doubt
+    assert found(way, records=records) == []
+    assert doubt_about(with_loss, way, "edge") == ""
+
+
+def test_losses_that_only_this_kernel_makes_prove_nothing() -> None:
+    way = Route("api", is_proxied=True, has_lost_its_address=True)
+    records = [*NAMELESS, record(11, "reset")]
+
+    (sentence,) = found(way, records=records)
+
+    assert sentence.startswith("this kernel has no IPVS, so api has no fixed address here")
+    assert found(way) == []
+
+
+def test_every_report_says_that_a_run_is_unproven() -> None:
+    ledger, update = books(30)
+    run: Any = load_run(ledger, [update])
+    run.gaps = [UNREACHED]
+    summary = summarize_run(run)
+    line = f"unproven: {UNREACHED} (0 of 30 lost)"
+
+    assert verdict(ledger, [], run.gaps) == summary.verdict == line
+    assert summary.gaps == [UNREACHED]
+    assert dict(properties_of([run]))["swarm.load1.verdict"] == line
+    assert dict(properties_of([run]))["swarm.load1.proves"] == "no"
+    assert "⚠️" in step_summary([summary], None)
+    assert line in step_summary([summary], None)
+    assert not Chapter(summary, drawing=Any).is_good  # type: ignore[arg-type]
+    assert run_table(summarize(session_of(run))).endswith("unproven")
+
+
+NET_DEV = """Inter-|   Receive                          |  Transmit
+ face |bytes    packets errs drop fifo frame |bytes    packets errs drop fifo colls
+    lo:  900      90    0    0    0     0         900      90    0    0    0     0
+  eth0: {bytes}  {packets}    0    0    0     0        1476      18    0    0    0     0
+  eth1: 1000      5    0    0    0     0        1476      18    0    0    0     0
+"""
+
+
+def test_packets_from_outside_are_counted() -> None:
+    assert packets_in(NET_DEV.format(bytes=7000, packets=37)) == 42
+
+
+def test_what_comes_in_is_counted_while_the_load_ends() -> None:
+    packets = iter([10, 17])
+    task = {"ID": "a", "DesiredState": "running", "Status": {"State": "running", "ContainerStatus": {"PID": 7}}}
+    asked: list[list[str]] = []
+
+    def read_command(command: list[str]) -> str:
+        asked.append(command)
+        return NET_DEV.format(bytes=0, packets=next(packets))
+
+    cluster: Any = SimpleNamespace(network="net", node_of=lambda task: SimpleNamespace(read_command=read_command))
+    service: Any = SimpleNamespace(tasks=lambda: [task, {**task, "ID": "b", "DesiredState": "shutdown"}])
+    counter = ArrivalCounter(cluster, service)
+    counter.start()
+    during = counter._began + 1e-6
+
+    assert counter.finish([record(1, at=during), record(2, at=0.0), record(3, "unsent", at=during)]) == Arrivals(1, 7)
+    assert asked == [["cat", "/proc/7/net/dev"]] * 2
+
+
+def test_on_somebody_s_swarm_nothing_is_counted() -> None:
+    cluster: Any = SimpleNamespace(network=None)
+    counter = ArrivalCounter(cluster, cluster)
+    counter.start()
+
+    assert counter.finish([]) is None

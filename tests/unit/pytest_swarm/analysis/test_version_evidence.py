@@ -1,0 +1,114 @@
+"""What counts as a change behind an address, and what only varies by itself."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+
+import pytest
+
+from pytest_swarm.analysis.version_evidence import ResponseHistory, have_all_reconnected
+from swarm_loadgen.record import ANSWERED, ClientRecord
+
+BEGAN = 5.0
+
+
+def answers(version: Callable[[float], str], rate: int = 40, seconds: int = 11) -> list[ClientRecord]:
+    """Answers whose header X-Version and whose text say something at each moment."""
+    found = []
+    for number in range(rate * seconds):
+        due = number / rate
+        said = version(due)
+        found.append(
+            ClientRecord(
+                f"w-{number}", "", due, due, request_class=ANSWERED, finished=due, version=said, imprint=f"0.{said}.."
+            )
+        )
+    return found
+
+
+def new_after(moment: float) -> Callable[[float], str]:
+    return lambda due: "2" if due > moment else "1"
+
+
+@pytest.mark.parametrize("rate", [1, 2, 20, 250])
+def test_a_new_version_is_seen_at_any_rate(rate: int) -> None:
+    records = answers(new_after(6.5), rate)
+    seen = ResponseHistory(records, BEGAN)
+    assert seen.have_changed()
+    assert seen.say_something_else()
+    assert not seen.are_mixed(6.0)
+
+
+def test_so_is_one_of_three_servers_until_the_others_follow() -> None:
+    turns = iter(range(10_000))
+    records = answers(lambda due: "2" if next(turns) % 3 == 0 and due > 6 else "1")
+    seen = ResponseHistory(records, BEGAN)
+    assert seen.have_changed()
+    assert seen.are_mixed(5.1)
+
+
+@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize(
+    "vary",
+    [
+        lambda chance, due: "1",
+        lambda chance, due: str(chance.random()),
+        lambda chance, due: chance.choice("abc"),
+        lambda chance, due: "rare" if chance.random() < 0.005 else "usual",
+        lambda chance, due: str(chance.random()) if chance.random() < 0.01 else "usual",
+        lambda chance, due: str(int(due)),
+        lambda chance, due: str(int(due / 2)),
+    ],
+    ids=["nothing", "tokens", "servers", "rare", "rare-and-unique", "clock", "news"],
+)
+def test_what_varies_by_itself_is_no_change(vary: Callable[[random.Random, float], str], seed: int) -> None:
+    chance = random.Random(seed)
+    assert not ResponseHistory(answers(lambda due: vary(chance, due)), BEGAN).have_changed()
+
+
+def kept(ends: Callable[[int, float, int], bool]) -> list[ClientRecord]:
+    """Four clients take turns; `ends` says when the server closes the connection of one, by its age and requests."""
+    opened = [0.2 * client for client in range(4)]
+    serial, served, found = [1] * 4, [0] * 4, []
+    for number in range(600):
+        client, due = number % 4, 1 + number / 60
+        if served[client] and ends(served[client], due - opened[client], number):
+            serial[client], served[client], opened[client] = serial[client] + 1, 0, due
+        served[client] += 1
+        record = ClientRecord(f"w-{number}", "", due, due, request_class=ANSWERED, finished=due)
+        record.connection, record.nth_on_connection = f"u{client}-{serial[client]}", served[client]
+        record.reused, record.connection_age = served[client] > 1, due - opened[client]
+        found.append(record)
+    return found
+
+
+@pytest.mark.parametrize(
+    "ends",
+    [
+        lambda served, age, number: 402 <= number < 406,
+        lambda served, age, number: served == 100 or 520 <= number < 524,
+        lambda served, age, number: age > 7 or 520 <= number < 524,
+    ],
+    ids=["at-once", "after-a-limit", "after-an-age"],
+)
+def test_a_server_is_new_if_all_clients_lost_their_connections_to_the_old_one(
+    ends: Callable[[int, float, int], bool],
+) -> None:
+    assert have_all_reconnected(kept(ends), BEGAN)
+
+
+@pytest.mark.parametrize(
+    "ends",
+    [
+        lambda served, age, number: False,
+        lambda served, age, number: served == 100,
+        lambda served, age, number: age > 8,
+        lambda served, age, number: age > 1,
+        lambda served, age, number: number == 402,
+        lambda served, age, number: True,
+    ],
+    ids=["kept", "hundred-requests", "old", "short-lived", "one-of-them", "never-kept"],
+)
+def test_connections_that_end_by_themselves_tell_nothing(ends: Callable[[int, float, int], bool]) -> None:
+    assert not have_all_reconnected(kept(ends), BEGAN)

@@ -1,0 +1,31 @@
+"""Commands that watch run in a folder of their own, find no Docker and no CI, and measure only shortly beforehand."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import pytest
+
+import pytest_swarm.measure.url_target
+from pytest_swarm.load.launcher import ProcessLauncher
+from tests.unit.pytest_swarm.locust_runs import ForkedLocust
+
+
+@pytest.fixture(autouse=True)
+def nowhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
+    monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
+    monkeypatch.delenv("GITHUB_ACTIONS", raising=False)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(pytest_swarm.measure.url_target, "_MEASURE_SECONDS", 0.5)
+    monkeypatch.setattr(ProcessLauncher, "_run_locust", _run_locust)
+
+
+def _run_locust(place: ProcessLauncher, arguments: Sequence[str], environment: Mapping[str, str]) -> None:
+    """Start it as users do, but for the second that its import takes; `test_watch.py` also has a whole process."""
+    command = Path(arguments[-1])
+    path = {"PYTHONPATH": os.pathsep.join([place.files, place.user])}
+    results = Path(place.results)
+    place._locust = ForkedLocust([str(command)], results, path | dict(environment), place._log, is_prepared=True)  # type: ignore[assignment]

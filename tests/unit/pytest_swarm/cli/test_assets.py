@@ -1,0 +1,108 @@
+"""The files of a page during an update: each that one version names and the other lacks is counted once."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import re
+from collections import Counter
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_swarm.cli.main import main
+from tests.unit.pytest_swarm.cli.visited_server import Answer, visited_server
+
+PAGE = """<script src="/app.{version}.js?key=secret"></script>
+<link rel="stylesheet" href="/site.css"><img src="/gone.png">
+<script src="https://other.invalid/lib.js"></script><img src="http://127.0.0.1:1/other-port.png">"""
+
+
+class Shop:
+    """A service whose versions each have a script of their own; after the update the page is new at once.
+
+    The script is still asked of the old version `late` times, which answers with its front page, as many servers do.
+    A shop that `forgets` has not kept the old one.
+    """
+
+    def __init__(self, late: int, *, forgets: bool = False) -> None:
+        self._late = itertools.repeat(None, late)
+        self._forgets = forgets
+        self.turned_away: Counter[str] = Counter()
+
+    def __call__(self, asked: str) -> Answer:
+        path, _, _ = asked.partition("?")
+        version = 2 if Path("begun").exists() else 1
+        page = (200, "text/html; charset=utf-8", PAGE.format(version=version))
+        if path == "/":
+            return page
+        if (
+            path == "/site.css"
+            or (path == "/app.1.js" and not (self._forgets and version == 2))
+            or (path == "/app.2.js" and next(self._late, self) is self)
+        ):
+            return 200, "text/plain", "x"
+        self.turned_away[path] += 1
+        return page if path == "/app.2.js" else (404, "text/plain", "none")
+
+
+def watch(script: Callable[[str], Answer], *options: str) -> tuple[int, dict[str, Any], Counter[str]]:
+    with visited_server(script) as server:
+        said = ["--after", "1s", "--rate", "20", "--assets", *options]
+        url = f"http://127.0.0.1:{server.port}/"
+        status = main(["watch", url, *said, "--", "sh", "-c", "touch begun; sleep 1.5"])
+    (run,) = json.loads(Path("swarm-report/summary.json").read_text())["runs"]
+    return status, run, server.seen
+
+
+def test_a_script_that_the_old_version_lacks_is_a_loss_of_its_own_kind(capfd: pytest.CaptureFixture[str]) -> None:
+    shop = Shop(late=3)
+    status, run, seen = watch(shop, "--contains", "<script")
+
+    assert shop.turned_away["/app.2.js"] == 3
+    assert run["kinds"] == {"http-error-missing-file": 3}
+    assert status == 1
+    # A link that was broken before is nobody's loss, and no other host is asked.
+    assert shop.turned_away["/gone.png"] > 0
+    assert set(seen) == {"/", "/app.1.js?key=secret", "/app.2.js?key=secret", "/site.css", "/gone.png"}
+    assert run["sent"] == seen.total() - shop.turned_away["/gone.png"]
+    note = "missing already before the change began, and not counted: /gone.png"
+    assert note in run["unproven"]
+    records = next(Path("swarm-report").rglob("requests.jsonl")).read_text()
+    assert len(set(re.findall(r'"/app\.[12]\.js\?[0-9a-f]{8}"', records))) == 2
+    assert "secret" not in records
+    output, said = capfd.readouterr()
+    assert f", missing 3 times\n{note}\n" in output
+    # Pages were lost to nobody.
+    assert "clients that" not in output
+    assert "; the files that the page names; nobody else is asked\n" in said
+
+
+def test_a_tab_that_was_left_open_lacks_the_old_script_for_good(capfd: pytest.CaptureFixture[str]) -> None:
+    shop = Shop(late=0, forgets=True)
+    status, run, _ = watch(shop)
+
+    gone = shop.turned_away["/app.1.js"]
+    # Once a second, and as often as an old page had just come.
+    assert 1 <= run["kinds"]["http-error-missing-old-file"] <= gone <= 5
+    assert run["lost"] == gone
+    assert status == 1
+    expected = "visitors who had the page open before lacked files of it, and still did in the end: /app.1.js\n"
+    assert expected in capfd.readouterr().out
+
+
+@pytest.mark.soak
+def test_files_of_a_compressed_page_that_are_always_there_are_no_loss() -> None:
+    status, run, seen = watch(Shop(late=0), "-H", "Accept-Encoding: gzip")
+
+    assert (status, run["lost"]) == (0, 0)
+    assert seen["/app.2.js?key=secret"] > 0
+
+
+def test_pages_that_cannot_be_read_are_refused(capfd: pytest.CaptureFixture[str]) -> None:
+    said = ["--assets", "-H", "accept-encoding: gzip, zstd;q=0.5"]
+
+    assert main(["watch", "http://127.0.0.1:1/", *said, "--", "true"]) != 0
+    assert "--assets cannot read pages in zstd: leave it out of the header Accept-Encoding\n" in capfd.readouterr().err

@@ -1,0 +1,90 @@
+"""Clients that keep their connections while a server closes some: what a browser's user notices is a loss."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections import Counter
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_swarm.cli.client_lines import KEPT_EVERY
+from pytest_swarm.cli.main import main
+from tests.unit.pytest_swarm.scripted_server import scripted_server
+
+
+class Closing:
+    """Closes a few kept connections so many seconds `after` a request has come."""
+
+    def __init__(self, times: int, after: float) -> None:
+        self._after = after
+        self._times = times
+        self.closed: set[str] = set()
+
+    def __call__(self, identity: str) -> str:
+        is_kept = int(identity.rpartition("-")[2]) % KEPT_EVERY == 0
+        if not Path("begun").exists():
+            return "ok"
+        if not is_kept or len(self.closed) == self._times or identity in self.closed:
+            return "newer"
+        self.closed.add(identity)
+        time.sleep(self._after)
+        return "close"
+
+
+def watch(closing: Closing, *options: str) -> tuple[int, dict[str, Any], Counter[str]]:
+    with scripted_server(closing) as server:
+        said = ["--after", "1s", "--rate", "40", *options]
+        url = f"http://127.0.0.1:{server.port}/"
+        status = main(["watch", url, *said, "--", "sh", "-c", "touch begun; sleep 1"])
+    (run,) = json.loads(Path("swarm-report/summary.json").read_text())["runs"]
+    return status, run, server.seen
+
+
+def records() -> list[dict[str, Any]]:
+    return [json.loads(line) for line in next(Path("swarm-report").rglob("requests.jsonl")).read_text().splitlines()]
+
+
+def test_a_request_that_meets_the_end_of_an_idle_connection_is_sent_again(capfd: pytest.CaptureFixture[str]) -> None:
+    closing = Closing(times=5, after=0.0)
+    status, run, seen = watch(closing)
+
+    assert (status, run["lost"]) == (0, 0)
+    assert {identity for identity, count in seen.items() if count == 2} == closing.closed
+    assert len(seen) == run["sent"]
+    output = capfd.readouterr().out
+    assert "\n5 requests met a kept connection that was just being closed, and were sent again, " in output
+
+
+def test_a_request_in_hand_is_lost_to_those_who_keep_their_connections(capfd: pytest.CaptureFixture[str]) -> None:
+    # Fewer than there are clients that keep one.
+    status, run, seen = watch(Closing(times=3, after=0.5))
+
+    assert status == 1
+    assert run["kinds"] == {"closed-early-reused": 3}
+    assert set(seen.values()) == {1}
+    kept = sum(bool(record.get("keeps")) for record in records())
+    assert kept > 20
+    expected = f"lost 3 of {kept}; those that open a new one for each request 0 of {len(seen) - kept}\n"
+    assert expected in capfd.readouterr().out
+
+
+def test_a_post_is_never_sent_again() -> None:
+    status, run, seen = watch(Closing(times=2, after=0.0), "--data", "item=7")
+
+    assert status == 1
+    assert run["kinds"] == {"closed-early-reused": 2}
+    assert set(seen.values()) == {1}
+
+
+def test_without_an_end_there_is_no_word_of_it(capfd: pytest.CaptureFixture[str]) -> None:
+    status, run, seen = watch(Closing(times=0, after=0.0))
+
+    assert (status, run["lost"]) == (0, 0)
+    assert set(seen.values()) == {1}
+    assert "kept" not in capfd.readouterr().out
+    kept = [record for record in records() if record.get("keeps")]
+    assert len(kept) == len(seen) // KEPT_EVERY
+    assert sum(record["reused"] for record in kept) >= len(kept) - 4

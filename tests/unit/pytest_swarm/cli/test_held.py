@@ -1,0 +1,192 @@
+"""WebSockets that a watch holds: each that the server cuts is counted once, and none that it kept."""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import json
+import socket
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from pytest_swarm.cli.main import main
+from tests.unit.pytest_swarm.cli.visited_server import Answer, VisitedServer, visited_server
+
+
+@pytest.fixture
+def certificate(tmp_path: Path) -> Path:
+    """One of a server's own, with its key."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "shop")])
+    now = datetime.datetime.now(datetime.UTC)
+    signed = (
+        x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
+        .not_valid_before(now - datetime.timedelta(days=1))
+        .not_valid_after(now + datetime.timedelta(days=1))
+        .sign(key, hashes.SHA256())
+    )
+    pem = serialization.Encoding.PEM
+    private = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    path = tmp_path / "shop.pem"
+    path.write_bytes(private + signed.public_bytes(pem))
+    return path
+
+
+def watch(port: int, *options: str, path: str = "/cable?token=secret", scheme: str = "http") -> int:
+    """Watch a command that lasts for a second and makes the file `begun` first."""
+    said = ["--after", "1s", "--rate", "20", "--websocket", path, *options]
+    return main(["watch", f"{scheme}://127.0.0.1:{port}/", *said, "--", "sh", "-c", "touch begun; sleep 1"])
+
+
+def answer(path: str) -> Answer:
+    return (101, "", "") if path.startswith("/cable") else (200, "text/plain", f"version {1 + Path('begun').exists()}")
+
+
+def once_begun(do: Callable[[], None]) -> threading.Thread:
+    def wait() -> None:
+        pause = threading.Event()
+        while not Path("begun").exists():
+            pause.wait(0.01)
+        pause.wait(0.2)
+        do()
+
+    thread = threading.Thread(target=wait, daemon=True)
+    thread.start()
+    return thread
+
+
+def the_run() -> dict[str, Any]:
+    (run,) = json.loads(Path("swarm-report/summary.json").read_text())["runs"]
+    assert isinstance(run, dict)
+    return run
+
+
+HEADERS = [("origin", "https://shop.example"), ("Cookie", "me=1"), ("X-Shop", "7"), ("Sec-WebSocket-Version", "13")]
+
+
+def cut_each_way(server: VisitedServer) -> None:
+    server.cut("closed-1001", 4)
+    server.cut("reset", 2)
+    server.cut("dropped", 1)
+
+
+def test_each_cut_is_counted_once(capfd: pytest.CaptureFixture[str]) -> None:
+    with visited_server(answer) as server:
+        cutting = once_begun(lambda: cut_each_way(server))
+        options = [option for header in HEADERS for option in ("-H", ": ".join(header))]
+        status = watch(server.port, "--loss-budget", "lost=0,websockets_cut=6,websocket_gap=10s", *options)
+        cutting.join(10)
+
+    for handshake in server.handshakes:
+        said = dict(handshake)
+        assert len(said) == len(handshake)
+        assert said.items() >= {("origin", "https://shop.example"), ("x-shop", "7"), ("sec-websocket-version", "13")}
+        assert "me=1" in said["cookie"]
+
+    run = the_run()
+    held = run["websockets"]
+    assert held["kinds"] == {"closed-1001": 4, "dropped": 1, "reset": 2}
+    assert (held["clients"], held["clients_cut"], held["away"]) == (10, 7, 0)
+    # While a busy machine stands still, nobody is answered, and no WebSocket comes back.
+    assert 0 < held["longest_gap_seconds"] < 0.9 + run["longest_gap_seconds"]
+    assert server.seen["/cable?token=secret"] == 17
+    assert status == 1
+    output, said = capfd.readouterr()
+    assert "7 of 10 WebSockets were cut: 4 closed-1001, 1 dropped, 2 reset; the longest time without one: " in output
+    assert "over budget: websockets_cut: allowed 6, seen 7\n" in output
+    assert "; 10 WebSockets to /cable; nobody else is asked\n" in said
+    assert "secret" not in output + said
+    assert "7 of 10 cut: 4 closed-1001, 1 dropped, 2 reset" in Path("swarm-report/report.html").read_text()
+
+
+def test_those_that_are_kept_are_no_loss(certificate: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    with visited_server(answer, certificate) as server:
+        # Each request is a TLS handshake for this process. A busy machine has no time for 20 a second.
+        options = ("--rate", "5", "--insecure", "--loss-budget", "lost=0,websockets_cut=0")
+        status = watch(server.port, *options, scheme="https")
+
+    assert status == 0
+    assert {dict(each)["origin"] for each in server.handshakes} == {f"https://127.0.0.1:{server.port}"}
+    assert the_run()["websockets"]["kinds"] == {}
+    assert "\nall 10 WebSockets were kept\n" in capfd.readouterr().out
+
+
+class Impatient:
+    """Ends each WebSocket on which no text has come for a while, as GraphQL's servers do; `texts` has what came."""
+
+    def __init__(self, server: VisitedServer) -> None:
+        self._server = server
+        self._since: dict[socket.socket, float] = {}
+        self._is_over = threading.Event()
+        self.texts: list[bytes] = []
+        self._thread = threading.Thread(target=self._run, daemon=True)
+        self._thread.start()
+
+    def close(self) -> None:
+        self._is_over.set()
+        self._thread.join(10)
+
+    def _run(self) -> None:
+        while not self._is_over.wait(0.02):
+            for each in self._server.held[:]:
+                since = self._since.setdefault(each, time.monotonic())
+                # Nothing has come, or the client is gone.
+                with contextlib.suppress(OSError):
+                    self._read(each.recv(1000, socket.MSG_DONTWAIT))
+                    self._server.held.remove(each)
+                    continue
+                if time.monotonic() - since > 0.5:
+                    self._server.held.remove(each)
+                    self._server.held.insert(0, each)
+                    self._server.cut("closed-4408", 1)
+
+    def _read(self, frame: bytes) -> None:
+        """Take the text out of a short frame, which a client has masked."""
+        if frame[:1] == b"\x81":
+            self.texts.append(bytes(byte ^ frame[2 + n % 4] for n, byte in enumerate(frame[6:])))
+
+
+def test_what_a_server_always_does_is_not_the_update_s_fault(capfd: pytest.CaptureFixture[str]) -> None:
+    with visited_server(answer) as server, contextlib.closing(Impatient(server)):
+        status = watch(server.port, "--loss-budget", "lost=0,websockets_cut=0")
+
+    output = capfd.readouterr().out
+    assert "\nall 10 WebSockets were kept\nthe server itself ends WebSockets after about 0." in output
+    assert "s (closed-4408): it did so before the command, too, and these " in output
+    assert "it may wait for a message, which --websocket-message and " in output
+    assert status == 0
+
+
+def test_a_server_gets_the_message_that_it_waits_for(capfd: pytest.CaptureFixture[str]) -> None:
+    with visited_server(answer) as server, contextlib.closing(Impatient(server)) as impatient:
+        options = ("--loss-budget", "lost=0,websockets_cut=0", "--websocket-message", "-- secret")
+        status = watch(server.port, *options)
+
+    assert impatient.texts == [b"-- secret"] * 10
+    output, said = capfd.readouterr()
+    assert "\nall 10 WebSockets were kept\np99: " in output
+    assert status == 0
+    assert "secret" not in output + said
+    assert not [path for path in Path("swarm-report").rglob("*") if path.is_file() and "secret" in path.read_text()]
+
+
+ORIGIN = "use another --websocket, or the origin of your pages: --header 'Origin: https://shop.example'"
+
+
+@pytest.mark.parametrize(("status_of_path", "advice"), [(200, "use another --websocket"), (404, ORIGIN)])
+def test_without_any_nothing_is_updated(capfd: pytest.CaptureFixture[str], status_of_path: int, advice: str) -> None:
+    with visited_server(lambda path: (status_of_path if path == "/chat" else 200, "text/plain", "ok")) as server:
+        status = watch(server.port, path="/chat")
+
+    assert status == 6
+    assert not Path("begun").exists()
+    expected = f"before the update: /chat answers {status_of_path}; {advice}; `sh` was NOT run\n"
+    assert capfd.readouterr().err.endswith(expected)

@@ -1,0 +1,140 @@
+"""What `python -m pytest_swarm` refuses before it touches Docker, and how it says so."""
+
+from __future__ import annotations
+
+import importlib.metadata
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_swarm.cli import main, stack_commands
+from pytest_swarm.host import entry_point
+from pytest_swarm.host.engine_client import DockerUnavailable
+
+
+@pytest.mark.parametrize(
+    ("words", "complaint"),
+    [
+        ("cluster", "the following arguments are required: COMMAND"),
+        ("cluster create --nodes 0", "argument --nodes: expected a whole number of at least 1, not '0'"),
+        ("cluster create --name ../x", "argument --name: '../x' is not a name of letters, digits, '_', '-' and '.'"),
+        ("cluster create --engine podman", "argument --engine: invalid choice: 'podman'"),
+        (
+            "check --update web=shop:2 --reuse ../x",
+            "argument --reuse: expected a name of letters, digits",
+        ),
+        ("cluster env", "the following arguments are required: NAME"),
+        ("cluster rm", "the following arguments are required: NAME"),
+    ],
+)
+def test_a_wrong_word_is_a_usage_error(words: str, complaint: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit) as ended:
+        main.main(words.split())
+
+    assert ended.value.code == 2
+    assert complaint in capsys.readouterr().err
+
+
+def test_a_check_does_not_wait_for_pytest() -> None:
+    """Its import takes as long as all others of the command together."""
+    program = "import sys, pytest_swarm.cli.main, pytest_swarm.cli.check; print('_pytest' in sys.modules)"
+
+    printed = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
+
+    assert printed == "False\n"
+
+
+def test_the_name_alone_lists_the_commands(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main.main([]) == 2
+    assert "say what any deploy loses" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("name", ["check", "advise"])
+def test_a_missing_word_is_not_lost_in_a_list_of_all_options(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit):
+        main.main([name])
+
+    assert capsys.readouterr().err == (
+        f"usage: swarm-rollout {name} [options] FILE... --update SERVICE=IMAGE\n"
+        f"swarm-rollout {name}: error: the following arguments are required: --update\n"
+    )
+
+
+def test_the_version_is_that_of_the_distribution(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit) as ended:
+        main.main(["--version"])
+
+    assert ended.value.code == 0
+    assert capsys.readouterr().out == f"swarm-rollout {importlib.metadata.version('pytest-swarm-rollout')}\n"
+
+
+def test_more_managers_than_nodes_are_refused(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    host: Any = SimpleNamespace(close=lambda: None)
+    monkeypatch.setattr(entry_point, "connect_host", lambda: host)
+
+    assert main.main(["cluster", "create", "--nodes", "2", "--managers", "3"]) == 1
+
+    assert capsys.readouterr().err == (
+        "--managers is 3, but there are only 2 nodes: raise --nodes or lower --managers\n"
+    )
+
+
+def test_a_missing_engine_is_one_line(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    def refuse() -> None:
+        raise DockerUnavailable("no Docker Engine answers here")
+
+    monkeypatch.setattr(entry_point, "connect_host", refuse)
+
+    assert main.main(["cluster", "ls"]) == 1
+
+    assert capsys.readouterr().err == "no Docker Engine answers here\n"
+
+
+@pytest.mark.parametrize(
+    ("words", "complaint"),
+    [
+        ("", "name a compose file, or a swarm that runs: --context NAME or --swarm-host URL\n"),
+        ("app.yml --context x", "app.yml is for a cluster of its own, and you name a swarm too: leave one out\n"),
+        ("-c app.yml --context x", "app.yml is for a cluster of its own, and you name a swarm too: leave one out\n"),
+        ("--context x --reuse dev", "--reuse is for a cluster of its own, and you name a swarm too: leave one out\n"),
+        ("app.yml --reuse dev --keep never", "--keep is never, and --reuse keeps the cluster: leave one out\n"),
+        ("--context x --through web:80 --port 81", "--through is web:80 and --port 81: leave one out\n"),
+        ("--context x --path orders", "--path is 'orders'"),
+        ("--context x --rate 0", "an open load needs a rate above 0"),
+        ("--context x --expect good", "--expect is 'good'"),
+        ("--context x --locustfile /nowhere.py", "there is no locustfile /nowhere.py"),
+        ("--swarm-host ssh://", "ssh:// cannot be used: expected ssh://USER@HOST:PORT, without a password\n"),
+    ],
+)
+@pytest.mark.parametrize("command_name", ["check", "advise"])
+def test_a_swarm_that_runs_needs_no_engine_here(
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    command_name: str,
+    words: str,
+    complaint: str,
+) -> None:
+    monkeypatch.delattr(entry_point, "connect_host")
+
+    # The last one may also be a swarm that is in trouble.
+    status = 1 if "ssh" in words else 2
+    assert main.main([command_name, "--update", "web=shop:2", *words.split()]) == status
+
+    assert capsys.readouterr().err.startswith(complaint)
+
+
+def test_files_stand_in_for_external_secrets_and_configs(capsys: pytest.CaptureFixture[str]) -> None:
+    words = ["check", "app.yml", "--update", "web=shop:2", "--secret", "key=test.key", "--config", "nginx=/etc/n.conf"]
+
+    wanted, _, _ = stack_commands._wanted(main._parser().parse_args(words))
+
+    assert wanted.given == {"key": Path("test.key"), "nginx": Path("/etc/n.conf")}
+    with pytest.raises(SystemExit):
+        main.main([*words, "--secret", "key"])
+    assert "'key' is not NAME=FILE, such as db_password=./test-password" in capsys.readouterr().err

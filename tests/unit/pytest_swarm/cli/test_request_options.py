@@ -1,0 +1,81 @@
+"""What a command is told to send becomes a load, in curl's words."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_swarm.cli.request_options import add_request_arguments, request_keywords
+from pytest_swarm.host.entry_point import CommandError
+from pytest_swarm.load.settings import LoadSettings, parse_settings
+
+
+def keywords(*arguments: str) -> dict[str, object]:
+    parser = argparse.ArgumentParser()
+    add_request_arguments(parser)
+    return request_keywords(parser.parse_args(arguments))
+
+
+def load(*arguments: str) -> LoadSettings:
+    return parse_settings(keywords(*arguments))
+
+
+def test_nothing_said_is_the_usual_load() -> None:
+    assert load() == parse_settings({"expect": "200-399"})
+
+
+def test_everything_in_one() -> None:
+    settings = load(
+        *["--url", "https://shop.example/orders?new=1", "--header", "Accept: text/html", "-H", "X-Name:  Zoë "],
+        *["--method", "PUT", "--data", '{"item": 7}', "--contains", "ordered", "-k", "--expect", "201"],
+        *["--connect-to", "shop.example:443::8443"],
+    )
+
+    assert settings.request_message == {
+        "scheme": "https",
+        "expect": [201],
+        "headers": {
+            "Accept": "text/html",
+            "X-Name": "Zoë",
+            "Content-Type": "application/x-www-form-urlencoded",
+            "Host": "shop.example",
+        },
+        "body": "eyJpdGVtIjogN30=",
+        "contains": "ordered",
+        "tls_name": "shop.example",
+    }
+    assert (settings.method, settings.path) == ("PUT", "/orders?new=1")
+    assert settings.destination is not None
+    assert settings.destination[:2] == ("shop.example", 8443)
+
+
+def test_data_is_read_as_curl_reads_it(tmp_path: Path) -> None:
+    file = tmp_path / "order.json"
+    file.write_bytes(b'{"item":\r\n 7}\n')
+
+    settings = load("--data", f"@{file}", "-d", "b=2", "-H", "content-type: application/json")
+
+    assert (settings.method, settings.body) == ("POST", b'{"item": 7}&b=2')
+    assert settings.headers == {"content-type": "application/json"}
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (["--header", "secret"], "a --header has no name and value: expected 'NAME: VALUE'"),
+        (["-H", "A: 1", "-H", "a: 2"], "--header has 'a' twice"),
+        (["--header", "A: 1\r\nB: 2"], "headers has a value for A that cannot be sent: expected text of one line"),
+        (["--data", "@/none/such"], "/none/such cannot be read: No such file or directory"),
+        (["--url", "https://shop/", "--cacert", __file__], "cacert has no certificate"),
+        (["--url", "https://shop/", "--path", "/"], "leave out path"),
+    ],
+)
+def test_what_cannot_be_sent_is_said_in_one_line(arguments: Any, message: str) -> None:
+    with pytest.raises((CommandError, TypeError), match=message) as caught:
+        load(*arguments)
+
+    assert "\n" not in str(caught.value)
+    assert "secret" not in str(caught.value)

@@ -1,0 +1,153 @@
+"""What would make the verdict of a watch worthless stops it before the command, or is said after it."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_swarm.cli.main import main
+from tests.unit.pytest_swarm.cli.visited_server import Answer, visited_server
+from tests.unit.pytest_swarm.scripted_server import scripted_server
+
+OK = (200, "text/plain", "ok")
+
+
+def watch(port: int, *command: str, after: str = "500ms", rate: str = "40") -> int:
+    url = f"http://127.0.0.1:{port}/"
+    return main(["watch", url, "--rate", rate, "--after", after, "--", *command])
+
+
+def the_run() -> dict[str, Any]:
+    (run,) = json.loads(Path("swarm-report/summary.json").read_text())["runs"]
+    assert isinstance(run, dict)
+    return run
+
+
+def in_turn(*answers: Answer) -> Callable[[str], Answer]:
+    turns = itertools.cycle(answers)
+    return lambda _: next(turns)
+
+
+@pytest.mark.parametrize(
+    ("script", "complaint"),
+    [
+        (in_turn(OK, *[(429, "text/plain", "slow down")] * 3), "a limit of requests turned away"),
+        (in_turn(*[OK] * 3, (503, "text/plain", "")), "if that is a limit of requests, use --rate 2"),
+        (in_turn(*[OK] * 9, (500, "text/plain", "")), "500): mend that first"),
+        (in_turn((301, "", "https://127.0.0.1/")), "/ only leads to https://127.0.0.1/: use that URL"),
+        (in_turn((302, "", "/")), "/ only leads to itself: use --cookies"),
+        (lambda path: (302, "", f"{path}a"), "/ only leads to"),
+    ],
+    ids=["limit", "perhaps-a-limit", "errors", "elsewhere", "itself", "on-and-on"],
+)
+def test_no_deploy_begins_that_would_prove_nothing(
+    capfd: pytest.CaptureFixture[str], script: Callable[[str], Answer], complaint: str
+) -> None:
+    with visited_server(script) as server:
+        assert watch(server.port, "touch", "updated") == 6
+
+    last = capfd.readouterr().err.splitlines()[-1]
+    assert complaint in last
+    assert last.endswith("; `touch updated` was NOT run")
+    assert not Path("updated").exists()
+
+
+def test_a_start_that_is_not_over_may_pass() -> None:
+    answers = itertools.chain([(500, "", "")] * 12, itertools.repeat(OK))
+    with visited_server(lambda _: (200, "", "new") if Path("new").exists() else next(answers)) as server:
+        assert watch(server.port, "touch", "new") == 0
+
+    assert the_run()["lost"] == 0
+
+
+def test_the_page_that_a_front_page_leads_to_is_asked(capfd: pytest.CaptureFixture[str]) -> None:
+    def script(path: str) -> Answer:
+        return (302, "", "/login?next=/") if path == "/" else (200, "", f"version {1 + Path('new').exists()}")
+
+    with visited_server(script) as server:
+        assert watch(server.port, "touch", "new") == 0
+
+    assert the_run()["sent"] == server.seen["/login"]
+    assert "note: / leads to /login: that is asked for\n" in capfd.readouterr().err
+
+
+def test_a_command_that_changes_nothing_proves_nothing(capfd: pytest.CaptureFixture[str]) -> None:
+    with visited_server(lambda _: OK) as server:
+        assert watch(server.port, "true") == 6
+
+    headline, advice, *written = capfd.readouterr().out.splitlines()
+    assert headline.endswith(f"unproven: nothing was seen to change (0 of {the_run()['sent']} lost)")
+    assert advice.endswith("raise --after, such as to 60s; if not, name its version in a header X-Version")
+    assert all(line.startswith("written: ") for line in written)
+
+
+def test_a_version_that_stays_is_named(capfd: pytest.CaptureFixture[str]) -> None:
+    with scripted_server(lambda _: "ok") as server:
+        assert watch(server.port, "true") == 6
+
+    assert "raise --after, such as to 60s; all answers name version 7\n" in capfd.readouterr().out
+
+
+def test_a_deploy_that_goes_on_after_the_run_proves_nothing(capfd: pytest.CaptureFixture[str]) -> None:
+    old_and_new = in_turn((200, "", "version 1"), (200, "", "version 2"))
+    with visited_server(lambda path: old_and_new(path) if Path("new").exists() else (200, "", "version 1")) as server:
+        # Enough answers are looked at to see both.
+        assert watch(server.port, "touch", "new", after="2s") == 6
+
+    output = capfd.readouterr().out
+    assert "answers still came from before and after the change when the run ended" in output
+    assert "if not, a server has kept the old version\n" in output
+
+
+def test_a_service_that_hung_is_said_to_have_although_nothing_is_lost(capfd: pytest.CaptureFixture[str]) -> None:
+    def script(_: str) -> Answer:
+        while Path("hung").exists():
+            time.sleep(0.01)
+        return OK
+
+    with visited_server(script) as server:
+        assert watch(server.port, "sh", "-c", "touch hung; sleep 1.5; rm hung") == 0
+
+    output = capfd.readouterr().out
+    assert "lost in 1 update; nothing was answered for 1." in output.splitlines()[0]
+    assert "longest time" not in output
+
+
+def test_a_service_that_stays_away_is_said_to(capfd: pytest.CaptureFixture[str]) -> None:
+    def script(_: str) -> Answer:
+        if Path("gone").exists():
+            server.close()
+        return OK
+
+    with visited_server(script) as server:
+        assert watch(server.port, "touch", "gone", after="1s") == 1
+
+    headline, _, following, *_ = capfd.readouterr().out.splitlines()
+    assert "; it was still not answering when the run ended, after " in headline
+    # That says when and for how long.
+    assert "the command began" not in following
+
+
+@pytest.mark.parametrize(
+    ("words", "complaint"),
+    [
+        (["http://127.0.0.1:1/", "docker", "compose", "up", "-d", "web"], "write -- before the command that deploys: "),
+        (["http://127.0.0.1:1/", "-H", "secret", "--", "true"], "a --header has no name and value"),
+        (["http://no-such-host.invalid/", "--", "true"], "there is no host no-such-host.invalid"),
+        (["http://127.0.0.1:1/", "--compare", "none", "--", "true"], "--compare is 'none'"),
+        (["ftp://127.0.0.1/", "--", "true"], "the URL is 'ftp://127.0.0.1/'"),
+    ],
+)
+def test_a_wrong_command_line_ends_as_argparse_does(
+    capfd: pytest.CaptureFixture[str], words: list[str], complaint: str
+) -> None:
+    assert main(["watch", *words]) == 2
+    last = capfd.readouterr().err.splitlines()[-1]
+    assert last.startswith(complaint)
+    assert "secret" not in last

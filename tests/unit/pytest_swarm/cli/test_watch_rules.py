@@ -1,0 +1,293 @@
+"""What a watch decides: how fast it asks, what it could have seen, and what it says."""
+
+from __future__ import annotations
+
+import dataclasses
+import random
+from bisect import bisect_left
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput
+from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.phases import Replacement, split_into_phases
+from pytest_swarm.analysis.resolution import shortest_seen
+from pytest_swarm.analysis.result import conclude
+from pytest_swarm.analysis.undo import Undone
+from pytest_swarm.analysis.url_findings import WatchRun, as_sent, lost_before, update_between, without_versions
+from pytest_swarm.cli.watch_verdict import CommandEnd, in_its_words, lines_of, status_of
+from pytest_swarm.load.first_responses import diagnose
+from pytest_swarm.load.host_target import choose
+from pytest_swarm.load.rate_selection import rate_for, settle_rate
+from pytest_swarm.load.settings import BadLoad, parse_settings
+from pytest_swarm.measure.deploy_process import shown
+from pytest_swarm.observers.container_events import replaced
+from pytest_swarm.report.junit import properties_of
+from pytest_swarm.report.summary import summarize_run
+from pytest_swarm.report.terminal import run_lines
+from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_OLD_FILE, REFUSED, TIMED_OUT, ClientRecord
+from swarm_loadgen.targets import CROWD, Pace
+
+
+def record(due: float, seconds: float = 0.01, fate: str = ANSWERED, *, late: float = 0.0) -> ClientRecord:
+    return ClientRecord(
+        f"watch-{round(due * 1000):09d}",
+        "127.0.0.1:80",
+        due,
+        due,
+        lateness=late,
+        request_class=fate,
+        finished=due + seconds,
+        finished_monotonic=due + seconds,
+        error="ECONNREFUSED" if fate == REFUSED else None,
+    )
+
+
+def run_of(records: Sequence[ClientRecord], began: float = 10.0, finished: float = 20.0) -> WatchRun:
+    update = update_between(began, finished, records)
+    ledger = balance(records, [], split_into_phases(0.0, records[-1].finished, [update]), len(records))
+    run = WatchRun(
+        address="http://shop/", settings=parse_settings({"rate": 20.0}), update=update, gaps=lost_before(ledger, update)
+    )
+    expected = Expectations(1, 0, LoadOutput(records, len(records), in_flight=0, control=Control(1, 0, 0.1)))
+    conclude(run, ledger, expected, Budget.parse("lost=0"))
+    return run
+
+
+@pytest.mark.parametrize(("seconds", "rate"), [(0.001, 250), (0.008, 250), (0.02, 100), (0.5, 20), (5.0, 4), (60.0, 1)])
+def test_an_address_is_asked_as_fast_as_it_answers_within_bounds(seconds: float, rate: float) -> None:
+    assert rate_for([record(n, seconds) for n in range(9)]) == pytest.approx(rate)
+
+
+def test_a_rate_that_an_address_or_this_machine_does_not_take_is_given_up() -> None:
+    slowly = [record(n / 20) for n in range(20)]
+    assert settle_rate(250, slowly, [record(n / 250) for n in range(500)]) == (250, "")
+    limited = [record(n / 250, fate=REFUSED if n % 5 == 0 else ANSWERED) for n in range(500)]
+    assert settle_rate(250, slowly, limited) == (20, "100 of 500 requests at 250 a second were turned away")
+    assert settle_rate(250, slowly, [record(n / 250, 0.2) for n in range(500)])[0] == 20
+    assert settle_rate(250, slowly, [record(n / 250, 1.01 if n == 50 else 0.01) for n in range(500)])[0] == 20
+    rate, reason = settle_rate(250, slowly, [record(n / 250, 2.01, late=2.0) for n in range(500)])
+    assert 20 < rate < 100
+    assert reason.startswith("this machine is too busy")
+
+
+@pytest.mark.parametrize("rate", [20, 250])
+def test_a_gap_of_the_named_length_is_seen_19_times_out_of_20(rate: float) -> None:
+    chance = random.Random(7)
+    moments = [n / rate + chance.uniform(0, 0.5 / rate) for n in range(int(rate * 30))]
+    length = shortest_seen(moments, 0.0, 29.0)
+    assert length is not None
+    begins = [chance.uniform(0, 29 - length) for _ in range(4000)]
+    seen = sum(bisect_left(moments, begin) < bisect_left(moments, begin + length) for begin in begins)
+    assert seen / 4000 == pytest.approx(0.95, abs=0.02)
+
+
+def test_without_a_request_nothing_would_have_been_seen() -> None:
+    assert shortest_seen([1.0, 9.0], 2.0, 8.0) is None
+
+
+def test_losses_are_told_by_kind_and_in_time() -> None:
+    gone = (12.0, 12.5, 12.6, 17.0)
+    records = [record(n / 10, fate=REFUSED if n / 10 in gone else ANSWERED) for n in range(250)]
+    run = run_of(records)
+    lines = lines_of(run, CommandEnd("kamal deploy"))
+    assert lines == [
+        "http://shop/ was updated by `kamal deploy` in 10.0 s: 4 of 250 lost",
+        "lost, with the time since the command began:",
+        "    4 times /: nobody listened, from 2.0 s to 7.0 s",
+        "longest time without an answer: 300 ms, from 2.4 s after the command began",
+        "p99: 10 ms before, 10 ms during, 10 ms after",
+    ]
+    assert status_of(run, CommandEnd("kamal deploy")) == 1
+    assert status_of(run, CommandEnd("kamal deploy", 2)) == 2
+
+
+def test_a_new_text_alone_is_not_called_an_update() -> None:
+    """Such as news, which change by themselves."""
+    records = [dataclasses.replace(record(n / 10), imprint=f"0.{n > 120}..") for n in range(250)]
+    run = run_of(records)
+    run.doubt_without_change(records)
+    said = "0 of 250 lost; only the text of its answers was seen to change"
+    assert lines_of(run, CommandEnd("./deploy.sh"))[0] == f"http://shop/, `./deploy.sh` in 10.0 s: {said}"
+    # Whoever reads only a report has to learn it, too.
+    summary = summarize_run(run)
+    assert summary.verdict == dict(properties_of([run]))["swarm.load1.verdict"] == run.verdict
+    assert "\n".join(run_lines(summary)).count("only the text of its answers") == 1
+
+
+def test_the_headline_has_what_went_wrong_with_the_undo() -> None:
+    run = run_of([record(n / 10) for n in range(250)])
+    run.undone = Undone("./back.sh", [], 21.0, 21.0, 22.0, "failed with status 4")
+    headline = lines_of(run, CommandEnd("sudo", 3, has_survived=True))[0]
+    assert "; its undo failed with status 4; the deploy could not be ended before the undo" in headline
+
+
+def reconnecting(**fields: Any) -> list[ClientRecord]:
+    """Four clients keep their connections, and all have to open a new one during the command."""
+    return [
+        dataclasses.replace(
+            record(n / 10),
+            connection=f"u{n % 4}-{n // 150}",
+            reused=n % 150 >= 4,
+            nth_on_connection=n % 150 // 4 + 1,
+            connection_age=n % 150 / 10 + n % 4,
+            **fields,
+        )
+        for n in range(250)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("fields", "status", "words"),
+    [
+        ({}, 0, "0 of 250 lost; only its connections were seen to be replaced"),
+        ({"version": "4.2"}, 6, "all answers name version 4.2"),
+        ({"cached": True}, 6, "unproven: a cache served all responses since the command began"),
+    ],
+)
+def test_new_connections_alone_are_not_called_an_update(fields: dict[str, Any], status: int, words: str) -> None:
+    records = reconnecting(**fields)
+    run = run_of(records)
+    run.doubt_without_change(records)
+    said = "\n".join(lines_of(run, CommandEnd("./deploy.sh")))
+    assert words in said
+    assert "was updated" not in said
+    assert status_of(run, CommandEnd("./deploy.sh")) == status
+
+
+def test_a_new_server_with_the_old_version_is_not_called_an_update() -> None:
+    records = [dataclasses.replace(record(n / 10), version="4.2", task=f"web.{n > 120}") for n in range(250)]
+    run = run_of(records)
+    run.doubt_without_change(records)
+    assert lines_of(run, CommandEnd("x"))[0].endswith(": 0 of 250 lost; all responses still name version 4.2")
+
+
+def test_a_request_that_was_open_when_the_command_began_was_lost_to_it() -> None:
+    waited = [record(9.0, 1.3, fate=REFUSED), record(10.5, fate=REFUSED)]
+    answered = [record(n / 10) for n in range(250) if n not in (90, 105)]
+    lines = lines_of(run_of(sorted([*answered, *waited], key=lambda each: each.scheduled)), CommandEnd("./deploy.sh"))
+    assert "    2 times /: nobody listened, from 0.0 s to 0.5 s" in lines
+
+
+def test_losses_begin_when_the_first_lost_request_was_sent() -> None:
+    """Not when its client gave up."""
+    records = [record(n / 10, *((5.0, TIMED_OUT) if 120 <= n < 130 and n % 2 else ())) for n in range(250)]
+    lines = lines_of(run_of(records), CommandEnd("./deploy.sh"))
+    assert "    5 times /: no connection in time, from 2.1 s to 7.9 s" in lines
+
+
+def test_many_old_files_hide_no_other_loss() -> None:
+    gone = {"request_class": HTTP_ERROR, "status": 404, "error": MISSING_OLD_FILE}
+    files = [dataclasses.replace(record(15 + n / 100), path=f"/{'abcdefgh'[n % 8]}.js", **gone) for n in range(40)]
+    pages = [record(n / 10, fate=REFUSED if n == 120 else ANSWERED) for n in range(250)]
+    records = [dataclasses.replace(each, request_id=f"w-{n:04}") for n, each in enumerate([*files, *pages])]
+    lines = lines_of(run_of(records), CommandEnd("./deploy.sh"))
+    assert lines[2:4] == [
+        "    once /: nobody listened, at 2.0 s",
+        "    40 times a file of the page from before was gone",
+    ]
+
+
+def test_a_gap_that_begins_with_the_command_begins_after_it() -> None:
+    records = [record(n / 10 - 0.03) for n in range(250) if not 101 <= n < 104]
+    lines = lines_of(run_of(records), CommandEnd("./deploy.sh"))
+    assert "longest time without an answer: 400 ms, from 0.0 s after the command began" in lines
+
+
+def test_an_address_that_always_loses_something_proves_nothing() -> None:
+    run = run_of([record(n / 10, fate=REFUSED if n % 50 == 0 else ANSWERED) for n in range(250)])
+    assert "unproven: 2 of 100 requests were lost already before the command began" in run.verdict
+    assert "    5 times /: nobody listened, from -10.0 s to 10.0 s" in lines_of(run, CommandEnd("x"))
+    assert status_of(run, CommandEnd("x")) == 6
+
+
+def test_an_update_that_was_over_at_once_has_a_request_in_it() -> None:
+    run = run_of([record(n / 10) for n in range(250)], 10.01, 10.02)
+    assert [phase.name for phase in run.ledger.phases] == ["before", "update", "after"]
+    assert any(entry.phase.name == "update" for entry in run.ledger.entries)
+
+
+def test_a_busy_machine_is_not_the_service_s_fault() -> None:
+    sent = as_sent(record(1.0, 3.01, late=3.0))
+    assert sent.seconds == pytest.approx(0.01)
+    assert sent.scheduled == 4.0
+
+
+def test_versions_that_only_the_new_one_names_are_no_loss() -> None:
+    old, new = record(1.0), record(2.0)
+    new.version = "2"
+    assert [each.version for each in without_versions([old, new])] == [None, None]
+    old.version = "1"
+    assert [each.version for each in without_versions([old, new])] == ["1", "2"]
+
+
+@pytest.mark.parametrize(
+    ("command", "name"),
+    [
+        ("kamal deploy --token s3cret", "kamal deploy"),
+        ("env TOKEN=s3cret ./deploy.sh https://me:s3cret@shop/?key=s3cret", "env ./deploy.sh"),
+        ("./release production opensesame", "./release"),
+        ("bash ci/deploy.sh opensesame", "bash ci/deploy.sh"),
+        ("ship Tr0ub4dor", "ship"),
+        ("ship opensesame", "ship"),
+        ("KEY=opensesame", "the command"),
+    ],
+)
+def test_a_command_is_shown_without_what_may_be_secret(command, name, monkeypatch) -> None:
+    monkeypatch.setenv("DEPLOY_KEY", "opensesame")
+    assert shown(command.split()) == name
+
+
+def test_advice_is_in_the_words_of_the_command() -> None:
+    records = [record(1.0)]
+    records[0].request_class, records[0].status = HTTP_ERROR, 404
+    assert in_its_words(diagnose(records, is_own=False)) == "/ answers 404; use another URL"
+    records[0].status = 401
+    assert in_its_words(diagnose(records, is_own=False)) == "/ answers 401; use --header"
+    records[0].status = 308
+    assert in_its_words(diagnose(records, is_own=False)).endswith("use another URL, or --expect 308 if that is right")
+
+
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        ({"url": "ftp://shop"}, "the URL is 'ftp://shop': expected one such as"),
+        ({"url": "http://shop/", "contains": "x", "method": "HEAD"}, "leave out --contains, or the --method"),
+        ({"url": "http://shop/", "expect": "2xx"}, "--expect is '2xx': expected statuses such as 200"),
+    ],
+)
+def test_so_is_what_makes_no_load(words: dict[str, Any], said: str) -> None:
+    with pytest.raises(BadLoad) as caught:
+        parse_settings(words)
+
+    assert said in in_its_words(str(caught.value))
+
+
+def test_an_address_is_kept_as_long_as_the_name_has_it() -> None:
+    assert choose(["10.0.0.2", "10.0.0.1"], "10.0.0.1") == "10.0.0.1"
+    assert choose(["10.0.0.2"], "10.0.0.1") == "10.0.0.2"
+    assert choose([], "10.0.0.1") == "10.0.0.1"
+
+
+def test_a_service_that_hangs_is_asked_less_often(tmp_path: Path) -> None:
+    file = tmp_path / "rate"
+    file.write_text("250")
+    pace = Pace(file)
+    assert pace.interval(0) == 1 / 250
+    assert pace.interval(CROWD + 1) == 1 / 20
+    (tmp_path / "new").write_text("50")
+    (tmp_path / "new").rename(file)
+    assert pace.interval(0) == 1 / 50
+    assert Pace(100.0).interval(CROWD + 1) == 1 / 100
+
+
+def test_a_container_that_took_the_name_of_another_has_replaced_it() -> None:
+    def event(action: str, name: str, second: int) -> dict[str, Any]:
+        return {"Action": action, "Actor": {"ID": "0" * 64, "Attributes": {"name": name}}, "timeNano": second * 10**9}
+
+    events = [event("die", "web-1", 3), event("start", "web-1", 5), event("start", "green", 6), event("die", "blue", 7)]
+    assert replaced(events) == [Replacement("web-1", 3, 5), Replacement("green", 6, 6), Replacement("blue", 7, 7)]

@@ -1,0 +1,65 @@
+"""When an address is calm enough for a command that cannot be repeated at will."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_swarm.load.host_target import unused_proxy
+from pytest_swarm.load.preconditions import describe_instability, path_at, stable_since
+from pytest_swarm.load.settings import parse_settings
+from swarm_loadgen.record import ANSWERED, HTTP_ERROR, ClientRecord
+
+
+def records(fates: str) -> list[ClientRecord]:
+    """An answer for each dot, a loss for each x."""
+    return [
+        ClientRecord("", "", n, n, request_class=ANSWERED if fate == "." else HTTP_ERROR, finished=n + 0.5)
+        for n, fate in enumerate(fates)
+    ]
+
+
+@pytest.mark.parametrize(
+    ("fates", "since"),
+    [
+        ("." * 20, 0.0),
+        ("x" * 12 + "..", None),
+        ("x" * 12 + "...", 11.5),
+        ("." * 49 + "x" + "." * 149, None),
+        ("." * 49 + "x" + "." * 150, 49.5),
+    ],
+)
+def test_it_is_calm_when_a_pause_is_no_chance(fates: str, since: float | None) -> None:
+    assert stable_since(records(fates)) == since
+
+
+@pytest.mark.parametrize(("since", "share"), [(0.0, "2 of 6"), (3.0, "1 of 3"), (5.0, "2 of 6"), (99.0, "2 of 6")])
+def test_trouble_is_told_of_a_time_that_had_some(since: float, share: str) -> None:
+    assert describe_instability(records(".x..x."), since).startswith(f"{share} requests were lost before the command")
+
+
+@pytest.mark.parametrize(
+    ("leads_to", "path"),
+    [
+        ("http://shop:8080/en/?a=1", "/en/?a=1"),
+        ("http://shop:8080/", ""),
+        ("https://shop:8080/en/", ""),
+        ("http://shop/en/", ""),
+        ("mailto:x", ""),
+    ],
+)
+def test_only_a_page_of_the_same_place_is_asked_instead(leads_to: str, path: str) -> None:
+    assert path_at(parse_settings({"url": "http://shop:8080/", "rate": 20.0}), leads_to) == path
+
+
+def test_the_service_may_have_another_name_than_the_url() -> None:
+    settings = parse_settings({"url": "http://127.0.0.1:8080/", "rate": 20.0, "headers": {"host": "shop.example"}})
+    assert path_at(settings, "http://shop.example/login") == "/login"
+
+
+def test_a_proxy_that_others_would_use_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("http_proxy", "http://proxy:3128")
+    monkeypatch.setenv("no_proxy", "intern.example")
+    monkeypatch.delenv("https_proxy", raising=False)
+    hosts = ("shop.example", "intern.example", "localhost", "127.0.0.1", "[::1]")
+    assert [unused_proxy("http", host) for host in hosts] == ["http_proxy", "", "", "", ""]
+    assert unused_proxy("https", "shop.example") == ""

@@ -1,0 +1,138 @@
+"""What a load's run says of it: the verdict, the budget and the doubts."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.load.settings import BadLoad, parse_settings
+from pytest_swarm.measure.load import BudgetBroken, InvalidRun, Load, LoadRun
+from tests.unit.pytest_swarm.load.stage import Stage, behind_a_proxy
+
+
+def test_the_exit_code_of_a_locust_file_counts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    settings = parse_settings({"locustfile": tmp_path / "visitors.py", "duration": 30, "env": {"SHOP": "7"}})
+    stage = Stage(tmp_path, monkeypatch, settings=settings)
+    stage.end("answered")
+    stage.container.exit_code = 1
+
+    with pytest.raises(InvalidRun, match="the locustfile ended with exit code 1"), stage.run:
+        pass
+
+    assert stage.container.environment["SHOP"] == "7"
+
+
+def test_a_run_that_breaks_its_budget_fails_with_its_losses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    stage = Stage(tmp_path, monkeypatch, Budget.parse("refused=0,reset=0"))
+    stage.end("refused")
+
+    with pytest.raises(BudgetBroken) as failure, stage.run:
+        pass
+
+    lines = str(failure.value).splitlines()
+    assert lines[0] == "the loss budget is broken: refused: allowed 0, seen 1"
+    assert lines[1] == "1 of 1 lost"
+    assert lines[-1].strip().startswith("load1-000001: nobody listened after 1.000 s in phase steady")
+
+
+def test_a_run_beside_which_the_control_target_failed_is_invalid(stage: Stage) -> None:
+    stage.end("answered", control="timed-out")
+
+    reason = r"^nothing is proved: the control target on the same network failed 1 of 1 times"
+    with pytest.raises(InvalidRun, match=reason), stage.run:
+        pass
+
+
+def updated(stage: Stage, fates: Sequence[str], images: tuple[str, ...] = ()) -> LoadRun:
+    """The run whose requests, one each 3 s, end like this, with an update after the first of them."""
+    one = json.loads((stage.results / "requests.jsonl").read_text())
+    records = [
+        {**one, "request_id": f"load1-{n}", "scheduled": 1.0 + 3 * n, "finished": 2.0 + 3 * n, "request_class": fate}
+        for n, fate in enumerate(fates)
+    ]
+    (stage.results / "requests.jsonl").write_text("".join(f"{json.dumps(each)}\n" for each in records))
+    (stage.results / "end.json").write_text(json.dumps({"requested": len(records), "in_flight": 0}))
+    with stage.run as run:
+        run._runner._began = 0.0
+        run.cluster.operations.append(Operation("update", 2.5, 5.5, images=images))
+    return run
+
+
+def test_what_was_lost_before_the_update_is_not_put_down_to_it(stage: Stage) -> None:
+    stage.end("refused")
+    run = updated(stage, ["refused", "refused", "answered"], ("shop:1", "shop:2"))
+
+    assert (run.lost, run.ledger.lost_before, run.gaps) == (2, 1, [])
+    assert run.verdict == "2 of 3 lost, 1 of them before the change began"
+    assert sum(cause.count for cause in run.causes) == 1
+
+
+def test_an_update_that_lost_nothing_is_not_blamed(stage: Stage) -> None:
+    stage.end("refused")
+    run = updated(stage, ["refused", "answered", "answered"], ("shop:1", "shop:2"))
+
+    assert run.causes == ()
+    assert run.verdict.startswith("unproven: requests were lost only before the change began: ")
+    assert run.verdict.endswith(" (1 of 3 lost)")
+
+
+def test_a_test_that_asserts_on_lost_is_told_that_nothing_was_replaced(stage: Stage) -> None:
+    stage.end("answered")
+    run = updated(stage, ["answered"] * 3)
+
+    assert run.lost == 0
+    assert run.explain().startswith("unproven: the update replaced no task: this image ran already (0 of 3 lost)\n")
+
+
+def test_a_run_within_its_budget_passes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    stage = Stage(tmp_path, monkeypatch, Budget.parse("lost=1,reset=0"))
+    stage.end("refused")
+
+    with stage.run:
+        pass
+
+    assert stage.run.lost == 1
+    assert [verdict.is_kept for verdict in stage.run.verdicts] == [True, True]
+
+
+def test_a_test_that_fails_by_itself_keeps_its_own_failure(stage: Stage) -> None:
+    stage.end("refused")
+
+    with pytest.raises(ValueError, match="the test's own failure"), stage.run:
+        raise ValueError("the test's own failure")
+
+    assert not stage.run.has_ended
+
+
+def test_a_locust_file_that_is_not_there(tmp_path: Path) -> None:
+    cluster: Any = None
+    load = Load(cluster, "test", lambda name: tmp_path)
+
+    with pytest.raises(BadLoad, match=r"there is no locustfile .*gone\.py"):
+        load(cluster, locustfile=tmp_path / "gone.py", duration=3)
+
+
+def test_a_load_that_ends_too_early_to_see_what_a_proxy_does_later_says_so(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pytest_swarm.observers.proxy_traffic._PAUSE_SECONDS", 0.0)
+    run = behind_a_proxy(stage)
+    run.cluster.engine.name = "orchestrator"
+    run.cluster.nodes[0].is_down, run.cluster.nodes[0].read_command = False, lambda command: ""
+    ended = {"Status": {"State": "shutdown"}, "NetworksAttachments": [{"Addresses": ["10.0.1.5/24"]}]}
+    run.service.tasks = lambda: [{"DesiredState": "shutdown", **ended}]
+    stage.end("answered")
+
+    with run:
+        pass
+
+    assert run.doubt == "whether front still sends to tasks of web that have ended is not known"
+    assert run.verdict.endswith(f"; {run.doubt}")
+    assert run.doubt in run.unproven
+    assert run.explain().count(run.doubt) == 1

@@ -1,0 +1,190 @@
+"""How a load starts and ends, and what it leaves behind."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import pytest_swarm.load.generator
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.load.generator import cooldown_for
+from pytest_swarm.load.settings import COMMAND_FILE, parse_settings
+from pytest_swarm.measure.load import InvalidRun, LoadFailed
+from pytest_swarm.measure.service_target import rest_after
+from pytest_swarm.runtime.waiting import DeadlineExceeded
+from swarm_loadgen.record import ClientRecord
+from tests.unit.pytest_swarm.load.stage import Stage, behind_a_proxy
+
+ANSWERED_LINE = json.dumps(vars(ClientRecord("load1-000001", "n1:8080", 0.0, 0.0, request_class="answered"))) + "\n"
+ENDED = ["finished the logs", "stopped the container", "stopped the control target"]
+"""What has to be done at the end. The last two go on side by side, so either may come first."""
+
+
+def test_the_copy_that_a_killed_run_left_is_replaced(stage: Stage) -> None:
+    leftover = stage.results / "cluster" / "load-files" / "load1" / "swarm_loadgen" / "old.py"
+    leftover.parent.mkdir(parents=True)
+    leftover.touch()
+    stage.end("answered")
+
+    with stage.run:
+        assert (leftover.parent / "single_shot.py").exists()
+        assert not leftover.exists()
+
+
+def test_what_the_container_gets_needs_nothing_else_of_the_plugin(stage: Stage) -> None:
+    stage.end("answered")
+    files = stage.results / "cluster" / "load-files" / "load1"
+    source = "import swarm_loadgen.record_files as it; print(it.ClientRecord('1', 'n1:80', 0.0, 0.0).request_class)"
+    # Without the folder of installed packages, where this one is.
+    command = [sys.executable, "-S", "-c", source]
+
+    with stage.run:
+        printed = subprocess.run(command, cwd=files, env={}, capture_output=True, text=True, timeout=60, check=True)
+
+    assert printed.stdout == "unsent\n"
+
+
+def test_no_two_loads_share_a_request_id(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A service of a wider scope, and one on a cluster that is used again, logs the requests of all its loads."""
+    prefixes = set()
+    monkeypatch.setattr(
+        "pytest_swarm.load.launcher._tell_prepared", lambda _, words: prefixes.add(words[words.index("--run-id") + 1])
+    )
+    for number in range(3):
+        stage = Stage(tmp_path / str(number), monkeypatch)
+        stage.results.mkdir()
+        (stage.results / "requests.jsonl").write_text(ANSWERED_LINE)
+        with contextlib.suppress(KeyError), stage.run:
+            # It may have a query with a secret.
+            assert list(stage.results.rglob(COMMAND_FILE)) == []
+            raise KeyError
+
+    assert len(prefixes) == 3
+    assert all(prefix.startswith("load1-") for prefix in prefixes)
+
+
+def test_a_load_that_cannot_start_leaves_nothing_running(stage: Stage) -> None:
+    stage.container.fails = True
+
+    with pytest.raises(RuntimeError, match="no start today"), stage.run:
+        pytest.fail("there is no load")
+
+    # These three go on side by side.
+    assert sorted(stage.deeds[:3]) == ["followed the logs", "started the container", "started the control target"]
+    assert sorted(stage.deeds[3:]) == ENDED
+    assert [path for path in stage.results.rglob("*") if path.is_file()] == []
+
+
+@pytest.mark.parametrize(
+    ("fate", "status", "said"),
+    [("http-error", 307, "/ answers 307; use path="), ("refused", None, "nobody listens at n1:8080; use port=")],
+)
+def test_a_load_that_gets_no_answer_stops_before_the_change(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch, fate: str, status: int | None, said: str
+) -> None:
+    monkeypatch.setattr(pytest_swarm.load.generator, "patience", lambda lines, is_own: 0.2)
+    stage.end(fate, status=status)
+    stage.container.status = "running"
+
+    with pytest.raises(InvalidRun) as failure, stage.run:
+        pytest.fail("the change has begun")
+
+    assert str(failure.value).startswith(f"no good answer came before the update: {said}")
+    assert sorted(stage.deeds[-3:]) == ENDED
+
+
+@pytest.mark.parametrize("status", ["running", "exited"])
+def test_a_locust_file_that_fails_is_told_by_its_own_line(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, status: str
+) -> None:
+    monkeypatch.setattr(pytest_swarm.load.generator, "_FILE_SECONDS", 0.2)
+    file = tmp_path / "visitors.py"
+    stage = Stage(tmp_path, monkeypatch, settings=parse_settings({"locustfile": file, "duration": 30}))
+    stage.container.status = status
+    stage.container.output = (
+        b"Traceback (most recent call last):\n  File \"/opt/user/visitors.py\", line 3, in on_start\nKeyError: 'SHOP'\n"
+    )
+
+    with pytest.raises(LoadFailed, match=r": visitors\.py:3: KeyError: 'SHOP'$"), stage.run:
+        pytest.fail("there is no load")
+
+
+def test_a_load_that_never_warms_up_leaves_nothing_running(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(pytest_swarm.load.generator, "START_SECONDS", 0.0)
+
+    with pytest.raises(DeadlineExceeded, match="0 requests have ended"), stage.run:
+        pytest.fail("there is no load")
+
+    assert sorted(stage.deeds[-3:]) == ENDED
+
+
+def test_the_load_is_stopped_even_when_the_logs_fail(stage: Stage) -> None:
+    (stage.results / "requests.jsonl").write_text(ANSWERED_LINE)
+    stage.logs.fails = True
+
+    with pytest.raises(RuntimeError, match="no logs today"), stage.run:
+        raise ValueError("the test's own failure")
+
+    assert sorted(stage.deeds[-2:]) == ENDED[1:]
+
+
+def test_nobody_waits_for_locust_s_own_reports(stage: Stage) -> None:
+    stage.end("answered")
+    stage.container.status = "running"
+
+    with stage.run:
+        pass
+
+    assert stage.run.lost == 0
+    assert "stopped the container" not in stage.deeds
+    stage.container.status = "exited"
+    stage.run._tidy_up()
+    assert "stopped the container" in stage.deeds
+
+
+@pytest.mark.parametrize(
+    ("name", "finished", "changed", "rest"),
+    [
+        ("update", 100.0, 98.0, 3.0),
+        ("update", 100.0, 95.0, 1.0),
+        ("update", 100.0, 100.0, 5.0),
+        # The test did something else after the update.
+        ("update", 90.0, 85.0, 5.0),
+        ("scale", 100.0, 95.0, 5.0),
+    ],
+)
+def test_the_seconds_after_an_update_count_from_the_last_change_of_a_task(
+    name: str, finished: float, changed: float, rest: float
+) -> None:
+    assert rest_after([Operation(name, 50.0, finished)], [60.0, changed], now=100.0) == rest
+    assert rest_after([], [60.0, changed], now=100.0) == 5.0
+
+
+@pytest.mark.parametrize(
+    ("begun", "rest"),
+    [
+        ([], 1.0),
+        ([each / 20 for each in range(400)], 1.0),
+        # Ten clients that began together, and whose answers take five seconds.
+        ([5.0 * (each // 10) for each in range(60)], 6.0),
+        # A pause that is long past.
+        ([0.0, *(30 + each / 20 for each in range(400))], 1.0),
+        ([0.0, 600.0], 20.0),
+    ],
+)
+def test_slow_clients_send_something_after_the_change(begun: list[float], rest: float) -> None:
+    records = [ClientRecord(str(number), "n1:80", moment, moment) for number, moment in enumerate(begun)]
+    assert cooldown_for(records, 1.0) == rest
+
+
+def test_a_load_through_a_proxy_is_sent_to_the_proxy_and_counted_by_the_service(stage: Stage, tmp_path: Path) -> None:
+    run = behind_a_proxy(stage)
+
+    run._runner._traffic._targets.start(tmp_path)
+    assert run._runner._traffic._targets.current == ["10.0.0.1:80"]
+    assert run.service is stage.run.service

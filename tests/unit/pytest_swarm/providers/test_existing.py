@@ -1,0 +1,193 @@
+"""Somebody's swarm: tests change what they may, and every node is as it was afterwards."""
+
+from __future__ import annotations
+
+import base64
+import json
+import threading
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from docker.errors import APIError
+
+from pytest_swarm.cluster.endpoints import Endpoint
+from pytest_swarm.cluster.service_spec import with_image
+from pytest_swarm.providers.existing import ExistingSwarm, Refused
+from pytest_swarm.runtime.progress import Progress
+
+MODE = {"Replicated": {"Replicas": 1}}
+SPEC = {"Name": "shop_web", "Mode": MODE, "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}}}
+
+
+class Engine:
+    """The manager n1 of a swarm of three nodes; n3 is paused by its owner. `killed` are containers."""
+
+    base_url = "http://manager"
+    api_version, timeout = "1.45", 60
+    credstore_env, _auth_configs = None, None
+
+    def __init__(self) -> None:
+        self.availability = {"n1": "active", "n2": "active", "n3": "pause"}
+        self.killed: list[str] = []
+        self.on = "n1"
+
+    def get(self, url: str) -> Any:
+        return SimpleNamespace(ok=False)
+
+    def nodes(self) -> list[dict[str, Any]]:
+        return [
+            {
+                "ID": f"id of {name}",
+                "Version": {"Index": 1},
+                "Spec": {"Availability": availability},
+                "Description": {"Hostname": name},
+                "Status": {"State": "ready", "Addr": f"10.0.0.{name[1:]}"},
+            }
+            for name, availability in self.availability.items()
+        ]
+
+    def update_node(self, node_id: str, version: int, spec: dict[str, str]) -> None:
+        self.availability[node_id.removeprefix("id of ")] = spec["Availability"]
+
+    def inspect_service(self, name: str) -> dict[str, Any]:
+        return {"ID": "web", "Spec": SPEC, "Version": {"Index": 7}}
+
+    def post(self, url: str, *, headers: dict[str, str], **_: Any) -> Any:
+        self.headers = headers
+        return SimpleNamespace(raise_for_status=lambda: None)
+
+    def tasks(self, filters: object = None) -> list[dict[str, Any]]:
+        """One task; it is another one after its container was killed."""
+        status = {"State": "running", "ContainerStatus": {"ContainerID": f"container{len(self.killed)}"}}
+        node = f"id of {self.on}"
+        task = {"ID": f"task{len(self.killed)}", "ServiceID": "web", "NodeID": node, "Slot": 1, "Spec": {}}
+        return [task | {"DesiredState": "running", "Status": status, "Spec": SPEC["TaskTemplate"]}]
+
+    def kill(self, container: str) -> None:
+        self.killed.append(container)
+
+
+def swarm_of(engine: Engine, *, allow_faults: bool = False, **more: bool) -> ExistingSwarm:
+    client: Any = SimpleNamespace(
+        api=engine, info=lambda: {"Swarm": {"NodeID": "id of n1"}}, close=lambda: engine.killed.append("the client")
+    )
+    endpoint = Endpoint("staging", "tcp://10.0.0.1:2376")
+    return ExistingSwarm(client, endpoint, "", Progress(None), allow_faults=allow_faults, **more)
+
+
+@pytest.mark.parametrize(
+    ("act", "reason"),
+    [
+        (lambda swarm: swarm.drain("n2"), "^swarm.drain disturbs .* staging: allow it with --swarm-allow-faults$"),
+        (lambda swarm: swarm.activate("n3"), "--swarm-allow-faults$"),
+        (lambda swarm: swarm.kill_task({}), "--swarm-allow-faults$"),
+        (lambda swarm: swarm.kill("n2"), "^swarm.kill needs the nodes' machines"),
+        (lambda swarm: swarm.deploy("web:1"), "^swarm.deploy is for a cluster of the tests' own"),
+        (lambda swarm: swarm.service("shop_web").remove(), "^shop_web was there before the tests"),
+    ],
+    ids=["drain", "activate", "kill_task", "kill", "deploy", "remove"],
+)
+def test_what_disturbs_others_is_refused(act: Any, reason: str) -> None:
+    engine = Engine()
+
+    with swarm_of(engine, allow_faults=False) as swarm, pytest.raises(Refused, match=reason):
+        act(swarm)
+
+    assert engine.availability == {"n1": "active", "n2": "active", "n3": "pause"}
+
+
+def test_a_service_that_is_forgotten_is_no_longer_watched() -> None:
+    with swarm_of(Engine()) as swarm:
+        before = set(threading.enumerate())
+        service = swarm.service("shop_web")
+        (observer,) = set(threading.enumerate()) - before
+
+        swarm.forget(service)
+
+        assert not swarm.services
+        assert not observer.is_alive()
+
+
+def test_each_node_is_available_as_before() -> None:
+    engine = Engine()
+    with swarm_of(engine, allow_faults=True) as swarm:
+        swarm.drain("n2")
+        swarm.activate("n3")
+        assert engine.availability == {"n1": "active", "n2": "drain", "n3": "active"}
+
+        swarm.reset()
+        assert engine.availability == {"n1": "active", "n2": "active", "n3": "pause"}
+
+        swarm.drain("n3")
+
+    assert engine.availability == {"n1": "active", "n2": "active", "n3": "pause"}
+
+
+def test_who_has_to_put_a_node_back_is_told_how(monkeypatch: pytest.MonkeyPatch) -> None:
+    engine = Engine()
+
+    def refuse(*_: object) -> None:
+        raise APIError("this node is no manager any more")
+
+    swarm = swarm_of(engine, allow_faults=True)
+    swarm.drain("n2")
+    monkeypatch.setattr(engine, "update_node", refuse)
+    with pytest.raises(ExceptionGroup) as caught:
+        swarm.__exit__(None, None, None)
+
+    (error,) = caught.value.exceptions
+    assert "do it yourself: docker node update --availability active n2 (this node" in str(error)
+    assert engine.killed == ["the client"]
+
+
+def test_a_task_is_killed_where_its_engine_is_in_reach() -> None:
+    engine = Engine()
+    with swarm_of(engine, allow_faults=True) as swarm:
+        web = swarm.service("shop_web")
+
+        operation = swarm.kill_task(web.tasks()[0])
+
+        assert engine.killed == ["container0"]
+        assert operation.is_fault
+        assert swarm.operations == [operation]
+        assert swarm.service("web") is web
+
+        engine.on = "n2"
+        with pytest.raises(Refused, match="the engine of n2 is out of reach"):
+            swarm.kill_task(web.tasks()[0])
+
+
+def test_a_task_that_has_ended_cannot_be_killed() -> None:
+    engine = Engine()
+    with swarm_of(engine, allow_faults=True) as swarm:
+        (task,) = swarm.service("shop_web").tasks()
+
+        with pytest.raises(ValueError, match=r"^task task0 does not run: it is complete$"):
+            swarm.kill_task({**task, "Status": {"State": "complete"}})
+
+    assert engine.killed == ["the client"]
+
+
+def test_a_word_that_no_swarm_knows_is_a_mistake_of_the_test_s() -> None:
+    with swarm_of(Engine(), allow_faults=True) as swarm, pytest.raises(AttributeError, match="'dran'"):
+        swarm.dran("n2")
+
+
+@pytest.mark.parametrize("is_wanted", [True, False])
+def test_the_nodes_get_the_login_for_the_image_s_registry_if_that_is_wanted(
+    is_wanted: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise they use the one that the service has."""
+    login = {"username": "me", "password": "secret"}
+    auth = base64.b64encode(b"me:secret").decode()
+    (tmp_path / "config.json").write_text(json.dumps({"auths": {"registry.example:5000": {"auth": auth}}}))
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    engine = Engine()
+
+    with swarm_of(engine, with_registry_auth=is_wanted) as swarm:
+        swarm.service("shop_web").reconfigure(lambda spec: with_image(spec, "registry.example:5000/web:2"))
+
+    sent = engine.headers.get("X-Registry-Auth", "")
+    assert login.items() <= json.loads(base64.urlsafe_b64decode(sent)).items() if is_wanted else not sent

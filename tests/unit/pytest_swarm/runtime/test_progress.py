@@ -1,0 +1,20 @@
+"""What `--durations` gets: every step once, in the order of their beginnings, however they end."""
+
+from __future__ import annotations
+
+import itertools
+
+import pytest
+
+from pytest_swarm.runtime.progress import Durations, Step
+
+
+def test_steps_that_go_on_side_by_side_are_listed_as_they_began() -> None:
+    ticks = itertools.count()
+    durations = Durations(clock=lambda: float(next(ticks)))
+
+    with pytest.raises(KeyError), durations.of("boot"), durations.of("images"):
+        raise KeyError
+
+    assert durations.steps == (Step("boot", 3.0), Step("images", 1.0))
+    assert str(durations.steps[0]) == "3.00s boot"

@@ -1,0 +1,133 @@
+"""What is read from an answer, so that clients' new answers can be compared with their old ones."""
+
+from __future__ import annotations
+
+import gzip
+import json
+import time
+
+import pytest
+
+from swarm_loadgen.record import ClientRecord, Shape
+from swarm_loadgen.shapes import shape_of
+
+PAGE = b"<html><TITLE lang=en> Log&nbsp;in \n &amp; go</title><input name=x type='password'></html>"
+
+
+def test_a_page_has_a_title_and_may_ask_to_log_in() -> None:
+    shape = shape_of("text/html; charset=utf-8", "", "", PAGE)
+
+    assert shape == Shape(media_type="text/html", title="Log in & go", asks_to_log_in=True)
+
+
+def test_a_compressed_page_is_read_too() -> None:
+    assert shape_of("text/html", "gzip", "", gzip.compress(PAGE)).title == "Log in & go"
+
+
+def test_a_page_that_php_gave_up_on_is_called_so() -> None:
+    body = b"<title>Shop</title><br />\n<b>Fatal error</b>:  Uncaught PDOException: refused in /var/www/html/db.php"
+
+    assert shape_of("text/html", "", "", body).title == "Fatal error"
+
+
+def test_the_names_in_json_are_read_without_their_values() -> None:
+    answer = {"items": [{"id": 1, "owner": {"name": "x"}}, {"id": 2, "sold": True}], "next": None}
+
+    shape = shape_of("application/hal+json", "", "", json.dumps(answer).encode())
+
+    assert shape.keys == ("items", "items[].id", "items[].owner", "items[].owner.name", "items[].sold", "next")
+    assert shape.types == "lnos--"
+
+
+@pytest.mark.parametrize(
+    ("answer", "failure"),
+    [
+        ({"success": False, "reason": "x"}, '"success": false'),
+        ({"status": "error"}, '"status": "error"'),
+        ({"success": True, "status": "ok", "ok": 0}, ""),
+        ([False], ""),
+    ],
+)
+def test_json_may_say_that_the_request_failed(answer: object, failure: str) -> None:
+    assert shape_of("application/json", "", "", json.dumps(answer).encode()).failure == failure
+
+
+def test_an_empty_value_may_be_of_any_type() -> None:
+    answer = [{"a": [], "b": None, "c": 1, "d": 0}, {"a": {"x": 1}, "b": "x", "c": "1", "d": 1.5}]
+
+    shape = shape_of("application/json", "", "", json.dumps(answer).encode())
+
+    assert dict(zip(shape.keys or (), shape.types, strict=True)) == {
+        "[].a": "o",
+        "[].a.x": "n",
+        "[].b": "s",
+        "[].c": "-",
+        "[].d": "n",
+    }
+
+
+@pytest.mark.parametrize("body", [b"{", json.dumps({f"k{each}": 1 for each in range(500)}).encode(), b"[" * 100_000])
+def test_data_and_what_is_no_json_have_no_names(body: bytes) -> None:
+    assert shape_of("application/json", "", "", body).keys is None
+
+
+@pytest.mark.parametrize(
+    ("body", "words"),
+    [
+        (b"no such column: name\nmore", "no such column: name"),
+        (b"<html><style>a {}</style><h1>Oops</h1><p>x", "Oops"),
+        (b"Traceback (most recent call last):\n  File x\nKeyError: 'name'\n", "KeyError: 'name'"),
+        (b"failed for https://me:secret@db/x?token=1", "failed for https://db/x"),
+        (b"", ""),
+    ],
+)
+def test_a_bad_answer_is_quoted(body: bytes, words: str) -> None:
+    assert shape_of("text/plain", "", "", body, is_good=False).first_words == words
+
+
+@pytest.mark.parametrize(
+    ("body", "words"),
+    [
+        ({"user": "Ann", "error": {"code": 7, "message": "no such column: name"}}, "no such column: name"),
+        ({"errors": [{"message": "no such field"}]}, "no such field"),
+        ({"user": "Ann"}, ""),
+    ],
+)
+def test_of_bad_json_only_the_error_is_quoted(body: object, words: str) -> None:
+    assert shape_of("application/json", "", "", json.dumps(body).encode(), is_good=False).first_words == words
+
+
+@pytest.mark.parametrize(
+    ("answer", "keys"),
+    [
+        ({"ann@shop.example": 1, "2026-12-24": 2, "@type": 3, "_id": 4}, ("*", "@type", "_id")),
+        ({name: {"age": 1} for name in ("ann", "bob", "cas", "dan")}, ("*", "*.age")),
+        ({"id": 1, "error": None, "errors": []}, ("id",)),
+    ],
+    ids=["no names", "a table", "no error"],
+)
+def test_names_that_are_data_are_not_kept(answer: object, keys: tuple[str, ...]) -> None:
+    assert shape_of("application/json", "", "", json.dumps(answer).encode()).keys == keys
+
+
+def test_a_redirect_is_told_without_its_query_and_its_ids() -> None:
+    assert shape_of("", "", "/login/17?next=secret", b"").location == "/login/*"
+
+
+def test_a_record_keeps_the_shape() -> None:
+    shape = Shape(media_type="application/json", keys=("id", "name"), replaced_cookies=("session",))
+    record = ClientRecord("load1-1", "n1:80", 0.0, 0.0, shape=shape)
+
+    read = ClientRecord.from_json(json.loads(json.dumps(record.to_json())))
+
+    assert read == record
+    assert "shape" not in ClientRecord("load1-1", "n1:80", 0.0, 0.0).to_json()
+
+
+@pytest.mark.parametrize("part", ["x", "-", "<script", "<title", "<input type"])
+def test_a_long_answer_in_one_line_does_not_stop_the_load(part: str) -> None:
+    began = time.process_time()
+
+    shape_of("text/html", "", "", (part * 65536)[:65536].encode(), is_good=False)
+
+    assert time.process_time() - began < 2

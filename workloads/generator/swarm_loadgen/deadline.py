@@ -1,0 +1,33 @@
+"""Limits the time of a whole request. Socket timeouts do not end one whose server sends a byte now and then."""
+
+from __future__ import annotations
+
+import gevent
+
+from swarm_loadgen.stalls import CLOCK, DeadlinePassed
+
+
+class Deadline:
+    """Raises DeadlinePassed in its `with` block after so many seconds. Unlike gevent's, it does not count stalls."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds = seconds
+        self._end = CLOCK.now() + seconds
+        self._greenlet = gevent.getcurrent()
+
+    def __enter__(self) -> None:
+        self._start(self._seconds)
+
+    def __exit__(self, *_: object) -> None:
+        self._timer.close()
+
+    def _start(self, seconds: float) -> None:
+        self._timer = gevent.get_hub().loop.timer(seconds)
+        self._timer.start(self._expire)
+
+    def _expire(self) -> None:
+        if left := CLOCK.left_until(self._end):
+            self._timer.close()
+            self._start(left)
+        else:
+            self._greenlet.throw(DeadlinePassed(f"no complete answer within {self._seconds:g} s"))

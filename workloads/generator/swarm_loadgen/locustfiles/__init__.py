@@ -1,0 +1,1 @@
+"""The files that Locust loads with `-f`."""
