@@ -252,8 +252,13 @@ RENAMED = {
         "likeness_of": "pytest_swarm.cluster.persistent:spec_of",
         "changed_images": "pytest_swarm.cluster.folder",
         "note_images": "pytest_swarm.cluster.folder",
+        "Likeness": "pytest_swarm.cluster.persistent:ClusterSpec",
     },
     "pytest_swarm.report.figure": {"figure_item": "figure_of"},
-    "swarm_loadgen.http_client": {"Outcome": "ClientRecord"},
+    "swarm_loadgen.http_client": {
+        "Outcome": "ClientRecord",
+        "name_of": "swarm_loadgen.failures",
+        "classify": "swarm_loadgen.failures",
+    },
 }
 """Current module -> old name in it -> NAME in the same module, MODULE with the same name, or MODULE:NAME."""

@@ -323,8 +323,8 @@ def test_every_python_name_in_a_sentence_exists(path: Path) -> None:
     from pytest_swarm.providers.local import Cluster
 
     owners = {
-        "swarm": {*dir(Cluster), *names_of("cluster/cluster", "Cluster")},
-        "run": {*names_of("load/run", "LoadRun"), *(field.name for field in dataclasses.fields(LoadRun))},
+        "swarm": {*dir(Cluster), *names_of("providers/local", "Cluster")},
+        "run": {*names_of("measure/load", "LoadRun"), *(field.name for field in dataclasses.fields(LoadRun))},
         "ledger": {*dir(Ledger), *dir(DnsLedger), *(field.name for field in dataclasses.fields(DnsLedger))},
         "watch": {*dir(DnsWatch), "samples"},
         "fault": {*dir(Fault), *names_of("faults/fault", "Fault")},

@@ -11,7 +11,7 @@ FAKE_LOAD = """
     from types import SimpleNamespace
 
     import pytest
-    from pytest_swarm.load import run as load_module
+    from pytest_swarm.measure import load as load_module
     from pytest_swarm.analysis.guards import Control
     from pytest_swarm.analysis.ledger import balance
     from pytest_swarm.analysis.phases import split_into_phases

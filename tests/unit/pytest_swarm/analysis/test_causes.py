@@ -8,7 +8,7 @@ import random
 
 import pytest
 
-from pytest_swarm.analysis.causes import Cause, Facts, find_causes
+from pytest_swarm.analysis.causes import Cause, ServiceFacts, find_causes
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.ledger import ClientRecord, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
@@ -25,7 +25,7 @@ OLD, NEW = TaskLifetime(1, 0.0, 25.0), TaskLifetime(1, 26.0, math.inf)
 OTHER = TaskLifetime(2, 0.0, math.inf)
 LEAVING = TaskLifetime(2, 0.0, math.inf, told_to_stop=25.0)
 CRASHED = TaskLifetime(1, 0.0, 25.0, has_failed=True)
-TWO = Facts(replicas=2, order="stop-first", has_healthcheck=False, target_port=8000)
+TWO = ServiceFacts(replicas=2, order="stop-first", has_healthcheck=False, target_port=8000)
 
 TOGETHER = dataclasses.replace(TWO, parallelism=0)
 BOTH = (OLD, TaskLifetime(2, 0.0, 25.2), NEW, TaskLifetime(2, 26.5, math.inf))
@@ -235,7 +235,7 @@ def test_a_cause_is_found_by_what_happened_to_the_tasks(
     loss: ClientRecord,
     operation: Operation,
     lives: tuple[TaskLifetime, ...],
-    facts: Facts,
+    facts: ServiceFacts,
     cause: Cause,
     lines: str,
 ) -> None:

@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from pytest_swarm.analysis.advice import advice_on
-from pytest_swarm.analysis.causes import Cause, Facts, find_causes
+from pytest_swarm.analysis.causes import Cause, ServiceFacts, find_causes
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.analysis.proxies import CADDY, HAPROXY, NGINX, TRAEFIK, Proxy, recognise, version_of
@@ -39,9 +39,11 @@ def test_its_part_in_a_loss_is_told_in_seconds_with_its_own_lines() -> None:
         dataclasses.replace(record(number, "http-error", at=at, seconds=0.5), status=502)
         for number, at in ((1, 30.0), (2, 36.5))
     ]
-    facts = Facts(3, "stop-first", has_healthcheck=True, is_proxied=True, name="shop", target_port=8000, proxy=TRAEFIK)
+    facts = ServiceFacts(
+        3, "stop-first", has_healthcheck=True, is_proxied=True, name="shop", target_port=8000, proxy=TRAEFIK
+    )
 
-    def advice(facts: Facts) -> tuple[str, str]:
+    def advice(facts: ServiceFacts) -> tuple[str, str]:
         books = balance(losses, [], split_into_phases(0.0, 50.0, [update]), 2)
         (finding,) = find_causes(books, lives, facts)
         assert finding.cause is Cause.PROXY
@@ -84,7 +86,7 @@ def reads_label(version: tuple[int, int, int], labels: set[str]) -> bool:
 )
 @pytest.mark.parametrize("own", ["traefik.docker.network", "traefik.enable"])
 def test_traefik_reads_the_label_that_is_advised(image: str, versions: list[tuple[int, int, int]], own: str) -> None:
-    facts = Facts(
+    facts = ServiceFacts(
         2, "stop-first", has_healthcheck=True, proxy=TRAEFIK, proxy_version=version_of(image), labels=frozenset({own})
     )
 
@@ -95,7 +97,9 @@ def test_traefik_reads_the_label_that_is_advised(image: str, versions: list[tupl
 
 
 def test_traefik_keeps_a_service_that_has_the_newer_labels() -> None:
-    facts = Facts(2, "stop-first", has_healthcheck=True, proxy=TRAEFIK, labels=frozenset({"traefik.swarm.network"}))
+    facts = ServiceFacts(
+        2, "stop-first", has_healthcheck=True, proxy=TRAEFIK, labels=frozenset({"traefik.swarm.network"})
+    )
 
     _, lines = advice_on(Cause.PROXY, facts, 1.0)
 
@@ -104,13 +108,17 @@ def test_traefik_keeps_a_service_that_has_the_newer_labels() -> None:
 
 def test_traefik_needs_an_address_of_the_service() -> None:
     """With the label, `listServices` drops a service in the mode `dnsrr`."""
-    _, lines = advice_on(Cause.PROXY, Facts(2, "stop-first", has_healthcheck=True, proxy=TRAEFIK, is_dnsrr=True), 1.0)
+    _, lines = advice_on(
+        Cause.PROXY, ServiceFacts(2, "stop-first", has_healthcheck=True, proxy=TRAEFIK, is_dnsrr=True), 1.0
+    )
 
     assert yaml.safe_load(lines)["deploy"]["endpoint_mode"] == "vip"
 
 
 def test_nginx_keeps_its_protocol() -> None:
-    facts = Facts(2, "stop-first", has_healthcheck=True, proxy=NGINX, server=PHP_FPM, name="app", target_port=9000)
+    facts = ServiceFacts(
+        2, "stop-first", has_healthcheck=True, proxy=NGINX, server=PHP_FPM, name="app", target_port=9000
+    )
 
     _, lines = advice_on(Cause.PROXY, facts, 1.0)
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.causes import Cause, Facts, find_causes
+from pytest_swarm.analysis.causes import Cause, ServiceFacts, find_causes
 from pytest_swarm.analysis.ledger import ClientRecord, balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
@@ -43,14 +43,14 @@ def request(number: int, line: dict[str, Any]) -> ClientRecord:
     ("name", "facts", "cause"),
     [
         # Two tasks that need 10 s to listen; the service's address stays, so no name can be out of date.
-        ("slow_start", Facts(2, "stop-first", has_healthcheck=False, is_proxied=True), Cause.NOT_LISTENING),
+        ("slow_start", ServiceFacts(2, "stop-first", has_healthcheck=False, is_proxied=True), Cause.NOT_LISTENING),
         # The only task was deployed just before. It takes 10 s to stop, and refuses all requests meanwhile.
-        ("one_replica", Facts(1, "stop-first", has_healthcheck=False, is_proxied=True), Cause.ONE_REPLICA),
+        ("one_replica", ServiceFacts(1, "stop-first", has_healthcheck=False, is_proxied=True), Cause.ONE_REPLICA),
         # nginx has asked for the tasks' addresses when it started, and asks those for ever.
-        ("name_kept", Facts(3, "stop-first", has_healthcheck=False, is_proxied=True), Cause.PROXY),
+        ("name_kept", ServiceFacts(3, "stop-first", has_healthcheck=False, is_proxied=True), Cause.PROXY),
     ],
 )
-def test_the_cause_behind_a_proxy(name: str, facts: Facts, cause: Cause) -> None:
+def test_the_cause_behind_a_proxy(name: str, facts: ServiceFacts, cause: Cause) -> None:
     lines = [json.loads(line) for line in (FOLDER / f"{name}.jsonl").read_text().splitlines()]
     operations = [
         Operation(each["operation"], each["started"], each["finished"]) for each in lines if "operation" in each

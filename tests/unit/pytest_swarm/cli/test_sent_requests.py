@@ -21,9 +21,9 @@ from pytest_swarm.cli.main import main
 from swarm_loadgen.http_client import Settings, SingleShotClient
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.request import Request
-from tests.unit.pytest_swarm.cli.test_client_lines import records
 from tests.unit.pytest_swarm.cli.test_held import once_begun, the_run
 from tests.unit.pytest_swarm.cli.test_request_options import load
+from tests.unit.pytest_swarm.cli.test_watch_clients import records
 
 DEPLOY = ("--after", "1s", "--", "sh", "-c", "touch begun; sleep 1")
 

@@ -13,7 +13,7 @@ from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.load.settings import BadLoad, parse_settings
 from pytest_swarm.measure.load import BudgetBroken, InvalidRun, Load, LoadRun
-from tests.unit.pytest_swarm.load.stage import Stage, behind_a_proxy
+from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
 
 
 def test_the_exit_code_of_a_locust_file_counts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

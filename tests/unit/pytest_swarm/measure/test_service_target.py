@@ -18,7 +18,7 @@ from pytest_swarm.measure.load import InvalidRun, LoadFailed
 from pytest_swarm.measure.service_target import rest_after
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from swarm_loadgen.record import ClientRecord
-from tests.unit.pytest_swarm.load.stage import Stage, behind_a_proxy
+from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
 
 ANSWERED_LINE = json.dumps(vars(ClientRecord("load1-000001", "n1:8080", 0.0, 0.0, request_class="answered"))) + "\n"
 ENDED = ["finished the logs", "stopped the container", "stopped the control target"]
@@ -87,7 +87,7 @@ def test_a_load_that_cannot_start_leaves_nothing_running(stage: Stage) -> None:
 def test_a_load_that_gets_no_answer_stops_before_the_change(
     stage: Stage, monkeypatch: pytest.MonkeyPatch, fate: str, status: int | None, said: str
 ) -> None:
-    monkeypatch.setattr(pytest_swarm.load.generator, "patience", lambda lines, is_own: 0.2)
+    monkeypatch.setattr(pytest_swarm.load.generator, "warm_up_timeout", lambda lines, is_own: 0.2)
     stage.end(fate, status=status)
     stage.container.status = "running"
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.pytest_swarm.load.stage import Stage
+from tests.unit.pytest_swarm.measure.stage import Stage
 
 
 @pytest.fixture
