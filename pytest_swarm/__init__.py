@@ -1,7 +1,6 @@
 """A pytest plugin that boots a swarm cluster and proves, request by request, what a rolling update loses.
 
-The names below are what tests use; docs/reference.md describes them. They are imported on first use, because `pytest
---help` must not wait for Docker's libraries.
+docs/reference.md describes the names below. They are imported on first use, to keep `pytest --help` fast.
 """
 
 from __future__ import annotations
@@ -9,12 +8,13 @@ from __future__ import annotations
 import importlib
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.compat.finder import keep_old_names
+from pytest_swarm.compat.finder import install as _install_compat
 
 if TYPE_CHECKING:
     from pytest_swarm.analysis.budget import BadBudget as BadBudget
     from pytest_swarm.analysis.budget import Budget as Budget
     from pytest_swarm.analysis.entry import Entry as Entry
+    from pytest_swarm.analysis.findings import RunFinding as RunFinding
     from pytest_swarm.analysis.ledger import Ledger as Ledger
     from pytest_swarm.analysis.phases import Operation as Operation
     from pytest_swarm.cluster.conditions import OperationFailed as OperationFailed
@@ -31,9 +31,12 @@ if TYPE_CHECKING:
     from pytest_swarm.load.generator import InvalidRun as InvalidRun
     from pytest_swarm.load.generator import LoadFailed as LoadFailed
     from pytest_swarm.load.settings import BadLoad as BadLoad
-    from pytest_swarm.measure.load import BudgetBroken as BudgetBroken
-    from pytest_swarm.measure.load import Load as Load
-    from pytest_swarm.measure.load import LoadRun as LoadRun
+    from pytest_swarm.measure.result import Result as Result
+    from pytest_swarm.plugin.load import Load as Load
+    from pytest_swarm.plugin.load import LoadRun as LoadRun
+    from pytest_swarm.plugin.run import BudgetBroken as BudgetBroken
+    from pytest_swarm.plugin.run import Run as Run
+    from pytest_swarm.plugin.watch import Watch as Watch
     from pytest_swarm.providers.existing import ExistingSwarm as ExistingSwarm
     from pytest_swarm.providers.existing import Refused as Refused
     from pytest_swarm.providers.local import Cluster as Cluster
@@ -45,6 +48,7 @@ if TYPE_CHECKING:
 _HOMES = {
     "analysis.budget": ("BadBudget", "Budget"),
     "analysis.entry": ("Entry",),
+    "analysis.findings": ("RunFinding",),
     "analysis.ledger": ("Ledger",),
     "analysis.phases": ("Operation",),
     "cluster.conditions": ("OperationFailed",),
@@ -59,7 +63,10 @@ _HOMES = {
     "images.services": ("BadImage",),
     "load.generator": ("InvalidRun", "LoadFailed"),
     "load.settings": ("BadLoad",),
-    "measure.load": ("BudgetBroken", "Load", "LoadRun"),
+    "measure.result": ("Result",),
+    "plugin.load": ("Load", "LoadRun"),
+    "plugin.run": ("BudgetBroken", "Run"),
+    "plugin.watch": ("Watch",),
     "providers.existing": ("ExistingSwarm", "Refused"),
     "providers.local": ("Cluster",),
     "runtime.errors": ("SwarmError",),
@@ -70,7 +77,7 @@ _HOMES = {
 _HOME_OF = {name: module for module, names in _HOMES.items() for name in names}
 __all__ = sorted(_HOME_OF)
 
-keep_old_names()
+_install_compat()
 
 
 def __getattr__(name: str) -> Any:

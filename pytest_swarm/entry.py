@@ -1,7 +1,7 @@
-"""What pytest loads by this package's entry point: the plugin, if the folder is ours alone.
+"""The pytest entry point: loads the plugin, unless another package has overwritten it.
 
-A package `pytest-swarm` on the index installs into the same folder. Whichever comes second overwrites files of the
-other, `plugin.py` among them, but not this one.
+A package `pytest-swarm` on the index installs into the same folder. Whichever is installed second overwrites files
+of the other, but not this one.
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-_THEIRS = ("_execution.py", "_resolver.py", "_runner.py")
+_FOREIGN_FILES = ("_execution.py", "_resolver.py", "_runner.py")
 
 
-def intruder(folder: Path = Path(__file__).parent) -> str:
-    """Say in one line that the other package's files are here; empty when they are not."""
-    if not all((folder / name).exists() for name in _THEIRS):
+def package_conflict(folder: Path = Path(__file__).parent) -> str:
+    """Return an error message if the other package's files are in this folder."""
+    if not all((folder / name).exists() for name in _FOREIGN_FILES):
         return ""
     return (
         "the packages pytest-swarm and pytest-swarm-rollout have overwritten each other's files: "
@@ -27,7 +27,7 @@ def intruder(folder: Path = Path(__file__).parent) -> str:
 def __getattr__(name: str) -> Any:
     if name != "plugin":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    if problem := intruder():
+    if problem := package_conflict():
         raise pytest.UsageError(problem)
     from pytest_swarm import plugin
 

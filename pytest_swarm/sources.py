@@ -1,7 +1,7 @@
-"""Where the source lies that runs in containers: the packages `orchestrator` and `workloads`.
+"""Locates the source that runs in containers: the packages `orchestrator` and `workloads`.
 
-In the repository they stand beside this package. A wheel carries them inside it, because their names are too common to
-be taken in a user's environment: theirs may have an `orchestrator` of its own.
+In the repository, they are beside this package. A wheel has them inside it, because their names are too common for a
+user's environment.
 """
 
 from __future__ import annotations

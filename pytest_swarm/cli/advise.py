@@ -1,135 +1,110 @@
-"""`swarm-rollout advise`: the fastest update policy that loses nothing, found by trying."""
+"""`swarm-rollout advise`: finds the fastest update policy that stays within the budget, by trying several."""
 
 from __future__ import annotations
 
 import dataclasses
+import itertools
 import statistics
-import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
-from pytest_swarm.cli.check import Deployed, Place, Wanted, report, say
-from pytest_swarm.cli.check_verdict import LOST, UNPROVEN, as_options
-from pytest_swarm.cluster.conditions import OperationFailed, is_running
+from tabulate import tabulate
+
+from pytest_swarm.cli.check_config import CheckConfig
+from pytest_swarm.cli.deployment import Deploying, Deployment
+from pytest_swarm.cli.reporting import FAILED, PASSED, UNPROVEN, Reporter
+from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.service_spec import with_policy
 from pytest_swarm.load.generator import InvalidRun, LoadFailed
-from pytest_swarm.measure.load import BudgetBroken
-from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.measure.result import Status
+from pytest_swarm.measure.rolling_update import RollingUpdate
+from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.waiting import DeadlineExceeded
-
-ORDERS = ("start-first", "stop-first")
-
-
-@dataclasses.dataclass(frozen=True)
-class TriedPolicy:
-    """How a service is updated; `parallelism` tasks at a time."""
-
-    order: str
-    parallelism: int
-
-    def stops_all(self, tasks: int) -> bool:
-        """Whether none of so many tasks runs at some time during an update."""
-        return self.order == "stop-first" and self.parallelism >= tasks
-
-    def lines(self) -> str:
-        """For a compose file."""
-        return f"deploy:\n  update_config:\n    order: {self.order}\n    parallelism: {self.parallelism}\n    delay: 0s"
+from pytest_swarm.session.session import Session
 
 
 @dataclasses.dataclass
 class Trial:
-    """What the updates with one policy took, in seconds, and lost; `problem` is what speaks against it."""
+    """One update policy, and the results of its runs."""
 
-    policy: TriedPolicy
+    order: str
+    parallelism: int
     seconds: list[float] = dataclasses.field(default_factory=list)
     lost: int = 0
     sent: int = 0
     problem: str = ""
+    """Why the policy is ruled out."""
     is_unproven: bool = False
-    """Whether an update with it showed nothing, whatever it lost."""
 
-    @property
-    def is_good(self) -> bool:
-        """Whether nothing speaks against it so far."""
-        return not self.problem
+    def compose_lines(self) -> str:
+        return f"deploy:\n  update_config:\n    order: {self.order}\n    parallelism: {self.parallelism}\n    delay: 0s"
 
 
-def candidates(replicas: int) -> Iterator[TriedPolicy]:
-    """The policies to try: all tasks at a time, half of them, and one after the other, in both orders."""
+def candidates(replicas: int) -> Iterator[Trial]:
+    """Yield both update orders with all tasks at a time, half of them, and one."""
     sizes = dict.fromkeys([max(1, replicas), max(1, (replicas + 1) // 2), 1])
-    for order in ORDERS:
-        yield from (TriedPolicy(order, size) for size in sizes)
+    return itertools.starmap(Trial, itertools.product(("start-first", "stop-first"), sizes))
 
 
-def advise(place: Place, wanted: Wanted, progress: Progress, runs: int) -> int:
-    """Try every policy once, then the fastest that kept the budget so many times; returns the exit status.
-
-    A policy that fails then gives way to the next one. Raises as the place does.
-    """
-    with place as stack:
-        images = [stack.new_image, stack.old_image]
-        trials = [Trial(policy) for policy in _allowed(stack, wanted, progress)]
+def advise(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
+    """Try each policy once, then repeat the fastest until one passes `runs` times. Returns the exit status."""
+    with deploying as deployment:
+        images = itertools.cycle([deployment.new_image, deployment.old_image])
+        trials = list(_allowed(deployment, config, reporter))
         for trial in trials:
-            _try(stack, trial, images, progress)
+            _try(trial, next(images), deployment, config, reporter.session)
         best = None
-        while best is None and (left := [trial for trial in trials if trial.is_good]):
+        while best is None and (left := [trial for trial in trials if not trial.problem]):
             fastest = min(left, key=lambda trial: statistics.median(trial.seconds))
-            while fastest.is_good and len(fastest.seconds) < runs:
-                _try(stack, fastest, images, progress)
-            best = fastest if fastest.is_good else None
-        stack.session.any_failed = best is None
-    report(stack)
-    sys.stdout.write(f"{_table(trials)}\n\n{_advice(best, trials, stack, wanted)}\n")
-    if best is not None:
-        return 0 if stack.is_as_before else LOST
-    return UNPROVEN if all(trial.is_unproven for trial in trials) else LOST
+            while not fastest.problem and len(fastest.seconds) < config.runs:
+                _try(fastest, next(images), deployment, config, reporter.session)
+            best = None if fastest.problem else fastest
+        reporter.session.any_failed = best is None
+    is_unproven = all(trial.is_unproven for trial in trials)
+    status = reporter.write(PASSED if best and deployment.is_restored else UNPROVEN if is_unproven else FAILED)
+    engine = deployment.service.cluster.engine.title
+    unproven = f"unproven: no update showed what {config.service} loses"
+    reporter.console.result([_table(trials), "", unproven if is_unproven else _advice(best, engine, reporter.session)])
+    return status
 
 
-def _allowed(stack: Deployed, wanted: Wanted, progress: Progress) -> list[TriedPolicy]:
-    """The policies to try; one that takes the service down needs the user's consent."""
-    policies = list(candidates(stack.service.deployment.replicas))
-    if wanted.allows_downtime:
-        return policies
-    running = sum(map(is_running, stack.service.tasks()))
-    say(progress, *(_skipped(each, wanted.service) for each in policies if each.stops_all(running)))
-    return [each for each in policies if not each.stops_all(running)]
+def _allowed(deployment: Deployment, config: CheckConfig, reporter: Reporter) -> Iterator[Trial]:
+    """Yield the policies to try. One that takes the service down needs the user's consent."""
+    for trial in candidates(deployment.service.deployment.replicas):
+        is_risky = trial.order == "stop-first" and not config.allow_downtime
+        if is_risky and trial.parallelism >= sum(map(is_running, deployment.service.tasks())):
+            reporter.console.notes(
+                f"stop-first with parallelism {trial.parallelism} is not tried, because it stops all tasks of "
+                f"{config.service}: --allow-downtime tries it"
+            )
+        else:
+            yield trial
 
 
-def _skipped(policy: TriedPolicy, service: str) -> str:
-    return (
-        f"{policy.order} with {policy.parallelism} at a time is not tried, because it stops all tasks of {service}: "
-        "--allow-downtime tries it"
-    )
-
-
-def _try(stack: Deployed, trial: Trial, images: list[str], progress: Progress) -> None:
-    """Update once with this policy, from either image to the other."""
-    progress(f"trying {trial.policy.order}, {trial.policy.parallelism} at a time")
-    stack.set_policy(trial.policy.order, trial.policy.parallelism)
-    problem = ""
+def _try(trial: Trial, image: str, deployment: Deployment, config: CheckConfig, session: Session) -> None:
+    """Measure one update with the trial's policy."""
+    session.progress(f"trying {trial.order} with parallelism {trial.parallelism}")
+    deployment.service.reconfigure(lambda spec: with_policy(spec, trial.order, trial.parallelism))
     try:
-        with stack.loads(stack.service, through=stack.through, **stack.settings):
-            stack.update(images[0])
-    except BudgetBroken:
-        problem = "; ".join(str(limit) for limit in stack.loads.runs[-1].broken)
-    except (InvalidRun, LoadFailed, OperationFailed, DeadlineExceeded) as error:
-        problem = as_options(str(error).partition("\n")[0])
-    images.reverse()
-    run = stack.loads.runs[-1]
-    if run.has_ended:
-        trial.lost += run.lost
-        trial.sent += run.ledger.sent
-        trial.seconds.append(run.update_seconds)
-        if run.gaps:
-            problem, trial.is_unproven = as_options(f"unproven: {'; '.join(run.gaps)}"), True
-    trial.problem = trial.problem or problem
+        result = deployment.measure(RollingUpdate(image))
+    except (InvalidRun, LoadFailed, DeadlineExceeded) as error:
+        trial.problem = message_of(error, config.dialect).partition("\n")[0]
+        return
+    session.runs.append(result)
+    trial.lost += result.ledger.lost
+    trial.sent += result.ledger.sent
+    trial.seconds.append(result.ledger.operations_seconds)
+    trial.is_unproven = result.status is Status.UNPROVEN
+    if result.status is Status.OVER_BUDGET:
+        trial.problem = "; ".join(map(str, result.broken))
+    elif result.status is not Status.PASSED:
+        trial.problem = result.change.failure.partition("\n")[0] or result.verdict(config.dialect)
 
 
-def _table(trials: list[Trial]) -> str:
-    from tabulate import tabulate
-
+def _table(trials: Sequence[Trial]) -> str:
     rows = [
         {
-            "order": trial.policy.order,
-            "at a time": trial.policy.parallelism,
+            "order": trial.order,
+            "parallelism": trial.parallelism,
             "runs": len(trial.seconds),
             "seconds": statistics.median(trial.seconds) if trial.seconds else None,
             "lost": f"{trial.lost} of {trial.sent}",
@@ -140,16 +115,13 @@ def _table(trials: list[Trial]) -> str:
     return tabulate(rows, headers="keys", floatfmt=".1f", missingval="-")
 
 
-def _advice(best: Trial | None, trials: list[Trial], stack: Deployed, wanted: Wanted) -> str:
-    by = stack.service.cluster.engine.title
-    if best is not None:
-        seconds = statistics.median(best.seconds)
-        kept = "lost nothing" if wanted.budget.limits.get("lost") == 0 else f"kept to {wanted.budget}"
-        return (
-            f"The fastest update by {by} that {kept}, in {len(best.seconds)} runs, takes {seconds:.1f} s:\n\n"
-            f"{best.policy.lines()}"
-        )
-    if all(trial.is_unproven for trial in trials):
-        return f"unproven: no update showed what {wanted.service} loses"
-    causes = {str(finding): finding for run in stack.loads.runs for finding in run.causes}
-    return "\n".join([f"No policy keeps to {wanted.budget}: something else is missing.", *causes])
+def _advice(best: Trial | None, engine: str, session: Session) -> str:
+    budget = session.options.loss_budget
+    if best is None:
+        causes = {finding.cause: str(finding) for run in session.runs for finding in run.causes}
+        return "\n".join([f"No policy stays within {budget}: the service needs another change.", *causes.values()])
+    what = "lost nothing" if budget.limits.get("lost") == 0 else f"stayed within {budget}"
+    runs, seconds = len(best.seconds), statistics.median(best.seconds)
+    return (
+        f"The fastest update by {engine} that {what}, in {runs} runs, takes {seconds:.1f} s:\n\n{best.compose_lines()}"
+    )

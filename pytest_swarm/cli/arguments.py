@@ -1,27 +1,76 @@
-"""Argument types for argparse."""
+"""Argument types, and the options that the commands share with pytest."""
 
 from __future__ import annotations
 
 import argparse
+import contextlib
 from collections.abc import Callable
-from typing import TypeVar
+from pathlib import Path
+from typing import Any, TypeAlias, TypeVar
 
-from pytest_swarm.options import positive
+from pytest_swarm.analysis.budget import BadBudget, parse_seconds
+from pytest_swarm.host.entry_point import UsageError
+from pytest_swarm.options import DECLARATIONS, Options, build_options, positive
 
-Value = TypeVar("Value")
+T = TypeVar("T")
+Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
+_DEFAULTS = {"report_dir": "swarm-report", "loss_budget": "lost=0"}
+"""A command always writes a report, and has a budget."""
+_ANY_NAME = ("save", "compare")
+"""Commands have always accepted any baseline name."""
 
 
-def argument(read: Callable[[str], Value], *, quotes: bool = True) -> Callable[[str], Value]:
-    """Let argparse say why a value cannot be read, and unless `quotes` is false, what was given."""
+def argument(parse: Callable[[str], T]) -> Callable[[str], T]:
+    """Make argparse show the message of the parser's ValueError."""
 
-    def parse(text: str) -> Value:
+    def parse_argument(text: str) -> T:
         try:
-            return read(text)
+            return parse(text)
         except ValueError as error:
-            raise argparse.ArgumentTypeError(f"{error}, not {text!r}" if quotes else str(error)) from None
+            # A budget's message quotes the bad part itself.
+            message = str(error) if isinstance(error, BadBudget) else f"{error}, not {text!r}"
+            raise argparse.ArgumentTypeError(message) from None
 
-    return parse
+    return parse_argument
 
 
 count = argument(positive)
-"""Reads a number of things."""
+
+
+def duration(text: str) -> float:
+    with contextlib.suppress(ValueError):
+        return parse_seconds(text)
+    raise argparse.ArgumentTypeError(f"expected a duration such as 30s or 500ms, not {text!r}")
+
+
+def add_options(command: argparse._ActionsContainer, group: str) -> None:
+    """Add one group of the options that `Options` declares."""
+    for option in (each for each in DECLARATIONS if each.group == group):
+        default = _DEFAULTS.get(option.field)
+        shown = default or option.default_text
+        text = option.help.replace("%", "%%") + (f" (default: {shown})" if shown else "")
+        parse = str if option.field in _ANY_NAME else argument(option.parse)
+        value: dict[str, Any] = (
+            {"type": parse, "metavar": option.metavar} if option.metavar else {"action": "store_true"}
+        )
+        command.add_argument(f"--{option.name}", dest=option.field, default=default, help=text, **value)
+
+
+def add_report_options(command: argparse.ArgumentParser) -> argparse._ArgumentGroup:
+    """Add the budget, the reports and the baselines of a command that measures once."""
+    group = command.add_argument_group("budget and reports")
+    add_options(group, "report")
+    group.add_argument("--junitxml", type=Path, metavar="FILE", help="write the result as a JUnit XML file")
+    add_options(group, "baseline")
+    return group
+
+
+def options_from(args: argparse.Namespace, **more: Any) -> Options:
+    """Return the session options of a command. Raises UsageError."""
+    given = {each.field: getattr(args, each.field, None) for each in DECLARATIONS} | more
+    values = {field: value for field, value in given.items() if value not in (None, "")}
+    origins = {each.field: f"--{each.name}" for each in DECLARATIONS if each.field in values}
+    try:
+        return build_options(values, origins | {"host": "--swarm-host"}, "--")
+    except ValueError as error:
+        raise UsageError(str(error)) from None

@@ -1,4 +1,4 @@
-"""`swarm-rollout clean`: give back the disk space that this package has taken, wherever nothing uses it."""
+"""`swarm-rollout clean`: frees the disk space that this package no longer uses."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from pytest_swarm.cli.arguments import Commands
 from pytest_swarm.cluster import cleanup
 from pytest_swarm.host.entry_point import with_engine
 from pytest_swarm.host.folders import cache_path
@@ -22,18 +23,18 @@ if TYPE_CHECKING:
     import docker
 
 DESCRIPTION = (
-    "Remove what this package keeps on this machine and nothing uses: what crashed runs left behind, its images, and "
-    "its cache. The next run makes the images and the cache again, which takes a minute or two."
+    "Remove this package's unused images, its cache, and the leftovers of crashed runs. The next run rebuilds the "
+    "images and the cache, which takes a minute or two."
 )
 _REPOSITORIES = "swarm-rollout-"
 _KEPT = ("build.lock", "set-up.lock", "environment-", PREFIX)
-"""How the names begin of what stays: locks, the dependencies of this project's clones, and the folders of runs, which
-have owners. Without the locks, two builds that wait for one could run at once."""
+"""Prefixes of cache entries that stay: the dependencies of checkouts, the folders of runs, which have owners, and the
+locks, without which two waiting builds could run at once."""
 
 
 @dataclasses.dataclass(frozen=True)
 class Image:
-    """An image of the engine. `size` includes what it shares with the images that it is built on."""
+    """An image. `size` includes the layers that it shares with its base images."""
 
     id: str
     tags: tuple[str, ...]
@@ -41,30 +42,30 @@ class Image:
     size: int
     is_ours: bool
     is_used: bool = False
-    """Some container was made from it."""
+    """Whether a container uses it."""
 
     @property
     def name(self) -> str:
-        """What people know it by."""
         return ", ".join(self.tags) or self.id.removeprefix("sha256:")[:12]
 
-    def is_below(self, other: Image) -> bool:
-        """Whether the other one is built on it, or is the same but for its settings."""
+    def is_base_of(self, other: Image) -> bool:
+        """Whether the other image is built on this one, or has the same layers."""
         return self.layers == other.layers[: len(self.layers)]
 
 
-def add_clean_command(areas: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare it."""
-    clean = areas.add_parser("clean", help="give back the disk space that nothing uses", description=DESCRIPTION)
-    clean.add_argument("-a", "--all", action="store_true", help="the clusters of `cluster create` too")
-    clean.add_argument("--dry-run", action="store_true", help="only say what would be removed")
+def add_clean_command(commands: Commands) -> None:
+    clean = commands.add_parser(
+        "clean", help="free the disk space of unused images and caches", description=DESCRIPTION
+    )
+    clean.add_argument("-a", "--all", action="store_true", help="also remove the clusters of `cluster create`")
+    clean.add_argument("--dry-run", action="store_true", help="only list what would be removed")
     clean.set_defaults(run=_clean, runs=[])
 
 
 def removable(images: Sequence[Image]) -> list[tuple[Image, int]]:
-    """Our images that nothing needs, those first that are built on others, each with the bytes that it gives back."""
+    """Return our unused images in the order of removal, each with the number of bytes that this frees."""
     needed = [image for image in images if image.is_used or not image.is_ours]
-    staying = [image for image in images if any(image.is_below(other) for other in needed)]
+    staying = [image for image in images if any(image.is_base_of(other) for other in needed)]
     going = sorted(
         (image for image in images if image not in staying), key=lambda image: len(image.layers), reverse=True
     )
@@ -72,7 +73,7 @@ def removable(images: Sequence[Image]) -> list[tuple[Image, int]]:
 
 
 def _shared(image: Image, others: Iterable[Image]) -> int:
-    return max((other.size for other in others if other.is_below(image)), default=0)
+    return max((other.size for other in others if other.is_base_of(image)), default=0)
 
 
 @with_engine
@@ -80,8 +81,8 @@ def _clean(host: docker.DockerClient, options: argparse.Namespace, progress: Pro
     status = cleanup.prune(host, options)
     users = [each.owner for each in cleanup.find_remains(host) if each.life is OwnerState.ALIVE or each.is_in_use]
     if users:
-        # It may be about to load an image, or to read a file of the cache.
-        sys.stderr.write(f"the images and the cache are left: process {users[0].process_id} uses them\n")
+        # That process may be about to load an image, or to read a file of the cache.
+        sys.stderr.write(f"the images and the cache were kept: process {users[0].process_id} uses them\n")
         return status
     found = [
         *(
@@ -110,22 +111,22 @@ def _images(host: docker.DockerClient) -> list[Image]:
         details: dict[str, Any] = host.api.inspect_image(listed["Id"])
         tags = tuple(details.get("RepoTags") or ())
         layers = tuple((details.get("RootFS") or {}).get("Layers") or ())
-        # An image that somebody has built on ours has our label too, but a name of its own.
+        # A user's image that is built on ours inherits our label, but has its own name.
         is_ours = LABEL in (listed.get("Labels") or {}) and all(tag.startswith(_REPOSITORIES) for tag in tags)
         images.append(Image(listed["Id"], tags, layers, details["Size"], is_ours, listed["Id"] in used))
     return images
 
 
 def _is_removed(name: str, remove: Callable[[], object]) -> bool:
-    """Remove it; what the engine or the system keeps is named."""
+    """Remove one item, and print the error if that fails."""
     from docker.errors import APIError
 
     try:
         remove()
     except APIError as error:
-        sys.stderr.write(f"{name} is left: {error.explanation}\n")
+        sys.stderr.write(f"{name} was not removed: {error.explanation}\n")
     except OSError as error:
-        sys.stderr.write(f"{name} is left: {error.strerror}\n")
+        sys.stderr.write(f"{name} was not removed: {error.strerror}\n")
     else:
         return True
     return False
@@ -144,7 +145,7 @@ def _volumes(host: docker.DockerClient) -> list[tuple[str, int]]:
 
 
 def _cached() -> list[Path]:
-    """What lies in the cache and can be made again by the next run."""
+    """Return the cache entries that the next run can rebuild."""
     folder = cache_path()
     if not folder.is_dir():
         return []
@@ -164,5 +165,5 @@ def _size(path: Path) -> int:
 
 
 def _readable(size: int) -> str:
-    """A number of bytes as the docker command writes it, in steps of a thousand."""
+    """Format a size in decimal units, as the docker command does."""
     return f"{size / 1e9:.2f} GB" if size >= 1e9 else f"{size / 1e6:.1f} MB"

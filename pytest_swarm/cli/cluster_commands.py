@@ -1,4 +1,4 @@
-"""`swarm-rollout cluster`: make and use clusters that stay until they are removed."""
+"""`swarm-rollout cluster`: manages persistent clusters."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_swarm.cli.arguments import count
+from pytest_swarm.cli.arguments import Commands, count
 from pytest_swarm.cluster import cleanup, persistent
 from pytest_swarm.host.entry_point import CommandError, with_engine
 from pytest_swarm.options import ENGINES, default_managers
@@ -23,23 +23,27 @@ if TYPE_CHECKING:
 DEFAULT_NAME = "swarm"
 
 
-def add_cluster_commands(areas: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    """Declare them below `cluster`."""
-    cluster = areas.add_parser("cluster", help="make and use clusters that stay until they are removed")
+def add_cluster_commands(parent: Commands) -> None:
+    cluster = parent.add_parser("cluster", help="create and manage persistent test clusters")
     commands = cluster.add_subparsers(title="commands", metavar="COMMAND", required=True)
 
     create = commands.add_parser(
-        "create", help="boot a cluster", description="Boot a cluster; the sample service's images are in its nodes."
+        "create", help="boot a cluster", description="Boot a cluster whose nodes have the sample service's images."
     )
-    create.add_argument("--name", type=_name, default=DEFAULT_NAME, help="what to call it (default: %(default)s)")
-    create.add_argument("--nodes", type=count, default=4, metavar="N", help="(default: %(default)s)")
+    create.add_argument("--name", type=_name, default=DEFAULT_NAME, help="name of the cluster (default: %(default)s)")
     create.add_argument(
-        "--managers", type=count, metavar="N", help="how many of the nodes (default: 3, fewer with fewer nodes)"
+        "--nodes", type=count, default=4, metavar="N", help="number of cluster nodes (default: %(default)s)"
     )
     create.add_argument(
-        "--engine", choices=ENGINES, default=ENGINES[0], help="ours, or Docker's own swarm mode (default: %(default)s)"
+        "--managers", type=count, metavar="N", help="number of managers (default: 3, or 1 with fewer nodes)"
     )
-    create.add_argument("--bare", action="store_true", help="stop before `swarm init`: nodes in no swarm yet")
+    create.add_argument(
+        "--engine",
+        choices=ENGINES,
+        default=ENGINES[0],
+        help="orchestrator that runs the cluster (default: %(default)s)",
+    )
+    create.add_argument("--bare", action="store_true", help="boot the nodes, but do not run `swarm init`")
     create.set_defaults(run=_create)
 
     ls = commands.add_parser("ls", help="list the clusters", description="List every cluster on this engine.")
@@ -47,29 +51,28 @@ def add_cluster_commands(areas: argparse._SubParsersAction[argparse.ArgumentPars
 
     env = commands.add_parser(
         "env",
-        help="print what points the docker CLI at a node",
-        description='Print what points the docker CLI and docker-py at a node: eval "$(... cluster env NAME)".',
+        help="print the variables that point the docker CLI at a node",
+        description='Print the variables that point the docker CLI at a node: eval "$(... cluster env NAME)".',
     )
-    env.add_argument("name", metavar="NAME")
-    env.add_argument("node", metavar="NODE", nargs="?", default="n1", help="n1 to nN (default: %(default)s)")
+    env.add_argument("name", metavar="NAME", help="name of the cluster")
+    env.add_argument("node", metavar="NODE", nargs="?", default="n1", help="node, from n1 to nN (default: %(default)s)")
     env.set_defaults(run=_env)
 
     load = commands.add_parser(
         "load",
-        help="bring an image into every node",
-        description="Bring an image of this machine's engine, or a tar of docker save or docker export, into every "
-        "node.",
+        help="load an image into every node",
+        description="Load a local image, or an archive from docker save or docker export, into every node.",
     )
-    load.add_argument("name", metavar="NAME")
-    load.add_argument("source", metavar="IMAGE|TAR")
-    load.add_argument("-t", "--tag", metavar="NAME:TAG", help="its name in the nodes (default: the one it has)")
+    load.add_argument("name", metavar="NAME", help="name of the cluster")
+    load.add_argument("source", metavar="IMAGE|TAR", help="name of an image, or path of an archive")
+    load.add_argument("-t", "--tag", metavar="NAME:TAG", help="name of the image in the nodes (default: unchanged)")
     load.set_defaults(run=_load)
 
-    rm = commands.add_parser("rm", help="remove clusters", description="Remove clusters, whatever runs in them.")
-    rm.add_argument("names", metavar="NAME", nargs="+")
+    rm = commands.add_parser("rm", help="remove clusters", description="Remove clusters with all their services.")
+    rm.add_argument("names", metavar="NAME", nargs="+", help="name of a cluster")
     rm.set_defaults(run=_rm)
 
-    prune = commands.add_parser("prune", help="remove what runs left behind", description=cleanup.DESCRIPTION)
+    prune = commands.add_parser("prune", help="remove the leftovers of crashed runs", description=cleanup.DESCRIPTION)
     cleanup.add_arguments(prune)
     prune.set_defaults(run=cleanup.prune_command)
 
@@ -95,14 +98,14 @@ def _create(host: docker.DockerClient, options: argparse.Namespace, progress: Pr
     image = usable_node_image(host, progress)
     samples = ensure_service_images(host, progress=progress)
     archives = as_archives(samples, host, cache_directory(), progress)
-    wanted = persistent.ClusterSpec(options.name, options.engine, options.nodes, managers, image)
-    found = persistent.create(host, wanted, archives, progress, is_bare=options.bare)
+    spec = persistent.ClusterSpec(options.name, options.engine, options.nodes, managers, image)
+    found = persistent.create(host, spec, archives, progress, is_bare=options.bare)
     progress.clear()
     swarm = "in no swarm yet" if options.bare else f"{managers} of them managers"
     invocation = f"{shlex.quote(sys.executable)} -m pytest_swarm cluster"
     sys.stdout.write(
         f"cluster {found.name}: {len(found.nodes)} nodes, {swarm}, with {' and '.join(archives)} in each\n"
-        f'drive it from here:  eval "$({invocation} env {found.name})" && docker node ls\n'
+        f'use it from here:    eval "$({invocation} env {found.name})" && docker node ls\n'
         f"enter a node:        docker exec -it {next(iter(found.nodes.values())).name} bash\n"
         f"remove it:           {invocation} rm {found.name}\n"
     )
@@ -115,8 +118,8 @@ def _ls(host: docker.DockerClient, options: argparse.Namespace, progress: Progre
 
     rows = []
     for found in persistent.find_all(host):
-        likeness = found.likeness
-        kind = (likeness.engine, likeness.managers) if likeness is not None else ("", "")
+        spec = found.likeness
+        kind = (spec.engine, spec.managers) if spec is not None else ("", "")
         rows.append((found.name, kind[0], f"{found.running}/{len(found.nodes)}", kind[1], found.owner.run, found.user))
     headers = ("NAME", "ENGINE", "NODES", "MANAGERS", "RUN", "USED BY")
     sys.stdout.write(f"{tabulate(rows, headers, tablefmt='plain', disable_numparse=True)}\n")
@@ -139,13 +142,13 @@ def _env(host: docker.DockerClient, options: argparse.Namespace, progress: Progr
 
 
 def _address_here(found: persistent.Found, node: str) -> str:
-    """The address of a node that can be driven from here. Raises CommandError for others."""
+    """Return the address of a node. Raises CommandError if it cannot be used from here."""
     address = found.address(node)
     if not address:
-        raise CommandError(f"{node} of cluster {found.name} does not run: remove the cluster and make it anew")
+        raise CommandError(f"{node} of cluster {found.name} is not running: remove the cluster and create it again")
     if not os.access(found.directory, os.X_OK):
         raise CommandError(
-            f"cluster {found.name} is of another machine, container or user: its folder {found.directory} cannot be "
+            f"cluster {found.name} belongs to another machine, container or user: its folder {found.directory} cannot be "
             "used here"
         )
     return address
@@ -177,10 +180,10 @@ def _load(host: docker.DockerClient, options: argparse.Namespace, progress: Prog
 
 @with_engine
 def _rm(host: docker.DockerClient, options: argparse.Namespace, progress: Progress) -> int:
-    # All names are looked up before anything is removed: a wrong one costs nothing.
+    # All names are looked up before anything is removed: a typo removes nothing.
     for found in [persistent.find(host, name) for name in options.names]:
         if found.user:
-            raise CommandError(f"cluster {found.name} is used by {found.user}: end that first")
+            raise CommandError(f"cluster {found.name} is used by {found.user}: stop that process first")
         progress(f"removing the cluster {found.name}")
         cleanup.remove_owned(host, found.owner)
         sys.stdout.write(f"{found.name}\n")

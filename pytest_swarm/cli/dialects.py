@@ -1,44 +1,37 @@
-"""Says with the options of a command what is said with the keywords of `load()`. Pure."""
+"""How the commands spell the settings that messages name."""
 
 from __future__ import annotations
 
-import re
+import argparse
 
-_OPTIONS = {
-    "headers": "--header",
-    "body": "--data",
-    "body_seconds": "--limit-rate",
-    "connect_to": "--connect-to",
-    **{
-        name: f"--{name}"
-        for name in (
-            *("url", "scheme", "port", "path", "method", "expect", "contains", "until", "insecure", "cacert"),
-            *("cookies", "assets", "rate"),
-        )
-    },
-}
-"""Keyword -> the option that commands have for it."""
-_NAME = rf"(?<![-\w?&'/])({'|'.join(_OPTIONS)})"
-_RULES = (
-    (re.compile(r"\bheaders=\{'([^']*)': \.\.\.\}"), r"--header '\1: ...'"),
-    (re.compile(r"\binsecure=True"), "--insecure"),
-    (re.compile(r"requests=None lasts as long as the change"), "raise --rate"),
-)
-_WITH_VALUE = re.compile(rf"{_NAME}='?(?=[^\s,;)])([^\s,;)']*)'?")
-_WITHOUT_VALUE = re.compile(rf"{_NAME}=")
-_SUBJECT = re.compile(rf"^{_NAME}(?= (?:is|are|has|says|needs|cannot) )")
-_LEFT_OUT = re.compile(r"(?<=leave out )[^:;]+")
-_BARE = re.compile(rf"{_NAME}\b(?!=)")
+from pytest_swarm.runtime.messages import Dialect
 
 
-def as_options(text: str) -> str:
-    """Say it with the options of a command."""
-    for words, instead in _RULES:
-        text = words.sub(instead, text)
-    text = _LEFT_OUT.sub(lambda found: _BARE.sub(_option, found[0]), _SUBJECT.sub(_option, text))
-    text = _WITH_VALUE.sub(lambda found: f"{_option(found)} {found[2]}", text)
-    return _WITHOUT_VALUE.sub(_option, text)
+class FlagDialect(Dialect):
+    """Spells a setting as the flag with that `dest`, so a new flag needs no entry here."""
+
+    def __init__(self, command: argparse.ArgumentParser) -> None:
+        self._flags = {each.dest: each.option_strings[-1] for each in command._actions if each.option_strings}
+        self._flags["body_seconds"] = "--limit-rate"
+
+    def name(self, setting: str) -> str:
+        return self._flags.get(setting, setting)
+
+    def use(self, setting: str, value: str) -> str:
+        if setting not in self._flags:
+            return super().use(setting, value)
+        return self._flags[setting] + ("" if value in ("", "True") else " " + value.strip("'"))
 
 
-def _option(found: re.Match[str]) -> str:
-    return _OPTIONS[found[1]]
+class UrlDialect(FlagDialect):
+    """For `watch`, whose URL includes the scheme, the port and the path."""
+
+    def name(self, setting: str) -> str:
+        if setting in ("scheme", "port", "path"):
+            return f"the URL's {setting}"
+        return "the URL" if setting == "url" else super().name(setting)
+
+    def use(self, setting: str, value: str) -> str:
+        if setting == "scheme" and value:
+            return value.strip("'") + ":// in the URL"
+        return "another URL" if setting in ("url", "scheme", "port", "path") else super().use(setting, value)

@@ -1,16 +1,4 @@
-"""`swarm-rollout`, also as `python -m pytest_swarm`: everything that needs no test.
-
-    swarm-rollout check compose.yml --update web=shop:2
-    swarm-rollout watch https://staging.example.com/ -- kamal deploy
-    swarm-rollout cluster create
-    eval "$(swarm-rollout cluster env swarm)"
-    docker node ls
-    swarm-rollout clean
-
-`check` says what an update of an application loses, and `watch` what any command that deploys does. The clusters of
-`cluster` are those of the plugin:
-`pytest --swarm-reuse=NAME` runs its tests on one of them.
-"""
+"""The entry point of `swarm-rollout` and `python -m pytest_swarm`."""
 
 from __future__ import annotations
 
@@ -19,26 +7,24 @@ import importlib.metadata
 import sys
 
 from pytest_swarm.cli.clean import add_clean_command
-from pytest_swarm.cli.cluster_commands import DEFAULT_NAME, add_cluster_commands
-from pytest_swarm.cli.stack_commands import add_stack_commands
-from pytest_swarm.cli.watch import add_watch_command
-from pytest_swarm.host.entry_point import INTERRUPTED, USAGE, Command, CommandError, run_command
+from pytest_swarm.cli.cluster_commands import add_cluster_commands
+from pytest_swarm.cli.stack_options import add_stack_commands
+from pytest_swarm.cli.watch_options import add_watch_command
+from pytest_swarm.host.entry_point import USAGE, run_command
+from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.runtime.progress import Progress
-
-__all__ = ["DEFAULT_NAME", "INTERRUPTED", "CommandError", "main"]
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run one command; returns the exit status."""
+    """Run one command, and return its exit status."""
     parser = _parser()
-    words = sys.argv[1:] if arguments is None else arguments
-    if not words:
+    arguments = sys.argv[1:] if arguments is None else arguments
+    if not arguments:
         parser.print_help(sys.stderr)
         return USAGE
-    options = parser.parse_args(words, argparse.Namespace(is_divided="--" in words))
+    args = parser.parse_args(arguments, argparse.Namespace(has_separator="--" in arguments, dialect=KEYWORDS))
     progress = Progress.on_standard_error()
-    run: Command = options.run
-    return run_command(lambda: run(options, progress), progress)
+    return run_command(lambda: args.run(args, progress), progress, dialect=args.dialect)
 
 
 def _version() -> str:
@@ -49,11 +35,12 @@ def _version() -> str:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="swarm-rollout", description="What a rolling update loses.")
+    description = "Measure how many requests a rolling update or any other deploy loses."
+    parser = argparse.ArgumentParser(prog="swarm-rollout", description=description)
     parser.add_argument("--version", action="version", version=f"%(prog)s {_version()}")
-    areas = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
-    add_stack_commands(areas)
-    add_watch_command(areas)
-    add_cluster_commands(areas)
-    add_clean_command(areas)
+    commands = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
+    add_watch_command(commands)
+    add_stack_commands(commands)
+    add_cluster_commands(commands)
+    add_clean_command(commands)
     return parser

@@ -1,4 +1,4 @@
-"""What a command sends, with curl's names for it where curl has them: the options, and the keywords of `load()`."""
+"""The options that describe a request, named as in curl. Each `dest` is a keyword of `load()`."""
 
 from __future__ import annotations
 
@@ -22,65 +22,69 @@ _LONGEST_UPLOAD_SECONDS = 30.0
 """The first uploads have to end before the load counts as running."""
 
 
-def add_request_arguments(command: argparse.ArgumentParser, *, has_url: bool = False) -> None:
-    """Declare them: `dest` is the keyword of `load()`, if it has one. `has_url`: the command has its own `url`."""
+def add_request_options(command: argparse.ArgumentParser, *, has_url: bool = False) -> None:
+    """Declare the options. `has_url`: the command has `url` as a positional argument."""
+    group = command.add_argument_group("request")
     keywords = ["url"] if has_url else []
 
     def add(*names: str, **settings: Any) -> None:
-        keywords.append(command.add_argument(*names, **settings).dest)
+        keywords.append(group.add_argument(*names, **settings).dest)
 
     if not has_url:
-        add("--url", metavar="URL", help="what is asked for, as your users do: https://shop.example/orders")
-        add("--scheme", choices=SCHEMES, help="without a URL (default: as the port speaks, else http)")
-        add("--path", help="without a URL (default: /)")
-    add("-H", "--header", dest="headers", action="append", metavar="'NAME: VALUE'", help="may be repeated")
-    add("--method", choices=METHODS, help="(default: GET, with --data POST)")
-    add("-d", "--data", dest="body", action="append", metavar="TEXT", help="what is sent; @FILE: what this file has")
-    add("--limit-rate", type=_speed, metavar="SPEED", help="upload each request body at this speed, such as 100k")
-    add("--expect", default="200-399", help="the statuses of a good answer (default: %(default)s)")
-    add("--contains", metavar="TEXT", help="what a good answer has in it")
-    add("--until", metavar="TEXT", help="what it ends with, such as the last event of a stream")
-    add("--cookies", action="store_true", help="keep the cookies that come, as a browser does")
-    add("--assets", action="store_true", help="ask for the scripts, styles and images that a page names, too")
+        add("--url", metavar="URL", help="URL as your users request it, such as https://shop.example/orders")
+        add("--scheme", choices=SCHEMES, help="scheme, if there is no --url (default: detected, else http)")
+        add("--path", help="path, if there is no --url (default: /)")
     add(
-        "--connect-to",
+        "-H",
+        "--header",
+        dest="headers",
         action="append",
-        metavar="HOST1:PORT1:HOST2:PORT2",
-        help="where requests for a host and port go instead; each part may be empty",
+        metavar="'NAME: VALUE'",
+        help="request header; may be repeated",
     )
-    add("-k", "--insecure", action="store_true", help="accept any certificate")
-    add("--cacert", type=Path, metavar="FILE", help="who may have signed the certificate, as PEM")
+    add("--method", choices=METHODS, help="request method (default: GET, or POST with --data)")
+    add("-d", "--data", dest="body", action="append", metavar="TEXT", help="request body; @FILE reads it from a file")
+    add("--limit-rate", type=_speed, metavar="SPEED", help="upload each request body at this speed, such as 100k")
+    add("--expect", default="200-399", metavar="STATUSES", help="statuses that count as success (default: %(default)s)")
+    add("--contains", metavar="TEXT", help="text that a successful response must contain")
+    add("--until", metavar="TEXT", help="text that a response must end with, such as the last event of a stream")
+    add("--cookies", action="store_true", help="store and send cookies, as a browser does")
+    add("--assets", action="store_true", help="also request the page's scripts, styles and images")
+    text = "connect to HOST2:PORT2 instead of HOST1:PORT1; each part may be empty"
+    add("--connect-to", action="append", metavar="HOST1:PORT1:HOST2:PORT2", help=text)
+    add("-k", "--insecure", action="store_true", help="do not verify the server's certificate")
+    add("--cacert", type=Path, metavar="FILE", help="CA certificates to verify the server with, as PEM")
     command.set_defaults(keywords=keywords)
 
 
-def request_keywords(options: argparse.Namespace) -> dict[str, Any]:
-    """The keywords of `load()` for what was said. Raises UsageError for a header or file that cannot be read."""
-    said = {name: getattr(options, name) for name in options.keywords}
-    said = {name: value for name, value in said.items() if value not in (None, False)}
-    headers = _headers(said.pop("headers", ()))
-    said_type = next((value for name, value in headers.items() if name.lower() == "content-type"), None)
-    is_binary = (said_type or "").startswith(_GRPC)
+def request_keywords(args: argparse.Namespace) -> dict[str, Any]:
+    """Return the keywords of `load()`. Raises UsageError for a header or file that cannot be read."""
+    keywords = {name: getattr(args, name) for name in args.keywords}
+    keywords = {name: value for name, value in keywords.items() if value not in (None, False)}
+    headers = _headers(keywords.pop("headers", ()))
+    content_type = next((value for name, value in headers.items() if name.lower() == "content-type"), None)
+    is_binary = (content_type or "").startswith(_GRPC)
     if is_grpc(headers) and importlib.util.find_spec("h2") is None:
         raise UsageError("gRPC needs HTTP/2: install the extra http2 of pytest-swarm-rollout, or `pip install h2`")
-    body = _body(said.pop("body", ()), is_binary=is_binary)
+    body = _body(keywords.pop("body", ()), is_binary=is_binary)
     if body is None and is_binary:
         # Every gRPC call has a message, which may be empty.
         body = b""
-    if "limit_rate" in said:
-        said["body_seconds"] = _upload_seconds(body, said.pop("limit_rate"))
+    if "limit_rate" in keywords:
+        keywords["body_seconds"] = _upload_seconds(body, keywords.pop("limit_rate"))
     if body is not None:
-        said["body"] = body
-        if said_type is None:
+        keywords["body"] = body
+        if content_type is None:
             headers["Content-Type"] = _FORM
     if headers:
-        said["headers"] = headers
-    if "cacert" in said:
-        said["cacert"] = _read(said["cacert"]).decode(errors="replace")
-    return said
+        keywords["headers"] = headers
+    if "cacert" in keywords:
+        keywords["cacert"] = _read(keywords["cacert"]).decode(errors="replace")
+    return keywords
 
 
 def _speed(text: str) -> float:
-    """Read bytes per second as curl does."""
+    """Parse bytes per second as curl does."""
     found = _SPEED.fullmatch(text)
     if not found or not float(found[1]):
         raise argparse.ArgumentTypeError(f"expected bytes per second, such as 500, 100k or 2M, not {text!r}")
@@ -105,15 +109,17 @@ def _headers(lines: Sequence[str]) -> dict[str, str]:
         name, colon, value = line.partition(":")
         if not colon or not name.strip():
             # Not shown: it may be a secret.
-            raise UsageError("a --header has no name and value: expected 'NAME: VALUE', such as 'Accept: text/html'")
+            raise UsageError(
+                "a --header lacks its name or its colon: expected 'NAME: VALUE', such as 'Accept: text/html'"
+            )
         if name.lower() in map(str.lower, headers):
-            raise UsageError(f"--header has {name!r} twice: write both values into one")
+            raise UsageError(f"--header has {name!r} twice: join both values with a comma")
         headers[name] = value.strip(" \t")
     return headers
 
 
 def _body(parts: Sequence[str], *, is_binary: bool) -> bytes | None:
-    """Several are joined as in a form. Of a file that is not binary, line breaks are left out, as curl does."""
+    """Join the parts as form fields. As in curl, line breaks are removed from a file, unless it is binary."""
     if not parts:
         return None
     return b"&".join(

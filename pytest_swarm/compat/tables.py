@@ -138,7 +138,7 @@ MOVED = {
     "pytest_swarm.interruption": "pytest_swarm.runtime.signals",
     "pytest_swarm.kinds": "pytest_swarm.analysis.kinds",
     "pytest_swarm.ledger": "pytest_swarm.analysis.ledger",
-    "pytest_swarm.load": "pytest_swarm.measure.load",
+    "pytest_swarm.load": "pytest_swarm.plugin.load",
     "pytest_swarm.load_settings": "pytest_swarm.load.settings",
     "pytest_swarm.load_targets": "pytest_swarm.load.node_targets",
     "pytest_swarm.locust_files": "pytest_swarm.images.locust",
@@ -247,7 +247,7 @@ RENAMED = {
     "pytest_swarm.images.node": {"ensure_edge_image": "tests.cluster.proxies.edge"},
     "pytest_swarm.load.node_targets": {"LoadTargets": "NodeTargets"},
     "pytest_swarm.load.settings": {"foreign_command": "own_file_command", "settle": "parse_settings"},
-    "pytest_swarm.measure.load": {"LoadFailed": "pytest_swarm.load.generator"},
+    "pytest_swarm.plugin.load": {"LoadFailed": "pytest_swarm.load.generator"},
     "pytest_swarm.providers.reuse": {
         "likeness_of": "pytest_swarm.cluster.persistent:spec_of",
         "changed_images": "pytest_swarm.cluster.folder",

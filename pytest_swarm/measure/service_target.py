@@ -1,241 +1,239 @@
-"""Runs a load: sends its requests, and gathers what the nodes and the service tell of them meanwhile."""
+"""A service in a swarm as the target of a measurement: its logs, tasks and connections explain the losses."""
 
 from __future__ import annotations
 
 import contextlib
 import dataclasses
-import functools
-import threading
+import secrets
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from pathlib import Path
 
+from pytest_swarm.analysis.causes import Finding, find_causes
 from pytest_swarm.analysis.entry import ServerEvent
-from pytest_swarm.analysis.guards import LoadOutput
-from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.analysis.reachability import Arrivals
-from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.analysis.findings import Code
+from pytest_swarm.analysis.guards import Expectations, LoadOutput
+from pytest_swarm.analysis.ledger import Ledger, balance
+from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, until_they_serve
+from pytest_swarm.analysis.proxies import recognise, version_of
+from pytest_swarm.analysis.reachability import Route, route_findings
+from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_spec import update_policy
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.load.generator import AFTER_SECONDS, LoadGenerator, RecordReader, user_folder
+from pytest_swarm.load.first_responses import diagnose
+from pytest_swarm.load.generator import AFTER_SECONDS, LoadGenerator, user_folder
 from pytest_swarm.load.launcher import Launcher, files_of, has_local_network, launcher_for
 from pytest_swarm.load.node_targets import FILE_NAME, NodeTargets
 from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.load.settings import LoadSettings
-from pytest_swarm.measure.judge import Evidence
+from pytest_swarm.measure.live_status import LiveStatus
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, ServiceInfo
 from pytest_swarm.observers.connections import ConnectionFollower
 from pytest_swarm.observers.proxy_traffic import ArrivalCounter, wait_while_sent_to_ended
-from pytest_swarm.observers.server_log import LogCollector
-from swarm_loadgen.record import ANSWERED, LOST_CLASSES, UNSENT
+from pytest_swarm.observers.server_log import LogCollector, first_served
+from pytest_swarm.observers.service_inspection import facts_of, with_container
+from swarm_loadgen.record import ANSWERED
 
-_SHORTEST_REST_SECONDS = 1.0
-"""After the change, of a load without an end of its own."""
-_PERIOD_SECONDS = 0.5
-_RECENT_SECONDS = 2.0
+_MIN_COOLDOWN_SECONDS = 1.0
+_MAX_SERVER_HEADERS = 10
 
 
-def rest_after(operations: Sequence[Operation], changes: Sequence[float], now: float) -> float:
-    """For how many seconds a load without an end of its own goes on.
+def cooldown_after(operations: Sequence[Operation], task_changes: Sequence[float], now: float) -> float:
+    """Return how many seconds an open-ended load continues after the change.
 
-    After an update they count from the last of the `changes` of tasks: the update is over only some seconds after that.
+    An update is reported complete some seconds after its last task change, and those seconds count.
     """
     last = operations[-1] if operations else None
-    if last is None or last.name != "update" or now - last.finished > _SHORTEST_REST_SECONDS:
+    if last is None or last.name != "update" or now - last.finished > _MIN_COOLDOWN_SECONDS:
         return AFTER_SECONDS
-    return min(max(max(changes, default=now) + AFTER_SECONDS - now, _SHORTEST_REST_SECONDS), AFTER_SECONDS)
+    return min(max(max(task_changes, default=now) + AFTER_SECONDS - now, _MIN_COOLDOWN_SECONDS), AFTER_SECONDS)
 
 
-class LoadRunner:
-    """Runs one load on a service, from `start` to `end`. If `entrance` is another service, that one is asked."""
+class ServiceTarget:
+    """A service that receives requests directly, or `through` a proxy. `prepared` is a launcher that runs already."""
 
     def __init__(
-        self,
-        cluster: Swarm,
-        service: Service,
-        entrance: Service,
-        settings: LoadSettings,
-        name: str,
-        run_id: str,
-        results: Path,
-        prepared: Launcher | None,
+        self, swarm: Swarm, service: Service, name: str, through: Service | None, prepared: Launcher | None = None
     ) -> None:
-        self._cluster = cluster
-        self._service = service
-        self._is_proxied = entrance is not service
+        self.swarm = swarm
+        self.service = service
+        self.entrance = through or service
+        # Unique, because the service's log also has the requests of earlier loads.
+        self.run_id = f"{name}-{secrets.token_hex(6)}"
         self._name = name
-        self._wait_for_route = functools.partial(wait_for_route, cluster, service, entrance, settings)
-        files = files_of(cluster, name)
-        targets = NodeTargets(cluster, entrance, settings.targets, settings.port)
-        place = prepared or launcher_for(cluster, name, files, results, user_folder(settings))
-        if settings.locustfile is not None and targets.are_followed:
-            environment = {**settings.env, "SWARM_TARGETS": f"{place.files}/{FILE_NAME}"}
-            settings = dataclasses.replace(settings, env=environment)
-        self._traffic = LoadGenerator(
-            targets,
-            place,
-            files,
-            settings,
-            run_id,
-            results,
-            is_prepared=prepared is not None,
-        )
-        self._live = LiveLine(
-            self._traffic.reader,
-            lambda: service.transitions,
-            lambda line: cluster.progress.update(f"{name}: {line}"),
-        )
-        self._logs = LogCollector(cluster.nodes if has_local_network(cluster) else (), service.id)
-        self._arrivals = ArrivalCounter(cluster, service)
-        # Behind a proxy, a client's connection leads to that.
-        self._connections = (
-            None
-            if self._is_proxied or not service.published_ports
-            else ConnectionFollower(cluster, service, settings.port or service.published_ports[0])
-        )
+        self._prepared = prepared
+        self._is_proxied = self.entrance is not service
         self._began = 0.0
         self._operations_end: int | None = None
-        self._durations = cluster.progress.durations
-        self._change = contextlib.ExitStack()
-        self._following = contextlib.ExitStack()
-        self._stopped: Future[None] | None = None
+        self._during_change = contextlib.ExitStack()
+        self._observers = contextlib.ExitStack()
+        self._stopping: Future[None] | None = None
 
     @property
     def operations(self) -> list[Operation]:
-        """What was done to the cluster during the load, faults that were in force already among it."""
-        done = self._cluster.operations[: self._operations_end]
-        return [operation for operation in done if operation.finished > self._began]
+        """The operations and faults during the load, including faults that began earlier."""
+        return [each for each in self.swarm.operations[: self._operations_end] if each.finished > self._began]
 
-    def start(self) -> None:
-        """Start to send, and wait for the first answers."""
+    def start(self, workload: LoadSettings, config: MeasureConfig) -> None:
         __tracebackhide__ = True
+        swarm, service, progress = self.swarm, self.service, self.swarm.progress
+        self._workload = workload
+        self._generator = self._new_generator(config)
+        spec = service.inspect()["Spec"]
+        self.policy = update_policy(spec)
+        self._facts = facts_of(spec, swarm.engine, is_proxied=self._is_proxied)
+        self._logs = LogCollector(swarm.nodes if has_local_network(swarm) else (), service.id)
+        # Behind a proxy, the client's connections end at the proxy.
+        ports = [] if self._is_proxied else service.published_ports
+        self._connections = ConnectionFollower(swarm, service, workload.port or ports[0]) if ports else None
+        self._status = LiveStatus(
+            self._generator.reader, lambda: service.transitions, lambda line: progress.update(f"{self._name}: {line}")
+        )
         self._began = time.time()
         try:
-            with self._durations.of(f"{self._name}: the first answers"):
-                self._traffic.prepare()
-                self._wait_for_route()
-                self._follow()
-                self._traffic.start()
+            with self._timed("warm-up"):
+                self._generator.prepare()
+                wait_for_route(swarm, service, self.entrance, workload)
+                self._start_observers()
+                self._generator.start()
         except BaseException:
-            self._stop(None)
+            self._discard()
             raise
-        self._cluster.progress.clear()
-        self._live.start()
-        self._change.enter_context(self._durations.of(f"{self._name}: the change"))
+        progress.clear()
+        self._status.start()
+        self._during_change.enter_context(self._timed("change"))
 
-    def end(self, failure: type[BaseException] | None) -> tuple[LoadOutput, Evidence] | None:
-        """Let the load end, and return what is known of it. After a failure it ends at once, and nobody asks."""
+    def finish(self, change: ChangeOutcome) -> Observation:
         __tracebackhide__ = True
-        self._change.close()
-        self._operations_end = len(self._cluster.operations)
-        if failure is KeyboardInterrupt:
-            self._cluster.progress(f"{self._name} was interrupted: {self._live.look()}")
-        account: LoadOutput | None = None
-        arrivals: Arrivals | None = None
-        clings: bool | None = False
+        self._end_change()
         try:
-            if failure is None:
-                with self._durations.of(f"{self._name}: requests after it"):
-                    account, arrivals, clings = self._finish_traffic()
-        finally:
-            self._live.stop()
-            with self._durations.of(f"{self._name}: the service's log"):
-                events = self._stop(account)
-        if account is None:
-            return None
-        led_to = self._connections.tasks_of(account.records) if self._connections is not None else {}
-        return account, Evidence(self.operations, events, self._logs.problems, led_to, arrivals, clings)
+            with self._timed("cooldown"):
+                output, route = self._cool_down()
+        except BaseException:
+            self._discard()
+            raise
+        with self._timed("reading logs"):
+            events = self._stop(output)
+        return self._observe(output, events, route)
 
-    def tidy_up(self) -> None:
-        """Wait until nothing is left of a load that is over. Raises what kept it from being removed."""
-        stopped, self._stopped = self._stopped, None
-        if stopped is not None:
-            stopped.result()
+    def abort(self, error: BaseException) -> None:
+        self._end_change()
+        if isinstance(error, KeyboardInterrupt):
+            self.swarm.progress(f"{self._name} was interrupted: {self._status.line()}")
+        self._discard()
 
-    def _follow(self) -> None:
-        """Begin to note what the nodes and the service tell. Each node is asked several things."""
-        # The causes of losses need to know when each task ended.
-        self._following.enter_context(self._service.observer.follow())
+    def close(self) -> None:
+        stopping, self._stopping = self._stopping, None
+        if stopping is not None:
+            stopping.result()
+
+    def _timed(self, step: str) -> contextlib.AbstractContextManager[None]:
+        return self.swarm.progress.durations.of(f"{self._name}: {step}")
+
+    def _new_generator(self, config: MeasureConfig) -> LoadGenerator:
+        settings, files = self._workload, files_of(self.swarm, self._name)
+        targets = NodeTargets(self.swarm, self.entrance, settings.targets, settings.port)
+        launcher = self._prepared or launcher_for(self.swarm, self._name, files, config.results, user_folder(settings))
+        if settings.locustfile is not None and targets.are_followed:
+            environment = {**settings.env, "SWARM_TARGETS": f"{launcher.files}/{FILE_NAME}"}
+            settings = dataclasses.replace(settings, env=environment)
+        is_prepared = self._prepared is not None
+        return LoadGenerator(targets, launcher, files, settings, self.run_id, config.results, is_prepared=is_prepared)
+
+    def _start_observers(self) -> None:
+        self._observers.enter_context(self.service.observer.follow())
+        # Both send several requests to each node, so they start in parallel.
         with ThreadPoolExecutor(1, self._name) as threads:
             logs = threads.submit(self._logs.start)
             if self._connections is not None:
+                self._observers.callback(self._connections.stop)
                 self._connections.start()
             logs.result()
 
-    def _stop_following(self) -> None:
-        self._following.close()
-        if self._connections is not None:
-            self._connections.stop()
+    def _end_change(self) -> None:
+        self._during_change.close()
+        self._operations_end = len(self.swarm.operations)
 
-    def _finish_traffic(self) -> tuple[LoadOutput, Arrivals | None, bool | None]:
-        """Let the load end; behind a proxy, see meanwhile what comes to the service, and what goes to ended tasks."""
+    def _cool_down(self) -> tuple[LoadOutput, Route]:
+        """Let the load end. Behind a proxy, check meanwhile where the proxy sends the requests."""
+        swarm, service, is_local = self.swarm, self.service, has_local_network(self.swarm)
+        name = self._facts.name if is_local else service.deployment.name
         if not self._is_proxied:
-            changes = [each.time for each in self._service.transitions]
-            return self._traffic.finish(rest_after(self._cluster.operations, changes, time.time())), None, False
-        self._arrivals.start()
-        clings = wait_while_sent_to_ended(self._cluster, self._service, self._traffic)
-        account = self._traffic.finish()
-        return account, self._arrivals.finish(account.records), clings
+            task_changes = [each.time for each in service.transitions]
+            return self._generator.finish(cooldown_after(swarm.operations, task_changes, time.time())), Route(name)
+        arrivals = ArrivalCounter(swarm, service)
+        arrivals.start()
+        is_stale = wait_while_sent_to_ended(swarm, service, self._generator)
+        output = self._generator.finish()
+        is_dnsrr = service.deployment.endpoint_mode == "dnsrr"
+        return output, Route(
+            name,
+            self.entrance.name,
+            arrivals.finish(output.records),
+            has_stale_upstreams=is_stale,
+            lacks_virtual_ip=is_local and is_dnsrr and swarm.engine.publish_mode() == "host",
+            has_locustfile=self._workload.locustfile is not None,
+        )
 
-    def _stop(self, account: LoadOutput | None) -> list[ServerEvent]:
-        """End everything, and return what the service's log says of the load.
+    def _discard(self) -> None:
+        """Stop everything without waiting for the logs: the user may have pressed Ctrl-C."""
+        self._status.stop()
+        try:
+            self._observers.close()
+            self._logs.finish(None)
+        finally:
+            self._generator.stop()
 
-        Without an account nobody needs the log, and whoever has pressed Ctrl-C is not kept waiting for it.
-        """
-        if account is None:
-            try:
-                self._stop_following()
-                return self._logs.finish(None)
-            finally:
-                self._traffic.stop()
+    def _stop(self, output: LoadOutput) -> list[ServerEvent]:
+        """Stop everything, and return the events of the service's log."""
+        self._status.stop()
         threads = ThreadPoolExecutor(2, self._name)
-        # Locust still writes its own reports. That takes seconds, and the verdict needs none of them.
-        self._stopped = threads.submit(self._traffic.stop)
-        followed = threads.submit(self._stop_following)
+        # Locust takes seconds to write its own reports, and the verdict needs none of them.
+        self._stopping = threads.submit(self._generator.stop)
+        observers = threads.submit(self._observers.close)
         threads.shutdown(wait=False)
-        events = self._logs.finish([each.request_id for each in account.records if each.request_class == ANSWERED])
-        followed.result()
+        events = self._logs.finish([each.request_id for each in output.records if each.request_class == ANSWERED])
+        observers.result()
         return events
 
+    def _observe(self, output: LoadOutput, events: Sequence[ServerEvent], route: Route) -> Observation:
+        records, operations, workload = output.records, self.operations, self._workload
+        started = min((each.scheduled for each in records), default=time.time())
+        finished = max((each.finished for each in records), default=started)
+        phases = split_into_phases(started, finished, until_they_serve(operations, first_served(events)))
+        led_to = self._connections.tasks_of(records) if self._connections is not None else {}
+        ledger = balance(records, events, phases, output.requested, led_to)
+        findings = list(route_findings(ledger, operations, route))
+        if ledger.lost == ledger.sent > 0:
+            reason = diagnose([each.record for each in ledger.entries], is_own=workload.locustfile is not None)
+            findings.insert(0, Code.ALL_FAILED(reason=reason))
+        expected = Expectations(
+            minimum_sent=workload.minimum_sent,
+            versions=len(images_in_service(operations)),
+            output=output,
+            minimum_rate=workload.minimum_rate,
+            log_problems=self._logs.problems,
+            is_open_ended=workload.lasts_until_done,
+        )
+        deployment = self.service.deployment
+        info = ServiceInfo(self.swarm.engine.name, deployment.image, deployment.replicas, self.policy)
+        causes = self._causes(ledger, route)
+        return Observation(workload, ledger, operations, expected, findings, causes=causes, service=info)
 
-class LiveLine:
-    """Shows a line about a load while it runs, on a thread of its own, from `start` to `stop`.
-
-    It says what was sent, answered and lost, how fast, and which task is being replaced.
-    """
-
-    def __init__(
-        self, reader: RecordReader, transitions: Callable[[], Sequence[Transition]], show: Callable[[str], None]
-    ) -> None:
-        self._reader = reader
-        self._transitions = transitions
-        self._show = show
-        self._began = time.monotonic()
-        self._stopped = threading.Event()
-        self._thread = threading.Thread(target=self._run, name="live-line", daemon=True)
-
-    def start(self) -> None:
-        """Begin to show the line."""
-        self._began = time.monotonic()
-        self._thread.start()
-
-    def stop(self) -> None:
-        """Show it no more; without a start that does nothing."""
-        self._stopped.set()
-        if self._thread.is_alive():
-            self._thread.join()
-
-    def look(self) -> str:
-        """Return the line as it is now."""
-        counts = self._reader.counts()
-        sent = counts.total() - counts[UNSENT]
-        lost = sum(counts[name] for name in LOST_CLASSES)
-        rate = sent / max(time.monotonic() - self._began, 1.0)
-        now = time.time()
-        slots = {each.slot for each in self._transitions()[-20:] if now - each.time < _RECENT_SECONDS}
-        replaced = f", replacing slot {' and '.join(map(str, sorted(slots)))}" if slots else ""
-        return f"{sent} sent, {sent - lost} answered, {lost} lost, {rate:.0f} a second{replaced}"
-
-    def _run(self) -> None:
-        while not self._stopped.wait(_PERIOD_SECONDS):
-            self._show(self.look())
+    def _causes(self, ledger: Ledger, route: Route) -> tuple[Finding, ...]:
+        if not ledger.lost:
+            return ()
+        facts, records = self._facts, [entry.record for entry in ledger.entries]
+        if self._is_proxied:
+            servers = list(dict.fromkeys(each.server for each in records if each.server))
+            image = self.entrance.deployment.image
+            proxy, version = recognise(image, servers[:_MAX_SERVER_HEADERS]), version_of(image)
+            facts = dataclasses.replace(
+                facts, proxy=proxy, proxy_version=version, clings=bool(route.has_stale_upstreams)
+            )
+        has_cookies = any(each.shape and each.shape.had_cookies for each in records)
+        has_session = has_cookies or "authorization" in map(str.lower, self._workload.headers)
+        facts = dataclasses.replace(facts, has_session=has_session)
+        facts = with_container(facts, self.swarm, self.service, self._workload.path)
+        return find_causes(ledger, lifetimes_of(self.service.transitions), facts)

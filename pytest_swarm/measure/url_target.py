@@ -1,4 +1,4 @@
-"""The load of `watch`: finds its rate, and judges its requests during and after the deploy."""
+"""A URL as the target of a measurement. It needs neither Docker nor a cluster."""
 
 from __future__ import annotations
 
@@ -7,275 +7,250 @@ import dataclasses
 import math
 import secrets
 import tempfile
+import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
-from pytest_swarm.analysis.budget import Budget, Verdict
+from pytest_swarm.analysis import undo
+from pytest_swarm.analysis.budget import Verdict
+from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.guards import Expectations, LoadOutput
+from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
-from pytest_swarm.analysis.result import conclude
-from pytest_swarm.analysis.undo import Undone, broken_in_the_end, broken_now
-from pytest_swarm.analysis.url_findings import (
-    WatchRun,
-    as_sent,
-    cut_before,
-    lost_before,
-    update_between,
-    without_versions,
-)
-from pytest_swarm.cli.client_lines import KEPT_EVERY, STREAMS, WEBSOCKETS, HeldConnections
-from pytest_swarm.cli.console import Console
+from pytest_swarm.analysis.url_findings import as_sent, deploy_evidence, earlier_losses, until_next_request
 from pytest_swarm.host.writable import write_atomically
-from pytest_swarm.load import rate_selection
+from pytest_swarm.load import preconditions, rate_selection
 from pytest_swarm.load.generator import InvalidRun, LoadFailed, LoadGenerator
 from pytest_swarm.load.host_target import HostTarget
 from pytest_swarm.load.launcher import ProcessLauncher
-from pytest_swarm.load.preconditions import describe_instability, loses_many, redirect_target, stable_since
 from pytest_swarm.load.settings import LoadSettings
-from pytest_swarm.load.url import read_url
+from pytest_swarm.measure.measurement import clear_results
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation
+from pytest_swarm.measure.url_workload import WatchOptions, address_of, fixed_rate
 from pytest_swarm.observers.container_events import ContainerEvents
+from pytest_swarm.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections
+from pytest_swarm.runtime.console import Console
+from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.config import HELD_CLIENTS, STREAMS_FILE, WEBSOCKETS_FILE, UrlClients
 from swarm_loadgen.record import ClientRecord
 
+KEEP_ALIVE_EVERY = 4
+"""Every fourth request uses a keep-alive connection. The others see more: a closed port refuses only new ones."""
 _MEASURE_SECONDS = 2.0
-_CALM_SECONDS = 1.0
-_CALM_TRIES = 6
+_RECOVERY_SECONDS = 1.0
+_STABILITY_TRIES = 6
 
 
-class Redirected(Exception):
-    """The URL only leads to another `address`."""
+class UrlTarget:
+    """Sends requests from this machine. The deploy lasts from the end of `start` until `end_deploy`."""
 
-    def __init__(self, address: str) -> None:
-        super().__init__(address)
-        self.address = address
-
-
-@dataclasses.dataclass(frozen=True)
-class Watched:
-    """What is watched. Without a `rate` the address's own speed decides."""
-
-    settings: LoadSettings
-    """They have a URL."""
-    command: Sequence[str]
-    rate: float | None = None
-    after: float = 5.0
-    budget: Budget = dataclasses.field(default_factory=Budget)
-    websocket: str = ""
-    """The path that WebSockets are held to; empty for none."""
-    websocket_message: str = ""
-    """What each sends first."""
-    websocket_heartbeat: str = ""
-    """What each sends now and then."""
-    undo: str = ""
-    """What a shell runs if the budget breaks; empty for nothing."""
+    def __init__(self, options: WatchOptions, console: Console) -> None:
+        self.options = options
+        self.counted_until = math.inf
+        """The verdict has the requests that were due between `_since` and this moment."""
+        self._console = console
+        self._since = self._began = 0.0
+        self._finished: float | None = None
+        self._is_stopping = False
+        self._sent: list[ClientRecord] = []
+        self._resources = contextlib.ExitStack()
 
     @property
-    def address(self) -> str:
-        """The URL without its query, which may have a secret."""
-        url = read_url(self.settings.url)
-        return f"{url.scheme}://{url.host_header}{url.path.partition('?')[0]}"
+    def deploy(self) -> Operation:
+        """The deploy so far."""
+        return Operation("update", self._began, self._finished or time.time())
 
+    def start(self, workload: LoadSettings, config: MeasureConfig) -> None:
+        """Start the load, and measure the service before the deploy. Also raises NoSuchHost."""
+        __tracebackhide__ = True
+        self._config = config
+        self._fixed_rate = fixed_rate(workload, self.options)
+        try:
+            self._start_at_final_path(workload)
+            self._measure_baseline()
+        except BaseException:
+            self.close()
+            raise
+        self._began = time.time()
 
-class Watch:
-    """One load on an address. `results` is the folder for its records."""
+    def end_deploy(self) -> None:
+        self._finished = self._finished or time.time()
 
-    def __init__(self, watched: Watched, results: Path, files: Path, console: Console) -> None:
-        self._watched = watched
-        self._console = console
-        self._rate = watched.rate or rate_selection.FIRST_RATE
+    def stop_sending(self) -> None:
+        """End the load on behalf of a change that has its own cooldown."""
+        self._is_stopping = True
+        self.generator.stop_sending()
+
+    def finish(self, change: ChangeOutcome) -> Observation:
+        __tracebackhide__ = True
+        self.end_deploy()
+        if not self._is_stopping:
+            self.generator.finish(self.options.after)
+        output = self.generator.account() if self.generator.has_account else self.generator.account_so_far()
+        rollback = change.undo
+        undone = rollback and Operation("undo", rollback.started, rollback.finished, has_failed=bool(rollback.failure))
+        return self._observe(output, self._containers.stop(), undone)
+
+    def abort(self, error: BaseException) -> None:
+        self.close()
+
+    def close(self) -> None:
+        self._resources.close()
+
+    def broken_now(self) -> list[Verdict]:
+        """Return the limits that no later response can repair. Requests after `counted_until` count, too."""
+        self._sent += map(as_sent, self.generator.reader.records()[len(self._sent) :])
+        counted, deploy = [each for each in self._sent if each.scheduled >= self._since], self.deploy
+        remaining = self._rate * max(deploy.finished + self.options.after - time.time(), 0.0)
+        return undo.broken_now(self._config.budget, counted, deploy, self.generator.measured_until(), int(remaining))
+
+    def broken_in_the_end(self) -> list[Verdict]:
+        """Return the limits that the verdict would report as broken."""
+        ledger = self._observe(self.generator.account_so_far()).ledger
+        return undo.broken_in_the_end(self._config.budget, ledger, self._began)
+
+    def _start_at_final_path(self, workload: LoadSettings) -> None:
+        """Start the load, and follow one redirect within the same origin, as browsers do."""
+        self._launch(workload)
+        location = preconditions.redirect_target(self._pages(), self.workload)
+        if location and (path := preconditions.path_at(workload, location)):
+            self._console.note(f"note: following the redirect from {workload.shown_path} to {path}")
+            self.close()
+            clear_results(self._config.results)
+            self._launch(dataclasses.replace(workload, path=path))
+            location = preconditions.redirect_target(self._pages(), self.workload)
+        if location == address_of(workload):
+            raise InvalidRun(Message("{url} redirects to itself: use {use.cookies:True}, or another URL", url=location))
+        if location:
+            template = "{url} redirects to {location}: use that URL, or {use.expect:'300-399'} to accept redirects"
+            raise InvalidRun(Message(template, url=address_of(workload), location=location))
+
+    def _launch(self, workload: LoadSettings) -> None:
+        options, results, destination = self.options, self._config.results, workload.destination
+        assert destination is not None
+        files = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="swarm-watch-")))
         self._rate_file = files / "rate"
-        self._since = 0.0
-        self.counted_until = math.inf
-        """The verdict has the requests that are due between `_since` and this moment."""
-        self._sent: list[ClientRecord] = []
-        self._set_rate(self._rate)
-        load_files = files / "load"
-        place = watched.settings.destination
-        assert place is not None
-        self._settings = dataclasses.replace(watched.settings, rate=self._rate)
-        target = HostTarget(place.host, place.port)
-        self._containers = ContainerEvents(files / "containers.jsonl", target.address, place.port)
-        self.traffic = LoadGenerator(
-            target,
-            ProcessLauncher(load_files, results, None),
-            load_files,
-            self._settings,
-            f"watch-{secrets.token_hex(6)}",
-            results,
-            url_clients=UrlClients(
-                str(self._rate_file),
-                KEPT_EVERY,
-                watched.websocket,
-                watched.websocket_message,
-                watched.websocket_heartbeat,
-            ),
+        self._set_rate(self._fixed_rate or rate_selection.FIRST_RATE)
+        self.workload = dataclasses.replace(workload, rate=self._rate)
+        host = HostTarget(destination.host, destination.port)
+        websocket = (options.websocket, options.websocket_message, options.websocket_heartbeat)
+        clients = UrlClients(str(self._rate_file), KEEP_ALIVE_EVERY, *websocket)
+        launcher, run_id = ProcessLauncher(files / "load", results, None), f"watch-{secrets.token_hex(6)}"
+        self.generator = LoadGenerator(
+            host, launcher, files / "load", self.workload, run_id, results, url_clients=clients
         )
+        self._resources.callback(self.generator.stop)
+        self._containers = ContainerEvents(files / "containers.jsonl", host.address, destination.port)
+        self._resources.callback(self._containers.stop)
         self._websockets = HeldConnections(WEBSOCKETS, results / WEBSOCKETS_FILE)
         self._streams = HeldConnections(STREAMS, results / STREAMS_FILE)
+        self._console.progress("waiting for the first responses")
+        self.generator.start()
 
-    def prepare(self) -> None:
-        """Start the load, and measure the service before the deploy.
-
-        Raises what `LoadGenerator` raises, Redirected, or InvalidRun if a run would prove nothing.
-        """
-        watched = self._watched
-        self._console.progress("waiting for the first answers")
-        self.traffic.start()
-        if address := redirect_target(self._pages(), self._settings):
-            raise Redirected(address)
-        if watched.websocket:
-            self._websockets.wait(watched.websocket)
-        if self._streams.are_there:
+    def _measure_baseline(self) -> None:
+        if self.options.websocket:
+            self._websockets.wait(self.options.websocket)
+        if self._streams.exist:
             self._hold_streams()
-        elif watched.rate is None:
-            self._find_rate()
+        elif self._fixed_rate is None:
+            self._select_rate()
         else:
             time.sleep(_MEASURE_SECONDS)
-        self._require_calm()
+        self._require_stability()
         self._containers.start()
-        if failure := self.traffic.failure():
+        if failure := self.generator.failure():
             raise LoadFailed(failure)
         self._console.progress.clear()
 
-    def broken_now(self, update: Operation) -> list[Verdict]:
-        """The limits that no later response can repair. Requests due after `counted_until` count, too."""
-        records = self.traffic.reader.records()
-        self._sent += map(as_sent, records[len(self._sent) :])
-        counted = without_versions([each for each in self._sent if each.scheduled >= self._since])
-        to_come = self._rate * max(update.finished + self._watched.after - time.time(), 0.0)
-        return broken_now(self._watched.budget, counted, update, self.traffic.measured_until(), int(to_come))
-
-    def broken_in_the_end(self, update: Operation) -> list[Verdict]:
-        """The limits that the verdict would report as broken."""
-        run = self._judge(self.traffic.account_so_far(), update.started, update.finished)
-        return broken_in_the_end(self._watched.budget, run.ledger, update.started)
-
-    def conclude(self, account: LoadOutput, update: Operation, undone: Undone | None, cut_short: str) -> WatchRun:
-        """Judge the run; `cut_short` is the reason if the load ended too early."""
-        run = self._judge(account, update.started, update.finished, self._containers.stop(), undone)
-        if cut_short:
-            # What the guards find, such as a phase without requests, only follows from it.
-            run.cut_short, run.violations, run.gaps = cut_short, [cut_short], []
-        return run
-
-    def stop(self) -> None:
-        """End the load, however far it has got."""
-        self._containers.stop()
-        self.traffic.stop()
-
-    def _pages(self) -> list[ClientRecord]:
-        """The requests so far for the URL itself."""
-        return [each for each in self.traffic.reader.records() if each.path == self._settings.shown_path]
-
     def _hold_streams(self) -> None:
-        """Wait until clients hold what has no end, and begin it no more often than it takes to see that one can."""
-        path = self._settings.shown_path
-        # The first answer was waited for alone.
+        """Let clients hold the endless response, and open new ones only often enough to see that this works."""
+        path = self.workload.shown_path
+        # The first request ran alone, and does not count.
         self._since = time.time()
         self._streams.wait(path)
-        self._set_rate(self._watched.rate or rate_selection.STREAM_RATE)
-        often = f"{self._rate:g} requests a second only begin it"
-        self._console.note(f"note: {path} has no end: {HELD_CLIENTS} clients hold it, and {often}")
+        self._set_rate(self._fixed_rate or rate_selection.STREAM_RATE)
+        probes = f"{self._rate:g} requests per second check that it opens"
+        self._console.note(f"note: {path} is an endless stream: {HELD_CLIENTS} clients hold it, and {probes}")
         time.sleep(_MEASURE_SECONDS)
 
-    def _find_rate(self) -> None:
-        """Try the rate that the first answers allow, and go back if the address does not take it well."""
-        slowly = self._pages()
-        rate = rate_selection.rate_for(slowly)
-        tried_since = time.time()
-        self._set_rate(rate)
+    def _select_rate(self) -> None:
+        """Try the rate that the first latencies allow, and lower it if the service does not sustain it."""
+        slow, tried_since = self._pages(), time.time()
+        self._set_rate(rate_selection.rate_for(slow))
         time.sleep(_MEASURE_SECONDS)
-        if rate <= rate_selection.FIRST_RATE:
+        if self._rate <= rate_selection.FIRST_RATE:
             return
-        quickly = [each for each in self._pages() if each.scheduled >= tried_since]
-        rate, reason = rate_selection.settle_rate(rate, slowly, quickly)
-        if not reason:
-            return
-        self._console.note(f"note: {reason}: it gets {rate:.0f}, and short gaps are seen less often")
-        self._set_rate(rate)
-        time.sleep(_CALM_SECONDS)
-        # What came of the attempt says nothing about the update.
-        self._since = time.time()
-        time.sleep(_MEASURE_SECONDS)
+        rate, reason = rate_selection.settle_rate(self._rate, slow, self._pages(tried_since))
+        if reason:
+            self._console.note(f"note: {reason}: sending {rate:.0f} per second, which may miss short outages")
+            self._set_rate(rate)
+            time.sleep(_RECOVERY_SECONDS)
+            # The failed attempt says nothing about the deploy.
+            self._since = time.time()
+            time.sleep(_MEASURE_SECONDS)
+        slowdown = threading.Timer(rate_selection.MOST_REQUESTS / self._rate, self._slow_down)
+        slowdown.daemon = True
+        slowdown.start()
+        self._resources.callback(slowdown.cancel)
 
-    def _require_calm(self) -> None:
-        """Raise InvalidRun if the address loses requests without the command, which cannot be repeated at will."""
-        for _ in range(_CALM_TRIES):
-            calm = stable_since(self._pages())
-            if calm is not None:
-                self._since = max(self._since, calm)
+    def _slow_down(self) -> None:
+        # A full disk is reported by the load generator.
+        with contextlib.suppress(OSError):
+            self._set_rate(rate_selection.FIRST_RATE)
+
+    def _require_stability(self) -> None:
+        """Raise InvalidRun if requests fail before the deploy, which the user cannot repeat at will."""
+        for _ in range(_STABILITY_TRIES):
+            if (stable := preconditions.stable_since(self._pages())) is not None:
+                self._since = max(self._since, stable)
                 return
-            # It may pass, as a start does.
+            # The service may still be starting.
             began = time.time()
             time.sleep(_MEASURE_SECONDS)
-            if loses_many([each for each in self._pages() if each.scheduled >= began]):
+            if preconditions.loses_many(self._pages(began)):
                 break
-        raise InvalidRun(describe_instability(self._pages(), self._since))
-
-    def slow_down_in_time(self) -> None:
-        """Lower the rate of a run that has become long."""
-        is_long = self.traffic.reader.counts().total() > rate_selection.MOST_REQUESTS
-        if self._watched.rate is None and is_long and self._rate > rate_selection.FIRST_RATE:
-            self._set_rate(rate_selection.FIRST_RATE)
+        raise InvalidRun(preconditions.describe_instability(self._pages(), self._since))
 
     def _set_rate(self, rate: float) -> None:
         self._rate = rate
         write_atomically(self._rate_file, str(rate))
 
-    def _counts(self, record: ClientRecord) -> bool:
-        return self._since <= record.scheduled < self.counted_until
+    def _pages(self, since: float = 0.0) -> list[ClientRecord]:
+        """Return the requests for the URL itself, without its assets."""
+        records = self.generator.reader.records()
+        return [each for each in records if each.path == self.workload.shown_path and each.scheduled >= since]
 
-    def _judge(
-        self,
-        account: LoadOutput,
-        began: float,
-        finished: float,
-        replaced: Sequence[Replacement] = (),
-        undone: Undone | None = None,
-    ) -> WatchRun:
-        sent = [as_sent(each) for each in account.records if self._counts(each)]
-        records = without_versions(sent)
-        requested = account.requested - (len(account.records) - len(records))
-        update = dataclasses.replace(update_between(began, finished, records), replacements=tuple(replaced))
-        undone = undone and undone.until_asked(records)
-        operations = [update, *([undone.operation] if undone else [])]
-        ledger = balance(records, [], split_into_phases(*_span(records, update), operations), requested)
-        before = lost_before(ledger, update)
-        ended = _span(records, update)[1]
-        websockets, streams = (
-            each.read(ended).without_usual(began).since(self._since) if each.are_there else None
-            for each in (self._websockets, self._streams)
-        )
-        before += [*cut_before(WEBSOCKETS, websockets, update), *cut_before(STREAMS, streams, update)]
+    def _observe(
+        self, output: LoadOutput, replaced: Sequence[Replacement] = (), undone: Operation | None = None
+    ) -> Observation:
+        records = [as_sent(each) for each in output.records if self._since <= each.scheduled < self.counted_until]
+        deploy = dataclasses.replace(self.deploy, replacements=tuple(replaced))
+        operations = [until_next_request(each, records) for each in (deploy, undone) if each]
+        began = deploy.started
+        started = min((each.scheduled for each in records), default=began)
+        ended = max((each.finished for each in records), default=operations[0].finished)
+        requested = output.requested - (len(output.records) - len(records))
+        ledger = balance(records, [], split_into_phases(started, ended, operations), requested, strict_versions=False)
+        findings = list(earlier_losses(ledger, began))
+        held: dict[str, WebSockets] = {}
+        for each in (self._websockets, self._streams):
+            if each.exist:
+                whole_run = each.read(ended).without_usual(began).since(self._since)
+                held[each.kind] = whole_run.since(began)
+                if count := len(whole_run.cuts) - len(held[each.kind].cuts):
+                    findings.append(Code.CUT_BEFORE(connections=each.kind, count=count))
         ledger = dataclasses.replace(
-            ledger,
-            websockets=websockets and websockets.since(update.started),
-            streams=streams and streams.since(update.started),
-            # Of an address, nobody knows another change than the command.
-            untouched_until=began,
+            ledger, websockets=held.get(WEBSOCKETS), streams=held.get(STREAMS), untouched_until=began
         )
-        expected = Expectations(minimum_sent=1, versions=0, account=account)
-        settings = dataclasses.replace(self._settings, rate=self._rate)
-        run = WatchRun(address=self._watched.address, settings=settings, update=update, undone=undone, gaps=before)
-        conclude(run, ledger, expected, self._watched.budget, ledger.broken_links)
-        run.doubt_without_change(sent)
-        run.note_early_undo()
-        return run
-
-
-@contextlib.contextmanager
-def watching(watched: Watched, results: Path, console: Console) -> Iterator[Watch]:
-    """A watch whose processes and files are gone in the end. Raises NoSuchHost."""
-    with tempfile.TemporaryDirectory(prefix="swarm-watch-") as files:
-        watch = Watch(watched, results, Path(files), console)
-        try:
-            yield watch
-        finally:
-            watch.stop()
-
-
-def _span(records: Sequence[ClientRecord], update: Operation) -> tuple[float, float]:
-    started = min((record.scheduled for record in records), default=update.started)
-    return started, max((record.finished for record in records), default=update.finished)
+        pages = [each for each in records if each.path == self.workload.shown_path]
+        return Observation(
+            dataclasses.replace(self.workload, rate=self._rate),
+            ledger,
+            operations,
+            Expectations(minimum_sent=1, versions=0, output=output, is_open_ended=True),
+            findings,
+            findings_if_passing=list(deploy_evidence(ledger, pages, operations[0])),
+            address=address_of(self.workload),
+        )

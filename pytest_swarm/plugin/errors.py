@@ -1,4 +1,4 @@
-"""What Docker, a full disk or a closed registry does to a test, told as one sentence in place of a traceback."""
+"""Shows expected errors, such as a full disk or an unreachable registry, as one line instead of a traceback."""
 
 from __future__ import annotations
 
@@ -9,53 +9,45 @@ from typing import Any
 import pytest
 
 from pytest_swarm.host.engine_client import DockerUnavailable
+from pytest_swarm.host.error_format import advice_for, format_error
 from pytest_swarm.session.session import Session
 
 
 @contextlib.contextmanager
 def as_failure(session: Session) -> Iterator[None]:
-    """For fixtures of the plugin: whatever can be expected there, before the test and after it."""
+    """Turn an expected error in one of the plugin's fixtures into a test failure."""
     try:
         yield
     except Exception as error:
-        from pytest_swarm.host.error_format import format_error
-
-        sentence = format_error(error, for_test=True)
-        if not sentence:
+        if not (message := format_error(error, for_test=True)):
             raise
         session.progress.clear()
-        # Someone who asks for a number of nodes wants a cluster; a plain `pytest` can do without.
+        # A user who passes --swarm-nodes wants a cluster; a plain `pytest` can do without.
         if isinstance(error, DockerUnavailable) and not session.options.nodes_given:
-            raise pytest.skip.Exception(sentence) from None
-        raise pytest.fail.Exception(sentence, pytrace=False) from None
+            raise pytest.skip.Exception(message) from None
+        raise pytest.fail.Exception(message, pytrace=False) from None
 
 
 def shorten(item: pytest.Item, call: pytest.CallInfo[Any]) -> None:
-    """For tests and fixtures of the user: only what is no fault of theirs, with the line that met it."""
+    """Replace the traceback of a user's test by its line and a message, if the machine is at fault."""
     uses_cluster = "swarm_host" in getattr(item, "fixturenames", ())
     if call.excinfo is None or not uses_cluster or item.config.getoption("fulltrace"):
         return
-    from pytest_swarm.host.error_format import advice_for, format_error
-
     error = call.excinfo.value
-    if not advice_for(error):
-        return
-    lines = [entry.lineno + 1 for entry in call.excinfo.traceback if entry.path == item.path]
-    where = f"{item.location[0]}:{lines[-1]}: " if lines else ""
-    failure = pytest.fail.Exception(f"{where}{format_error(error, for_test=True)}", pytrace=False)
-    call.excinfo = pytest.ExceptionInfo.from_exception(failure.with_traceback(error.__traceback__))
+    if advice_for(error):
+        lines = [entry.lineno + 1 for entry in call.excinfo.traceback if entry.path == item.path]
+        where = f"{item.location[0]}:{lines[-1]}: " if lines else ""
+        failure = pytest.fail.Exception(f"{where}{format_error(error, for_test=True)}", pytrace=False)
+        call.excinfo = pytest.ExceptionInfo.from_exception(failure.with_traceback(error.__traceback__))
 
 
 @contextlib.contextmanager
 def as_line(session: Session, reporter: pytest.TerminalReporter) -> Iterator[None]:
-    """For the end of a session: a report that cannot be written fails it."""
+    """Print a report that cannot be written as one line, and fail the session."""
     try:
         yield
     except Exception as error:
-        from pytest_swarm.host.error_format import format_error
-
-        sentence = format_error(error)
-        if not sentence:
+        if not (message := format_error(error)):
             raise
         session.lacks_reports = True
-        reporter.write_line(f"not all reports are written: {sentence}", red=True)
+        reporter.write_line(f"some reports were not written: {message}", red=True)

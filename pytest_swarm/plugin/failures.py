@@ -9,10 +9,10 @@ from pytest_swarm.session.session import Session
 SECTION = "swarm: the cluster when it failed"
 
 
-def note(session: Session, item: pytest.Item, report: pytest.TestReport) -> None:
-    """Remember that a test failed, and archive its cluster if it had one: once a test, `ARCHIVES_MAX` times a session.
+def record_failure(session: Session, item: pytest.Item, report: pytest.TestReport) -> None:
+    """Record a failed test, and archive its cluster: once per test, and `ARCHIVES_MAX` times per session.
 
-    An error in here does not add to the test's own failure. The report mentions it instead.
+    An error during archiving goes into the report, and does not hide the test's own failure.
     """
     session.any_failed = True
     cluster = getattr(item, "funcargs", {}).get("swarm")

@@ -1,7 +1,7 @@
-"""Lets the option `--host` and the fixture `session` of anybody else win over Locust's.
+"""Lets a project's own `--host` option and `session` fixture take precedence over Locust's.
 
-Locust is installed with this package, and brings a pytest plugin that declares `--host`. It puts up with whoever has
-declared that before. A conftest.py comes after all plugins, though, and fails. So Locust's plugin has to come last.
+Locust is installed with this package, and brings a pytest plugin that declares `--host`. That plugin tolerates an
+earlier declaration, but a conftest.py is loaded after all plugins, and would fail. So Locust's plugin has to load last.
 
 It also has the fixtures `session` and `fastsession`. Among plugins, the last one's fixture wins: a test that expects
 the `session` of a database plugin would get Locust's. So Locust's plugin loses those that another one has.
@@ -16,26 +16,26 @@ import pytest
 _NAME = "locust"
 _FIXTURES = ("session", "fastsession")
 _OPTION = {"--host", "-H"}
-_HELD_BACK = pytest.StashKey[bool]()
+_BLOCKED = pytest.StashKey[bool]()
 
 
-def hold_back(parser: pytest.Parser, manager: pytest.PytestPluginManager) -> None:
-    """Keep Locust's plugin out, be it loaded already or not, until `let_in`."""
+def block(parser: pytest.Parser, manager: pytest.PytestPluginManager) -> None:
+    """Block Locust's plugin until `unblock`, even if it is already loaded."""
     config = manager.get_plugin("pytestconfig")
     if config is None or manager.is_blocked(_NAME):
         return
-    has_come = manager.has_plugin(_NAME)
-    if has_come:
+    is_loaded = manager.has_plugin(_NAME)
+    if is_loaded:
         _remove_option(parser, config)
     elif os.environ.get("PYTEST_DISABLE_PLUGIN_AUTOLOAD"):
         return
     manager.set_blocked(_NAME)
-    config.stash[_HELD_BACK] = True
+    config.stash[_BLOCKED] = True
 
 
-def let_in(config: pytest.Config) -> None:
-    """Load Locust's plugin if it was held back."""
-    if not config.stash.get(_HELD_BACK, False):
+def unblock(config: pytest.Config) -> None:
+    """Load Locust's plugin if `block` has blocked it."""
+    if not config.stash.get(_BLOCKED, False):
         return
     manager = config.pluginmanager
     others = manager.get_plugins()
@@ -54,11 +54,11 @@ def _has_fixture(plugin: object, name: str) -> bool:
 
 
 def _remove_option(parser: pytest.Parser, config: pytest.Config) -> None:
-    """Take back what Locust has declared. pytest has no way to do so; should its inside change, the option stays."""
+    """Remove Locust's option. pytest has no public API for this; if its internals change, the option stays."""
     options = getattr(getattr(parser, "_anonymous", None), "options", [])
     for option in [each for each in options if set(each.names()) == _OPTION]:
         options.remove(option)
-        # Or Locust's default would win over the project's.
+        # Otherwise Locust's default would override the project's.
         vars(config.option).pop(option.dest, None)
         # Newer versions of pytest keep one parser of argparse and add to it.
         action = getattr(option, "_action", None)

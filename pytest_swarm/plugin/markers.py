@@ -1,4 +1,4 @@
-"""The markers of the plugin, so that they work under `--strict-markers`, and what they ask for."""
+"""The plugin's markers."""
 
 from __future__ import annotations
 
@@ -9,44 +9,41 @@ import pytest
 from pytest_swarm.analysis.budget import BadBudget, Budget
 
 if TYPE_CHECKING:
-    from pytest_swarm.measure.load import Load
+    from pytest_swarm.plugin.load import Load
+    from pytest_swarm.plugin.watch import Watch
 
 LOSS_BUDGET = "loss_budget"
 MARKERS = (
     "cluster: the test boots a cluster, so it needs a Docker Engine; deselect with -m 'not cluster'",
-    f"{LOSS_BUDGET}(lost=0, duplicates=0, p99='2s', ...): what each load of the test may lose, or it fails; "
-    "wins over --swarm-loss-budget for the keys it names",
+    f"{LOSS_BUDGET}(lost=0, duplicates=0, p99='2s', ...): limits that each load of the test must stay within; "
+    "overrides the same keys of --swarm-loss-budget",
 )
-LOAD_KEY: pytest.StashKey[Load] = pytest.StashKey()
+LOADS_KEY: pytest.StashKey[list[Load | Watch]] = pytest.StashKey()
+"""The fixtures of a test that measure."""
 
 
 def register(config: pytest.Config) -> None:
-    """Make the markers known; `pytest --markers` prints these lines."""
     for line in MARKERS:
         config.addinivalue_line("markers", line)
 
 
 def marked_budget(item: pytest.Item) -> Budget | None:
-    """Return what the markers of a test allow, the closest first; None without one. Fails the test for a bad word."""
+    """Return the budget of a test's markers, of which the closest wins. A bad marker fails the test."""
     budget = None
     for marker in item.iter_markers(LOSS_BUDGET):
         try:
             if marker.args or not marker.kwargs:
                 raise BadBudget("expected limits by name, such as lost=0, p99='2s'")
-            words = Budget.of(marker.kwargs)
+            outer = Budget.of(marker.kwargs)
         except BadBudget as error:
             pytest.fail(f"the marker {LOSS_BUDGET} of {item.name}: {error}", pytrace=False)
-        budget = words if budget is None else budget.over(words)
+        budget = outer if budget is None else budget.over(outer)
     return budget
 
 
-def require_judgement(item: pytest.Item) -> None:
-    """Fail a test with a budget that no load was held against: it would be green without having shown anything."""
-    if marked_budget(item) is None:
-        return
-    loader = item.stash.get(LOAD_KEY, None)
-    if loader is None or not any(run.has_ended for run in loader.runs):
-        pytest.fail(
-            f"the marker {LOSS_BUDGET} of {item.name} has judged nothing: no load of the fixture load ran to its end",
-            pytrace=False,
-        )
+def require_completed_load(item: pytest.Item) -> None:
+    """Fail a test whose budget was never applied: it would pass without having measured anything."""
+    has_ended = any(run.has_ended for fixture in item.stash.get(LOADS_KEY, []) for run in fixture.runs)
+    if marked_budget(item) is not None and not has_ended:
+        message = f"the marker {LOSS_BUDGET} of {item.name} was not applied: no run of `load` or `watch` completed"
+        pytest.fail(message, pytrace=False)

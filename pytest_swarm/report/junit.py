@@ -1,6 +1,4 @@
-"""Keeps the figures of a test's loads as properties of its report: they appear in a JUnit file, and a worker of
-pytest-xdist can send them.
-"""
+"""The figures of a run as JUnit properties. pytest-xdist's workers send them in this form, too."""
 
 from __future__ import annotations
 
@@ -12,56 +10,49 @@ from xml.etree import ElementTree
 
 from pytest_swarm.analysis.baseline import Figures
 from pytest_swarm.analysis.budget import figures_of, is_figure
+from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.host.writable import naming_full_disk
 from swarm_loadgen.masking import printable
 
 if TYPE_CHECKING:
-    from pytest_swarm.analysis.url_findings import WatchRun
-    from pytest_swarm.measure.load import LoadRun
+    from pytest_swarm.measure.result import Result
 
 _PREFIX = "swarm"
 _VALID = "valid"
 
 
-def properties_of(runs: Iterable[LoadRun | WatchRun]) -> Iterator[tuple[str, object]]:
+def properties_of(results: Iterable[Result]) -> Iterator[tuple[str, object]]:
     """Yield the name and value of each property, such as `swarm.load1.lost`. Times are seconds."""
-    for run in runs:
-        if not run.has_ended:
-            continue
-        prefix = f"{_PREFIX}.{run.name}"
+    for run in results:
+        prefix = f"{_PREFIX}.{run.config.name}"
         yield f"{prefix}.sent", run.ledger.sent
-        for key, value in figures_of(run.ledger).items():
-            if value is not None:
-                yield f"{prefix}.{key}", value
-        yield f"{prefix}.{_VALID}", "no" if run.violations else "yes"
-        yield f"{prefix}.proves", "no" if run.violations or run.gaps else "yes"
+        yield from ((f"{prefix}.{key}", value) for key, value in figures_of(run.ledger).items() if value is not None)
+        yield f"{prefix}.{_VALID}", "no" if run.messages(Severity.INVALID) else "yes"
+        yield f"{prefix}.proves", "no" if run.messages(Severity.INVALID, Severity.UNPROVEN) else "yes"
         yield f"{prefix}.budget", "broken" if run.broken else "kept" if run.verdicts else "none"
-        yield f"{prefix}.verdict", run.verdict
+        yield f"{prefix}.verdict", run.verdict()
 
 
-def write_junit(path: Path, run: WatchRun, failure: str) -> None:
-    """Write a file with one test: the update that was watched. It failed if there is a text that says why."""
-    # As pytest lays it out.
+def write_junit(path: Path, command: str, name: str, run: Result, failure: str) -> None:
+    """Write a file in pytest's layout, with the run of a command as its only test. An empty `failure` is a pass."""
     root = ElementTree.Element("testsuites")
     counts = {"tests": "1", "failures": str(int(bool(failure))), "errors": "0", "skipped": "0"}
-    duration = f"{run.update.seconds:.3f}"
+    duration = f"{run.operations[0].seconds if run.operations else 0:.3f}"
     suite = ElementTree.SubElement(root, "testsuite", {"name": "swarm-rollout", **counts, "time": duration})
-    case = {"classname": "watch", "name": run.address, "time": duration}
-    test = ElementTree.SubElement(suite, "testcase", case)
+    test = ElementTree.SubElement(suite, "testcase", {"classname": command, "name": name, "time": duration})
     properties = ElementTree.SubElement(test, "properties")
-    for name, value in properties_of([run]):
-        ElementTree.SubElement(properties, "property", {"name": name, "value": str(value)})
+    for key, value in properties_of([run]):
+        ElementTree.SubElement(properties, "property", {"name": key, "value": str(value)})
     if failure:
         ElementTree.SubElement(test, "failure", {"message": failure.partition("\n")[0]}).text = failure
     path.parent.mkdir(parents=True, exist_ok=True)
-    # ElementTree writes control characters as they are, and XML has no place for them.
+    # ElementTree writes control characters unescaped, and XML forbids them.
     text = printable(ElementTree.tostring(root, encoding="unicode"))
     with naming_full_disk(path):
         path.write_text(f"<?xml version='1.0' encoding='utf-8'?>\n{text}", encoding="utf-8")
 
 
-def tells_of_a_load(properties: Iterable[tuple[str, object]]) -> bool:
-    """Whether any of these properties belongs to a load."""
+def has_load(properties: Iterable[tuple[str, object]]) -> bool:
     return any(name.startswith(f"{_PREFIX}.") for name, _ in properties)
 
 
@@ -72,10 +63,8 @@ def figures_in(properties: Iterable[tuple[str, object]]) -> Mapping[str, Figures
     for name, value in properties:
         prefix, _, rest = name.partition(".")
         run, _, key = rest.partition(".")
-        if prefix != _PREFIX or not key:
-            continue
-        if key == _VALID and value == "yes":
+        if prefix == _PREFIX and key == _VALID and value == "yes":
             valid.append(run)
-        elif is_figure(key) and isinstance(value, int | float):
+        elif prefix == _PREFIX and is_figure(key) and isinstance(value, int | float):
             figures[run][key] = value
     return {run: figures[run] for run in valid}

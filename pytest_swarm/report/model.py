@@ -1,4 +1,4 @@
-"""What a session reports, as types: `summary.json`, and what goes with it to the process that writes the report.
+"""The types of `summary.json`, and of the outcome that a worker sends to the process that reports.
 
 `summary.schema.json` is generated from the classes below: run `make reference` after a change. They are msgspec's
 Structs, because msgspec turns them into plain data for JSON and for pytest-xdist, back again, and into a schema.
@@ -12,7 +12,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from pytest_swarm.analysis.ledger import TaskCounts
 
-# Raise it whenever a reader of the old form would misread the new one.
+# Increase it whenever a reader of the old format would misread the new one.
 SCHEMA_VERSION = 3
 
 
@@ -31,7 +31,7 @@ Seconds = Annotated[float, limits(minimum=0)]
 Engine = Annotated[
     str,
     limits(enum=["orchestrator", "docker"]),
-    about("What orchestrated the cluster: ours, or Docker's own swarm mode."),
+    about("The orchestrator of the cluster: swarmd, or Docker's swarm mode."),
 ]
 
 
@@ -43,7 +43,7 @@ class BootSeconds(_Part):
     """The steps of the boot, one after another."""
 
     containers: Annotated[Seconds, about("Until all containers had started.")]
-    answering: Annotated[Seconds, about("Then until every node's API answered.")]
+    answering: Annotated[Seconds, about("Then until every node's API responded.")]
     joined: Annotated[Seconds, about("Then until every node had joined the swarm.")]
     ready: Annotated[Seconds, about("Then until all nodes were Ready.")]
     total: Annotated[Seconds, about("The sum of the steps, from the first container start.")]
@@ -55,7 +55,7 @@ class ClusterSummary(_Part):
     engine: Engine
     nodes: Annotated[int, limits(minimum=1)]
     managers: Annotated[int, limits(minimum=1)]
-    docker_version: Annotated[str, about("Of the Docker daemon in the nodes.")]
+    docker_version: Annotated[str, about("The version of the Docker daemon in the nodes.")]
     boot_seconds: BootSeconds
 
 
@@ -67,7 +67,7 @@ class ServiceSummary(_Part):
 
 
 class Policy(_Part):
-    """How the service was updated, as its specification said when the load began."""
+    """The service's update policy when the load began."""
 
     order: Annotated[str, limits(enum=["stop-first", "start-first"])]
     parallelism: Annotated[Count, about("0 is all tasks at once.")]
@@ -78,20 +78,20 @@ class Policy(_Part):
 
 
 class ClassCounts(_Part, rename="kebab"):
-    """How many requests ended in which way. Every request is in exactly one class."""
+    """The number of requests in each class. Every request is in exactly one class."""
 
-    answered: Annotated[Count, about("A complete 2xx answer of the service itself.")]
+    answered: Annotated[Count, about("A complete response of the service with an expected status.")]
     http_error: Annotated[
         Count,
-        about("A complete answer with another status, not in HTTP, or without a version when others name one."),
+        about("A response with another status, not in HTTP, or without a version when others name one."),
     ]
-    refused: Annotated[Count, about("No connection: nobody listens, no route, or no such name.")]
-    reset: Annotated[Count, about("The connection was reset, at whatever stage.")]
-    closed_early: Annotated[Count, about("Closed in good order before the first byte of an answer.")]
-    truncated: Annotated[Count, about("The answer began and ended too soon.")]
-    timed_out: Annotated[Count, about("No connection or no answer in time.")]
-    duplicate: Annotated[Count, about("The service finished it more than once, whatever the client saw.")]
-    unsent: Annotated[Count, about("It never left the client; such a run is invalid.")]
+    refused: Annotated[Count, about("No connection: refused, no route, or an unknown host name.")]
+    reset: Annotated[Count, about("The connection was reset, at any stage.")]
+    closed_early: Annotated[Count, about("The connection was closed before the first byte of a response.")]
+    truncated: Annotated[Count, about("The response was incomplete.")]
+    timed_out: Annotated[Count, about("The connection or the response timed out.")]
+    duplicate: Annotated[Count, about("The service completed the request more than once.")]
+    unsent: Annotated[Count, about("The request was never sent, which makes the run invalid.")]
 
     def __getitem__(self, request_class: str) -> int:
         """The count of a class by its name in the ledger, such as `http-error`."""
@@ -118,7 +118,7 @@ class OperationSummary(_Part):
 
 
 class PhaseSummary(_Part):
-    """A span of the run in which the same operations went on."""
+    """A span of the run during which the same operations were in progress."""
 
     name: str
     started: float
@@ -127,7 +127,7 @@ class PhaseSummary(_Part):
 
 
 class ControlSummary(_Part):
-    """What a static responder on the same network answered meanwhile; a failure makes the run invalid."""
+    """The requests to a static server on the same network; a failure makes the run invalid."""
 
     asked: Count
     failed: Count
@@ -149,19 +149,19 @@ class WebSocketsSummary(_Part):
     kinds: Annotated[
         dict[str, Annotated[int, limits(minimum=1)]],
         about(
-            "How they were cut: closed-1001 with the server's own code, dropped without a word, reset, silent or ended."
+            "How they were cut: closed-1001 with a close code, dropped without a close frame, reset, silent or ended."
         ),
     ]
-    longest_gap_seconds: Annotated[Seconds, about("The longest time that a client was without one.")]
-    away: Annotated[Count, about("How many clients had not come back when the run ended.")]
+    longest_gap_seconds: Annotated[Seconds, about("The longest time that a client was disconnected.")]
+    away: Annotated[Count, about("How many clients had not reconnected when the run ended.")]
 
 
 class LimitSummary(_Part):
-    """One limit of the run's loss budget, and what was seen."""
+    """One limit of the run's loss budget, with the measured value."""
 
     key: Annotated[str, about("lost, p99, refused, ..., as the option names them.")]
-    allowed: Annotated[float, limits(minimum=0), about("The most that was allowed; times in seconds.")]
-    seen: Annotated[float | None, about("Null when the run could not show it, which breaks the limit.")]
+    allowed: Annotated[float, limits(minimum=0), about("The maximum; times in seconds.")]
+    seen: Annotated[float | None, about("Null if the run could not measure it, which breaks the limit.")]
     kept: bool
     text: str
 
@@ -179,40 +179,48 @@ class LossSummary(_Part):
 
 
 class CauseSummary(_Part):
-    """What several losses come from."""
+    """The cause of several losses."""
 
-    cause: Annotated[str, about("One sentence, such as: a task was stopped with requests in hand.")]
+    cause: Annotated[str, about("A fixed string for existing programs; new ones should match on code.")]
     count: Annotated[int, limits(minimum=1)]
     requests: Annotated[list[str], about("The ids of a few of them.")]
     advice: str
     compose: Annotated[str, about("Lines for a compose file that prevent it; empty where there are none.")]
-    first: Annotated[str, about("What the first of them got, and from which version; else left out.")] | UnsetType = (
-        UNSET
-    )
+    code: Annotated[str, about("A stable identifier of the cause.")] = ""
+    message: Annotated[str, about("The cause as reports show it; the wording may change.")] = ""
+    first: Annotated[str, about("The first failed response and its version, if known.")] | UnsetType = UNSET
+
+
+class FindingSummary(_Part):
+    """A reason why a run is invalid or unproven, or a limit of what it shows."""
+
+    code: Annotated[str, about("A stable identifier, such as no-change-seen.")]
+    severity: Annotated[str, limits(enum=["invalid", "unproven", "caveat", "note"])]
+    message: str
 
 
 class LossGroupSummary(_Part):
-    """Losses that read alike."""
+    """Similar losses."""
 
-    what: Annotated[str, about("What was asked for, and what came instead.")]
+    what: Annotated[str, about("The request, and how it failed.")]
     count: Annotated[int, limits(minimum=1)]
     first: Annotated[float, about("When the first of them ended.")]
     last: Annotated[float, about("When the last of them ended.")]
-    examples: Annotated[list[str], about("The stories of the first ones.")]
+    examples: Annotated[list[str], about("The details of the first requests.")]
 
 
 class RunSummary(_Part, kw_only=True):
     """One load on one service."""
 
     engine: Engine | UnsetType = UNSET
-    """A run of `swarm-rollout watch` has none, no service and no policy: it knows an address only."""
+    """A run on a URL has no engine, service or policy."""
     scenario: Annotated[
         str,
         about("The test: its file and name, with the folders only if another test of the session has the same name."),
     ]
-    test: Annotated[str, about("The whole node id of that test, which no other test has.")]
-    load: Annotated[str, about("Its name within that test, and the beginning of its request ids.")]
-    folder: Annotated[str, about("Where its requests.jsonl is, beside this file.")]
+    test: Annotated[str, about("The full node id of that test.")]
+    load: Annotated[str, about("The name of the load within that test.")]
+    folder: Annotated[str, about("The folder of its requests.jsonl, relative to this file.")]
     service: ServiceSummary | UnsetType = UNSET
     policy: Policy | UnsetType = UNSET
     users: Annotated[Count, about("0 in an open load.")]
@@ -223,64 +231,60 @@ class RunSummary(_Part, kw_only=True):
     classes: ClassCounts
     kinds: Annotated[
         dict[str, Annotated[int, limits(minimum=1)]],
-        about("How the lost requests got lost; each name begins with its class, and the sum is lost."),
+        about("How the requests were lost; each name begins with its class, and the sum is lost."),
     ]
-    versions: Annotated[list[str], about("The versions that answered.")]
+    versions: Annotated[list[str], about("The versions that responded.")]
     tasks: Annotated[
         list[TaskCounts],
-        about("What each task did by the service's own log; empty where it keeps none."),
+        about("The requests of each task, by the service's log; empty without such a log."),
     ]
-    longest_gap_seconds: Annotated[Seconds, about("The longest time without any answer.")]
-    p50_seconds: Annotated[float | None, about("Nearest rank, of the answered requests.")]
-    p99_seconds: Annotated[float | None, about("Nearest rank, of the answered requests.")]
-    operations_seconds: Annotated[Seconds, about("For how long any operation went on, faults not counted.")]
+    longest_gap_seconds: Annotated[Seconds, about("The longest downtime.")]
+    p50_seconds: Annotated[float | None, about("Latency of successful requests, by nearest rank.")]
+    p99_seconds: Annotated[float | None, about("Latency of successful requests, by nearest rank.")]
+    operations_seconds: Annotated[Seconds, about("The total duration of the operations, without faults.")]
     operations: Annotated[
         list[OperationSummary],
-        about("What was done to the cluster during the load, until it had converged, and what was broken."),
+        about("The operations and faults during the load."),
     ]
     phases: list[PhaseSummary]
-    valid: Annotated[bool, about("False when the run proves nothing; violations says why.")]
+    valid: Annotated[bool, about("False if the run is invalid; violations has the reasons.")]
     violations: list[str]
     unproven: Annotated[
         list[str],
-        about("What this service cannot show, however the run went; it does not make the run invalid."),
+        about("What the run could not check; this does not make it invalid."),
     ]
     control: ControlSummary
     budget: Annotated[list[LimitSummary], about("Each limit of the run's loss budget.")]
     balance: str
     verdict: str
     losses: Annotated[list[LossSummary], about("At most the first 100; requests.jsonl has them all.")]
-    causes: Annotated[list[CauseSummary], about("Why requests got lost, the most frequent cause first.")] = field(
+    causes: Annotated[list[CauseSummary], about("Why requests were lost, the most frequent cause first.")] = field(
         default_factory=list
     )
     held: HeldSummary | UnsetType = UNSET
-    """Left out if there are none: not every reader of this schema version knows it."""
-    address: Annotated[str, about("The URL that `swarm-rollout watch` asked; else left out.")] | UnsetType = UNSET
+    """This and the fields below are omitted if empty: older readers of this schema version do not know them."""
+    address: Annotated[str, about("The URL of a watched deploy; else omitted.")] | UnsetType = UNSET
     seen_gap_seconds: (
         Annotated[
-            Seconds, about("How long a gap during the update had to be to be seen 19 times out of 20; else left out.")
+            Seconds, about("The shortest downtime that the run would detect with 95 % probability; else omitted.")
         ]
         | UnsetType
     ) = UNSET
     websockets: WebSocketsSummary | UnsetType = UNSET
-    """Left out if none were held."""
     streams: WebSocketsSummary | UnsetType = UNSET
-    """The streams of events that were held; left out if there were none."""
     loss_groups: (
-        Annotated[list[LossGroupSummary], about("All lost requests, with those that read alike in one group.")]
-        | UnsetType
+        Annotated[list[LossGroupSummary], about("All lost requests, with similar ones grouped.")] | UnsetType
     ) = UNSET
-    changes: (
-        Annotated[list[str], about("What is different for clients since the change, though they were answered.")]
-        | UnsetType
-    ) = UNSET
+    changes: Annotated[list[str], about("How successful responses differ since the change.")] | UnsetType = UNSET
     gaps: (
         Annotated[
             list[str],
-            about("Why a valid run proves nothing about the update, such as one that replaced no task; else left out."),
+            about("Why a valid run proves nothing about the update, such as one that replaced no task; else omitted."),
         ]
         | UnsetType
     ) = UNSET
+
+    findings: list[FindingSummary] | UnsetType = UNSET
 
     @property
     def is_unproven(self) -> bool:
@@ -289,21 +293,21 @@ class RunSummary(_Part, kw_only=True):
 
     @property
     def notes(self) -> list[str]:
-        """What the run cannot show, without what its verdict says already."""
+        """What the run could not check, without the caveat that its verdict has."""
         return [each for each in self.unproven if each not in self.verdict]
 
     @property
     def broken(self) -> list[str]:
-        """The limits of its budget that the run did not keep, each with what was seen."""
+        """The limits of its budget that the run exceeded."""
         return [limit.text for limit in self.budget if not limit.kept]
 
 
 class FailureSummary(_Part):
     """The archive of a failed test's cluster."""
 
-    test: Annotated[str, about("The whole node id.")]
+    test: Annotated[str, about("The full node id.")]
     archive: Annotated[str, about("The path of a tar.gz.")]
-    missing: Annotated[list[str], about("What could not be had, and why.")]
+    missing: Annotated[list[str], about("What could not be collected, and why.")]
     digest: Annotated[str, about("What to read first: each manager's view and the ends of the logs.")]
 
 
@@ -313,16 +317,16 @@ class Summary(_Part):
     schema_version: Annotated[
         int,
         limits(const=SCHEMA_VERSION),
-        about("Raised when a reader of the old form would misread the new one."),
+        about("Increased when a reader of the old format would misread the new one."),
     ]
     created: Annotated[float, about("When this file was written.")]
-    clusters: Annotated[list[ClusterSummary], about("On each engine the cluster that was booted last.")]
+    clusters: Annotated[list[ClusterSummary], about("The last cluster that was booted with each engine.")]
     runs: list[RunSummary]
     failures: Annotated[list[FailureSummary], about("The archives of failed tests' clusters.")]
 
 
 class Drawing(_Part):
-    """The figure of one run, packed, and the moment in seconds since the epoch that it counts from."""
+    """The packed chart of one run, and its time origin in seconds since the epoch."""
 
     origin: float
     figure: str
@@ -333,9 +337,8 @@ class Outcome(_Part):
 
     summary: Summary
     drawings: list[Drawing]
-    """Of the summary's runs, in their order. Empty if no page is to be written."""
+    """One for each run of the summary; empty if no page is written."""
     annotations: list[str]
-    """GitHub's, all of them."""
     not_archived: list[str]
     """Why a failure has no archive: lines for the terminal."""
     hints: list[str]
@@ -343,6 +346,6 @@ class Outcome(_Part):
 
     @property
     def is_empty(self) -> bool:
-        """Whether there was neither a cluster, nor a load, nor a failure to tell of."""
+        """Whether there is no cluster, load or failure to report."""
         summary = self.summary
         return not (summary.clusters or summary.runs or summary.failures or self.not_archived)

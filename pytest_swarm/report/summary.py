@@ -1,11 +1,10 @@
-"""Collects the figures of a session, and writes them as `summary.json`."""
+"""Converts results to the types of `summary.json`, and writes that file."""
 
 from __future__ import annotations
 
 import dataclasses
 import json
 import math
-import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -13,22 +12,22 @@ import msgspec
 
 from pytest_swarm.analysis.budget import Verdict
 from pytest_swarm.analysis.entry import Entry, ServerEvent
+from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.loss_groups import groups_of
 from pytest_swarm.analysis.phases import Operation, Phase
 from pytest_swarm.analysis.resolution import shortest_gap_seen
 from pytest_swarm.analysis.scenario_names import folder_name, in_its_file
-from pytest_swarm.analysis.url_findings import WatchRun
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.report.model import (
-    SCHEMA_VERSION,
     BootSeconds,
     CauseSummary,
     ClassCounts,
     ClusterSummary,
     ControlSummary,
     FailureSummary,
+    FindingSummary,
     HeldSummary,
     LimitSummary,
     LossGroupSummary,
@@ -45,25 +44,13 @@ from pytest_swarm.report.model import (
 from swarm_loadgen.record import CLASSES
 
 if TYPE_CHECKING:
-    from pytest_swarm.measure.load import LoadRun
+    from pytest_swarm.measure.result import Result
     from pytest_swarm.providers.local import Cluster
     from pytest_swarm.report.failure_archive import FailureArchive
-    from pytest_swarm.session.session import Session
 
 SCHEMA_FILE = Path(__file__).with_name("summary.schema.json")
 _LOSSES_LISTED = 100
 _GROUPS_LISTED = 50
-
-
-def summarize(session: Session) -> Summary:
-    """Collect the figures of a session's clusters, those booted last, and of all its finished loads."""
-    return Summary(
-        schema_version=SCHEMA_VERSION,
-        created=time.time(),
-        clusters=[_cluster(cluster) for cluster in session.clusters.values()],
-        runs=[summarize_run(run) for run in session.runs if run.has_ended],
-        failures=[_failure(archive) for archive in session.failure_archives],
-    )
 
 
 def write_summary(directory: Path, summary: Summary) -> Path:
@@ -74,16 +61,15 @@ def write_summary(directory: Path, summary: Summary) -> Path:
     return path
 
 
-def summarize_run(run: LoadRun | WatchRun) -> RunSummary:
-    """Collect the figures of one load."""
-    ledger = run.ledger
+def summarize_run(run: Result) -> RunSummary:
+    ledger, config, violations = run.ledger, run.config, run.messages(Severity.INVALID)
     groups = groups_of(ledger.losses)[:_GROUPS_LISTED]
     return RunSummary(
-        **(_of_an_address(run) if isinstance(run, WatchRun) else _of_a_service(run)),
-        scenario=in_its_file(run.scenario),
-        test=run.scenario,
-        load=run.name,
-        folder=f"{folder_name(run.scenario)}/{run.name}",
+        **_target_fields(run),
+        scenario=in_its_file(config.scenario),
+        test=config.scenario,
+        load=config.name,
+        folder=f"{folder_name(config.scenario)}/{config.name}",
         users=run.settings.users,
         rate=run.settings.rate,
         requested=ledger.requested,
@@ -96,15 +82,17 @@ def summarize_run(run: LoadRun | WatchRun) -> RunSummary:
         longest_gap_seconds=ledger.longest_gap,
         p50_seconds=ledger.percentile(50),
         p99_seconds=ledger.percentile(99),
-        operations_seconds=run.update_seconds,
+        operations_seconds=ledger.operations_seconds,
         operations=[_operation(each) for each in run.operations],
         phases=[_phase(ledger, each) for each in ledger.phases],
-        valid=not run.violations,
-        violations=list(run.violations),
-        unproven=list(run.unproven),
+        valid=not violations,
+        violations=violations,
+        unproven=run.messages(Severity.NOTE, Severity.CAVEAT),
         causes=[
             CauseSummary(
                 cause=each.cause.value,
+                code=each.code,
+                message=each.message,
                 count=each.count,
                 requests=list(each.requests),
                 advice=each.advice,
@@ -116,38 +104,36 @@ def summarize_run(run: LoadRun | WatchRun) -> RunSummary:
         control=ControlSummary(asked=run.control.asked, failed=run.control.failed, slowest_seconds=run.control.slowest),
         budget=[_limit(each) for each in run.verdicts],
         balance=ledger.sum_line(),
-        verdict=run.verdict,
+        verdict=run.verdict(),
         losses=[_loss(entry) for entry in ledger.losses[:_LOSSES_LISTED]],
         held=_held(ledger),
         websockets=_websockets(ledger.websockets),
         streams=_websockets(ledger.streams),
         loss_groups=msgspec.convert(groups, list[LossGroupSummary], from_attributes=True) or msgspec.UNSET,
         changes=ledger.told_changes or msgspec.UNSET,
-        gaps=list(run.gaps) or msgspec.UNSET,
+        gaps=run.messages(Severity.UNPROVEN) or msgspec.UNSET,
+        findings=[FindingSummary(each.code, each.severity.value, str(each)) for each in run.findings] or msgspec.UNSET,
     )
 
 
-def _of_a_service(run: LoadRun) -> dict[str, Any]:
-    deployment = run.service.deployment
+def _target_fields(run: Result) -> dict[str, Any]:
+    if (service := run.service) is None:
+        seen = shortest_gap_seen(run.ledger)
+        return {"address": run.address, **({} if seen is None else {"seen_gap_seconds": seen})}
     return {
-        "engine": run.cluster.engine.name,
-        "service": ServiceSummary(image=deployment.image, replicas=deployment.replicas),
-        "policy": Policy(**dataclasses.asdict(run.policy)),
+        "engine": service.engine,
+        "service": ServiceSummary(image=service.image, replicas=service.replicas),
+        "policy": Policy(**dataclasses.asdict(service.policy)),
     }
 
 
-def _of_an_address(run: WatchRun) -> dict[str, Any]:
-    seen = shortest_gap_seen(run.ledger)
-    return {"address": run.address, **({} if seen is None else {"seen_gap_seconds": seen})}
-
-
-def _failure(archive: FailureArchive) -> FailureSummary:
+def summarize_failure(archive: FailureArchive) -> FailureSummary:
     return FailureSummary(
         test=archive.test, archive=str(archive.path), missing=list(archive.missing), digest=archive.digest
     )
 
 
-def _cluster(cluster: Cluster) -> ClusterSummary:
+def summarize_cluster(cluster: Cluster) -> ClusterSummary:
     return ClusterSummary(
         engine=cluster.engine.name,
         nodes=len(cluster.nodes),

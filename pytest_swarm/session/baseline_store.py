@@ -1,4 +1,4 @@
-"""Keeps baselines as files: `.swarm/NAME.json` has the figures of each valid run of a session."""
+"""Stores baselines as files: `.swarm/NAME.json` has the figures of each valid run of a session."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from typing import Any
 from pytest_swarm.analysis.baseline import Figures
 from pytest_swarm.host.writable import write_atomically
 
-# Raise it whenever a reader of the old form would misread the new one.
+# Increase it whenever a reader of the old format would misread the new one.
 FORMAT = 2
-"""In it, a run has the whole node id of its test."""
+"""Runs are keyed by the full node id of their test."""
 SHORT_NAMES_FORMAT = 1
-"""In it, a run has the id without folders, so that several tests may have the same name."""
+"""Runs are keyed by the node id without its folders, which may be ambiguous."""
 
 
 class BadBaseline(Exception):
-    """There is no baseline of this name, or its file cannot be used. The message is one line and says what to do."""
+    """A baseline is missing or unreadable."""
 
 
 def save(storage: Path, name: str, engines: Sequence[str], runs: Mapping[str, Figures]) -> Path:
@@ -36,20 +36,22 @@ def load(storage: Path, name: str) -> Mapping[str, Figures]:
     return read(storage, name)[0]
 
 
-def read(storage: Path, name: str) -> tuple[Mapping[str, Figures], int]:
+def read(storage: Path, name: str, prefix: str = "--swarm-") -> tuple[Mapping[str, Figures], int]:
     """Read the runs of a baseline, and its format. Raises BadBaseline."""
     path = storage / f"{name}.json"
     try:
         # From bytes, json detects UTF-16 and a byte order mark, which editors on Windows write.
         content = json.loads(path.read_bytes())
     except FileNotFoundError:
-        there = ", ".join(sorted(each.stem for each in storage.glob("*.json"))) or "none"
-        raise BadBaseline(f"there is no {path}; there are: {there}; save one with --swarm-save={name}") from None
+        names = ", ".join(sorted(each.stem for each in storage.glob("*.json"))) or "none"
+        raise BadBaseline(f"there is no {path}; available: {names}; save one with {prefix}save={name}") from None
     except (OSError, ValueError) as error:
         raise BadBaseline(f"{path} cannot be read: {error}") from None
     known = isinstance(content, dict) and content.get("format") in (SHORT_NAMES_FORMAT, FORMAT)
     if not known or not _are_runs(content.get("runs")):
-        raise BadBaseline(f"{path} is no baseline of this version: save it again with --swarm-save={name}")
+        raise BadBaseline(
+            f"{path} is not a baseline that this version can read: save it again with {prefix}save={name}"
+        )
     return content["runs"], content["format"]
 
 

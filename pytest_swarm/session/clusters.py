@@ -1,4 +1,4 @@
-"""The cluster of a session, whether for tests or for a command: a new one, or one that it takes up."""
+"""The swarm of a pytest session or a command: a new cluster, a reused one, or an existing swarm."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from pytest_swarm.host.folders import cache_directory
 from pytest_swarm.images.architecture import require_processor
 from pytest_swarm.images.services import Found, name_image, saved
 from pytest_swarm.images.unpacked import Unpacked, unpack
+from pytest_swarm.providers.existing import ExistingSwarm, connect
 from pytest_swarm.providers.local import Cluster, reused_cluster, running_cluster, staying_cluster
 from pytest_swarm.providers.reuse import claimed
 
@@ -21,6 +22,15 @@ if TYPE_CHECKING:
     import docker
 
     from pytest_swarm.session.session import Session
+
+
+def existing_swarm(session: Session) -> contextlib.AbstractContextManager[ExistingSwarm]:
+    """Connect to the existing swarm that the options name."""
+    options = session.options
+    where = (options.context or "", options.host or "", options.target or "")
+    return connect(
+        *where, session.progress, allow_faults=options.allow_faults, with_registry_auth=options.with_registry_auth
+    )
 
 
 @contextlib.contextmanager
@@ -33,61 +43,57 @@ def session_cluster(
     *,
     reuse: str | None = None,
 ) -> Iterator[Cluster]:
-    """A cluster as the session's options say, with the images in every node.
+    """Yield a cluster with the images in every node. Raises CannotReuse and BadImage.
 
-    It is removed at the end, or kept and noted for the report. The one called `reuse` is taken up, or booted now if
-    there is none, and always stays. An error in the block counts as a failure, and is raised once that is done.
-    Raises CannotReuse for a cluster that cannot be taken up, and BadImage for what is no image.
+    The cluster is removed at the end unless the options keep it; an error in the block counts as a failure for that.
+    A cluster named `reuse` is booted only if it does not exist, and is always kept.
     """
     require_processor(images, host, node_image)
     options, progress = session.options, session.progress
     # Each worker of pytest-xdist has a cluster of its own.
     worker = os.environ.get("PYTEST_XDIST_WORKER")
     name = f"{reuse}-{worker}" if reuse and worker else reuse or ""
-    wanted = ClusterSpec(name, engine, options.nodes, options.managers, node_image)
+    spec = ClusterSpec(name, engine, options.nodes, options.managers, node_image)
 
-    def stays() -> bool:
+    def is_kept() -> bool:
         return bool(name) or session.wants_to_keep_cluster()
 
     error: BaseException | None = None
     with contextlib.ExitStack() as stack:
-        claim = stack.enter_context(claimed(host, wanted)) if name else None
+        claim = stack.enter_context(claimed(host, spec)) if name else None
         unpacked = None
         if claim is not None:
             images = changed_images(claim.directory, images)
-            cluster = stack.enter_context(reused_cluster(host, wanted, claim, progress))
+            cluster = stack.enter_context(reused_cluster(host, spec, claim, progress))
         else:
             unpacked = unpack(images, host, node_image, cache_directory(), progress)
             booting = (
-                staying_cluster(host, wanted, progress, unpacked)
+                staying_cluster(host, spec, progress, unpacked)
                 if name
-                else running_cluster(host, wanted, progress, unpacked, keep=stays)
+                else running_cluster(host, spec, progress, unpacked, keep=is_kept)
             )
             cluster = stack.enter_context(booting)
         session.clusters[engine] = cluster
         try:
-            deliver(cluster, images, unpacked)
+            distribute_images(cluster, images, unpacked)
             if name:
                 note_images(cluster.directory, images)
             yield cluster
         except BaseException as raised:
             session.any_failed |= isinstance(raised, Exception)
-            if not stays():
+            if not is_kept():
                 raise
-            # Whatever leaves the next block removes the cluster.
+            # An exception that left the exit stack would remove the cluster.
             error = raised
-        if stays():
+        if is_kept():
             session.kept_clusters.append(cluster)
     progress.clear()
     if error is not None:
         raise error
 
 
-def deliver(cluster: Cluster, images: Mapping[str, Found], unpacked: Unpacked | None) -> None:
-    """Give each node the images. What was unpacked before, its engine has, and only the name is missing.
-
-    Raises BadImage for what is no image.
-    """
+def distribute_images(cluster: Cluster, images: Mapping[str, Found], unpacked: Unpacked | None) -> None:
+    """Load the images into each node; those that were unpacked before need only their tag. Raises BadImage."""
     if not images:
         return
     ids = unpacked.ids if unpacked else {}

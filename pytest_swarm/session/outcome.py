@@ -1,36 +1,40 @@
-"""Collects what one process has to report, and joins the outcomes of several: those of pytest-xdist's workers."""
+"""Collects what one process has to report, and joins the outcomes of pytest-xdist's workers."""
 
 from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from collections.abc import Iterator, Sequence
+from typing import Any
 
 import msgspec
 
 from pytest_swarm.analysis.scenario_names import in_its_file, short_names
 from pytest_swarm.report.github import annotations_of
-from pytest_swarm.report.model import SCHEMA_VERSION, Summary
-from pytest_swarm.report.model import Outcome as Outcome
-from pytest_swarm.report.summary import summarize
+from pytest_swarm.report.model import SCHEMA_VERSION, Outcome, Summary
+from pytest_swarm.report.summary import summarize_cluster, summarize_failure, summarize_run
 from pytest_swarm.report.terminal import entry_hints
+from pytest_swarm.session.session import Session
 
-if TYPE_CHECKING:
-    from pytest_swarm.session.session import Session
 
-Item = TypeVar("Item")
+def summarize(session: Session) -> Summary:
+    """Return the content of `summary.json` for this process."""
+    return Summary(
+        schema_version=SCHEMA_VERSION,
+        created=time.time(),
+        clusters=[summarize_cluster(cluster) for cluster in session.clusters.values()],
+        runs=[summarize_run(run) for run in session.runs],
+        failures=[summarize_failure(archive) for archive in session.failure_archives],
+    )
 
 
 def outcome_of(session: Session) -> Outcome:
-    """What this process has to report of its own clusters and loads."""
-    ended = [run for run in session.runs if run.has_ended]
     drawings = []
-    if session.options.report_dir is not None and ended:
-        # Sessions without a page need not load what fills it in.
+    if session.options.report_dir is not None and session.runs:
+        # Jinja is imported only if there is a page to write.
         from pytest_swarm.report.page import draw
 
-        drawings = [draw(run) for run in ended]
+        drawings = [draw(run) for run in session.runs]
     return Outcome(
         summary=summarize(session),
         drawings=drawings,
@@ -45,8 +49,8 @@ def _hints(session: Session) -> list[str]:
 
 
 @contextlib.contextmanager
-def telling_of_kept(session: Session) -> Iterator[None]:
-    """Let an error, which no report follows, say itself how to enter the clusters that were kept."""
+def noting_kept_clusters(session: Session) -> Iterator[None]:
+    """Add to an error how to enter the kept clusters, because no report follows it."""
     try:
         yield
     except BaseException as error:
@@ -56,35 +60,25 @@ def telling_of_kept(session: Session) -> Iterator[None]:
 
 
 def to_message(outcome: Outcome) -> dict[str, Any]:
-    """Turn an outcome into plain data, which is all that a worker can send."""
+    """Convert an outcome to plain data, which is all that a worker can send."""
     message: dict[str, Any] = msgspec.to_builtins(outcome)
     return message
 
 
 def from_message(message: dict[str, Any]) -> Outcome:
-    """Read what a worker has sent."""
     return msgspec.convert(message, Outcome)
 
 
 def joined(outcomes: Sequence[Outcome]) -> Outcome:
     """Join the outcomes of all processes, in their order."""
-    runs = _flat(outcome.summary.runs for outcome in outcomes)
+    runs = [run for each in outcomes for run in each.summary.runs]
     names = short_names((run.test for run in runs), (in_its_file,))
     summary = Summary(
         schema_version=SCHEMA_VERSION,
         created=time.time(),
-        clusters=_flat(outcome.summary.clusters for outcome in outcomes),
+        clusters=[cluster for each in outcomes for cluster in each.summary.clusters],
         runs=[msgspec.structs.replace(run, scenario=names[run.test]) for run in runs],
-        failures=_flat(outcome.summary.failures for outcome in outcomes),
+        failures=[failure for each in outcomes for failure in each.summary.failures],
     )
-    return Outcome(
-        summary=summary,
-        drawings=_flat(outcome.drawings for outcome in outcomes),
-        annotations=_flat(outcome.annotations for outcome in outcomes),
-        not_archived=_flat(outcome.not_archived for outcome in outcomes),
-        hints=_flat(outcome.hints for outcome in outcomes),
-    )
-
-
-def _flat(lists: Iterable[list[Item]]) -> list[Item]:
-    return [item for each in lists for item in each]
+    lists = [name for name in Outcome.__struct_fields__ if name != "summary"]
+    return Outcome(summary, **{name: [item for each in outcomes for item in getattr(each, name)] for name in lists})

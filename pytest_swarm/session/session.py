@@ -1,24 +1,21 @@
-"""What one pytest session knows: its options, the cluster it booted and the loads it ran."""
+"""The state of one pytest session or command: its options, its clusters and its results."""
 
 from __future__ import annotations
 
 import dataclasses
-import functools
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_swarm.analysis.baseline import Comparison, Figures
-from pytest_swarm.analysis.scenario_names import folder_name
+from pytest_swarm.analysis.baseline import Comparison, Figures, compare, with_whole_names
+from pytest_swarm.host.entry_point import UsageError
+from pytest_swarm.host.writable import write_problem
 from pytest_swarm.options import Options
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.session.baseline_store import FORMAT
+from pytest_swarm.session import baseline_store
 
 if TYPE_CHECKING:
-    import pytest
-
-    from pytest_swarm.analysis.url_findings import WatchRun
-    from pytest_swarm.measure.load import LoadRun
+    from pytest_swarm.measure.result import Result
     from pytest_swarm.providers.local import Cluster
     from pytest_swarm.report.failure_archive import FailureArchive
     from pytest_swarm.report.model import Outcome
@@ -26,28 +23,28 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass
 class Session:
-    """Kept in `config.stash`; the report is made from it after the last test.
-
-    `clusters` has the one booted last on each engine. `figures` are those of each valid run, by its test and its name,
-    and `tests_with_loads` the node ids of all tests that had a run, valid or not.
-    `has_failed` is set before the reports are written, if the exit status is not 0.
-    `another_test_follows` is true only while a test is taken down to make room for the next one.
-    `failures_not_archived` says of each failure that has no archive why not.
-    """
+    """Everything that the reports are made from."""
 
     options: Options
     progress: Progress
+    prefix: str = "--swarm-"
+    """How the flags of this front end begin."""
     clusters: dict[str, Cluster] = dataclasses.field(default_factory=dict)
-    runs: list[LoadRun | WatchRun] = dataclasses.field(default_factory=list)
+    """The cluster that was booted last, by its engine."""
+    runs: list[Result] = dataclasses.field(default_factory=list)
     figures: dict[str, Figures] = dataclasses.field(default_factory=dict)
+    """The figures of each valid run, by its test and its name."""
     tests_with_loads: set[str] = dataclasses.field(default_factory=set)
+    """The node ids of all tests that had a run, valid or not."""
     baseline: Mapping[str, Figures] | None = None
-    baseline_format: int = FORMAT
+    baseline_format: int = baseline_store.FORMAT
     comparison: Comparison | None = None
     any_failed: bool = False
     has_failed: bool = False
+    """Whether the exit status is not 0; set before the reports are written."""
     lacks_reports: bool = False
     another_test_follows: bool = False
+    """True only during the teardown of a test that is not the last."""
     kept_clusters: list[Cluster] = dataclasses.field(default_factory=list)
     failure_archives: list[FailureArchive] = dataclasses.field(default_factory=list)
     failures_not_archived: list[str] = dataclasses.field(default_factory=list)
@@ -55,31 +52,35 @@ class Session:
 
     @property
     def failures_directory(self) -> Path:
-        """Where archives of failures go: they outlive the cluster, whose own folder is removed with it."""
-        root = self.options.report_dir or self.options.storage
-        return root.resolve() / "failures"
+        """The folder for failure archives, which outlive the cluster's own folder."""
+        return (self.options.report_dir or self.options.storage).resolve() / "failures"
 
     def wants_to_keep_cluster(self) -> bool:
         keep = self.options.keep
         return keep == "always" or (keep == "on-failure" and self.any_failed)
 
 
-@functools.cache
-def session_key() -> pytest.StashKey[Session]:
-    """Return the session's key in `config.stash`. Commands have a session too, but no use for pytest."""
-    import pytest
+def load_baseline(session: Session) -> None:
+    """Read the baseline, and check the result folders, before anything runs. Raises UsageError."""
+    options, prefix = session.options, session.prefix
+    for name, folder in {"report-dir": options.report_dir, "storage": options.save and options.storage}.items():
+        if folder and (problem := write_problem(folder)):
+            raise UsageError(f"{prefix}{name} is {str(folder)!r}: {problem}")
+    if options.compare is not None:
+        try:
+            session.baseline, session.baseline_format = baseline_store.read(options.storage, options.compare, prefix)
+        except baseline_store.BadBaseline as error:
+            raise UsageError(f"{prefix}compare is {options.compare!r}: {error}") from None
 
-    return pytest.StashKey[Session]()
 
-
-def session_of(config: pytest.Config) -> Session:
-    return config.stash[session_key()]
-
-
-def results_directory(root: Path, test: str, load: str) -> Path:
-    """Make an empty folder for the results of one load of one test."""
-    directory = root / folder_name(test) / load
-    directory.mkdir(parents=True, exist_ok=True)
-    for name in ("requests.jsonl", "control.jsonl", "end.json"):
-        (directory / name).unlink(missing_ok=True)
-    return directory
+def has_regressed(session: Session) -> bool:
+    """Compare the session with its baseline, if any, and return whether a figure rose beyond its tolerance."""
+    if session.baseline is None:
+        return False
+    baseline = session.baseline
+    ambiguous: tuple[str, ...] = ()
+    if session.baseline_format == baseline_store.SHORT_NAMES_FORMAT:
+        baseline, ambiguous = with_whole_names(baseline, session.tests_with_loads)
+    comparison = compare(baseline, session.figures, session.options.compare_fail)
+    session.comparison = dataclasses.replace(comparison, ambiguous=ambiguous)
+    return bool(session.comparison.regressions)

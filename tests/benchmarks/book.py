@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.session.session import session_of
+from pytest_swarm.plugin.stash import session_of
 
 FILE_NAME = "rows.jsonl"
 DEFAULT_DIRECTORY = Path("bench-report")

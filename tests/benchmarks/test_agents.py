@@ -32,7 +32,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.pki import authority
 from orchestrator.state.actions import Action, AddNode, Batch, CreateNetwork
 from orchestrator.state.codec import encode_batch
-from pytest_swarm.session.session import session_of
+from pytest_swarm.plugin.stash import session_of
 from tests.benchmarks import measured_manager
 from tests.benchmarks.book import DEFAULT_DIRECTORY, print_past_capture
 from tests.benchmarks.results import table_of

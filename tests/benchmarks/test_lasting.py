@@ -17,13 +17,13 @@ from pathlib import Path
 import pytest
 from tabulate import tabulate
 
+from pytest_swarm import Load
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Deployment
 from pytest_swarm.cluster.submission import send_spec, submit
-from pytest_swarm.measure.load import Load
+from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.providers.local import Cluster
-from pytest_swarm.session.session import session_of
 from tests.benchmarks.book import DEFAULT_DIRECTORY, print_past_capture
 from tests.benchmarks.growth import Sample, courses
 from tests.benchmarks.one_service import GIVE_UP_SECONDS, PATTERNS, mode, template

@@ -23,7 +23,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig, Service
 from orchestrator.model.task import TaskState, TaskStatus
 from orchestrator.state.actions import Action, CreateNetwork, RemoveService, ReportTaskStatus, UpdateService
-from pytest_swarm.session.session import session_of
+from pytest_swarm.plugin.stash import session_of
 from tests.benchmarks.book import DEFAULT_DIRECTORY, print_past_capture
 from tests.benchmarks.results import table_of
 from tests.builders import Scene, a_node, a_spec

@@ -39,7 +39,7 @@ def command_of(server: str) -> list[str]:
 def swarm_images(request: pytest.FixtureRequest, swarm_host: docker.DockerClient) -> Mapping[str, Path]:
     """Both versions of the sample service, built from this checkout, and the proxy that a test puts in front of it."""
     from pytest_swarm.images.node import ensure_service_images
-    from pytest_swarm.session.session import session_of
+    from pytest_swarm.plugin.stash import session_of
 
     images = ensure_service_images(swarm_host, progress=session_of(request.config).progress)
     if any("proxy" in getattr(item, "fixturenames", ()) for item in request.session.items):
@@ -52,7 +52,7 @@ def swarm_images(request: pytest.FixtureRequest, swarm_host: docker.DockerClient
 @contextlib.contextmanager
 def overlay_network(request: pytest.FixtureRequest, swarm: Cluster, name: str) -> Iterator[str]:
     """An overlay network of this name; it goes with the services on it, unless the session ends here anyway."""
-    from pytest_swarm.session.session import session_of
+    from pytest_swarm.plugin.stash import session_of
 
     created = swarm.api.create_network(name, driver="overlay")
     yield name

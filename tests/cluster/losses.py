@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_swarm.measure.load import LoadRun
+from pytest_swarm import LoadRun
 
 
 def assert_nothing_lost(run: LoadRun) -> None:

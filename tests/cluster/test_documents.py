@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.measure.load import Load
+from pytest_swarm import Load
 from pytest_swarm.providers.local import Cluster
 from tests.documents import CHECKOUT, Example, examples
 

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from pytest_swarm import Load
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.measure.load import Load
 from pytest_swarm.providers.local import Cluster
 from tests.cluster.command_line import update_and_wait
 from tests.cluster.conftest import overlay_network
@@ -33,7 +33,7 @@ _ANSWERED = re.compile(r"(?:^|: )\d+\.\d{3} 200 ")
 @pytest.fixture(scope="module")
 def edge_image(request: pytest.FixtureRequest, swarm: Cluster, swarm_host: docker.DockerClient) -> str:
     """The image, in every node."""
-    from pytest_swarm.session.session import session_of
+    from pytest_swarm.plugin.stash import session_of
     from tests.cluster.proxies.edge import ensure_edge_image
 
     archives = ensure_edge_image(swarm_host, progress=session_of(request.config).progress)

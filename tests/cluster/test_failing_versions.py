@@ -10,9 +10,9 @@ from typing import Protocol
 
 import pytest
 
+from pytest_swarm import Load, LoadRun
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.measure.load import Load, LoadRun
 from pytest_swarm.providers.local import Cluster
 from tests.cluster.command_line import begin_update, noted, tasks_of, wait_for_update
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, QUICK

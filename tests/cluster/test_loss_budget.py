@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
+from pytest_swarm import BudgetBroken, Load
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.measure.load import BudgetBroken, Load
 
 pytestmark = [pytest.mark.cluster, pytest.mark.loss_budget(lost=0, duplicates=0, p99="5s")]
 

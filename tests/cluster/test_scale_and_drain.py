@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
+from pytest_swarm import Load
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.measure.load import Load
 from pytest_swarm.providers.local import Cluster
 
 pytestmark = pytest.mark.cluster

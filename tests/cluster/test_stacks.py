@@ -18,8 +18,8 @@ import pytest
 from docker.errors import ImageNotFound
 
 from pytest_swarm.cli import main
-from pytest_swarm.cli.check_verdict import UNPROVEN
-from pytest_swarm.cli.main import INTERRUPTED
+from pytest_swarm.cli.reporting import UNPROVEN
+from pytest_swarm.host.entry_point import INTERRUPTED
 from pytest_swarm.host.folders import cache_directory
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
@@ -49,7 +49,7 @@ def local_images(
     request: pytest.FixtureRequest, swarm_host: docker.DockerClient, swarm_images: Mapping[str, Path]
 ) -> Iterator[None]:
     """The images that the stacks name, in the local engine, as somebody has built or pulled them."""
-    from pytest_swarm.session.session import session_of
+    from pytest_swarm.plugin.stash import session_of
     from tests.cluster.proxies.edge import ensure_edge_image
 
     edge = ensure_edge_image(swarm_host, progress=session_of(request.config).progress)

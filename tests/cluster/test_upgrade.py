@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from orchestrator.state.levels import LEVEL
+from pytest_swarm import Load
 from pytest_swarm.cluster import persistent
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
@@ -24,7 +25,6 @@ from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.host.ownership import LABEL, Owner
 from pytest_swarm.images.node import ENTRYPOINT, SITE_PACKAGES
 from pytest_swarm.images.packages import download
-from pytest_swarm.measure.load import Load
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests import earlier_code

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
+from pytest_swarm import Load, LoadRun
 from pytest_swarm.analysis.advice import ABOUT_VERSIONS, Cause
-from pytest_swarm.measure.load import Load, LoadRun
 from pytest_swarm.providers.local import Cluster
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, command_of, overlay_network
 

@@ -12,7 +12,7 @@ import docker  # noqa: F401
 import pytest
 
 # Inner runs patch this module. If only the first of them imported it, later ones would patch what nobody uses.
-import pytest_swarm.measure.load  # noqa: F401
+import pytest_swarm.plugin.load  # noqa: F401
 from tests import apart
 
 # Loaded by every pytest in this environment, asked for by none of the inner ones: two thirds of what such a run takes.

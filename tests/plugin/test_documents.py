@@ -48,7 +48,7 @@ from pathlib import Path
 from typing import Any
 import pytest
 from pytest_swarm.providers.local import Cluster
-from pytest_swarm.measure.load import Load
+from pytest_swarm import Load
 from pytest_swarm.cluster.service import Service
 """
 MISUSED = """\
@@ -315,11 +315,11 @@ def test_every_link_leads_somewhere(path: Path) -> None:
 @pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.stem)
 def test_every_python_name_in_a_sentence_exists(path: Path) -> None:
     """`swarm.x`, `run.x` and the like in inline code."""
+    from pytest_swarm import LoadRun
     from pytest_swarm.analysis.ledger import Ledger
     from pytest_swarm.dns.ledger import DnsLedger
     from pytest_swarm.dns.watcher import DnsWatch
     from pytest_swarm.faults.fault import Fault
-    from pytest_swarm.measure.load import LoadRun
     from pytest_swarm.providers.local import Cluster
 
     owners = {

@@ -77,7 +77,7 @@ def test_an_option_without_a_value_is_on(pytester: pytest.Pytester, arguments: l
     pytester.makeini(f"[pytest]\n{ini}\n")
     pytester.makepyfile(
         """
-        from pytest_swarm.session.session import session_of
+        from pytest_swarm.plugin.stash import session_of
 
         def test_it(request):
             assert session_of(request.config).options.allow_faults

@@ -15,7 +15,7 @@ CONFTEST = """
     from pytest_swarm.cluster.boot import BootTimes
     from pytest_swarm.providers.local import Cluster
     from pytest_swarm.report.failure_archive import FailureArchive
-    from pytest_swarm.session.session import session_of
+    from pytest_swarm.plugin.stash import session_of
 
 
     class Fake(Cluster):

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.images.services import Archive, load_into_all
-from pytest_swarm.session.session import session_of
+from pytest_swarm.plugin.stash import session_of
 from tests.bare_nodes import add_programs, bare_nodes
 
 if TYPE_CHECKING:

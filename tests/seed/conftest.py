@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.session.session import session_of
+from pytest_swarm.plugin.stash import session_of
 from tests.bare_nodes import bare_nodes
 from tests.seed.alpine import add_alpine
 

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from pytest_swarm import InvalidRun, Load
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.measure.load import InvalidRun, Load
 from pytest_swarm.providers.local import Cluster
 from tests.benchmarks.book import Book
 from tests.benchmarks.mesh.guest import LOAD

@@ -11,7 +11,7 @@ import pytest
 
 from pytest_swarm.cluster.cleanup import owning
 from pytest_swarm.images.debian_package import build
-from pytest_swarm.session.session import session_of
+from pytest_swarm.plugin.stash import session_of
 from tests.cluster.hosts.plain_hosts import Host, Hosts, plain_hosts, visitors
 
 if TYPE_CHECKING:

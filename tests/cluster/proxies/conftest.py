@@ -135,7 +135,7 @@ def deploy_behind(swarm: Cluster, deploy: Callable[..., Service], proxied: str, 
 @pytest.fixture(scope="module")
 def images(request: pytest.FixtureRequest, swarm: Cluster) -> Mapping[str, str]:
     """Those of all proxies, in every node."""
-    from pytest_swarm.session.session import session_of
+    from pytest_swarm.plugin.stash import session_of
     from tests.cluster.proxies.edge import ensure_edge_image
 
     cache = cache_directory()

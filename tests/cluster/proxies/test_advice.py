@@ -12,10 +12,10 @@ from collections.abc import Callable
 import pytest
 import yaml
 
+from pytest_swarm import Load, LoadRun
 from pytest_swarm.analysis.causes import Cause
 from pytest_swarm.analysis.proxies import NGINX, TRAEFIK, Proxy
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.measure.load import Load, LoadRun
 from pytest_swarm.providers.local import Cluster
 from tests.cluster.command_line import succeed
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, command_of

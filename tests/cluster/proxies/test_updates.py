@@ -9,8 +9,8 @@ from collections.abc import Callable
 
 import pytest
 
+from pytest_swarm import Load, LoadRun
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.measure.load import Load, LoadRun
 from pytest_swarm.providers.local import Cluster
 from tests.cluster.conftest import COMMAND, IMAGE, NEXT_IMAGE
 from tests.cluster.proxies.conftest import HOST, DeployBehind, Proxy, proxy_name

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from typing import Any
 
-from pytest_swarm.measure.load import LoadRun
+from pytest_swarm import LoadRun
 from pytest_swarm.report.page import Drawing, draw
 from tests.unit.pytest_swarm.rollouts import books, load_run
 

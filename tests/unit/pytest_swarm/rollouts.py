@@ -14,7 +14,7 @@ from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phas
 from pytest_swarm.analysis.result import RunResult
 from pytest_swarm.cluster.boot import BootTimes
 from pytest_swarm.cluster.service_spec import update_policy
-from pytest_swarm.measure.load import LoadRun
+from pytest_swarm import LoadRun
 from pytest_swarm.options import resolve
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session

@@ -16,10 +16,10 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cli import check as module
 from pytest_swarm.cli.check import Deployed, Wanted, check, require_replicas
 from pytest_swarm.cli.check_verdict import LOST, UNPROVEN, as_options, verdict_of
-from pytest_swarm.cli.request_options import add_request_arguments
+from pytest_swarm.cli.request_options import add_request_options
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.load import first_responses
-from pytest_swarm.measure.load import BudgetBroken, InvalidRun
+from pytest_swarm import BudgetBroken, InvalidRun
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack.translation import BadStack
 from tests.unit.pytest_swarm.rollouts import books, load_run
@@ -159,7 +159,7 @@ def test_the_stack_of_somebody_else_is_not_updated() -> None:
 )
 def test_every_advice_names_an_option_that_the_command_has(advice: str) -> None:
     parser = argparse.ArgumentParser()
-    add_request_arguments(parser)
+    add_request_options(parser)
     known = set(re.findall(r"--([a-z-]+)", parser.format_help())) | {"port", "rate"}
     said = as_options(advice)
 

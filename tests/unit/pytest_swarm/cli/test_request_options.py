@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.cli.request_options import add_request_arguments, request_keywords
+from pytest_swarm.cli.request_options import add_request_options, request_keywords
 from pytest_swarm.host.entry_point import CommandError
 from pytest_swarm.load.settings import LoadSettings, parse_settings
 
 
 def keywords(*arguments: str) -> dict[str, object]:
     parser = argparse.ArgumentParser()
-    add_request_arguments(parser)
+    add_request_options(parser)
     return request_keywords(parser.parse_args(arguments))
 
 

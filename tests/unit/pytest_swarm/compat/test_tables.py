@@ -32,7 +32,7 @@ def earlier_modules() -> Iterator[tuple[str, str]]:
 
 
 def test_every_public_name_is_where_it_was() -> None:
-    pytest_swarm.compat.finder.keep_old_names()
+    pytest_swarm.compat.finder.install()
     modules = dict(earlier_modules())
     assert len(modules) > 300
     missing = []
@@ -50,7 +50,7 @@ def test_every_public_name_is_where_it_was() -> None:
 
 
 def test_what_has_another_name_now_answers_to_the_old_one() -> None:
-    pytest_swarm.compat.finder.keep_old_names()
+    pytest_swarm.compat.finder.install()
     for module, names in pytest_swarm.compat.tables.RENAMED.items():
         assert all(hasattr(importlib.import_module(module), name) for name in names)
         assert not hasattr(importlib.import_module(module), "never_there")

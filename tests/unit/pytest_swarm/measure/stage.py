@@ -19,7 +19,7 @@ from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.service_spec import Deployment
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.load.settings import LoadSettings
-from pytest_swarm.measure.load import LoadRun
+from pytest_swarm import LoadRun
 from pytest_swarm.runtime.progress import Progress
 from swarm_loadgen.record import ClientRecord
 

@@ -12,7 +12,7 @@ import pytest
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.load.settings import BadLoad, parse_settings
-from pytest_swarm.measure.load import BudgetBroken, InvalidRun, Load, LoadRun
+from pytest_swarm import BudgetBroken, InvalidRun, Load, LoadRun
 from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
 
 

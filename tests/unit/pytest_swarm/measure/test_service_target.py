@@ -14,7 +14,7 @@ import pytest_swarm.load.generator
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.load.generator import cooldown_for
 from pytest_swarm.load.settings import COMMAND_FILE, parse_settings
-from pytest_swarm.measure.load import InvalidRun, LoadFailed
+from pytest_swarm import InvalidRun, LoadFailed
 from pytest_swarm.measure.service_target import rest_after
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from swarm_loadgen.record import ClientRecord

@@ -16,7 +16,7 @@ from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.cluster.service_spec import update_policy
-from pytest_swarm.measure.load import LoadRun
+from pytest_swarm import LoadRun
 from pytest_swarm.report.github import SUMMARY_BYTES_MAX, annotations_of, append_summary, error_commands, step_summary
 from pytest_swarm.report.model import RunSummary
 from pytest_swarm.report.summary import summarize_run

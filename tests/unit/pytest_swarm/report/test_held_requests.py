@@ -13,7 +13,7 @@ import pytest
 
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm.measure.load import LoadRun
+from pytest_swarm import LoadRun
 from pytest_swarm.report.figure import COLOURS, HELD, figure_of
 from pytest_swarm.report.page import draw, write_page
 from pytest_swarm.report.summary import SCHEMA_FILE, summarize, summarize_run, write_summary

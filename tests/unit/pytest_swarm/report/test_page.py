@@ -17,7 +17,7 @@ from typing import Any, cast
 import pytest
 
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.measure.load import LoadRun
+from pytest_swarm import LoadRun
 from pytest_swarm.report import page
 from pytest_swarm.report.figure import lane_label
 from pytest_swarm.report.page import Drawing, draw, write_page

@@ -18,7 +18,7 @@ from pytest_swarm.providers.reuse import changed_images, note_images
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session import clusters as module
 from pytest_swarm.session.clusters import deliver
-from pytest_swarm.session.outcome import telling_of_kept
+from pytest_swarm.session.outcome import noting_kept_clusters
 from pytest_swarm.stack.compose_files import BadStack
 from tests.unit.pytest_swarm.rollouts import session_of
 
@@ -122,7 +122,7 @@ def test_a_deployment_that_fails_leaves_the_cluster_to_look_at(
     host: Any = None
 
     def check() -> int:
-        with telling_of_kept(session), module.session_cluster(session, "docker", host, "node:1", {}):
+        with noting_kept_clusters(session), module.session_cluster(session, "docker", host, "node:1", {}):
             raise error
 
     assert run_command(check, Progress(None)) in (1, INTERRUPTED)

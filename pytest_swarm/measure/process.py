@@ -19,7 +19,7 @@ import psutil
 from swarm_loadgen.placeholders import without_secrets
 
 NOT_FOUND, NOT_EXECUTABLE = 127, 126
-"""As a shell has them."""
+"""The exit statuses of a shell."""
 GRACE_SECONDS = 10.0
 """How long a command has to clean up, from SIGINT to SIGTERM and from SIGTERM to SIGKILL."""
 _MARKER = "SWARM_ROLLOUT_COMMAND"
@@ -27,42 +27,42 @@ _MARKER = "SWARM_ROLLOUT_COMMAND"
 _ASSIGNMENT = re.compile(r"\w+=")
 _SUBCOMMAND = re.compile(r"[a-z]{2,12}")
 _SCRIPT = re.compile(r"\./[\w./-]+|[\w./-]+\.(?:sh|bash|py|rb|js|ts|yml|yaml)")
-_WORDS_LENGTH = 60
+_MAX_NAME_LENGTH = 60
 _ROUNDS = 3
 _SIGNALLED = 128
 _PAUSE_SECONDS = 0.05
 
 
 class CannotRun(Exception):
-    """There is no such command; the message is one line, `status` what a shell would end with."""
+    """A command cannot be started. `status` is the exit status that a shell would return."""
 
     def __init__(self, message: str, status: int) -> None:
         super().__init__(message)
         self.status = status
 
 
-def require_command(words: Sequence[str]) -> None:
-    """Raise CannotRun if there is no such command: nobody is asked anything for it."""
-    name = words[0]
+def require_command(command: Sequence[str]) -> None:
+    """Raise CannotRun if the command does not exist, before any request is sent."""
+    name = command[0]
     if shutil.which(name) is not None:
         return
     if "/" in name and os.path.isfile(name):
         raise CannotRun(f"{name}: permission denied; chmod +x {name}", NOT_EXECUTABLE)
-    # Whatever follows a space or an equals sign may be a secret.
+    # Text after a space or an equals sign may be a secret.
     if _ASSIGNMENT.match(name):
         raise CannotRun(f"{name.partition('=')[0]}=...: command not found; put env before the variable", NOT_FOUND)
     if len(name.split()) > 1:
-        advice = "leave out the quotes, or put sh -c before them"
+        advice = "remove the quotes, or put sh -c before them"
         raise CannotRun(f"'{name.split()[0]} ...': command not found; {advice}", NOT_FOUND)
     raise CannotRun(f"{name}: command not found", NOT_FOUND)
 
 
-def shown(command: Sequence[str]) -> str:
+def display_name(command: Sequence[str]) -> str:
     """Name a command by its program and its subcommand or script: any other argument may be a secret."""
     program, *rest = [word for word in command if not _ASSIGNMENT.match(word)] or ["the command"]
     second = rest[0] if rest and not _SCRIPT.fullmatch(program) and rest[0] not in os.environ.values() else ""
     is_named = _SUBCOMMAND.fullmatch(second) or _SCRIPT.fullmatch(second)
-    return without_secrets(f"{program} {second}" if is_named else program)[:_WORDS_LENGTH]
+    return without_secrets(f"{program} {second}" if is_named else program)[:_MAX_NAME_LENGTH]
 
 
 def has_terminal() -> bool:
@@ -88,15 +88,15 @@ class RunningCommand:
     own and gets each signal exactly once, from us: some programs skip their cleanup on a second SIGINT.
     """
 
-    def __init__(self, words: Sequence[str]) -> None:
+    def __init__(self, command: Sequence[str]) -> None:
         self._marker = secrets.token_hex(8)
         self._has_own_group = not has_terminal()
         try:
-            self._process = self._start(list(words))
+            self._process = self._start(list(command))
         except FileNotFoundError:
-            raise CannotRun(f"{words[0]}: command not found", NOT_FOUND) from None
+            raise CannotRun(f"{command[0]}: command not found", NOT_FOUND) from None
         except OSError as error:
-            raise CannotRun(f"{words[0]}: {error.strerror}", NOT_EXECUTABLE) from None
+            raise CannotRun(f"{command[0]}: {error.strerror}", NOT_EXECUTABLE) from None
         self._terminate_at = self._kill_at = math.inf
         self._terminated: list[psutil.Process] = []
 
@@ -125,15 +125,15 @@ class RunningCommand:
         for _ in range(_ROUNDS):
             self.terminate()
             self.wait(math.inf)
-            if self.status is None or not any(map(_runs, self._members())):
+            if self.status is None or not any(map(_is_running, self._members())):
                 break
             self._kill_at = math.inf
-        return self.status is not None and not any(map(_runs, self._members()))
+        return self.status is not None and not any(map(_is_running, self._members()))
 
     def wait(self, seconds: float) -> bool:
         """Wait at most so long, and return whether the command and the steps that were terminated have ended."""
         limit = time.monotonic() + seconds
-        while self.status is None or any(map(_runs, self._terminated)):
+        while self.status is None or any(map(_is_running, self._terminated)):
             now = time.monotonic()
             if now >= self._kill_at:
                 _send([*self._terminated, *self._members()], signal.SIGKILL)
@@ -148,16 +148,16 @@ class RunningCommand:
             time.sleep(_PAUSE_SECONDS)
         return True
 
-    def _start(self, words: list[str]) -> subprocess.Popen[bytes]:
+    def _start(self, command: list[str]) -> subprocess.Popen[bytes]:
         environment = {**os.environ, _MARKER: self._marker}
         group = 0 if self._has_own_group else None
         try:
-            return subprocess.Popen(words, env=environment, process_group=group)
+            return subprocess.Popen(command, env=environment, process_group=group)
         except OSError as error:
             if error.errno != errno.ENOEXEC:
                 raise
             # A script without a #! line. Shells run it, too.
-            script = ["/bin/sh", shutil.which(words[0]) or words[0], *words[1:]]
+            script = ["/bin/sh", shutil.which(command[0]) or command[0], *command[1:]]
             return subprocess.Popen(script, env=environment, process_group=group)
 
     def _members(self) -> list[psutil.Process]:
@@ -167,13 +167,13 @@ class RunningCommand:
             with contextlib.suppress(psutil.Error):
                 root = psutil.Process(self._process.pid)
                 tree = [root, *filter(_is_in_our_session, root.children(recursive=True))]
-        orphans = filter(self._was_started_by_it, filter(_is_in_our_session, psutil.process_iter()))
+        orphans = filter(self._is_step, filter(_is_in_our_session, psutil.process_iter()))
         return list(dict.fromkeys([*tree, *orphans]))
 
-    def _was_started_by_it(self, process: psutil.Process) -> bool:
+    def _is_step(self, process: psutil.Process) -> bool:
         with contextlib.suppress(psutil.Error, OSError):
-            is_in_its_group = self._has_own_group and os.getpgid(process.pid) == self._process.pid
-            return is_in_its_group or process.environ().get(_MARKER) == self._marker
+            is_in_group = self._has_own_group and os.getpgid(process.pid) == self._process.pid
+            return is_in_group or process.environ().get(_MARKER) == self._marker
         return False
 
 
@@ -184,7 +184,7 @@ def _is_in_our_session(process: psutil.Process) -> bool:
         return False
 
 
-def _runs(process: psutil.Process) -> bool:
+def _is_running(process: psutil.Process) -> bool:
     """A container may have no init process that reaps zombies."""
     try:
         return bool(process.is_running() and process.status() != psutil.STATUS_ZOMBIE)

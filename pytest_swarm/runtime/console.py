@@ -1,4 +1,4 @@
-"""The output of `watch`. A failure to write it must not end a deploy or cost a report."""
+"""The output of a command. A failure to write it must not end a deploy or cost a report."""
 
 from __future__ import annotations
 
@@ -27,12 +27,17 @@ class Console:
         else:
             self.alert(line)
 
+    def notes(self, *notes: str) -> None:
+        """Write each note that is not empty."""
+        for note in filter(None, notes):
+            self.note(f"note: {note}")
+
     def alert(self, line: str) -> None:
         """Write a line at once, even if the console is quiet."""
         self._write(sys.stderr, line)
 
     def result(self, lines: Iterable[str]) -> None:
-        """Write each line as soon as it is there."""
+        """Write each line as soon as it is produced."""
         for line in lines:
             self._write(sys.stdout, line)
 

@@ -1,0 +1,127 @@
+"""Findings about a run as data: a stable code, a severity and parameters. Each front end renders them. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+from collections.abc import Mapping
+
+from pytest_swarm.runtime.messages import Message
+
+
+class Severity(enum.StrEnum):
+    INVALID = "invalid"
+    """The measurement itself failed, so its counts mean nothing."""
+    UNPROVEN = "unproven"
+    """The counts are right, but say nothing about the change."""
+    CAVEAT = "caveat"
+    """The verdict holds, with this reservation."""
+    NOTE = "note"
+    """The run could not check something."""
+
+
+_INVALID, _UNPROVEN, _CAVEAT, _NOTE = Severity
+
+
+class Code(enum.Enum):
+    """Each kind of finding, with its severity and message template. Programs match on the names."""
+
+    CUT_SHORT = _INVALID, "{reason}"
+    IN_FLIGHT = _INVALID, "{count} requests were still in flight when the load ended"
+    UNSENT = _INVALID, "{count} of {requested} requests were never sent{reason}"
+    TOO_FEW_REQUESTS = _INVALID, "only {sent} requests were sent, at least {minimum} are needed"
+    RATE_TOO_LOW = _INVALID, "only {rate:.3f} requests per second were sent, at least {minimum:g} are needed"
+    VERSION_MISSING = _INVALID, "expected responses from {expected} versions, saw: {seen}"
+    LOCUSTFILE_EXIT_CODE = (
+        _INVALID,
+        "the locustfile ended with exit code {code}: it set environment.process_exit_code, or failed",
+    )
+    CONTROL_UNUSED = _INVALID, "the control target on the same network received no request"
+    CONTROL_FAILED = (
+        _INVALID,
+        "the control target on the same network failed {failed} of {sent} times (first: {first}): the host was "
+        "overloaded, so losses cannot be attributed to the service",
+    )
+    LOG_INCOMPLETE = _INVALID, "{missing} of {total} successful requests are missing from the service's log{reason}"
+    LOG_UNREADABLE = _INVALID, "the service's log could not be read{reason}"
+    RATE_MISSED_PHASE = _INVALID, "no request in phase {phase!r}: raise the request rate"
+    LOAD_MISSED_PHASE = (
+        _INVALID,
+        "no request in phase {phase!r}: the load was too light or too short; with {use.requests:None} it lasts as "
+        "long as the change",
+    )
+
+    NO_TASK_REPLACED = _UNPROVEN, "the update replaced no task: this image was already running"
+    SERVICE_NOT_REACHED = _UNPROVEN, "no request reached {service}; {advice}"
+    STALE_UPSTREAMS = (
+        _UNPROVEN,
+        "the proxy still sends requests to stopped tasks of {service}, whose addresses will soon be unreachable: "
+        "configure it to resolve the name again, or to use the service's virtual IP",
+    )
+    NO_IPVS = (
+        _UNPROVEN,
+        "this kernel has no IPVS, so {service} has no virtual IP here: a proxy that resolves its name once loses "
+        "requests that it would not lose on your servers",
+    )
+    LOST_ONLY_BEFORE = (
+        _UNPROVEN,
+        "requests were lost only before the change began: the service was not ready, or fails without any change",
+    )
+    LOST_BEFORE = _UNPROVEN, "{lost} of {sent} requests were lost before the deploy began"
+    CUT_BEFORE = _UNPROVEN, "{connections} were cut {count} times before the deploy began"
+    NO_CHANGE_SEEN = _UNPROVEN, "no change was detected"
+    ONLY_CACHED = _UNPROVEN, "a cache served all responses since the deploy began"
+    VERSIONS_STILL_MIXED = _UNPROVEN, "both the old and the new version were still responding when the run ended"
+
+    REACH_UNKNOWN = _CAVEAT, "it is unknown whether requests reached {service} behind {proxy}"
+    UPSTREAMS_UNKNOWN = _CAVEAT, "it is unknown whether {proxy} still sends requests to stopped tasks of {service}"
+    SAME_VERSION = _CAVEAT, "all responses still name version {version}"
+    ONLY_BODIES_CHANGED = _CAVEAT, "the only detected change is in the response bodies"
+    ONLY_RECONNECTED = _CAVEAT, "the only detected change is that all connections were replaced"
+
+    ALL_FAILED = _NOTE, "no request succeeded: {reason}"
+    LOCUSTFILE_ERROR = _NOTE, "a task of the locustfile failed, so its later requests were not sent: {error}"
+    # tests/benchmarks/test_ruler.py measures what these two clients hide.
+    CLIENT_RETRIES = (
+        _NOTE,
+        "FastHttpUser retries a request if the connection closes before the response begins: a loss is not seen if "
+        "the retry succeeds",
+    )
+    CLIENT_NEVER_TIMES_OUT = _NOTE, "HttpUser has no default timeout: a request that hangs is never counted"
+    CLIENT_UNKNOWN = _NOTE, "it is unknown which failures the client of {client} hides from Locust"
+    NO_REQUEST_IDS = _NOTE, "the locustfile's requests have no id: their tasks and duplicates are unknown"
+    ERRORS_ACCEPTED = _NOTE, "the locustfile counts {count} responses with a 5xx status as successful"
+    NO_REQUEST_LOG = _NOTE, "the service does not log request ids: duplicates cannot be detected"
+    NO_VERSION_HEADER = _NOTE, "no response names a version: the run does not show that both versions responded"
+    BROKEN_ASSETS = _NOTE, "{assets}"
+    NOT_CHECKED = _NOTE, "{limit}"
+
+    def __call__(self, **params: object) -> RunFinding:
+        return RunFinding(self, params)
+
+
+@dataclasses.dataclass(frozen=True)
+class RunFinding:
+    """A reason why a run is invalid or unproven, or a limit of what it shows."""
+
+    kind: Code
+    params: Mapping[str, object]
+    """The values in the message."""
+
+    @property
+    def code(self) -> str:
+        """A stable identifier, such as `no-change-seen`."""
+        return self.kind.name.lower().replace("_", "-")
+
+    @property
+    def severity(self) -> Severity:
+        """`invalid`, `unproven`, `caveat` or `note`."""
+        return Severity(self.kind.value[0])
+
+    @property
+    def message(self) -> Message:
+        """The text; `str()` renders it. Its wording may change between versions."""
+        return Message(self.kind.value[1], **self.params)
+
+    def __str__(self) -> str:
+        return str(self.message)

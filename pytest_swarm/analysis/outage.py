@@ -1,0 +1,54 @@
+"""Finds the longest downtime since a deploy began, and whether it stands out. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import itertools
+from collections.abc import Sequence
+
+from pytest_swarm.analysis.entry import Entry
+from pytest_swarm.analysis.ledger import Ledger
+from swarm_loadgen.record import ANSWERED
+
+_LONG_SECONDS = 1.0
+_LONG_FACTOR = 3.0
+"""A slow service has long intervals between its responses before the deploy, too."""
+_LAST_LOST = 3
+"""This many lost requests at the end mean that the service did not recover."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Outage:
+    """A period without a successful response."""
+
+    started: float
+    seconds: float
+    is_long: bool
+    """Whether it is long for this service, and requests were sent during it."""
+    is_open: bool
+    """Whether it lasted until the run ended."""
+
+
+def outage_of(ledger: Ledger, began: float) -> Outage:
+    """Return the longest outage since the deploy began."""
+    seconds, started = dataclasses.replace(ledger, untouched_until=began).longest_silence
+    last = sorted(ledger.entries, key=lambda entry: entry.record.scheduled)[-_LAST_LOST:]
+    successes = sorted(entry.record.finished for entry in ledger.entries if entry.request_class == ANSWERED)
+    if last and all(entry.is_lost for entry in last):
+        since = max(successes, default=began)
+        lasted = max(entry.record.finished for entry in ledger.entries) - since
+        # A service that loses requests now and then may lose the last ones by chance, but not for this long.
+        if since <= started or lasted >= _LONG_SECONDS:
+            return Outage(since, lasted, True, is_open=True)
+    is_long = seconds >= max(_LONG_SECONDS, _LONG_FACTOR * _longest_interval(successes, began)) and any(
+        _overlap(each, started, started + seconds) >= (0 if each.is_lost else seconds / 2) for each in ledger.entries
+    )
+    return Outage(started, seconds, is_long, is_open=False)
+
+
+def _overlap(entry: Entry, started: float, finished: float) -> float:
+    return min(entry.record.finished, finished) - max(entry.record.scheduled, started)
+
+
+def _longest_interval(moments: Sequence[float], until: float) -> float:
+    return max((later - earlier for earlier, later in itertools.pairwise(moments) if later < until), default=0.0)

@@ -1,0 +1,113 @@
+"""Deploys the stack of `check` and `advise` on a disposable cluster."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import functools
+import os
+from collections.abc import Iterator
+
+from pytest_swarm.cli.check_config import CheckConfig
+from pytest_swarm.cli.reporting import Reporter
+from pytest_swarm.cluster.engines import engine_named
+from pytest_swarm.cluster.preflight import usable_node_image
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.host.engine_client import connect_host, meant_swarm
+from pytest_swarm.images.services import find_images
+from pytest_swarm.load.port_discovery import discover_port, find_entrance
+from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.measure.result import Result
+from pytest_swarm.measure.rolling_update import RollingUpdate
+from pytest_swarm.measure.series import Series
+from pytest_swarm.options import Options
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.session.clusters import session_cluster
+from pytest_swarm.session.outcome import noting_kept_clusters
+from pytest_swarm.stack.compose_files import find_file, resolve
+from pytest_swarm.stack.plan import StackPlan, name_in_nodes, plan_stack, stack_name
+from pytest_swarm.stack.stack import caveats_of, deploy, image_sources
+from pytest_swarm.stack.translation import BadStack
+
+
+@dataclasses.dataclass
+class Deployment:
+    """A running service whose updates can be measured. The images are named as the nodes know them."""
+
+    series: Series
+    service: Service
+    through: Service | None
+    workload: LoadSettings
+    old_image: str
+    new_image: str
+    hint: str = ""
+    is_restored: bool = True
+    """Set to False at the end if a service of an existing swarm could not be restored."""
+
+    def measure(self, update: RollingUpdate) -> Result:
+        return self.series.add(self.service, self.workload, self.through).run(update)
+
+
+Deploying = contextlib.AbstractContextManager[Deployment]
+
+
+@contextlib.contextmanager
+def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployment]:
+    """Boot a cluster, deploy the stack, and remove both at the end unless the options keep them."""
+    session, notes = reporter.session, reporter.console.notes
+    options, progress, engine = session.options, session.progress, engine_named(session.options.engines[0])
+    with contextlib.ExitStack() as resources:
+        host = resources.enter_context(contextlib.closing(connect_host()))
+        notes(meant_swarm(host))
+        files = [find_file(path) for path in config.files]
+        node_image = usable_node_image(host, progress, [options.report_dir.resolve()] if options.report_dir else [])
+        name = stack_name(files[0].parent)
+        plan = plan_stack(name, resolve(files, progress), engine.publish_mode(), config.external_files, config.service)
+        services = plan.configuration["services"]
+        if config.service not in services:
+            raise BadStack(f"--update names {config.service}, but the stack has only {', '.join(services)}")
+        rules = services[config.service].get("deploy") or {}
+        config.require_replicas(None if rules.get("mode") == "global" else int(rules.get("replicas", 1)))
+        entrance, port = find_entrance(services, config.service, config.through, config.workload.destination)
+        # Everything that may be missing is reported before a cluster boots.
+        new_image = name_in_nodes(config.image, plan.images)
+        sources = image_sources(host, dataclasses.replace(plan, images={**plan.images, new_image: config.image}))
+        images = find_images(sources, host, progress)
+        notes(*plan.notes)
+
+        resources.enter_context(noting_kept_clusters(session))
+        booting = session_cluster(session, engine.name, host, node_image, images, reuse=options.reuse)
+        cluster = resources.enter_context(booting)
+        series = Series(cluster, functools.partial(reporter.configure, f"{files[0].name}::{config.service}"))
+        resources.callback(series.close)
+        if config.workload.locustfile is None:
+            series.prepare()
+        _require_free_names(cluster, plan)
+        progress(f"deploying the stack {plan.name}")
+        stack = deploy(cluster, plan)
+        service, through = stack[config.service], stack[entrance] if entrance != config.service else None
+        workload, note = discover_port(
+            cluster,
+            stack[entrance],
+            config.workload,
+            port,
+            is_proxied=bool(through),
+            scheme_is_given=config.scheme_is_given,
+        )
+        notes(*caveats_of(stack), note)
+        hint = _reuse_hint(options, name, cluster.boot_times.total)
+        yield Deployment(series, service, through, workload, service.deployment.image, new_image, hint)
+
+
+def _reuse_hint(options: Options, name: str, boot_seconds: float) -> str:
+    """In CI, each job has a new machine, so a kept cluster saves nothing."""
+    if options.reuse is not None or options.keep != "never" or os.environ.get("CI"):
+        return ""
+    return f"--reuse {name} keeps the cluster, and saves later checks its boot time of {boot_seconds:.0f} s"
+
+
+def _require_free_names(cluster: Cluster, plan: StackPlan) -> None:
+    """Raise BadStack if the deploy would update services that it does not own."""
+    names = sorted({f"{plan.name}_{service}" for service in plan.configuration["services"]} & cluster.names_of_others)
+    if names:
+        raise BadStack(f"this cluster already has {' and '.join(names)}: remove that, or use another cluster")

@@ -1,0 +1,82 @@
+"""Records the result of a command, decides its exit status, and writes its reports."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from pytest_swarm.host.entry_point import INTERRUPTED, UsageError
+from pytest_swarm.host.error_format import format_error
+from pytest_swarm.host.writable import write_problem
+from pytest_swarm.measure.measurement import results_directory
+from pytest_swarm.measure.result import MeasureConfig, Result, Status
+from pytest_swarm.options import Options
+from pytest_swarm.report.junit import figures_in, properties_of, write_junit
+from pytest_swarm.runtime.console import Console
+from pytest_swarm.session.reports import write_reports
+from pytest_swarm.session.session import Session, has_regressed, load_baseline
+
+PASSED, FAILED, UNPROVEN = 0, 1, 6
+"""Exit statuses. pytest's own end at 5."""
+
+
+def exit_status(result: Result, *, if_invalid: int) -> int:
+    """Return the exit status for a result. A deploy command that failed passes on its own."""
+    if result.change.was_interrupted:
+        return INTERRUPTED
+    statuses = {Status.PASSED: PASSED, Status.UNPROVEN: UNPROVEN, Status.INVALID: if_invalid}
+    return result.change.exit_status or statuses.get(result.status, FAILED)
+
+
+class Reporter:
+    """The session of one command. Raises UsageError at once if the results could not be written in the end."""
+
+    def __init__(self, command: str, options: Options, console: Console, junit: Path | None = None) -> None:
+        self.session = Session(options, console.progress, "--")
+        self.console = console
+        self._command = command
+        self._junit = junit
+        self._failure = ""
+        load_baseline(self.session)
+        if junit is not None and (problem := write_problem(junit.parent)):
+            raise UsageError(f"--junitxml is {str(junit)!r}: {problem}")
+
+    def configure(self, scenario: str, name: str = "load1") -> MeasureConfig:
+        options = self.session.options
+        results = results_directory((options.report_dir or Path.cwd()).resolve(), scenario, name)
+        return MeasureConfig(scenario, results, options.loss_budget, name)
+
+    def record(self, result: Result, status: int, verdict: Sequence[str]) -> int:
+        """Add the command's only result, and return the exit status after the comparison with the baseline."""
+        session = self.session
+        session.runs.append(result)
+        for name, figures in figures_in(properties_of([result])).items():
+            session.figures[f"{result.config.scenario} {name}"] = figures
+        status = status or FAILED if has_regressed(session) else status
+        session.any_failed = session.has_failed = status != PASSED
+        if session.has_failed:
+            self._failure = "\n".join(verdict)
+            self.console.stop_being_quiet()
+        return status
+
+    def write(self, status: int) -> int:
+        """Write each report that can be written, and return the final exit status."""
+        self.session.has_failed = status != PASSED
+        for lines in (self._write_junit(), write_reports(self.session, has_figures=False)):
+            try:
+                self.console.result(line for line in lines if not self.console.is_quiet)
+            except* OSError as errors:
+                status = self.fail(format_error(errors), status or FAILED)
+        return status
+
+    def fail(self, message: str, status: int) -> int:
+        """Print an error in one line, and return the status."""
+        self.console.stop_being_quiet()
+        self.console.alert(" ".join(message.split()))
+        return status
+
+    def _write_junit(self) -> Iterator[str]:
+        if self._junit is not None and self.session.runs:
+            (result,) = self.session.runs
+            write_junit(self._junit, self._command, result.address or result.config.scenario, result, self._failure)
+            yield f"written: {self._junit}"

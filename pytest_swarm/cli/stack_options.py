@@ -1,0 +1,118 @@
+"""The command lines of `swarm-rollout check` and `advise`."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from pytest_swarm.cli.arguments import Commands, add_options, add_report_options, count, duration
+from pytest_swarm.cli.dialects import FlagDialect
+from pytest_swarm.cli.request_options import add_request_options
+from pytest_swarm.options import ENGINES
+from pytest_swarm.runtime.progress import Progress
+
+_USAGE = "%(prog)s [options] FILE... --update SERVICE=IMAGE"
+
+
+def add_stack_commands(commands: Commands) -> None:
+    check = commands.add_parser(
+        "check",
+        help="measure a rolling update of a Compose stack",
+        usage=_USAGE,
+        description="Deploy a Compose file on a disposable cluster, update a service under load, and report the lost "
+        "requests with their causes. Exit status: 0 if the update stayed within its budget, 1 if not or if the run is "
+        "invalid, 6 if the run is unproven.",
+    )
+    add = _add_update_options(check).add_argument
+    add("--hold", type=duration, default=0.0, metavar="TIME", help="how long both versions serve side by side")
+    add("--rollback", action="store_true", help="afterwards, roll back to the old image under the same load")
+    _add_load_options(check)
+    add_report_options(check)
+    check.set_defaults(run=_run, runs=0, allow_downtime=False, dialect=FlagDialect(check))
+
+    advise = commands.add_parser(
+        "advise",
+        help="find the fastest update policy that loses no requests",
+        usage=_USAGE,
+        description="Try several update policies, and print the fastest one that stays within the budget. On an "
+        "existing swarm, the service's policy and image are restored afterwards.",
+    )
+    add = _add_update_options(advise).add_argument
+    add("--runs", type=count, default=3, metavar="N", help="number of runs that the best policy must pass (default: 3)")
+    add("--allow-downtime", action="store_true", help="on an existing swarm, also try stopping all tasks at once")
+    _add_load_options(advise)
+    add_options(advise.add_argument_group("budget and reports"), "report")
+    # Without `restore`, the service would keep the image that was tried last.
+    advise.set_defaults(run=_run, restore=True, hold=0.0, rollback=False, junitxml=None, dialect=FlagDialect(advise))
+
+
+def _add_update_options(command: argparse.ArgumentParser) -> argparse._ArgumentGroup:
+    command.add_argument("files", nargs="*", metavar="FILE", type=Path, help="Compose file; several files are merged")
+    group = command.add_argument_group("stack and update")
+    add = group.add_argument
+    add("--update", required=True, type=_update, metavar="SERVICE=IMAGE", help="service to update, and its new image")
+    text = "Compose file, as in docker stack deploy; may be repeated"
+    add("-c", "--compose-file", action="append", default=[], metavar="FILE", type=Path, help=text)
+    for kind in ("secret", "config"):
+        text = f"content of the external {kind} NAME; may be repeated"
+        add(f"--{kind}", action="append", default=[], type=_named_file, metavar="NAME=FILE", help=text)
+    return group
+
+
+def _add_load_options(command: argparse.ArgumentParser) -> None:
+    add_request_options(command)
+    add = command.add_argument_group("load").add_argument
+    text = "service that receives the requests, such as a proxy (default: the one that publishes a port)"
+    add("--through", metavar="SERVICE[:PORT]", default="", help=text)
+    add(
+        "--port", type=count, metavar="N", help="published port to send requests to (default: the one that speaks HTTP)"
+    )
+    add("--rate", type=float, default=20.0, metavar="N", help="requests per second (default: %(default)g)")
+    add("--locustfile", type=Path, metavar="FILE", help="run this Locust file instead of the built-in load")
+    add("--users", type=count, default=10, metavar="N", help="number of users for --locustfile (default: 10)")
+    group = command.add_argument_group("cluster")
+    add = group.add_argument
+    add(
+        "--engine",
+        choices=ENGINES,
+        default=ENGINES[0],
+        help="orchestrator that runs the cluster (default: %(default)s)",
+    )
+    add_options(group, "cluster")
+    add("--swarm-host", metavar="URL", help="manager of an existing swarm to test: a unix, tcp or ssh URL")
+    add("--restore", action="store_true", help="on an existing swarm, restore the service's image afterwards")
+    add("--durations", action="store_true", help="print the duration of each step at the end")
+
+
+def _run(args: argparse.Namespace, progress: Progress) -> int:
+    # Imported late, to keep --help fast.
+    from pytest_swarm.cli.advise import advise
+    from pytest_swarm.cli.check import check
+    from pytest_swarm.cli.check_config import check_config
+    from pytest_swarm.cli.deployment import on_new_cluster
+    from pytest_swarm.cli.existing_service import on_existing_swarm
+    from pytest_swarm.cli.reporting import Reporter
+    from pytest_swarm.runtime.console import Console
+
+    config, options = check_config(args)
+    reporter = Reporter("check", options, Console(progress), args.junitxml)
+    deploying = (on_existing_swarm if options.is_existing else on_new_cluster)(config, reporter)
+    try:
+        return (advise if config.runs else check)(deploying, config, reporter)
+    finally:
+        if args.durations:
+            reporter.console.result(map(str, progress.durations.steps))
+
+
+def _update(text: str) -> tuple[str, str]:
+    service, _, image = text.partition("=")
+    if not (service and image):
+        raise argparse.ArgumentTypeError(f"{text!r} is not SERVICE=IMAGE, such as web=shop:2")
+    return service, image
+
+
+def _named_file(text: str) -> tuple[str, Path]:
+    name, _, file = text.partition("=")
+    if not (name and file):
+        raise argparse.ArgumentTypeError(f"{text!r} is not NAME=FILE, such as db_password=./test-password")
+    return name, Path(file).expanduser()

@@ -1,0 +1,50 @@
+"""The progress line of a running load."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Sequence
+
+from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.load.generator import RecordReader
+from swarm_loadgen.record import LOST_CLASSES, UNSENT
+
+_PERIOD_SECONDS = 0.5
+_RECENT_SECONDS = 2.0
+
+
+class LiveStatus:
+    """Shows the counts, the rate and the slot that is being replaced, from `start` to `stop`."""
+
+    def __init__(
+        self, reader: RecordReader, transitions: Callable[[], Sequence[Transition]], show: Callable[[str], None]
+    ) -> None:
+        self._reader = reader
+        self._transitions = transitions
+        self._show = show
+        self._began = time.monotonic()
+        self._stopped = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="live-status", daemon=True)
+
+    def start(self) -> None:
+        self._began = time.monotonic()
+        self._thread.start()
+
+    def stop(self) -> None:
+        self._stopped.set()
+        if self._thread.is_alive():
+            self._thread.join()
+
+    def line(self) -> str:
+        counts, now = self._reader.counts(), time.time()
+        sent = counts.total() - counts[UNSENT]
+        lost = sum(counts[name] for name in LOST_CLASSES)
+        rate = sent / max(time.monotonic() - self._began, 1.0)
+        slots = {each.slot for each in self._transitions()[-20:] if now - each.time < _RECENT_SECONDS}
+        replaced = f", replacing slot {' and '.join(map(str, sorted(slots)))}" if slots else ""
+        return f"{sent} sent, {lost} lost, {rate:.0f} per second{replaced}"
+
+    def _run(self) -> None:
+        while not self._stopped.wait(_PERIOD_SECONDS):
+            self._show(self.line())

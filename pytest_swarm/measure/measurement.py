@@ -1,0 +1,81 @@
+"""The measurement core: a target, a workload, a change and a configuration go in, and a Result comes out.
+
+    result = Measurement(target, workload, config).run(change)
+
+In a test, the body of a `with` block is the change, so the fixtures call `start` and `finish` themselves.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Generic, Protocol, TypeVar
+
+from pytest_swarm.analysis.scenario_names import folder_name
+from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
+
+
+class Target(Protocol):
+    """What receives the load: a URL, or a service in a swarm."""
+
+    def start(self, workload: LoadSettings, config: MeasureConfig) -> None:
+        """Start the load, and return when the change may begin. Raises InvalidRun or LoadFailed."""
+
+    def finish(self, change: ChangeOutcome) -> Observation:
+        """Let the load end after the change, and collect the evidence."""
+
+    def abort(self, error: BaseException) -> None:
+        """Stop the load at once, and discard its results."""
+
+    def close(self) -> None:
+        """Wait until nothing is left of the load. Locust writes its reports after `finish` has returned."""
+
+
+T = TypeVar("T", bound=Target)
+
+
+class Measurement(Generic[T]):
+    """One load on one target, during one change. The caller closes the target."""
+
+    def __init__(self, target: T, workload: LoadSettings, config: MeasureConfig) -> None:
+        self.target = target
+        self.workload = workload
+        self.config = config
+
+    def run(self, change: Callable[[T], ChangeOutcome]) -> Result:
+        """Apply the change under load."""
+        self.start()
+        try:
+            outcome = change(self.target)
+        except BaseException as error:
+            self.target.abort(error)
+            raise
+        try:
+            return self.finish(outcome)
+        except Exception as error:
+            if outcome.failure:
+                error.add_note(outcome.failure)
+            raise
+
+    def start(self) -> None:
+        __tracebackhide__ = True
+        self.target.start(self.workload, self.config)
+
+    def finish(self, outcome: ChangeOutcome) -> Result:
+        __tracebackhide__ = True
+        return evaluate(self.target.finish(outcome), self.config, outcome)
+
+
+def results_directory(root: Path, scenario: str, name: str) -> Path:
+    """Create the folder for the results of one load."""
+    directory = root / folder_name(scenario) / name
+    clear_results(directory)
+    return directory
+
+
+def clear_results(directory: Path) -> None:
+    """Remove the records of an earlier run."""
+    directory.mkdir(parents=True, exist_ok=True)
+    for name in ("requests.jsonl", "control.jsonl", "end.json"):
+        (directory / name).unlink(missing_ok=True)

@@ -1,0 +1,188 @@
+"""The frozen result of a measurement, and the one function that decides it. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+from collections.abc import Sequence
+from pathlib import Path
+
+from pytest_swarm.analysis import loss_groups
+from pytest_swarm.analysis.budget import Budget, Verdict
+from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.findings import Code, RunFinding, Severity
+from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, verdict, violations
+from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.cluster.service_spec import UpdatePolicy
+from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.runtime.messages import KEYWORDS, Dialect
+
+SURVIVED = "the deploy could not be ended before the undo, and may run as another user: check what is deployed"
+Location = tuple[str, int]
+"""The file of a test, and its line counted from 1."""
+
+
+@dataclasses.dataclass(frozen=True)
+class MeasureConfig:
+    """How a measurement is named, where it writes, and what it may lose."""
+
+    scenario: str
+    """The node id of a test, or a name of that form for a command."""
+    results: Path
+    budget: Budget = dataclasses.field(default_factory=Budget)
+    name: str = "load1"
+    location: SURVIVED = (
+        "the deploy could not be ended before the undo, and may run as another user: check what is deployed"
+    )
+
+
+Location = ("", 0)
+
+
+@dataclasses.dataclass(frozen=True)
+class ServiceInfo:
+    """The measured service, with the update policy that it had when the load began."""
+
+    engine: str
+    image: str
+    replicas: int
+    policy: UpdatePolicy
+
+
+@dataclasses.dataclass(frozen=True)
+class Undo:
+    """An automatic rollback. Times are seconds since the epoch."""
+
+    command: str
+    """The command without its arguments, which may be secret."""
+    broken: Sequence[Verdict]
+    broke: float
+    started: float
+    finished: float
+    failure: str = ""
+
+
+@dataclasses.dataclass(frozen=True)
+class ChangeOutcome:
+    """How a change ended. Only a deploy command sets the fields after `failure`."""
+
+    failure: str = ""
+    """Why the orchestrator did not complete the change."""
+    command: str = ""
+    exit_status: int = 0
+    was_interrupted: bool = False
+    is_half_done: bool = False
+    """Whether the interruption hit the command, and not the requests after it."""
+    has_survived: bool = False
+    """Whether a process of the command was still running when the undo began."""
+    undo: Undo | None = None
+    cut_short: str = ""
+    """Why the load ended before the change did."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Observation:
+    """What a target has observed: a `service` or an `address`."""
+
+    settings: LoadSettings
+    ledger: Ledger
+    operations: Sequence[Operation]
+    expected: Expectations
+    findings: Sequence[RunFinding] = ()
+    findings_if_passing: Sequence[RunFinding] = ()
+    """These question only a pass: a failure is evidence of a change by itself."""
+    causes: tuple[Finding, ...] = ()
+    service: ServiceInfo | None = None
+    address: str = ""
+
+
+class Status(enum.StrEnum):
+    """The outcome of a measurement. The first one that applies counts."""
+
+    CHANGE_FAILED = "change-failed"
+    INVALID = "invalid"
+    UNPROVEN = "unproven"
+    OVER_BUDGET = "over-budget"
+    PASSED = "passed"
+
+
+@dataclasses.dataclass(frozen=True, eq=False, repr=False)
+class Result:
+    """The immutable result of a measurement, from which all reports are made."""
+
+    config: MeasureConfig
+    settings: LoadSettings
+    ledger: Ledger
+    operations: tuple[Operation, ...]
+    control: Control
+    verdicts: tuple[Verdict, ...]
+    findings: tuple[RunFinding, ...] = ()
+    """Why the run is invalid or unproven, and what it could not check."""
+    causes: tuple[Finding, ...] = ()
+    change: ChangeOutcome = dataclasses.field(default_factory=ChangeOutcome)
+    service: ServiceInfo | None = None
+    address: str = ""
+    """The URL of a watched deploy, without its query."""
+
+    @property
+    def status(self) -> Status:
+        """`passed`, `over-budget`, `unproven`, `invalid` or `change-failed`."""
+        if self.change.failure or self.change.exit_status or self.change.undo:
+            return Status.CHANGE_FAILED
+        if self.messages(Severity.INVALID):
+            return Status.INVALID
+        if self.messages(Severity.UNPROVEN):
+            return Status.UNPROVEN
+        return Status.OVER_BUDGET if self.broken else Status.PASSED
+
+    @property
+    def broken(self) -> list[Verdict]:
+        return [each for each in self.verdicts if not each.is_kept]
+
+    def messages(self, *severities: str) -> list[str]:
+        """Return the messages of the findings with these severities."""
+        return [str(each) for each in self.findings if each.severity in severities]
+
+    def verdict(self, dialect: Dialect = KEYWORDS) -> str:
+        """Return one line with what the run proves, or why it proves nothing."""
+        return verdict(self.ledger, self.findings).render(dialect)
+
+    def explain(self, dialect: Dialect = KEYWORDS) -> str:
+        """Return the verdict, the counts, the notes, the causes and the lost requests."""
+        ledger = self.ledger
+        # Only the verdict of a valid and proven run includes its caveats.
+        has_caveats = not self.messages(Severity.INVALID, Severity.UNPROVEN)
+        shown = (Severity.NOTE,) if has_caveats else (Severity.NOTE, Severity.CAVEAT)
+        notes = [each.message.render(dialect) for each in self.findings if each.severity in shown]
+        lines = [self.verdict(dialect), ledger.sum_line(), *notes, str(self.control), *map(str, self.causes)]
+        losses = loss_groups.lines_of(ledger.losses, ledger.began, with_stories=True)
+        return "\n".join([*lines, *ledger.change_lines(), *losses])
+
+
+def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome) -> Result:
+    """Check an observation against the guards and the budget."""
+    ledger, expected = observed.ledger, observed.expected
+    findings = [*violations(ledger, expected), *blind_spots(ledger, expected), *observed.findings]
+    findings += [Code.BROKEN_ASSETS(assets=each) for each in ledger.broken_links]
+    findings += [Code.NOT_CHECKED(limit=each) for each in ledger.caveats]
+    verdicts = tuple(config.budget.judge(ledger))
+    minor = [each for each in findings if each.severity not in (Severity.INVALID, Severity.UNPROVEN)]
+    if change.cut_short:
+        # What the guards find, such as a phase without requests, only follows from this.
+        findings = [Code.CUT_SHORT(reason=change.cut_short), *minor]
+    elif findings == minor and all(each.is_kept for each in verdicts):
+        findings += observed.findings_if_passing
+    return Result(
+        config=config,
+        settings=observed.settings,
+        ledger=ledger,
+        operations=tuple(observed.operations),
+        control=expected.output.control,
+        verdicts=verdicts,
+        findings=tuple(findings),
+        causes=observed.causes,
+        change=change,
+        service=observed.service,
+        address=observed.address,
+    )

@@ -1,0 +1,42 @@
+"""A rolling update of a service as the change of a measurement."""
+
+from __future__ import annotations
+
+import dataclasses
+import time
+
+from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.load.generator import AFTER_SECONDS
+from pytest_swarm.load.settings import LONGEST_SECONDS
+from pytest_swarm.measure.result import ChangeOutcome
+from pytest_swarm.measure.service_target import ServiceTarget
+from pytest_swarm.runtime.waiting import DeadlineExceeded
+
+
+@dataclasses.dataclass(frozen=True)
+class RollingUpdate:
+    """Updates the target's service to `image`, and then to `rollback_to`, if that is set."""
+
+    image: str
+    hold: float = 0.0
+    """How many seconds both versions serve side by side."""
+    rollback_to: str = ""
+
+    def __call__(self, target: ServiceTarget) -> ChangeOutcome:
+        service = target.service
+        try:
+            service.update(image=self.image, hold=self.hold, timeout=update_timeout(service))
+            if self.rollback_to:
+                # The new version has to serve alone for a while, to show its own failures.
+                time.sleep(AFTER_SECONDS)
+                service.update(image=self.rollback_to, timeout=update_timeout(service))
+        except (OperationFailed, DeadlineExceeded) as error:
+            # The load continues: the losses so far count, and are reported.
+            return ChangeOutcome(failure=str(error))
+        return ChangeOutcome()
+
+
+def update_timeout(service: Service) -> float:
+    """Return how many seconds an update may take. No load lasts longer than LONGEST_SECONDS."""
+    return min(service.longest_update(), LONGEST_SECONDS)

@@ -1,0 +1,73 @@
+"""The numbered measurements of one test or command on a swarm."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from pytest_swarm.cluster.confidential import secret_values
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.load.launcher import ContainerLauncher, copy_generator, files_of, has_local_network
+from pytest_swarm.load.node_targets import resolve_url
+from pytest_swarm.load.settings import BadLoad, LoadSettings
+from pytest_swarm.load.validation import read_body
+from pytest_swarm.measure.measurement import Measurement
+from pytest_swarm.measure.result import MeasureConfig
+from pytest_swarm.measure.service_target import ServiceTarget
+from swarm_loadgen.masking import request_values
+
+
+class Series:
+    """Creates the measurements `load1`, `load2`, ..., each with the configuration for its name, and closes them."""
+
+    def __init__(self, swarm: Swarm, configure: Callable[[str], MeasureConfig]) -> None:
+        self._swarm = swarm
+        self._configure = configure
+        self._targets: list[ServiceTarget] = []
+        self._prepared: ContainerLauncher | None = None
+
+    def prepare(self) -> None:
+        """Start the container of the first load now, because importing Locust takes seconds."""
+        if has_local_network(self._swarm):
+            files = files_of(self._swarm, "load1")
+            copy_generator(files)
+            self._prepared = ContainerLauncher(self._swarm, "load1", files, self._configure("load1").results)
+            self._prepared.prepare()
+
+    def add(self, service: Service, workload: LoadSettings, through: Service | None) -> Measurement[ServiceTarget]:
+        """Return the next measurement. Raises BadLoad."""
+        require_locustfile(workload)
+        workload = resolve_url(self._swarm, through or service, workload)
+        body = None if workload.body is None else read_body(workload.body)
+        sent = request_values(workload.headers, body, workload.path)
+        self._swarm.confidential.update(sent, secret_values(workload.env.items()))
+        if workload.locustfile is not None:
+            # A custom locustfile runs in a fresh Locust process, as it would anywhere else.
+            self._stop_prepared()
+        # The previous load's process would take CPU time from this one.
+        self._close_targets()
+        config = self._configure(f"load{len(self._targets) + 1}")
+        target = ServiceTarget(self._swarm, service, config.name, through, None if self._targets else self._prepared)
+        self._targets.append(target)
+        return Measurement(target, workload, config)
+
+    def close(self) -> None:
+        try:
+            self._close_targets()
+        finally:
+            self._stop_prepared()
+
+    def _close_targets(self) -> None:
+        for target in self._targets:
+            target.close()
+
+    def _stop_prepared(self) -> None:
+        prepared, self._prepared = self._prepared, None
+        if prepared is not None:
+            prepared.stop()
+
+
+def require_locustfile(workload: LoadSettings) -> None:
+    """Raise BadLoad if the workload names a locustfile that does not exist."""
+    if workload.locustfile is not None and not workload.locustfile.is_file():
+        raise BadLoad(f"there is no locustfile {workload.locustfile.absolute()}")

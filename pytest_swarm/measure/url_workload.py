@@ -1,0 +1,69 @@
+"""The workload of `watch`, from the options of the command or the keywords of the fixture. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping
+from typing import Any
+
+from pytest_swarm.load import rate_selection
+from pytest_swarm.load.settings import BadLoad, LoadSettings, parse_settings
+from pytest_swarm.load.url import read_url
+from pytest_swarm.load.validation import check_path
+from pytest_swarm.runtime.messages import Message
+from swarm_loadgen.config import SAFE_METHODS
+
+MIN_RATE, MAX_RATE = 1, 1000
+MIN_SECONDS = 0.5
+"""A shorter time would contain hardly any requests."""
+_LATE_SECONDS = 10.0
+"""A machine that builds an image during the deploy may send a request this late."""
+
+
+@dataclasses.dataclass(frozen=True)
+class WatchOptions:
+    """The options that only a URL target has. Times are seconds. Raises BadLoad."""
+
+    rate: float | None = None
+    """Requests per second; by default, the URL's latency decides."""
+    after: float = 5.0
+    timeout: float = 10.0
+    websocket: str = ""
+    websocket_message: str = ""
+    websocket_heartbeat: str = ""
+
+    def __post_init__(self) -> None:
+        if self.rate is not None and not MIN_RATE <= self.rate <= MAX_RATE:
+            template = "{name.rate} is {rate:g}: expected {low} to {high} requests per second"
+            raise BadLoad(Message(template, rate=self.rate, low=MIN_RATE, high=MAX_RATE))
+        if not (self.after >= MIN_SECONDS and self.timeout >= MIN_SECONDS):
+            raise BadLoad(Message("{name.after} and {name.timeout} must be at least {low} s", low=MIN_SECONDS))
+        if self.websocket:
+            try:
+                check_path(self.websocket, name="websocket")
+            except ValueError as error:
+                raise BadLoad(*error.args) from None
+        elif self.websocket_message or self.websocket_heartbeat:
+            raise BadLoad(Message("{name.websocket_message} and {name.websocket_heartbeat} need {use.websocket}"))
+
+
+def url_workload(request: Mapping[str, Any], options: WatchOptions) -> LoadSettings:
+    """Return an open-ended load of this request. Raises BadLoad."""
+    timeouts = dict.fromkeys(("connect_timeout", "read_timeout"), options.timeout)
+    return parse_settings({"rate": rate_selection.FIRST_RATE, "late_after": _LATE_SECONDS, **timeouts, **request})
+
+
+def fixed_rate(workload: LoadSettings, options: WatchOptions) -> float | None:
+    """Return the request rate, or None if the URL's latency decides."""
+    if options.rate is not None:
+        return options.rate
+    if workload.until is not None or workload.body_seconds:
+        return rate_selection.STREAM_RATE
+    # Writes are sent no more often than necessary.
+    return None if workload.method in SAFE_METHODS else rate_selection.FIRST_RATE
+
+
+def address_of(workload: LoadSettings) -> str:
+    """Return the URL without its query, which may contain a secret."""
+    url = read_url(workload.url)
+    return f"{url.scheme}://{url.host_header}{url.path.partition('?')[0]}"

@@ -1,0 +1,49 @@
+"""The options in pytest: each has a command line, an environment and an ini form, in this order of precedence."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+import pytest
+
+from pytest_swarm.options import DECLARATIONS, Options, boolean, build_options, positive
+
+
+def register(parser: pytest.Parser) -> None:
+    """Declare each option and its ini key; the help names its environment variable."""
+    group = parser.getgroup("swarm", "swarm clusters and rolling updates")
+    # `swarm_nodes = 2` is a number in TOML, and "2" is accepted as well.
+    ini_types: dict[Callable[[str], Any], Any] = {positive: int | str, boolean: "bool"}
+    for option in DECLARATIONS:
+        text = option.help + (f" (default: {option.default_text})" if option.default_text else "")
+        # argparse formats its help; the ini help is printed as it is.
+        escaped = f"{text} [environment {option.variable}, ini {option.key}]".replace("%", "%%")
+        value: dict[str, Any] = {"metavar": option.metavar} if option.metavar else {"action": "store_const", "const": 1}
+        group.addoption(option.flag, dest=option.key, default=None, help=escaped, **value)
+        try:
+            parser.addini(option.key, text, type=ini_types.get(option.parse), default=None)
+        except (AssertionError, TypeError, ValueError):  # pytest before 9.2 has no union types
+            parser.addini(option.key, text, default=None)
+
+
+def resolve(command_line: Callable[[str], Any], environment: Mapping[str, str], ini: Callable[[str], Any]) -> Options:
+    """Return the options. Raises pytest.UsageError, which names the source of a bad value."""
+    values: dict[str, Any] = {}
+    origins: dict[str, str] = {}
+    for option in DECLARATIONS:
+        sources = (
+            (command_line(option.key), option.flag),
+            (environment.get(option.variable), f"{option.variable} (environment)"),
+            (ini(option.key), f"{option.key} (ini file)"),
+        )
+        if given := next(((str(value), origin) for value, origin in sources if value not in (None, "")), None):
+            text, origins[option.field] = given
+            try:
+                values[option.field] = option.parse(text)
+            except ValueError as error:
+                raise pytest.UsageError(f"{origins[option.field]} is {text!r}: {error}") from None
+    try:
+        return build_options(values, origins, "--swarm-")
+    except ValueError as error:
+        raise pytest.UsageError(str(error)) from None

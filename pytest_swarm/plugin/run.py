@@ -1,0 +1,128 @@
+"""A measurement as a context manager for tests: the body of the `with` block is the change."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import TracebackType
+from typing import Any, Self
+
+from pytest_swarm.analysis.budget import Budget, Verdict, breach_report
+from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.analysis.guards import Control
+from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.load.generator import InvalidRun
+from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.measure.measurement import Measurement
+from pytest_swarm.measure.result import ChangeOutcome, Location, Result, Status
+from pytest_swarm.runtime.errors import SwarmError
+
+
+class BudgetBroken(SwarmError, AssertionError):
+    """The run exceeded its loss budget; the message has the limits, the measured values and the first losses."""
+
+
+class Run:
+    """One measurement. The load runs inside the `with` block, and the results are available after it."""
+
+    def __init__(self, measurement: Measurement[Any], invalid: tuple[Status, ...] = (Status.INVALID,)) -> None:
+        self._measurement = measurement
+        self._invalid = invalid
+        self._result: Result | None = None
+        config = measurement.config
+        self.scenario: str = config.scenario
+        self.name: str = config.name
+        self.location: Location = config.location
+        self.results: Path = config.results
+        self.budget: Budget = config.budget
+        self.settings: LoadSettings = measurement.workload
+        self.control: Control = Control.of([])
+        """The requests to the control target, a static server that shows whether the host was overloaded."""
+        self.verdicts: list[Verdict] = []
+        """Each limit of the budget, with the measured value."""
+        self.violations: list[str] = []
+        """Why the run is invalid."""
+        self.gaps: list[str] = []
+        """Why a valid run proves nothing about the change."""
+        self.doubt: str = ""
+        """The caveat in the verdict, if any."""
+        self.unproven: list[str] = []
+        """What the run could not check."""
+        self.causes: tuple[Finding, ...] = ()
+        """Why requests were lost, and how to prevent it."""
+
+    def __enter__(self) -> Self:
+        __tracebackhide__ = True
+        self._measurement.start()
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: TracebackType | None) -> None:
+        __tracebackhide__ = True
+        if error is not None:
+            self._measurement.target.abort(error)
+            return
+        result = self._result = self._measurement.finish(ChangeOutcome())
+        self.control, self.verdicts, self.causes = result.control, list(result.verdicts), result.causes
+        self.violations, self.gaps = result.messages(Severity.INVALID), result.messages(Severity.UNPROVEN)
+        self.doubt = "; ".join(result.messages(Severity.CAVEAT))
+        self.unproven = result.messages(Severity.NOTE, Severity.CAVEAT)
+        if result.status in self._invalid:
+            raise InvalidRun(result.explain())
+        if result.broken:
+            raise BudgetBroken(breach_report(result.broken, result.explain()))
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the load ran to its end, and has a result."""
+        return self._result is not None
+
+    @property
+    def result(self) -> Result:
+        """The immutable result. Raises RuntimeError while the load is running."""
+        if self._result is None:
+            raise RuntimeError("the load is still running: read its results after the with block")
+        return self._result
+
+    @property
+    def ledger(self) -> Ledger:
+        """Every request and its outcome. Raises RuntimeError while the load is running."""
+        return self.result.ledger
+
+    @property
+    def lost(self) -> int:
+        """The number of requests that were sent and failed."""
+        return self.ledger.lost
+
+    @property
+    def duplicates(self) -> int:
+        """The number of requests that the service completed more than once; always 0 if it logs no request ids."""
+        return self.ledger.duplicates
+
+    @property
+    def versions(self) -> set[str]:
+        """The versions of the service that responded."""
+        return self.ledger.versions
+
+    @property
+    def longest_gap(self) -> float:
+        """The longest downtime, in seconds."""
+        return self.ledger.longest_gap
+
+    @property
+    def broken(self) -> list[Verdict]:
+        """The limits of the budget that the run exceeded."""
+        return [each for each in self.verdicts if not each.is_kept]
+
+    @property
+    def update_seconds(self) -> float:
+        """The total duration of the operations during the load, without faults."""
+        return self.ledger.operations_seconds
+
+    @property
+    def verdict(self) -> str:
+        """One line with what the run proves, or why it proves nothing."""
+        return self.result.verdict()
+
+    def explain(self) -> str:
+        """Return the verdict, the counts, the notes, the causes and the lost requests."""
+        return self.result.explain()
