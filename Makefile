@@ -39,13 +39,12 @@ export HYPOTHESIS_NO_PLUGINS := 1
 # With this variable set, every test process would compile all modules again. That takes a fifth of the checks' time.
 unexport PYTHONDONTWRITEBYTECODE
 
-# The tests of the gate run in nine processes, grouped so that they end at about the same time. The workers of one
-# pytest would each collect all tests, which costs a quarter more.
-PARTS := parts-watch parts-clients parts-load parts-plugin parts-api parts-others parts-whole
+# The gate runs in parallel parts, one for each group of folders, which end at about the same time. The workers of a
+# single pytest would each collect all tests, which costs a quarter more.
+PARTS := parts-commands parts-load parts-plugin parts-api parts-others parts-whole
 # These wait for most of their time.
-WATCH := tests/unit/pytest_swarm/cli
-CLIENTS := $(wildcard $(addprefix $(WATCH)/test_, a*.py c*.py h*.py s*.py))
-LOAD := $(WATCH) $(addprefix tests/unit/,pytest_swarm/load pytest_swarm/test_ruler.py workloads)
+COMMANDS := tests/unit/pytest_swarm/cli
+LOAD := $(addprefix tests/unit/,pytest_swarm/load pytest_swarm/measure pytest_swarm/test_ruler.py workloads)
 PLUGIN := tests/unit/pytest_swarm
 API := tests/fuzz tests/unit/api tests/unit/executor tests/unit/raft
 CLUSTERS := clusters-shared clusters-own
@@ -55,8 +54,8 @@ OWN := $(addprefix tests/cluster/test_, cluster_command.py fresh_project.py inte
 MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' tests/cluster tests/seed)
 GATE = $(call MARKED,gate)
 
-.PHONY: setup demo test checks parts $(PARTS) clusters $(CLUSTERS) weekly soak $(SOAK) bench bench-proxies bench-deploys bench-mesh $(MESH) lint environment lock \
-  reference images package browser clean
+.PHONY: setup demo test checks parts $(PARTS) clusters $(CLUSTERS) article clusters-all weekly soak $(SOAK) \
+  bench bench-parts bench-proxies bench-deploys bench-mesh $(MESH) lint environment lock reference images package browser clean
 
 # Create the virtual environment and the images, and run nothing.
 setup: images
@@ -76,17 +75,14 @@ checks: lint parts
 parts: environment
 	@$(MAKE) --no-print-directory --output-sync=target -j 7 $(PARTS)
 
-parts-watch: environment
-	$(PYTEST) $(WATCH) $(addprefix --ignore=, $(CLIENTS))
-
-parts-clients: environment
-	$(PYTEST) $(CLIENTS)
+parts-commands: environment
+	$(PYTEST) -p xdist -n 3 --dist worksteal $(COMMANDS)
 
 parts-load: environment
-	$(PYTEST) $(filter-out $(WATCH), $(LOAD))
+	$(PYTEST) $(LOAD)
 
 parts-plugin: environment
-	$(PYTEST) $(PLUGIN) $(addprefix --ignore=, $(LOAD))
+	$(PYTEST) $(PLUGIN) $(addprefix --ignore=, $(COMMANDS) $(LOAD))
 
 parts-api: environment
 	$(PYTEST) -p schemathesis $(API)
@@ -108,6 +104,14 @@ clusters-shared: images
 clusters-own: WITHIN_REPORT := /own
 clusters-own: images
 	$(CLUSTER) -q -m gate --durations=5 $(filter $(OWN), $(GATE))
+
+# The article's scenarios: update, scaling, DNS and leader failover. The same as `pytest --swarm-nodes=4`.
+article: images
+	$(CLUSTER)
+
+# Every test on a cluster, except the soaks and benchmarks. Takes more than an hour.
+clusters-all: images
+	$(CLUSTER) tests/cluster tests/seed tests/recorded
 
 # Tests on clusters that others in the gate mostly cover, and ten times as many of its random histories and requests.
 # CI runs them once a week.
@@ -160,6 +164,11 @@ bench: images
 	$(BOTH) --swarm-repeat=3 tests/benchmarks/test_names.py; \
 	.venv/bin/python -m tests.benchmarks.results $(BENCH_REPORT) --write tests/benchmarks/RESULTS.md \
 	  --command "make bench$(patsubst %, BENCH=%,$(filter-out short,$(BENCH)))"
+
+# The benchmarks that are not part of RESULTS.md. Each writes its figures to the report folder.
+bench-parts: images
+	$(CLUSTER) -m benchmark \
+	  $(addprefix tests/benchmarks/test_,agents.py kept_connections.py overhead.py replaced_tasks.py ruler.py scale.py)
 
 # What changes lose behind Traefik, nginx, haproxy and Caddy, with each engine: a part of tests/benchmarks/RESULTS.md.
 # PROXY=traefik measures only that one. A run that is cut off keeps the rows that it had.

@@ -17,6 +17,20 @@ LEFT_OPEN = ("ignore:unclosed <socket:ResourceWarning", "ignore::pytest.PytestUn
 """docker-py leaves sockets, those of `exec` and of refused requests, to the garbage collector."""
 
 
+ARTICLE = ("rolling_update", "scale_and_drain", "dns", "failover", "loss_budget")
+"""The scenarios that `pytest --swarm-nodes=4` runs, in this order: files in tests/cluster."""
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """With a number of nodes but no selection of tests, run the article's scenarios instead of the unit tests."""
+    if config.args_source != pytest.Config.ArgsSource.TESTPATHS:
+        return
+    if config.option.markexpr or config.option.keyword:
+        config.args = [str(config.rootpath / "tests")]
+    elif config.getoption("swarm_nodes", None):
+        config.args = [str(config.rootpath / f"tests/cluster/test_{name}.py") for name in ARTICLE]
+
+
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leave out what is not for the gate unless -m names it: as a default of -m, any other -m would bring it back."""
     unasked = {marker for marker in ("benchmark", "soak") if marker not in config.option.markexpr}

@@ -148,8 +148,8 @@ def _address_here(found: persistent.Found, node: str) -> str:
         raise CommandError(f"{node} of cluster {found.name} is not running: remove the cluster and create it again")
     if not os.access(found.directory, os.X_OK):
         raise CommandError(
-            f"cluster {found.name} belongs to another machine, container or user: its folder {found.directory} cannot be "
-            "used here"
+            f"cluster {found.name} belongs to another machine, container or user: its folder {found.directory} "
+            "cannot be used here"
         )
     return address
 

@@ -32,12 +32,7 @@ class MeasureConfig:
     results: Path
     budget: Budget = dataclasses.field(default_factory=Budget)
     name: str = "load1"
-    location: SURVIVED = (
-        "the deploy could not be ended before the undo, and may run as another user: check what is deployed"
-    )
-
-
-Location = ("", 0)
+    location: Location = ("", 0)
 
 
 @dataclasses.dataclass(frozen=True)

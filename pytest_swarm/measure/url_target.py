@@ -89,8 +89,8 @@ class UrlTarget:
         if not self._is_stopping:
             self.generator.finish(self.options.after)
         output = self.generator.account() if self.generator.has_account else self.generator.account_so_far()
-        rollback = change.undo
-        undone = rollback and Operation("undo", rollback.started, rollback.finished, has_failed=bool(rollback.failure))
+        ran = change.undo
+        undone = Operation("undo", ran.started, ran.finished, has_failed=bool(ran.failure)) if ran else None
         return self._observe(output, self._containers.stop(), undone)
 
     def abort(self, error: BaseException) -> None:

@@ -56,6 +56,16 @@ def swarm_host(request: pytest.FixtureRequest) -> Iterator[docker.DockerClient]:
 
 
 @pytest.fixture(scope="session")
+def swarm_sample_images(request: pytest.FixtureRequest, swarm_host: docker.DockerClient) -> Mapping[str, Path]:
+    """The sample service, as docker-swarm-test:1 and :2, for `swarm_images`. It listens on port 8080."""
+    from pytest_swarm.images.node import ensure_service_images
+
+    session = session_of(request.config)
+    with as_failure(session):
+        return ensure_service_images(swarm_host, progress=session.progress)
+
+
+@pytest.fixture(scope="session")
 def swarm_node_image(request: pytest.FixtureRequest, swarm_host: docker.DockerClient) -> str:
     """The tag of the image that every node runs, which is built if necessary."""
     from pytest_swarm.cluster.preflight import usable_node_image

@@ -7,7 +7,7 @@ import re
 import time
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
@@ -15,9 +15,6 @@ from pytest_swarm.cluster.service import Service
 from pytest_swarm.host.folders import cache_directory
 from pytest_swarm.providers.local import Cluster
 from tests.cluster.proxies.images import TRAEFIK, NoBinary, ensure_archive
-
-if TYPE_CHECKING:
-    import docker
 
 IMAGE = "docker-swarm-test"
 NEXT_IMAGE = f"{IMAGE}:2"
@@ -36,12 +33,9 @@ def command_of(server: str) -> list[str]:
 
 
 @pytest.fixture(scope="session")
-def swarm_images(request: pytest.FixtureRequest, swarm_host: docker.DockerClient) -> Mapping[str, Path]:
+def swarm_images(request: pytest.FixtureRequest, swarm_sample_images: Mapping[str, Path]) -> Mapping[str, Path]:
     """Both versions of the sample service, built from this checkout, and the proxy that a test puts in front of it."""
-    from pytest_swarm.images.node import ensure_service_images
-    from pytest_swarm.plugin.stash import session_of
-
-    images = ensure_service_images(swarm_host, progress=session_of(request.config).progress)
+    images = dict(swarm_sample_images)
     if any("proxy" in getattr(item, "fixturenames", ()) for item in request.session.items):
         # These images are unpacked once for all clusters. It is large: a node takes seconds to load it.
         with contextlib.suppress(NoBinary):  # the tests that need it say so
