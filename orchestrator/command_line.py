@@ -24,13 +24,13 @@ from orchestrator.operation.subcommands import add_subcommands, run_subcommand
 from orchestrator.start_conditions import check_machine, lock_state
 
 _SETTINGS = """\
-settings, as environment variables:
-  SWARM_ENGINE_SOCKET     the engine's socket (/run/engine/docker.sock)
-  SWARM_API_SOCKET        a second socket for the API, beside /var/run/docker.sock
-  SWARM_STATE_DIRECTORY   what the node keeps (/var/lib/swarm)
+environment variables (defaults in parentheses):
+  SWARM_ENGINE_SOCKET     Docker Engine socket (/run/engine/docker.sock)
+  SWARM_API_SOCKET        API socket in addition to /var/run/docker.sock
+  SWARM_STATE_DIRECTORY   persistent node state (/var/lib/swarm)
   SWARM_RUN_DIRECTORY     private sockets (/run/swarm)
-  SWARM_METRICS_ADDR      where Prometheus gets this node's numbers, such as 127.0.0.1:9324 (nowhere)
-  SWARM_SHUTDOWN_TIMEOUT  seconds that a shutdown of the machine waits for its tasks to move to other nodes (75)
+  SWARM_METRICS_ADDR      address of the Prometheus metrics endpoint, such as 127.0.0.1:9324 (disabled)
+  SWARM_SHUTDOWN_TIMEOUT  seconds that a machine shutdown waits for tasks to move to other nodes (75)
   SWARM_LOG_LEVEL         DEBUG, INFO, WARNING, ERROR or CRITICAL (INFO)
 """
 _LOG_FORMAT = "time=%(asctime)s level=%(levelname)s logger=%(name)s %(message)s"
@@ -42,7 +42,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the daemon, or the command that is given; returns the exit code. Exits with 2 for unknown arguments."""
     parser = argparse.ArgumentParser(
         prog="swarmd",
-        description="Gives the Docker Engine of this machine a swarm mode whose updates lose no requests.",
+        description="Adds a swarm mode with zero-downtime updates to this machine's Docker Engine.",
         epilog=_SETTINGS,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
@@ -59,7 +59,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         check_machine()
     except ClusterError as error:
         # Who waits at a socket that the service manager holds would wait for ever.
-        refuse_all_waiting(config.handed_sockets, f"swarmd does not start: {error}")
+        refuse_all_waiting(config.handed_sockets, f"swarmd failed to start: {error}")
         return _fail(str(error))
     try:
         lock = lock_state(config.state_directory)
@@ -80,7 +80,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         return uvloop.run(run(config))
     except (ClusterError, OSError, ValueError) as error:
-        logging.getLogger(__name__).debug("where it failed", exc_info=True)
+        logging.getLogger(__name__).debug("traceback of the failure", exc_info=True)
         return _fail(str(error))
     finally:
         os.close(lock)

@@ -99,7 +99,7 @@ async def run(config: Config) -> int:
             if not crashed and config.shutdown_timeout and await machine_shuts_down(config.notify_socket):
                 notify(config.notify_socket, extended(config.shutdown_timeout + CLOSE_MARGIN_S))
                 await node.move_tasks_away(config.shutdown_timeout)
-    logger.info("swarmd has ended")
+    logger.info("swarmd stopped")
     return 1 if crashed else 0
 
 
@@ -162,7 +162,7 @@ async def serving(config: Config, failing: FailingDuties | None = None) -> Async
         stack.push_async_callback(proxy.close, grace_s=REQUESTS_GRACE_S)
         for listener in listeners:
             await proxy.listen(listener)
-        logger.info("swarmd serves %s", ", ".join(listener.getsockname() for listener in listeners))
+        logger.info("swarmd is listening on %s", ", ".join(listener.getsockname() for listener in listeners))
         yield node
 
 
@@ -175,7 +175,7 @@ def _tell_waiting(
     if isinstance(error, Exception):
         # A listener that was in use is closed by now.
         for listener in filter(lambda each: each.fileno() >= 0, listeners):
-            refuse_waiting(listener, f"swarmd does not start: {error}")
+            refuse_waiting(listener, f"swarmd failed to start: {error}")
 
 
 class _EngineAnswers:
@@ -203,7 +203,7 @@ class _EngineAnswers:
         try:
             answer: dict[str, Any] = await self._client.call("GET", path.lstrip("/"))
         except OSError as error:
-            raise Unavailable(f"the node's engine does not answer: {error}") from error
+            raise Unavailable(f"the node's engine is not responding: {error}") from error
         if path == INFO_PATH:
             own = self._warnings() if answer.get("LiveRestoreEnabled", True) else [NO_LIVE_RESTORE, *self._warnings()]
             answer["Warnings"] = [*(answer.get("Warnings") or ()), *own]
@@ -237,7 +237,7 @@ def _refusals() -> Iterator[None]:
     except EngineError as error:
         if error.status:
             raise EngineRefusal(HTTPStatus(error.status), str(error)) from error
-        raise Unavailable(f"the node's engine does not answer: {error}") from error
+        raise Unavailable(f"the node's engine is not responding: {error}") from error
 
 
 def _api(node: SwarmNode, answers: _EngineAnswers, *, forwards: bool = True) -> web.Application:
@@ -254,4 +254,4 @@ async def _wait_engine(client: EngineClient) -> None:
                     return
                 await asyncio.sleep(ENGINE_POLL_INTERVAL_S)
     except TimeoutError:
-        logger.error("the node's engine has not answered for %g s: going on without it", ENGINE_DEADLINE_S)
+        logger.error("the node's engine has not responded for %g s: continuing without it", ENGINE_DEADLINE_S)

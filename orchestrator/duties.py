@@ -50,7 +50,7 @@ def start_duty(work: Callable[[], Coroutine[Any, Any, None]], name: str) -> asyn
 
 def report_failure(name: str, error: Exception) -> None:
     """Tell the event loop's exception handler that this part failed and is tried again."""
-    context = {"message": f"{name} failed and is tried again", "exception": error, FAILING: name}
+    context = {"message": f"{name} failed and will be retried", "exception": error, FAILING: name}
     asyncio.get_running_loop().call_exception_handler(context)
 
 
@@ -68,7 +68,7 @@ class FailingDuties:
         """One line for each failing duty, sorted by name."""
         self._forget_old()
         return [
-            f"WARNING: swarmd: {name} fails and is tried again: {str(error) or type(error).__name__}"
+            f"WARNING: swarmd: {name} is failing and will be retried: {str(error) or type(error).__name__}"
             for name, (_, error) in sorted(self._failures.items())
         ]
 

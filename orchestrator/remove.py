@@ -26,7 +26,7 @@ async def remove_from_kernel(config: Config) -> None:
     Raises `OSError` with what stays and why. `swarmd` must not run.
     """
     if _answers(config.run_directory / "api.sock"):
-        raise OSError("swarmd runs: stop it first, or let the node leave with `docker swarm leave`")
+        raise OSError("swarmd is running: stop it first, or let the node leave with `docker swarm leave`")
     # Once `swarmd` is gone, the engine often has its usual socket again.
     engine = next((path for path in (config.engine_socket, *config.api_sockets) if _answers(path)), None)
     client = EngineClient(str(engine or config.engine_socket))
@@ -36,7 +36,7 @@ async def remove_from_kernel(config: Config) -> None:
     except OSError as error:
         containers = f"docker rm --force $(docker ps --all --quiet --filter label={LABEL_TASK_ID})"
         way_out = f"Remove the tasks' containers first: {containers}" if engine else "Start the engine, and try again"
-        raise OSError(f"some networks are still there: {error}. {way_out}") from error
+        raise OSError(f"some networks could not be removed: {error}. {way_out}") from error
     finally:
         await client.close()
 

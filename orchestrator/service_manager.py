@@ -24,7 +24,7 @@ def notify(address: str, state: str) -> None:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as sender:
             sender.sendto(state.encode(), f"\0{address[1:]}" if address.startswith("@") else address)
     except OSError as error:
-        logger.warning("the service manager was not told %s: %s", state, error)
+        logger.warning("could not send %s to the service manager: %s", state, error)
 
 
 async def machine_shuts_down(address: str) -> bool:
@@ -41,7 +41,7 @@ async def machine_shuts_down(address: str) -> bool:
             "systemctl", "is-system-running", stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE
         )
     except OSError as error:
-        logger.warning("nobody says whether the machine shuts down: %s", error)
+        logger.warning("could not determine whether the machine is shutting down: %s", error)
         return False
     try:
         async with asyncio.timeout(ANSWER_DEADLINE_S):
@@ -49,6 +49,6 @@ async def machine_shuts_down(address: str) -> bool:
     except TimeoutError:
         asking.kill()
         await asking.wait()
-        logger.warning("systemd does not say whether the machine shuts down")
+        logger.warning("systemd did not report whether the machine is shutting down")
         return False
     return answer.strip() == b"stopping"

@@ -15,7 +15,7 @@ NEEDED = {"nft": "nftables"}
 def check_machine() -> None:
     """Raise `FailedPrecondition` if this process cannot do its work on this machine."""
     if os.geteuid() != 0:
-        raise FailedPrecondition("it needs to be started with root privileges")
+        raise FailedPrecondition("swarmd must be started with root privileges")
     for command, package in NEEDED.items():
         if shutil.which(command) is None:
             raise FailedPrecondition(f"the command {command} is missing: install the package {package}")

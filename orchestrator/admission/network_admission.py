@@ -118,18 +118,18 @@ def _subnet(
         raise InvalidArgument(f"invalid subnet {wish.subnet}: an overlay network needs at least a /{SMALLEST_SUBNET}")
     for use, kept in _NOT_FOR_NETWORKS:
         if subnet.overlaps(kept):
-            raise InvalidArgument(f"invalid subnet {wish.subnet}: {kept} is kept for {use}")
+            raise InvalidArgument(f"invalid subnet {wish.subnet}: {kept} is reserved for {use}")
     for node in state.nodes.values():
         if node.address and IPv4Address(node.address) in subnet:
             raise InvalidArgument(
-                f"invalid subnet {wish.subnet}: node {node.description.hostname} has the address {node.address}, "
-                "and could not be reached any more"
+                f"invalid subnet {wish.subnet}: node {node.description.hostname} has the address {node.address} and "
+                "would become unreachable"
             )
     others = [network for network in networks if overlaps(str(subnet), network.subnet)]
     if others and all(network.removing for network in others):
         raise Forbidden(
-            f"{POOL_OVERLAPS}: network {others[0].name} was removed, but still has "
-            "tasks that end: try again when they are over"
+            f"{POOL_OVERLAPS}: network {others[0].name} was removed, but its tasks are still stopping: try again when "
+            "they have stopped"
         )
     if others:
         raise Forbidden(POOL_OVERLAPS)

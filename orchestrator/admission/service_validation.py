@@ -64,8 +64,8 @@ def warnings_for(spec: ServiceSpec) -> list[str]:
     """What the spec asks for without effect: swarm mode accepts unknown placement preferences, and ignores them."""
     asked = spec.task.placement.spread if spec.task.placement else ()
     return [
-        f"placement preference 'spread={descriptor}' has no effect: "
-        f"give spread={NODE_LABEL}<label> or spread={ENGINE_LABEL}<label>"
+        f"placement preference 'spread={descriptor}' has no effect: use spread={NODE_LABEL}<label> or "
+        f"spread={ENGINE_LABEL}<label>"
         for descriptor in asked
         if descriptor not in _SPREAD_ANYWAY and not _names_label(descriptor)
     ]

@@ -116,7 +116,7 @@ class Agent:
         self._session.renew()
         while not (end := departure.end(clock.monotonic(), self._told if self._session.connected_to else None)):
             await asyncio.sleep(DEPARTURE_POLL_INTERVAL_S)
-        logger.info("the machine may shut down: %s", end)
+        logger.info("machine shutdown can proceed: %s", end)
 
     async def leave(self) -> None:
         """End the session, and every container and rule of the swarm on this node.
@@ -129,7 +129,7 @@ class Agent:
         try:
             await self._data_plane.remove()
         except OSError as error:
-            logger.error("not everything of the swarm's networks could be removed: %s", error)
+            logger.error("could not remove all swarm networks: %s", error)
 
     async def hello(self) -> Hello:
         """The node as it is now. With this a session begins."""
@@ -152,7 +152,7 @@ class Agent:
         try:
             return await self._data_plane.subnets()
         except OSError as error:
-            logger.warning("the node's own networks are unknown: %s", error)
+            logger.warning("could not read the node's local subnets: %s", error)
             return ()
 
     async def _describe(self) -> NodeDescription:
@@ -170,10 +170,10 @@ class Agent:
             try:
                 async for description in self._engine.descriptions():
                     if self._description not in (None, description):
-                        logger.info("the engine describes this node otherwise: opening another session")
+                        logger.info("node description changed: reconnecting to the manager")
                         self._session.renew()
             except OSError as error:
-                logger.debug("the engine does not describe the node: %s", error)
+                logger.debug("could not get the node description from the engine: %s", error)
             await asyncio.sleep(ENGINE_PAUSE_S)
 
     def progress(self) -> Heartbeat:
@@ -190,7 +190,7 @@ class Agent:
             await self._remember_term(self._fence.term)
             self._kept_term = self._fence.term
         if not admits:
-            logger.warning("refused a deposed leader's orders term=%s newest=%s", term, self._fence.term)
+            logger.warning("rejected assignments from a stale leader term=%s newest=%s", term, self._fence.term)
         return admits
 
     async def assigned(self, assignments: Assignments) -> None:

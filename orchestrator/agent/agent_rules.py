@@ -135,9 +135,9 @@ class Departure:
         if told is not None:
             self._patient_until = now + PATIENCE_S
             if told.may_shut_down is None:
-                return "the managers are of an earlier version, and leave its tasks where they are"
+                return "the managers run an older version that does not move its tasks"
             if told.may_shut_down:
-                return "its tasks have ended, and other nodes have taken over what they could"
+                return "its tasks have stopped and were rescheduled where possible"
         if now >= self._ends_at:
-            return f"its tasks have not all moved within {self._timeout:g} s (SWARM_SHUTDOWN_TIMEOUT)"
+            return f"not all of its tasks moved within {self._timeout:g} s (SWARM_SHUTDOWN_TIMEOUT)"
         return "no manager can be reached" if now >= self._patient_until else ""

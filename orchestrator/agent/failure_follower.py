@@ -39,9 +39,9 @@ class FailureFollower:
             try:
                 await self._data_plane.avoid(dead)
             except OSError as error:
-                logger.error("the balancers could not be changed: %s", error)
+                logger.error("could not update the load balancers: %s", error)
                 await asyncio.sleep(RETRY_INTERVAL_S)
                 continue
             if dead != avoided:
-                logger.info("balancing without nodes: %s", ", ".join(sorted(dead)) or "none left out")
+                logger.info("nodes excluded from load balancing: %s", ", ".join(sorted(dead)) or "none")
             avoided, is_known = dead, True

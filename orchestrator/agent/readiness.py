@@ -135,7 +135,7 @@ class ReadinessGate:
                         await self._accepts(process_id, port)
         except TimeoutError:
             ports = f"ports {', '.join(map(str, known))}" if known else "no port"
-            logger.info("not waited for any longer: earlier tasks listened on %s", ports, extra={"task_id": task.id})
+            logger.info("readiness wait timed out: earlier tasks listened on %s", ports, extra={"task_id": task.id})
 
     async def _accepts(self, process_id: int, port: int | None = None) -> None:
         while not await self._connections.accepts(process_id, port):

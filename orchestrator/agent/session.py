@@ -133,7 +133,7 @@ class Session:
         newly = hosts - self._avoided
         self._avoided = hosts
         if self._attempt is not None and _host(self._attempt.address) in newly:
-            logger.info("leaving the manager at %s: its node is held dead", self._attempt.address)
+            logger.info("disconnecting from the manager at %s: its node is considered dead", self._attempt.address)
             self._attempt.give_up()
 
     def renew(self) -> None:
@@ -184,9 +184,9 @@ class Session:
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
             logger.debug("no session with %s: %s", address, error)
         except LostDifference as error:
-            logger.warning("opening another session: %s", error)
+            logger.warning("reconnecting to the manager: %s", error)
         except ValueError as error:
-            logger.error("the manager at %s sent what this version does not understand: %s", address, error)
+            logger.error("the manager at %s sent a message that this version cannot decode: %s", address, error)
         finally:
             self._attempt = None
         return was_held
@@ -263,13 +263,13 @@ class Session:
             found = await self._parts.attached()
         except OSError as error:
             # No answer is better than a guess: the manager may remove a network by it.
-            logger.warning("the engine does not say which containers are on the networks: %s", error)
+            logger.warning("could not get the networks' containers from the engine: %s", error)
         else:
             self._send(Attached(request.number, tuple(sorted(found.items()))))
 
     def _open_log(self, request: LogRequest) -> None:
         if len(self._logs) >= LOG_STREAMS_MAX:
-            problem = f"task {request.task_id}: its node sends {LOG_STREAMS_MAX} logs already"
+            problem = f"task {request.task_id}: its node has reached the limit of {LOG_STREAMS_MAX} log streams"
             self._send(LogFrame(request.number, end=True, error=problem))
             return
         credit = self._credits[request.number] = asyncio.Semaphore(LOG_WINDOW_FRAMES)
@@ -297,7 +297,7 @@ class Session:
         try:
             self._outbox.put_nowait(message)
         except asyncio.QueueFull:
-            logger.error("the manager reads nothing and the outbox is full: opening another session")
+            logger.error("send queue is full because the manager is not reading: reconnecting")
             if self._attempt is not None:
                 self._attempt.give_up()
 

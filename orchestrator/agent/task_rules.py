@@ -211,7 +211,7 @@ class TaskLife:
         # All that takes long is broken off when the task is to stop: the one that follows it waits for that.
         carried = yield Todo(Work.AWAIT_NETWORKS, NETWORK_DEADLINE_S, self._is_to_stop)
         if carried.is_late:
-            self.fail(_S.REJECTED, f"the node does not carry the task's networks after {NETWORK_DEADLINE_S:g}s")
+            self.fail(_S.REJECTED, f"the task's networks are not ready on the node after {NETWORK_DEADLINE_S:g}s")
         if carried.is_late or carried.is_moot or (yield Todo(Work.GATHER, is_moot=self._is_to_stop)).is_moot:
             return
         created = (yield Todo(Work.CREATE)).status

@@ -72,12 +72,12 @@ class TaskRunner:
                 await self._fail(failure)
             except OSError as error:
                 # What the engine cannot say or do now it may in a moment; until then nothing is known of the task.
-                logger.warning("the engine does not answer task=%s error=%s", self._task.id, error)
+                logger.warning("the engine is not responding task=%s error=%s", self._task.id, error)
                 await asyncio.sleep(backoff.next())
                 continue
             except Exception as bug:
                 # One task's surprise must not end the node's other tasks.
-                logger.exception("unexpected failure of a task task=%s", self._task.id)
+                logger.exception("unexpected task failure task=%s", self._task.id)
                 await self._fail(TaskFailed(f"internal error: {bug}"))
             backoff.reset()
 
@@ -103,7 +103,7 @@ class TaskRunner:
         if done:
             return Result(done.result())
         if not moot:
-            logger.warning("waited in vain for %gs task=%s work=%s", todo.limit_s, self._task.id, todo.work)
+            logger.warning("timed out after %gs task=%s work=%s", todo.limit_s, self._task.id, todo.work)
         return Result(is_moot=moot is not None, is_late=moot is None)
 
     async def _until_moot(self, todo: Todo) -> None:
@@ -165,7 +165,7 @@ class TaskRunner:
             try:
                 await self._node.engine.stop(self._task)
             except OSError as error:
-                logger.error("a failed task may still run task=%s error=%s", self._task.id, error)
+                logger.error("a failed task may still be running task=%s error=%s", self._task.id, error)
         self._life.fail(state, str(failure))
 
 

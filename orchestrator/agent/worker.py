@@ -122,7 +122,7 @@ class Worker:
 
     def _erase_strangers(self, task_ids: Sequence[str]) -> None:
         for task_id in task_ids:
-            logger.info("erasing a task that is no longer assigned task=%s", task_id)
+            logger.info("removing a task that is no longer assigned task=%s", task_id)
             self._track_erasure(task_id, partial(self._erase_stranger, task_id))
 
     def _erase_left_files(self, tasks: Sequence[Task]) -> None:
@@ -147,15 +147,15 @@ class Worker:
             try:
                 await erase()
             except OSError as error:
-                logger.warning("a container could not be erased yet task=%s error=%s", task_id, error)
+                logger.warning("could not remove a container yet task=%s error=%s", task_id, error)
                 await asyncio.sleep(backoff.next())
             else:
                 return
         # Its label says that it is ours, so the daemon finds it at its next start and tries again.
-        logger.error("a container is left behind task=%s", task_id)
+        logger.error("gave up removing a container task=%s", task_id)
 
     def _track_erasure(self, task_id: str, erasure: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        future = start_duty(erasure, f"erasure of task {task_id}")
+        future = start_duty(erasure, f"removal of task {task_id}")
         self._erasing[task_id] = future
         future.add_done_callback(lambda _: self._forget_erasure(task_id))
 

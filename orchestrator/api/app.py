@@ -50,7 +50,7 @@ async def refusals(request: web.Request, handler: Handler) -> web.StreamResponse
         _logger.info("refused: %r", message[:_LOGGED_CHARACTERS], extra={"method": request.method, "status": status})
         return message_response(status, message)
     except web.RequestPayloadError:
-        return message_response(HTTPStatus.BAD_REQUEST, "invalid request body: it is not what its headers say")
+        return message_response(HTTPStatus.BAD_REQUEST, "invalid request body: it does not match the request headers")
     except web.HTTPRequestEntityTooLarge:
         return message_response(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "request body too large")
     except web.HTTPException as error:
@@ -59,7 +59,7 @@ async def refusals(request: web.Request, handler: Handler) -> web.StreamResponse
         return message_response(HTTPStatus(error.status), error.reason)
     except Exception:
         _logger.exception("request failed", extra={"method": request.method, "path": request.path})
-        return message_response(HTTPStatus.INTERNAL_SERVER_ERROR, "internal error: see the log of swarmd")
+        return message_response(HTTPStatus.INTERNAL_SERVER_ERROR, "internal error: see the swarmd log")
 
 
 @web.middleware

@@ -34,7 +34,7 @@ class Following(Struct):
     def one_more(self) -> Iterator[None]:
         """Count one more while the block runs. Raises `NotAvailable` when there are too many."""
         if self.count >= MAX_FOLLOWERS:
-            raise errors.NotAvailable(f"more than {MAX_FOLLOWERS} clients follow logs and events of this node")
+            raise errors.NotAvailable(f"more than {MAX_FOLLOWERS} clients are following logs and events on this node")
         self.count += 1
         try:
             yield

@@ -299,7 +299,7 @@ class _ClientSide(Side):
             async with asyncio.timeout(CONNECT_DEADLINE_S):
                 await asyncio.get_running_loop().create_unix_connection(lambda: backend, path)
         except (OSError, TimeoutError) as error:
-            logger.warning("backend of the Docker API is unreachable", extra={"socket": path, "error": str(error)})
+            logger.warning("Docker API backend is unreachable", extra={"socket": path, "error": str(error)})
             self._refuse(
                 HTTPStatus.SERVICE_UNAVAILABLE,
                 f"Cannot connect to the Docker daemon at unix://{path}. Is the docker daemon running?",
@@ -359,7 +359,7 @@ class _ClientSide(Side):
 
     def _head_is_late(self) -> None:
         if self._collected:
-            self._refuse(HTTPStatus.REQUEST_TIMEOUT, "request head did not arrive in time")
+            self._refuse(HTTPStatus.REQUEST_TIMEOUT, "timed out reading the request headers")
         elif self.transport is not None:
             self.transport.close()
 

@@ -56,7 +56,7 @@ def wrong_address(asked: str, share: str) -> str:
     """
     if not share or not is_ipv4(asked) or subnet_of(f"{asked}/32").subnet_of(subnet_of(share)):
         return ""
-    return f"address {asked} is not one of this node's on the network: choose from {share}"
+    return f"address {asked} is outside this node's range on the network: choose from {share}"
 
 
 def has_own_resolver(body: Mapping[str, Any]) -> bool:
@@ -89,7 +89,7 @@ def with_name_servers(body: Mapping[str, Any], networks: Sequence[AttachedNetwor
 def lost_settings(body: Mapping[str, Any], networks: Sequence[AttachedNetwork]) -> list[str]:
     """A warning for each setting in the request that has no effect on these cluster networks."""
     found = [
-        f"network-scoped aliases are not supported on network {text}: containers started by hand have no names there"
+        f"network-scoped aliases are not supported on network {text}: standalone containers have no DNS names there"
         for text, settings in _endpoints(body).items()
         if isinstance(settings, dict)
         and settings.get("Aliases")
@@ -100,12 +100,12 @@ def lost_settings(body: Mapping[str, Any], networks: Sequence[AttachedNetwork]) 
     joined = [network.name for network in networks]
     if servers := _list(_object(body, "HostConfig"), "Dns"):
         found.append(
-            f"DNS servers {', '.join(map(str, servers))} are asked only if the name server of network {joined[0]} "
-            "does not answer, which asks the node's"
+            f"DNS servers {', '.join(map(str, servers))} are queried only if the DNS server of network {joined[0]}, "
+            "which forwards to the node's resolvers, does not respond"
         )
     known = {text for network in networks for text in (network.name, network.network_id)}
     found += [
-        f"names of containers on network {text} are not resolved in a container that is on network {joined[0]}, too"
+        f"container names on network {text} do not resolve in a container that is also on network {joined[0]}"
         for text in networks_asked(body)
         if text not in known
     ]

@@ -57,7 +57,7 @@ def _remove_stale(path: str) -> None:
     if not os.path.lexists(path):
         return
     if os.path.exists(path) and not stat.S_ISSOCK(os.stat(path).st_mode):
-        raise OSError(f"{path} is no socket: remove it, or set another path")
+        raise OSError(f"{path} is not a socket: remove it, or set another path")
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as client:
             client.setblocking(False)
@@ -69,7 +69,9 @@ def _remove_stale(path: str) -> None:
         # If many clients wait there already, it is in use, too.
         raise OSError(f"{path} is in use: {error.strerror}") from error
     else:
-        raise OSError(f"{path} is in use: another daemon answers there. Stop it, or let it listen elsewhere")
+        raise OSError(
+            f"{path} is in use: another daemon is listening on it. Stop that daemon, or configure another socket for it"
+        )
 
 
 def take_sockets(paths: Sequence[Path], handed: int) -> list[socket.socket]:
@@ -88,7 +90,7 @@ def take_sockets(paths: Sequence[Path], handed: int) -> list[socket.socket]:
     except (InvalidArgument, OSError) as error:
         for listener in listeners:
             with listener, contextlib.suppress(OSError):
-                refuse_waiting(listener, f"swarmd does not start: {error}")
+                refuse_waiting(listener, f"swarmd failed to start: {error}")
         raise
     return listeners
 
@@ -97,8 +99,8 @@ def _check_passed(listener: socket.socket) -> None:
     is_stream = (listener.family, listener.type) == (socket.AF_UNIX, socket.SOCK_STREAM)
     if not is_stream or not listener.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
         raise InvalidArgument(
-            f"the service manager passes the socket {listener.getsockname()}: only listening Unix sockets can be used, "
-            "such as ListenStream=/run/docker.sock"
+            f"the service manager passed the socket {listener.getsockname()}: only listening Unix sockets can be "
+            "used, such as ListenStream=/run/docker.sock"
         )
 
 
@@ -164,7 +166,7 @@ def main(command: list[str]) -> int:
             raise InvalidArgument("a command is missing")
         hold(from_environment().api_sockets, command)
     except (InvalidArgument, OSError) as error:
-        sys.stderr.write(f"the sockets of the Docker API: {error}\n")
+        sys.stderr.write(f"cannot hold the Docker API sockets: {error}\n")
     return 1
 
 

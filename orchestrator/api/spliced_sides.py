@@ -132,7 +132,7 @@ class UpgradeBackend(HeadReader):
             if response_status(head) != HTTPStatus.SWITCHING_PROTOCOLS:
                 head = with_connection_close(head)
         except MalformedHead:
-            logger.warning("the backend's answer is not HTTP")
+            logger.warning("invalid HTTP response from the backend")
         return head, math.inf
 
 

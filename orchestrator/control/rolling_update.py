@@ -335,7 +335,7 @@ def _complete(situation: Situation, update: Update, progress: list[Progress]) ->
     is_rollback = update.status.state is UpdateState.ROLLBACK_STARTED
     message = "rollback completed" if is_rollback else "update completed"
     if given_up:
-        message += f"; {given_up} of {len(progress)} tasks were kept, for the new ones failed"
+        message += f"; {given_up} of {len(progress)} tasks were kept because their replacements failed"
     completed = UpdateStatus(
         state=UpdateState.ROLLBACK_COMPLETED if is_rollback else UpdateState.COMPLETED,
         started_at=update.status.started_at,

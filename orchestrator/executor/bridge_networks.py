@@ -69,7 +69,9 @@ class DockerBridgeNetworks(BridgeNetworks):
                 self._names[network.network_id] = existing["Name"]
                 return bool(has_name or not network.attachment_range)
         if existing is not None:
-            logger.warning("network differs: replacing it", extra={"network_id": network.network_id})
+            logger.warning(
+                "network configuration differs: recreating the network", extra={"network_id": network.network_id}
+            )
             await self._make_room(network)
         return await self._create(network, body)
 
@@ -99,7 +101,10 @@ class DockerBridgeNetworks(BridgeNetworks):
     async def _create(self, network: AttachedNetwork, body: dict[str, Any]) -> bool:
         name = body["Name"]
         if await self._is_taken(name):
-            logger.warning("network name is taken on this node: containers show its id", extra={"network": name})
+            logger.warning(
+                "network name is already in use on this node: containers show the network id instead",
+                extra={"network": name},
+            )
             body = body | {"Name": bridge_network_name(network.network_id)}
         try:
             await self._client.call("POST", "networks/create", body=body)

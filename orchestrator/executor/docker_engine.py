@@ -281,7 +281,7 @@ class DockerEngine(Engine):
                     for stream, data in demultiplexer.feed(chunk):
                         yield LogFrame(number=request.number, stream=stream, data=data.decode("latin-1"))
         except EngineError as error:
-            logger.warning("log of a task broke off", extra={"task_id": request.task_id, "error": str(error)})
+            logger.warning("task log stream was interrupted", extra={"task_id": request.task_id, "error": str(error)})
             problem = "" if error.is_not_found else f"task {request.task_id}: {error}"
         yield LogFrame(number=request.number, end=True, error=problem)
 
@@ -375,7 +375,7 @@ def _turned(sick: asyncio.Task[None], task: Task) -> bool:
     """Whether the watch ended because the container is unhealthy, and not because it ended or was lost."""
     error = sick.exception()
     if isinstance(error, EngineError):
-        logger.warning("health is no longer watched", extra={"task_id": task.id, "error": str(error)})
+        logger.warning("stopped monitoring container health", extra={"task_id": task.id, "error": str(error)})
     return error is None
 
 

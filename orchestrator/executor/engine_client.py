@@ -99,7 +99,9 @@ class EngineClient:
         """As `call`, for work that may take any time. Gives up only when the engine answers no other call either."""
         answered, _ = await first_ended(self.call(method, path, params, body, None), self._wait_silent())
         if answered is None:
-            raise EngineError(0, f"the engine answers nothing for {SILENCE_S:g} s, {method} {path} neither")
+            raise EngineError(
+                0, f"the engine has not responded to any request for {SILENCE_S:g} s, including {method} {path}"
+            )
         return answered.result()
 
     async def _wait_silent(self) -> None:
@@ -147,9 +149,11 @@ class EngineClient:
                 # After a complete body the connection is already back in the pool. A stream that still runs is cut off.
                 response.close()
         except TimeoutError as error:
-            raise EngineError(0, f"the engine did not answer {method} {path} within {deadline_s:g} s") from error
+            raise EngineError(0, f"the engine did not respond to {method} {path} within {deadline_s:g} s") from error
         except aiohttp.ClientError as error:
-            raise EngineError(0, f"the engine on {self._socket_path} broke off {method} {path}: {error}") from error
+            raise EngineError(
+                0, f"the connection to the engine on {self._socket_path} failed during {method} {path}: {error}"
+            ) from error
 
     async def _request(
         self, method: str, path: str, *, headers: Mapping[str, str] | None = None, **options: Any

@@ -170,5 +170,5 @@ def lift_restrictions(directory: Path) -> None:
             subprocess.run(command, check=True, capture_output=True, text=True, timeout=_MOUNT_DEADLINE_S)
         except (OSError, subprocess.SubprocessError) as error:
             reason = getattr(error, "stderr", None) or error
-            logger.warning("secrets and configs cannot be run as programs: %s", str(reason).strip())
+            logger.warning("secrets and configs will not be executable: %s", str(reason).strip())
             return

@@ -66,5 +66,5 @@ def _file(number: int, kind: str, base: str, reference: FileReference) -> TaskFi
 
 def _owner(what: str, text: str, reference: FileReference) -> int:
     if not re.fullmatch("[0-9]{0,10}", text) or int(text or "0") > MAX_ID:
-        raise InvalidArgument(f"{reference.object_name}: {what} {text!r} is not a number of a user or group")
+        raise InvalidArgument(f"{reference.object_name}: {what} {text!r} is not a numeric user or group id")
     return int(text or "0")

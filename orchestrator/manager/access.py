@@ -11,7 +11,7 @@ from orchestrator.model.errors import Forbidden, Unavailable
 from orchestrator.model.session import REDIRECT_HEADER
 from orchestrator.pki.authority import PeerIdentity, peer_identity
 
-NO_CERTIFICATE = "this takes a certificate of the swarm"
+NO_CERTIFICATE = "a swarm certificate is required"
 
 
 class Access:
@@ -51,7 +51,7 @@ class Access:
         if leads:
             return None
         headers = {REDIRECT_HEADER: self._store.state.management_address_at(leader)} if leader else {}
-        return web.Response(status=421, text="this manager does not lead", headers=headers)
+        return web.Response(status=421, text="this manager is not the leader", headers=headers)
 
 
 def node_id_of(request: web.Request) -> str:

@@ -14,7 +14,7 @@ MEMBERS_PATHS = ("/session", "/renew", "/leave")
 """What any node asks; all else is for managers."""
 LEADERS_PATHS = ("/join", *MEMBERS_PATHS, "/raft")
 """What the leader alone answers; the other managers name it."""
-MANAGERS_ONLY = "this takes a manager's certificate"
+MANAGERS_ONLY = "a manager certificate is required"
 
 
 def check_role(role: NodeRole, path: str) -> None:

@@ -43,7 +43,7 @@ class AttachmentBroker:
                     await asyncio.sleep(SEND_INTERVAL_S)
                 return await answer
         except TimeoutError:
-            raise Unavailable(f"node {node_id} does not say which containers are on its networks") from None
+            raise Unavailable(f"node {node_id} did not report which containers are on its networks") from None
         finally:
             del self._asked[number]
 

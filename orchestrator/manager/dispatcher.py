@@ -32,7 +32,7 @@ from orchestrator.state.codec import MessageEncoder, decode_message
 
 logger = logging.getLogger(__name__)
 
-NOTHING_CAN_BE_SENT = "no assignments can be sent node=%s"
+NOTHING_CAN_BE_SENT = "cannot send assignments node=%s"
 
 HELLO_DEADLINE_S = 5.0
 OPENING_MAX = 4
@@ -118,7 +118,7 @@ class Dispatcher:
             await self._listen(connection)
         except (Unavailable, ValueError) as error:
             # Without a majority, or after a message that makes no sense, the agent does better to try again.
-            logger.warning("session broken off node=%s error=%s", node_id, error)
+            logger.warning("session aborted node=%s error=%s", node_id, error)
             await connection.socket.close()
         finally:
             await end_duties(*duties)
@@ -142,7 +142,7 @@ class Dispatcher:
             if not self._opening[node_id]:
                 del self._opening[node_id]
         if not isinstance(hello, Hello) or not begins_session(node_id, hello):
-            logger.warning("refused a session that did not begin as node %s", node_id)
+            logger.warning("rejected a session that did not identify itself as node %s", node_id)
             await socket.close(message=b"the first message must be this node's hello")
             return None
         return hello
@@ -173,7 +173,7 @@ class Dispatcher:
                     await self._commit(self._dispatch.receive(connection.node_id, message))
         except Unavailable as error:
             # The agent does better to try again: its next hello has all statuses.
-            logger.warning("session broken off node=%s error=%s", connection.node_id, error)
+            logger.warning("session aborted node=%s error=%s", connection.node_id, error)
             await connection.socket.close()
 
     async def _commit(self, proposals: Proposals) -> None:
@@ -250,5 +250,5 @@ class Dispatcher:
                 return
             await connection.socket.send_bytes(self._encoding.encode(replace(message, term=term)))
         except (ConnectionError, RuntimeError) as error:
-            logger.info("session broken node=%s error=%s", connection.node_id, error)
+            logger.info("session lost node=%s error=%s", connection.node_id, error)
             await connection.socket.close()

@@ -160,7 +160,7 @@ class Forwarder:
                 method, self._leaders.url(leader, path), params=params, timeout=_ASKED, ssl=self._tls()
             ) as answer:
                 if not answer.ok:
-                    raise Unavailable(f"the leader answered {answer.status} to {method} {path}")
+                    raise Unavailable(f"the leader returned {answer.status} for {method} {path}")
                 return await answer.json()
         except (aiohttp.ClientConnectionError, TimeoutError) as error:
             raise NoLeader from error

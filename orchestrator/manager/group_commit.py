@@ -73,7 +73,7 @@ class GroupCommit:
             raise
         except ClusterError as refusal:
             if len(actions) == 1:
-                logger.info("a report was overtaken: %s", refusal)
+                logger.info("dropped an outdated report: %s", refusal)
                 return
             middle = len(actions) // 2
             await self._commit(actions[:middle])

@@ -81,7 +81,7 @@ class Joining:
         check_version(self._store.state, int(await _read(request) or FIRST_LEVEL))
         node = self._store.state.node(node_id)
         if node.spec.role is not NodeRole.MANAGER:
-            raise InvalidArgument(f"node {node_id} is not to be a manager")
+            raise InvalidArgument(f"node {node_id} has not been promoted to manager")
         async with self._one_at_a_time:
             await self._add_raft_member(node.address)
         if node.role is not NodeRole.MANAGER:

@@ -52,7 +52,7 @@ class LeaderLoop:
                     wake_at = await self._decide_once()
                 except Exception:
                     # A fault in a decider must not take the node down with it: another change may get past it.
-                    logger.exception("deciding failed")
+                    logger.exception("control loop failed")
                     await asyncio.sleep(self._pauses.next())
                     continue
                 await self._sleep_until(wake_at)
@@ -69,7 +69,7 @@ class LeaderLoop:
         if plan.problems != self._problems:
             self._problems = plan.problems
             for problem in plan.problems:
-                logger.warning("a decider was passed over: %s", problem)
+                logger.warning("skipped a decider: %s", problem)
         if not plan.actions:
             self._pauses.reset()
             return plan.wake_at
@@ -100,9 +100,9 @@ class LeaderLoop:
             # With the time of the decision: a later action of the plan may refer to a time that an earlier one writes.
             await self._store.propose(_portion(plan.actions), at=decided_at)
         except Unavailable as error:
-            logger.info("no longer leading: %s", error)
+            logger.info("lost leadership: %s", error)
         except ClusterError as refusal:
-            logger.info("a plan was overtaken: %s", refusal)
+            logger.info("dropped an outdated plan: %s", refusal)
         else:
             self._pauses.reset()
             return self._store.now()

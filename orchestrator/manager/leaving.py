@@ -36,7 +36,7 @@ class Leaving:
         if not node.has_left:
             await self._store.propose((BeginLeaving(node_id),))
             if not await wait_until(lambda: self._has_ended_tasks(node_id), self._store.subscribe, DRAIN_DEADLINE_S):
-                logger.warning("a node leaves with tasks on it node=%s", node_id)
+                logger.warning("node is leaving with tasks still on it node=%s", node_id)
         node = self._store.state.node(node_id)
         if node.role is NodeRole.MANAGER:
             await self._demote(node)
@@ -55,8 +55,8 @@ class Leaving:
                 continue
             if former.is_ready and not is_there:
                 raise InvalidArgument(
-                    f"the address {address} is that of node {former.description.hostname}, which is up: "
-                    "advertise an address of this machine, or remove that node first"
+                    f"the address {address} belongs to node {former.description.hostname}, which is up: advertise an "
+                    "address of this machine, or remove that node first"
                 )
             if former.role is NodeRole.MANAGER:
                 await self._demote(former)

@@ -85,7 +85,7 @@ class Listener:
         except (BlockingIOError, InterruptedError, ConnectionAbortedError):
             return
         except OSError as error:
-            logger.warning("a connection was not accepted: %s", error)
+            logger.warning("could not accept a connection: %s", error)
             loop = asyncio.get_running_loop()
             loop.remove_reader(self._socket)
             self._pause = loop.call_later(PAUSE_AFTER_FAILURE_S, self._resume)
@@ -123,7 +123,7 @@ class Listener:
         try:
             transport, _ = await handshake
         except (OSError, TimeoutError) as error:
-            logger.debug("no handshake with %s: %s", counted.address, error)
+            logger.debug("TLS handshake with %s failed: %s", counted.address, error)
             return
         if peer_identity(transport.get_extra_info("ssl_object")) is not None:
             counted.recognise()

@@ -65,7 +65,7 @@ class LogBroker:
                 except TimeoutError:
                     for number in sorted(unended):
                         log = self._logs[number]
-                        yield LogFrame(log.number, end=True, error=f"node {log.node_id} does not answer")
+                        yield LogFrame(log.number, end=True, error=f"node {log.node_id} is not responding")
                     return
                 log = self._logs[frame.number]
                 if frame.end:
@@ -85,7 +85,7 @@ class LogBroker:
         try:
             log.frames.put_nowait(frame)
         except asyncio.QueueFull:
-            logger.error("a log sends more than it may: a piece is lost node=%s", node_id)
+            logger.error("log stream exceeded its flow control limit: dropped a frame node=%s", node_id)
 
     def lose_node(self, node_id: str) -> None:
         """End every log of a node whose session has ended."""

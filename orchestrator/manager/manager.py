@@ -169,7 +169,7 @@ class Manager:
         self._duties = [
             start_duty(self._leader_loop.run, "leader loop"),
             start_duty(self._dispatcher.run, "dispatcher"),
-            start_duty(self._silent_nodes.run, "watch of silent nodes"),
+            start_duty(self._silent_nodes.run, "silent node monitor"),
             start_duty(self._roles.run, "role keeper"),
         ]
 

@@ -78,9 +78,9 @@ class RoleKeeper:
             try:
                 await self._remove_raft_member(address)
             except ClusterError as error:
-                logger.info("still a voter though no manager address=%s: %s", address, error)
+                logger.info("could not remove a voter that is no longer a manager address=%s: %s", address, error)
                 return False
-            logger.warning("a voter that was no manager is none any more address=%s", address)
+            logger.warning("removed a voter that is no longer a manager address=%s", address)
         return True
 
     def _ghosts(self) -> list[str]:

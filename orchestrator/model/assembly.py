@@ -61,7 +61,7 @@ class Assembly(Struct, eq=False):
         self._tasks.update((task.id, task) for task in difference.tasks)
         self._rest = difference.rest or self._rest
         if self._rest is None or self._checksum != difference.checksum:
-            raise LostDifference(f"the assignments of revision {difference.revision} are not whole")
+            raise LostDifference(f"the assignments of revision {difference.revision} are incomplete")
         return replace(
             self._rest,
             tasks=tuple(self._tasks.values()),

@@ -44,10 +44,10 @@ def http_ports(labels: Labels, ports: Sequence[PortConfig]) -> tuple[HttpPort, .
     retries_safe, reuses_safe = (_is_for_safe(name, given.pop(name, "")) for name in (RETRY_LABEL, REUSE_LABEL))
     for name, value in given.items():
         if value not in _WAYS:
-            raise InvalidArgument(f'invalid label {name}={value}: write "http" or "mesh"')
+            raise InvalidArgument(f'invalid label {name}={value}: use "http" or "mesh"')
         if name != LABEL and not name.removeprefix(f"{LABEL}.").isdecimal():
             known = f"{LABEL}, {HOLD_LABEL}, {RETRY_LABEL}, {REUSE_LABEL} or {LABEL}.<published port>"
-            raise InvalidArgument(f"invalid label {name}: write {known}")
+            raise InvalidArgument(f"invalid label {name}: use {known}")
     return tuple(
         HttpPort(port.published_port, hold, retries_safe, reuses_safe)
         for port in ports
@@ -58,7 +58,7 @@ def http_ports(labels: Labels, ports: Sequence[PortConfig]) -> tuple[HttpPort, .
 
 def _is_for_safe(name: str, value: str) -> bool:
     if value not in ("", _SAFE):
-        raise InvalidArgument(f'invalid label {name}={value}: write "{_SAFE}", or remove the label')
+        raise InvalidArgument(f'invalid label {name}={value}: use "{_SAFE}", or remove the label')
     return value == _SAFE
 
 

@@ -166,7 +166,7 @@ def _unescaped(found: re.Match[str]) -> str:
     if digits and int(digits, 16) not in _SURROGATES:
         return chr(int(digits, 16))
     if digits or found[3] not in _ESCAPED:
-        raise InvalidArgument(f"template: invalid syntax in a quoted text: {found[0]}")
+        raise InvalidArgument(f"template: invalid syntax in a quoted string: {found[0]}")
     return _ESCAPED[found[3]]
 
 

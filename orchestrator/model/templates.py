@@ -49,7 +49,7 @@ def _texts(name: str, arguments: tuple[Value, ...], count: int | None = None) ->
     texts = [argument for argument in arguments if isinstance(argument, str)]
     if len(texts) < len(arguments) or (not texts if count is None else len(texts) != count):
         raise InvalidArgument(
-            f"template: wrong arguments for {name}: it takes {count or 'one or more'}, all of them text"
+            f"template: wrong arguments for {name}: it takes {count or 'one or more'}, all of them strings"
         )
     return texts
 
@@ -87,7 +87,7 @@ def expand_container(task: Task, node: NodeDescription) -> ContainerSpec:
     with _expanding("hostname"):
         hostname = expand_template(container.hostname, task, node)
     if len(hostname.encode()) > MAX_HOSTNAME_BYTES:
-        raise InvalidArgument(f"hostname {hostname} is too long: Linux takes {MAX_HOSTNAME_BYTES} characters at most")
+        raise InvalidArgument(f"hostname {hostname} is too long: Linux allows at most {MAX_HOSTNAME_BYTES} characters")
     return replace(container, mounts=mounts, env=env, hostname=hostname)
 
 

@@ -52,14 +52,14 @@ def parse_duration(text: str) -> float:
     """
     parts = _DURATION.findall(text) if len(text) <= _LONGEST_DURATION else []
     if not parts or "".join(number + unit for number, unit in parts) != text:
-        raise InvalidArgument(f'invalid duration "{text}": write it as 500ms, 30s or 1m30s')
+        raise InvalidArgument(f'invalid duration "{text}": use a value such as 500ms, 30s or 1m30s')
     return sum(float(number) * _UNIT_SECONDS[unit] for number, unit in parts)
 
 
 def _is_on(labels: dict[str, str], name: str) -> bool:
     value = labels.get(name, "on")
     if value not in ("on", "off"):
-        raise InvalidArgument(f'invalid label {name}={value}: write "on" or "off"')
+        raise InvalidArgument(f'invalid label {name}={value}: use "on" or "off"')
     return value == "on"
 
 

@@ -177,7 +177,7 @@ class KernelDataPlane(DataPlane):
                     continue
                 found = await self._find_damage(self._applied, look)
                 if found and found != self._damage:
-                    logger.warning("others have changed the node's %s: everything is written again", found)
+                    logger.warning("another program changed the node's %s: reapplying the configuration", found)
                 self._damage = found or self._damage
                 if self._damage:
                     for table in self._tables:

@@ -172,7 +172,7 @@ def whole_list(protocol: int, request: bytes) -> list[bytes]:
 def _receive(link: socket.socket) -> bytes:
     data, _, flags, _ = link.recvmsg(_BUFFER_BYTES)
     if flags & socket.MSG_TRUNC:
-        raise OSError(errno.EMSGSIZE, "netlink: an answer of the kernel was cut off")
+        raise OSError(errno.EMSGSIZE, "netlink: the kernel's response was truncated")
     return data
 
 

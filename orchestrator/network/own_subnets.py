@@ -24,8 +24,8 @@ def own_subnets() -> dict[str, str]:
 def explain_overlaps(networks: Iterable[AttachedNetwork], subnets: dict[str, str]) -> list[str]:
     """One line for each network of the cluster that hides machines from this node."""
     return [
-        f"network {network.name} has the addresses {network.subnet}, but {interface} is on {subnet}: this node may not "
-        "reach machines there. Create the network again with another --subnet"
+        f"network {network.name} uses the subnet {network.subnet}, but {interface} is on {subnet}: this node may not "
+        "reach machines there. Recreate the network with another --subnet"
         for network in networks
         for subnet, interface in subnets.items()
         if overlaps(network.subnet, subnet)

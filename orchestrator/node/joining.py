@@ -72,7 +72,7 @@ async def leave(managers: Sequence[str], tls: ssl.SSLContext, deadline: float) -
                         addresses.append(address)
                         await asyncio.sleep(RETRY_INTERVAL_S * attempt)
             except (aiohttp.ClientError, OSError, TimeoutError) as error:
-                logger.info("%s did not answer: %s", address, error)
+                logger.info("%s did not respond: %s", address, error)
     return False
 
 
@@ -112,10 +112,10 @@ async def _ask(http: aiohttp.ClientSession, url: str, body: bytes, tls: ssl.SSLC
             text = await answer.text()
             if answer.status == 400:
                 raise JoinRefused(text)
-            logger.info("%s answered %s: %s", url, answer.status, text)
+            logger.info("%s returned %s: %s", url, answer.status, text)
             return answer.headers.get(REDIRECT_HEADER)
     except (aiohttp.ClientError, OSError, TimeoutError) as error:
-        logger.info("%s did not answer: %s", url, error)
+        logger.info("%s did not respond: %s", url, error)
         return None
 
 
@@ -139,7 +139,7 @@ async def download_root_ca(remotes: Sequence[str], token: str, deadline: float) 
                         failure = error
                 await asyncio.sleep(RETRY_INTERVAL_S)
     except TimeoutError:
-        text = f"could not get the root certificate from {', '.join(remotes)}: {failure or 'no answer'}"
+        text = f"could not get the root certificate from {', '.join(remotes)}: {failure or 'no response'}"
         raise Unavailable(text) from failure
 
 

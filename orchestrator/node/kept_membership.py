@@ -136,7 +136,7 @@ class KeptMembership:
         try:
             await asyncio.to_thread(self._write_present)
         except OSError as error:
-            logger.error("the %s cannot be kept: %s", what, error)
+            logger.error("could not save the %s: %s", what, error)
 
     def _write_present(self) -> None:
         """Write what is in memory when its turn comes, unless the node has left meanwhile."""

@@ -67,7 +67,7 @@ class OwnCertificate:
         async with self._changing:
             own, cluster = self._kept.identity, self._known_root()
             if own is not None and cluster is not None and not own.is_valid(clock.now()):
-                logger.warning("the certificate of this manager is not valid any more: it signs a new one itself")
+                logger.warning("this manager's certificate is no longer valid: signing a new one locally")
                 signed = authority.issue(cluster, own.node_id, own.role, clock.now())
                 await self._live_by(signed, lambda same: same)
                 return

@@ -83,7 +83,7 @@ class NodeParts:
             except DamagedData as error:
                 # The agent starts all the same: the node's tasks are not affected, and a demotion repairs the node.
                 self.damage = str(error)
-                logger.error("this manager does not take part: %s", error)
+                logger.error("this manager cannot participate in the cluster: %s", error)
         self.agent = self.make_agent(own.node_id, self._kept.pair[1])
         self.agent.start()
 
@@ -192,11 +192,11 @@ class NodeParts:
             await store.propose((LeapRevisions(recovery.unheard_of(index) - index), *others))
         except Unavailable as error:
             kind = DamagedData if store.damage else OSError
-            raise kind(f"this manager cannot lead alone: {store.damage or error}") from error
+            raise kind(f"this manager cannot become the only manager: {store.damage or error}") from error
         only = (membership.management_address,)
         await self._kept.renew(own, lambda before: replace(before, managers=only, raft_peers=()))
         recovery.has_leapt(self.raft_directory)
-        logger.warning("this manager goes on alone: if there were others, they are workers now")
+        logger.warning("this node is now the only manager: any other managers are now workers")
 
     async def stop_manager(self) -> None:
         """Stop the manager and the store, if they run."""
@@ -247,7 +247,7 @@ class NodeParts:
                 if await self._kept.lock_as(cluster.unlock_key):
                     logger.info("the keys of this manager are %s", "locked" if cluster.unlock_key else "not locked")
         except OSError as error:
-            logger.error("the keys of this manager could not be written again: %s", error)
+            logger.error("could not rewrite this manager's keys: %s", error)
 
 
 def _ends_with(store: "RaftStore") -> Callable[[], None]:
@@ -261,5 +261,5 @@ def _ends_with(store: "RaftStore") -> Callable[[], None]:
 
 
 def _end_daemon(part: str, error: BaseException) -> None:
-    context = {"message": f"{part}: swarmd must start anew", "exception": error, CRASHED: part}
+    context = {"message": f"{part}: swarmd must restart", "exception": error, CRASHED: part}
     asyncio.get_running_loop().call_exception_handler(context)

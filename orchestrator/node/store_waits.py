@@ -50,7 +50,7 @@ async def wait_settled(store: Store, node_id: str) -> None:
         return node is not None and node.is_ready and ingress is not None and ingress.id in dict(node.gateways)
 
     if not await wait_until(is_settled, store.subscribe, SETTLE_DEADLINE_S):
-        logger.warning("the cluster is founded, but its first node is not ready yet")
+        logger.warning("the cluster is initialized, but its first node is not ready yet")
 
 
 async def wait_known(store: Store, node_id: str) -> None:

@@ -94,7 +94,7 @@ class SwarmNode:
         if not store.has_foreign_log and not (is_complete and has_other_cluster):
             return ""
         folder = self._parts.raft_directory
-        return f"{folder} is not the log of this swarm: stop swarmd, and restore all of {folder.parent}"
+        return f"{folder} is not the Raft log of this swarm: stop swarmd, and restore all of {folder.parent}"
 
     @property
     def manager(self) -> "Manager | None":
@@ -122,7 +122,7 @@ class SwarmNode:
                 return await self._go_on_alone(given.advertise)
             self._refuse_members()
             if options.force_new_cluster:
-                raise FailedPrecondition("--force-new-cluster needs the state of a former manager: there is none here")
+                raise FailedPrecondition("--force-new-cluster needs the state of a former manager: this node has none")
             await addresses.ensure_listening(given.listen)
             port = addresses.management_port(given.listen, given.advertise)
             address = await addresses.choose_advertised(given.advertise)
@@ -174,7 +174,7 @@ class SwarmNode:
         except (OSError, DamagedData) as error:
             # Nothing has changed: the manager takes part as before.
             await self._parts.start_manager(membership)
-            raise Unavailable(f"this manager cannot go on alone: {error}") from error
+            raise Unavailable(f"this manager cannot force a new cluster: {error}") from error
         try:
             await self._parts.start_manager(membership)
         except DamagedData as error:
@@ -256,7 +256,7 @@ class SwarmNode:
         _, membership = self._kept.pair
         others = [manager for manager in managers if manager != membership.management_address]
         if others and not await joining.leave(others, self._parts.connecting(), LEAVE_DEADLINE_S):
-            logger.warning("no manager has confirmed that this node leaves: it leaves anyway")
+            logger.warning("no manager confirmed that this node is leaving: leaving anyway")
 
     async def _undo(self) -> None:
         """Stop all parts, and erase the membership."""
@@ -272,8 +272,8 @@ class SwarmNode:
         folder = self._parts.raft_directory
         if (folder / "members.json").exists():
             raise FailedPrecondition(
-                f"{folder} has the log of a swarm, but {folder.parent}/membership.json is missing: "
-                f"stop swarmd, and restore all of {folder.parent} or remove {folder}"
+                f"{folder} contains a swarm's Raft log, but {folder.parent}/membership.json is missing: stop swarmd, "
+                f"and restore all of {folder.parent} or remove {folder}"
             )
 
     # The daemon's life ---------------------------------------------------------------------------------------
@@ -287,7 +287,7 @@ class SwarmNode:
             if not self._kept.exists:
                 return
             if self._kept.is_locked:
-                logger.warning("the keys of this manager are locked: docker swarm unlock")
+                logger.warning("this manager's keys are locked: run docker swarm unlock")
                 return
             self._kept.load()
         try:
@@ -306,7 +306,7 @@ class SwarmNode:
                 await self._parts.start()
             except BaseException as error:
                 await self._parts.close()
-                self._parts.damage = f"this node cannot take part yet: {error}"
+                self._parts.damage = f"this node cannot participate in the cluster yet: {error}"
                 raise
 
     async def unlock(self, key: str) -> None:

@@ -38,9 +38,9 @@ def backup(directory: Path, file: Path) -> None:
     Raises `InvalidArgument` for a path where no file can be, `FailedPrecondition` and `OSError`.
     """
     if not file.parent.is_dir() or (file.exists() and not file.is_file()):
-        raise InvalidArgument(f"{file} cannot be written: name a file in a folder that exists")
+        raise InvalidArgument(f"{file} cannot be written: specify a file in an existing directory")
     if not (directory / LOG).is_dir():
-        raise FailedPrecondition("this node is no manager: only a manager has the whole swarm")
+        raise FailedPrecondition("this node is not a manager: only managers have the full swarm state")
     draft = draft_of(file)
     draft.unlink(missing_ok=True)
     try:
@@ -102,11 +102,11 @@ def _unpack(file: Path, target: Path) -> None:
             while unpacked.read(_CHUNK):
                 pass
         if not (target / MEMBERSHIP).is_file() or not (target / LOG / "journal").is_file():
-            raise InvalidArgument(f"{file} is no backup of a manager: make one with swarmd backup")
+            raise InvalidArgument(f"{file} is not a manager backup: create one with swarmd backup")
         _refuse_beside_others(target / LOG)
         recovery.stand_alone(target / LOG)
     except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, DamagedData) as error:
-        raise InvalidArgument(f"{file} is no backup of a manager, or damaged: {error}") from error
+        raise InvalidArgument(f"{file} is not a manager backup, or is damaged: {error}") from error
     for path in (target, *target.rglob("*")):
         sync_path(path)
 
@@ -121,8 +121,8 @@ def _refuse_beside_others(log: Path) -> None:
     if any(answers):
         address = others[answers.index(True)].rpartition(":")[0]
         raise FailedPrecondition(
-            f"the manager {address} still answers: join this machine as a new manager, or, if most managers are lost, "
-            f"use docker swarm init --force-new-cluster on {address}, which knows more than a backup"
+            f"the manager {address} is still reachable: join this machine as a new manager, or, if most managers are "
+            f"lost, use docker swarm init --force-new-cluster on {address}, whose state is newer than a backup"
         )
 
 

@@ -108,19 +108,19 @@ def _tried(what: str, attempt: Callable[[], object], remedy: str) -> Finding:
         attempt()
     except OSError as error:
         return Finding(MISSING, what, f"{remedy}: {error}")
-    return Finding(OK, what, "the kernel can do it")
+    return Finding(OK, what, "supported by the kernel")
 
 
 def engine_finding(engine: dict[str, Any]) -> Finding:
     """Whether `swarmd` can be put before the engine that says this of itself."""
     if not engine:
-        return Finding(MISSING, "engine", "no Docker Engine answers: systemctl start docker")
+        return Finding(MISSING, "engine", "Docker Engine is not responding: run systemctl start docker")
     if not units.are_installed():
         if (engine.get("Swarm") or {}).get("LocalNodeState", "inactive") != "inactive":
-            return Finding(MISSING, "engine", "Docker has this machine in a swarm of its own: docker swarm leave")
+            return Finding(MISSING, "engine", "this machine is in a Docker swarm: run docker swarm leave")
         with contextlib.suppress(OSError):
             if not takes_passed_socket():
-                text = "it must take its socket from systemd: start dockerd with --host fd://, and without other hosts"
+                text = "dockerd must get its socket from systemd: start it with --host fd:// and no other hosts"
                 return Finding(MISSING, "engine", text)
     return Finding(OK, "engine", f"Docker {engine.get('ServerVersion', '')}")
 
@@ -130,14 +130,16 @@ def _memory(config: Config) -> Iterator[Finding]:
     if file_system_of(place) in MEMORY_FILE_SYSTEMS:
         yield Finding(OK, "secrets", f"{place} is in memory")
     else:
-        yield Finding(MISSING, "secrets", f"{place} must be in memory, so that they reach no disk: mount a tmpfs there")
+        yield Finding(
+            MISSING, "secrets", f"{place} must be in memory to keep secrets off the disk: mount a tmpfs there"
+        )
 
 
 def _disk(config: Config) -> Iterator[Finding]:
     place = next(path for path in (config.state_directory, *config.state_directory.parents) if path.exists())
     free = shutil.disk_usage(place).free
     state = OK if free >= LEAST_FREE else MISSING
-    text = "" if state == OK else f": it needs {LEAST_FREE // _MIB} MiB"
+    text = "" if state == OK else f": {LEAST_FREE // _MIB} MiB are required"
     yield Finding(state, "disk", f"{free // _MIB} MiB are free for {config.state_directory}{text}")
 
 
@@ -146,7 +148,7 @@ def _clock() -> Iterator[Finding]:
         if run(["timedatectl", "show", "--property=NTPSynchronized", "--value"]).strip() == "yes":
             yield Finding(OK, "clock", "synchronized")
             return
-    yield Finding(NOTE, "clock", "nobody says that it is synchronized: install systemd-timesyncd or chrony")
+    yield Finding(NOTE, "clock", "not reported as synchronized: install systemd-timesyncd or chrony")
 
 
 def _ports() -> Iterator[Finding]:
@@ -157,7 +159,7 @@ def _ports() -> Iterator[Finding]:
             try:
                 attempt.bind(("0.0.0.0", port))
             except OSError as error:
-                reason = "another program has it (ss -lnp)" if error.errno == errno.EADDRINUSE else str(error)
+                reason = "another program is using it (ss -lnp)" if error.errno == errno.EADDRINUSE else str(error)
                 yield Finding(MISSING, "port", f"{port}/{protocol} must be free: {reason}")
             else:
                 yield Finding(OK, "port", f"{port}/{protocol} is free")
@@ -167,33 +169,38 @@ def _networks() -> Iterator[Finding]:
     for subnet, interface in own_subnets().items():
         if DEFAULT_POOL.subnet_of(IPv4Network(subnet)):
             text = (
-                f"{interface} is on {subnet}, which has all addresses of overlay networks: give others to docker swarm "
+                f"{interface} is on {subnet}, which covers the whole overlay address pool: pass another pool to "
+                "docker swarm "
             )
             yield Finding(MISSING, "networks", f"{text}init --default-addr-pool")
             return
-    yield Finding(OK, "networks", f"overlay networks find room in {DEFAULT_POOL}")
+    yield Finding(OK, "networks", f"overlay networks can use {DEFAULT_POOL}")
 
 
 def _manager(given: str) -> Iterator[Finding]:
     host, _, port = given.partition(":")
     port = port or str(MANAGEMENT_PORT)
     if not (host and port.isdecimal() and int(port) <= _LAST_PORT):
-        yield Finding(MISSING, "manager", f"{given} is no address: give one such as 192.168.7.1")
+        yield Finding(MISSING, "manager", f"{given} is not a valid address: use one such as 192.168.7.1")
         return
     management = int(port)
     try:
         apart = _clock_difference(host, management)
     except socket.gaierror as error:
-        yield Finding(MISSING, "manager", f"{host} is not known here: give the address of a manager: {error.strerror}")
+        yield Finding(MISSING, "manager", f"cannot resolve {host}: pass the address of a manager: {error.strerror}")
         return
     except (OSError, http.client.HTTPException) as error:
         text = f"{host} cannot be reached: it must be a manager, with {management}/tcp open"
         yield Finding(MISSING, "manager", f"{text}: {getattr(error, 'strerror', None) or error}")
         return
     if abs(apart) > CLOCKS_APART_S:
-        yield Finding(MISSING, "manager", f"the clock of {host} differs by {apart:.0f} s: set both by the same servers")
+        yield Finding(
+            MISSING,
+            "manager",
+            f"the clock of {host} differs by {apart:.0f} s: synchronize both with the same time servers",
+        )
     else:
-        yield Finding(OK, "manager", f"{host} can be reached, and has the same time")
+        yield Finding(OK, "manager", f"{host} is reachable, and the clocks agree")
     try:
         socket.create_connection((host, RAFT_PORT), CONNECT_TIMEOUT_S).close()
     except OSError as error:
@@ -211,4 +218,4 @@ def _clock_difference(host: str, port: int) -> float:
     try:
         return parsedate_to_datetime(sent).timestamp() - clock.now()
     except ValueError:
-        raise OSError("something else than a manager answers there") from None
+        raise OSError("the server at that address is not a manager") from None

@@ -11,7 +11,7 @@ def run(command: Sequence[str], stdin: str = "", deadline_s: float = DEADLINE_S)
     try:
         result = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False, timeout=deadline_s)
     except subprocess.TimeoutExpired:
-        raise OSError(f"{' '.join(command)} did not end within {deadline_s:g} s") from None
+        raise OSError(f"{' '.join(command)} timed out after {deadline_s:g} s") from None
     if result.returncode != 0:
         lines = (result.stderr or result.stdout).strip().splitlines()
         raise OSError(f"{' '.join(command)} failed: {lines[-1].strip() if lines else 'no message'}")

@@ -63,7 +63,8 @@ def uninstall(config: Config, *, force: bool = False) -> None:
     """Leave plain Docker behind. Raises `FailedPrecondition` for a member of a swarm, unless forced, and `OSError`."""
     if KeptMembership(config.state_directory).exists and not force:
         raise FailedPrecondition(
-            "this node is in a swarm: use docker swarm leave first, or --force to end its tasks and forget the swarm"
+            "this node is in a swarm: use docker swarm leave first, or --force to stop its tasks and delete its "
+            "swarm state"
         )
     if units.are_installed():
         _give_back(config, ends_tasks=force)
@@ -119,4 +120,4 @@ def _wait_live_restore(config: Config) -> None:
         if engine.info(config.api_sockets).get("LiveRestoreEnabled"):
             return
         time.sleep(_RELOAD_INTERVAL_S)
-    raise OSError(f"the engine does not take live-restore from {engine.SETTINGS}: see journalctl -u docker")
+    raise OSError(f"the engine did not load live-restore from {engine.SETTINGS}: see journalctl -u docker")

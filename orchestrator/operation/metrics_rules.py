@@ -65,7 +65,7 @@ def node_metrics(node_id: str, swarm_id: str, *, is_manager: bool, held: int) ->
         labels = f'node_id="{node_id}",swarm_id="{swarm_id}"'
         yield Metric("swarm_node_info", "Information related to the swarm", {labels: 1})
     yield Metric("swarm_node_manager", "Whether this node is a manager or not", {"": int(is_manager)})
-    yield Metric("swarm_ingress_held_requests", "Requests that wait at this node's HTTP ingress for a task", {"": held})
+    yield Metric("swarm_ingress_held_requests", "Requests waiting for a task at this node's HTTP ingress", {"": held})
 
 
 def manager_metrics(state: ClusterState, drains: Drains, *, is_leader: bool) -> Iterator[Metric]:
@@ -80,21 +80,25 @@ def manager_metrics(state: ClusterState, drains: Drains, *, is_leader: bool) -> 
     for kind in ("services", "networks", "secrets", "configs"):
         text = f"The number of {kind} in the cluster object store"
         yield Metric(f"swarm_manager_{kind}_total", text, {"": len(getattr(state, kind))})
-    limit = "Tasks that were stopped with open connections, because their drain reached its limit"
+    limit = "Tasks that were stopped with open connections because their drain timed out"
     yield Metric("swarm_manager_drain_timeouts_total", limit, {"": drains.timeouts}, COUNTER)
-    cut = "Connections that were open when a drain reached its limit"
+    cut = "Connections that were open when a drain timed out"
     yield Metric("swarm_manager_connections_cut_off_total", cut, {"": drains.connections}, COUNTER)
 
 
 def consensus_metrics(status: ConsensusStatus) -> Iterator[Metric]:
     """What a manager knows of the consensus."""
     yield Metric("swarm_raft_leader_known", "Whether this manager knows a leader", {"": int(bool(status.leader))})
-    yield Metric("swarm_raft_term", "The consensus' term: each election raises it", {"": status.term})
-    yield Metric("swarm_raft_committed_index", "The last entry that a majority has", {"": status.commit_index})
-    yield Metric("swarm_raft_applied_index", "The last entry in this manager's state", {"": status.applied_index})
+    yield Metric("swarm_raft_term", "The current Raft term; each election increments it", {"": status.term})
+    yield Metric("swarm_raft_committed_index", "Index of the last committed Raft entry", {"": status.commit_index})
+    yield Metric(
+        "swarm_raft_applied_index",
+        "Index of the last Raft entry that this manager has applied",
+        {"": status.applied_index},
+    )
     peers = Counter(peer.connected for peer in status.peers)
     by_state = {'state="connected"': peers[True], 'state="disconnected"': peers[False]}
-    yield Metric("swarm_raft_peers", "The other managers, as this one sees them", by_state)
+    yield Metric("swarm_raft_peers", "The number of other managers, by their state as seen from this manager", by_state)
 
 
 def held_requests(statistics: str, server: str) -> int:

@@ -21,14 +21,21 @@ def add_subcommands(parser: argparse.ArgumentParser) -> None:
         made.set_defaults(run=run)
         return made
 
-    checked = command("check", "say what this machine lacks to be a node", _check)
-    checked.add_argument("managers", metavar="MANAGER", nargs="*", help="address of a manager that it has to reach")
-    command("install", "put swarmd before this machine's engine; its containers go on", _install)
-    removed = command("uninstall", "leave plain Docker behind; its containers go on", _uninstall)
-    removed.add_argument("-f", "--force", action="store_true", help="also in a swarm: end its tasks, and forget it")
-    saved = command("backup", "write the whole swarm, keys included, into a file, on a manager", _backup)
+    checked = command("check", "check that this machine meets the requirements for a node", _check)
+    checked.add_argument(
+        "managers", metavar="MANAGER", nargs="*", help="address of a manager to test the connection to"
+    )
+    command("install", "install swarmd in front of this machine's engine; containers keep running", _install)
+    removed = command("uninstall", "remove swarmd and restore plain Docker; containers keep running", _uninstall)
+    removed.add_argument(
+        "-f",
+        "--force",
+        action="store_true",
+        help="uninstall even if the node is in a swarm: stop its tasks and delete its swarm state",
+    )
+    saved = command("backup", "save the swarm state, including its keys, to a file (managers only)", _backup)
     saved.add_argument("file", metavar="FILE", type=Path)
-    restored = command("restore", "make this machine the manager that a backup was made on", _restore)
+    restored = command("restore", "restore a manager on this machine from a backup", _restore)
     restored.add_argument("file", metavar="FILE", type=Path)
 
 
@@ -66,7 +73,7 @@ def _install(config: Config, _: argparse.Namespace) -> int:
     install(config)
     # After an upgrade there is nothing to go on with.
     is_member = KeptMembership(config.state_directory).exists
-    sys.stdout.write(f"swarmd runs{'' if is_member else '. Go on with docker swarm init, or docker swarm join'}\n")
+    sys.stdout.write(f"swarmd is running{'' if is_member else '. Next, run docker swarm init or docker swarm join'}\n")
     return 0
 
 
@@ -74,7 +81,7 @@ def _uninstall(config: Config, given: argparse.Namespace) -> int:
     from orchestrator.operation.install import uninstall
 
     uninstall(config, force=given.force)
-    sys.stdout.write("the engine is plain Docker again\n")
+    sys.stdout.write("swarmd is uninstalled: the engine is plain Docker again\n")
     return 0
 
 

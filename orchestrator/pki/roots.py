@@ -143,4 +143,4 @@ def _shake_hands(manager: authority.NodeIdentity, worker: authority.NodeIdentity
                     continue
         if all(done):
             return
-    raise ssl.SSLError("the handshake does not end")
+    raise ssl.SSLError("the handshake did not complete")

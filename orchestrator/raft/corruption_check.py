@@ -104,18 +104,20 @@ class CorruptionCheck:
     def lack(self, index: int, what: NotUnderstood) -> None:
         """This version does not understand the entry, or a snapshot."""
         self.needs_upgrade = True
-        self._stop(index, f"this node's version of swarmd is too old for its swarm, it lacks {what}: upgrade it")
+        self._stop(
+            index, f"this node's version of swarmd is too old for its swarm and does not support {what}: upgrade it"
+        )
 
     def fail(self, index: int, why: object) -> None:
         """The state is wrong after the entry, or the entry cannot be applied."""
         self.has_other_key = isinstance(why, OtherKey)
-        text = f"this manager's copy of the swarm's state is damaged ({why}): it waits for the leader's"
+        text = f"this manager's copy of the swarm's state is damaged ({why}): waiting for the leader's snapshot"
         self._stop(index, text)
 
     def restored(self) -> None:
         """The state was replaced by that of a snapshot."""
         if self.damage:
-            logger.warning("this manager has the leader's state, and takes part again")
+            logger.warning("this manager has recovered from the leader's snapshot")
         self.damage, self.needs_upgrade, self.has_other_key, self.wrong_since = "", False, False, 0
         self._digests.clear()
 

@@ -50,6 +50,6 @@ class DiskSpace:
             return
         for peer in with_room:
             if member.peer_status(peer, member.now).match_index == member.last_entry[1]:
-                logger.warning("raft: no space left on device, asking another manager to lead", extra={"peer": peer})
+                logger.warning("raft: no space left on device, transferring leadership", extra={"peer": peer})
                 member.hand_over_to(peer)
                 return

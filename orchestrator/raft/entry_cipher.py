@@ -33,7 +33,7 @@ class EntryCipher:
         try:
             return self._cipher.decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], None)
         except InvalidTag as error:
-            raise OtherKey("the log of this manager cannot be read with its key") from error
+            raise OtherKey("this manager's Raft log cannot be decrypted with its key") from error
 
 
 class NoCipher:

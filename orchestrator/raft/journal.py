@@ -280,10 +280,10 @@ class DurableJournal(Log):
         if data.startswith(_MAGIC_OF_ALL) and not data.startswith(_MAGIC):
             raise DamagedData(f"the journal {self._path} was written by a later version of swarmd: upgrade this node")
         if not data.startswith(_MAGIC):
-            raise DamagedData(f"the journal {self._path} is damaged: its head is not a journal's")
+            raise DamagedData(f"the journal {self._path} is damaged: its header is invalid")
         votes, marks = _read_slots(data, _VOTE_SLOTS), _read_slots(data, _MARK_SLOTS)
         if votes is None or marks is None:
-            raise DamagedData(f"the journal {self._path} is damaged: its head is torn")
+            raise DamagedData(f"the journal {self._path} is damaged: its header is torn")
         self._votes_written, self._term, _, vote = votes
         self._vote = vote[1:].decode() if vote else None
         self._marks_written, self._synced_end, self._commit_index, _ = marks
@@ -365,7 +365,7 @@ def _write_at(file: int, offset: int, data: bytes) -> None:
 def _write_slot(file: int, offset: int, number: int, first: int, second: int, text: bytes) -> None:
     body = _SLOT_HEAD.pack(number, first, second, len(text)) + text
     if _CHECKSUM.size + len(body) > _SLOT_SIZE:
-        raise ValueError("a slot of the journal's head is too small for this")
+        raise ValueError("the value is too large for a journal header slot")
     _write_at(file, offset, _CHECKSUM.pack(zlib.crc32(body)) + body)
 
 

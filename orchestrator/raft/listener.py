@@ -116,7 +116,7 @@ class BoundedServer:
                 return
             except OSError as error:
                 # The next accept may succeed: nothing that a stranger does may close the port for everyone.
-                logger.warning("a connection to the raft port was not accepted: %s", error)
+                logger.warning("could not accept a connection on the raft port: %s", error)
                 return
             self._take(raw, address)
 

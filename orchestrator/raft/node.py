@@ -37,7 +37,7 @@ PROPOSE_TIMEOUT = 20.0
 TOO_LARGE = "raft: raft message is too large and can't be sent"
 """swarmkit's text."""
 
-NO_ROOM = "raft: no space left on device: the managers can keep no further change"
+NO_ROOM = "raft: no space left on device: the managers cannot store more changes"
 
 _FATE_PATIENCE_S = 2.0
 """How long a proposal waits for its result after its leader was deposed."""

@@ -94,7 +94,7 @@ class SnapshotExchange(Serializer):  # type: ignore[misc]  # the library has no 
             return SERIALIZER_STATE.SERIALIZING, writing.up_to
         self._writing = None
         if writing.error is not None:
-            logger.error("no snapshot can be written: %s", writing.error)
+            logger.error("could not write a snapshot: %s", writing.error)
             self._retry_at = clock.monotonic() + RETRY_SECONDS
             return SERIALIZER_STATE.FAILED, writing.up_to
         # Pieces of the old snapshot do not fit the new beginning of the log.

@@ -66,7 +66,7 @@ class TlsSocket:
     def send(self, data: bytes) -> int:
         if not self._is_secure:
             if len(self._unsent) + len(data) > UNSENT_MAX:
-                raise OSError(errno.ENOBUFS, "too much to send before the handshake is over")
+                raise OSError(errno.ENOBUFS, "too much data queued before the end of the handshake")
             self._unsent += data
             with suppress(BlockingIOError):
                 self._shake_hands()
@@ -88,7 +88,7 @@ class TlsSocket:
         self._is_secure = True
         unsent, self._unsent = self._unsent, b""
         if self._write(unsent) < len(unsent):
-            raise OSError(errno.ENOBUFS, "no room in a fresh connection")
+            raise OSError(errno.ENOBUFS, "the send buffer of a new connection is full")
 
     def _read(self, size: int) -> bytes:
         pieces: list[bytes] = []
@@ -140,4 +140,4 @@ def secure(
 
 
 def _later() -> BlockingIOError:
-    return BlockingIOError(errno.EWOULDBLOCK, "the connection has nothing yet, or no room")
+    return BlockingIOError(errno.EWOULDBLOCK, "the operation would block")

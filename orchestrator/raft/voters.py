@@ -56,7 +56,7 @@ class Voters:
             if not self._store.peers:
                 raise FailedPrecondition(LAST_MANAGER)
             await self.transfer_leadership()
-            raise Unavailable("this manager led the swarm; its successor can remove it")
+            raise Unavailable("this manager was the leader; the new leader can remove it")
         if address not in self._store.peers:
             return
         self._keep_quorum(address)

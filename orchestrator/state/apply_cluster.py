@@ -65,7 +65,7 @@ def finish_root_rotation(change: Change, action: act.FinishRootRotation) -> None
     cluster = _cluster(change)
     rotation = cluster.rotation
     if rotation is None or rotation.ca_certificate != action.ca_certificate:
-        raise FailedPrecondition("that root certificate is not the next one")
+        raise FailedPrecondition("that root certificate is not the target of the current rotation")
     _change(
         change,
         cluster,

@@ -52,7 +52,7 @@ def _numbered_ports(state: ClusterState, task: Task) -> tuple[PortConfig, ...]:
 def assign_task(change: Change, action: act.AssignTask) -> None:
     task = change.state.task(action.task_id)
     if not task.is_wanted:
-        raise TransitionRefused(f"task {task.id} is no longer wanted")
+        raise TransitionRefused(f"task {task.id} is no longer desired")
     node = change.state.node(action.node_id)
     if node.state is NodeState.DOWN:
         raise TransitionRefused(f"node {node.id} is down")
@@ -134,7 +134,7 @@ def remove_task(change: Change, action: act.RemoveTask) -> None:
     if not task.status.state.is_terminal:
         raise TransitionRefused(f"task {task.id} is still {task.status.state.name.lower()}")
     if not task.is_gone:
-        raise TransitionRefused(f"task {task.id} may still be sent to: its endpoint is {task.endpoint}")
+        raise TransitionRefused(f"task {task.id} may still receive traffic: its endpoint is {task.endpoint}")
     change.state.delete(task)
     change.touch_network()
 

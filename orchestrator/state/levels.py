@@ -51,7 +51,7 @@ class NotUnderstood(ValueError):
 def check_level(level: int) -> None:
     """Raise `NotUnderstood` if this version does not know all changes of that level."""
     if level > LEVEL:
-        raise NotUnderstood(f"changes of level {level}, and this version knows those up to {LEVEL}")
+        raise NotUnderstood(f"changes of level {level} (it supports levels up to {LEVEL})")
 
 
 def refuse_newer(actions: Iterable[object], level: int, since: Mapping[str, int] = SINCE) -> None:
@@ -61,7 +61,7 @@ def refuse_newer(actions: Iterable[object], level: int, since: Mapping[str, int]
         return
     found = next((name for action in actions for name in _names_in(action) if name in newer), None)
     if found is not None:
-        raise FailedPrecondition(f"this is possible once all managers are upgraded: some do not know {found} yet")
+        raise FailedPrecondition(f"upgrade all managers first: some do not support {found} yet")
 
 
 def _names_in(value: Any) -> Iterator[str]:

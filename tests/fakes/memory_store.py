@@ -60,7 +60,7 @@ class MemoryStore:
     async def propose(self, actions: Sequence[Action], *, at: float | None = None) -> None:
         """Apply at once. Raises what `apply` raises, and `Unavailable` after `depose`."""
         if not self._leads:
-            raise Unavailable("this manager does not lead")
+            raise Unavailable("this manager is not the leader")
         batch = Batch(self._clock() if at is None else at, tuple(actions))
         apply(self._state, batch)
         self.batches.append(batch)

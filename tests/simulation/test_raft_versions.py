@@ -131,7 +131,7 @@ def test_a_manager_that_fails_to_apply_a_change_takes_the_leaders_state(
         patched.setattr(failing.options.clock, "pass_by", fail)
         assert group.run(2.0, lambda: not failing.may_lead)
         assert failing.corruption.damage == (
-            "this manager's copy of the swarm's state is damaged (out of luck): it waits for the leader's"
+            "this manager's copy of the swarm's state is damaged (out of luck): waiting for the leader's snapshot"
         )
         group.run(0.5)
         assert failing.state.index < index + 2, "it has applied nothing more"
@@ -179,7 +179,7 @@ def test_a_manager_that_lacks_something_stops_votes_and_never_leads(
     monkeypatch.setattr(lacking.options.clock, "pass_by", lack)
     assert group.run(2.0, lambda: not lacking.may_lead)
     assert lacking.corruption.damage == (
-        "this node's version of swarmd is too old for its swarm, it lacks the change Teleport: upgrade it"
+        "this node's version of swarmd is too old for its swarm and does not support the change Teleport: upgrade it"
     )
     stands_at = lacking.state.index
     leader = group.leaders[0]

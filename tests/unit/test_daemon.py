@@ -43,7 +43,7 @@ def test_it_serves_without_its_engine(tmp_path: Path, monkeypatch: pytest.Monkey
         async with serving(config):
             assert await ask(config, "/_ping") == (200, "OK")
             status, answer = await ask(config, "/info")
-            assert (status, answer["message"][:33]) == (503, "the node's engine does not answer")
+            assert (status, answer["message"][:35]) == (503, "the node's engine is not responding")
 
     asyncio.run(scenario())
 
@@ -67,7 +67,7 @@ def test_docker_info_names_what_fails(tmp_path: Path) -> None:
         assert answer["Warnings"] == [
             "WARNING: No swap limit support",
             daemon.NO_LIVE_RESTORE,
-            "WARNING: swarmd: network fails and is tried again: no table",
+            "WARNING: swarmd: network is failing and will be retried: no table",
         ]
 
     asyncio.run(scenario())
@@ -117,6 +117,6 @@ def test_who_waits_for_a_daemon_that_does_not_start_is_told_why(
         with client:
             head, _, body = client.recv(4096).partition(b"\r\n\r\n")
         assert head.startswith(b"HTTP/1.1 503 ")
-        assert json.loads(body) == {"message": "swarmd does not start: membership.json is no JSON"}
+        assert json.loads(body) == {"message": "swarmd failed to start: membership.json is no JSON"}
 
     asyncio.run(scenario())

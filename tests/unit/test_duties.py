@@ -123,8 +123,8 @@ def test_a_duty_is_named_until_it_is_well_for_a_while(monkeypatch: pytest.Monkey
     failing.note("network", OSError("no bridge"))
     failing.note("network", OSError("no table"))
     assert failing.warnings() == [
-        "WARNING: swarmd: network fails and is tried again: no table",
-        "WARNING: swarmd: session fails and is tried again: RuntimeError",
+        "WARNING: swarmd: network is failing and will be retried: no table",
+        "WARNING: swarmd: session is failing and will be retried: RuntimeError",
     ]
     now += duties.LONGEST_PAUSE_S + duties.HEALTHY_AFTER_S + 1
     assert failing.warnings() == []

@@ -174,7 +174,7 @@ def test_what_the_machine_lacks_is_named_once_and_to_who_waits(
         said = "the command nft is missing: install the package nftables"
         assert capsys.readouterr().err == f"swarmd: {said}\n"
         _, _, body = client.recv(4096).partition(b"\r\n\r\n")
-    assert json.loads(body) == {"message": f"swarmd does not start: {said}"}
+    assert json.loads(body) == {"message": f"swarmd failed to start: {said}"}
     assert not (tmp_path / "state").exists()
 
 

@@ -36,7 +36,9 @@ async def read_new(request: web.Request, kind: FileKind) -> tuple[wire.FileSpec,
     if kind is FileKind.SECRET and spec.driver is not None:
         if not spec.driver.name:
             raise InvalidArgument("secret driver must have a name")
-        raise NotSupported(f"secret driver '{spec.driver.name}' is not supported: only the swarm itself keeps secrets")
+        raise NotSupported(
+            f"secret driver '{spec.driver.name}' is not supported: only the built-in secret store is available"
+        )
     _refuse_templating(spec, kind)
     return spec, payload_from_wire(spec)
 

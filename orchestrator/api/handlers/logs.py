@@ -71,7 +71,7 @@ class _Log:
                     duty.result()
             await response.write_eof()
         except ConnectionResetError:
-            _logger.debug("the client of a log went away", extra={"path": self._request.path})
+            _logger.debug("log client disconnected", extra={"path": self._request.path})
         return response
 
     async def _copy(self, frames: AsyncIterator[LogFrame], response: web.StreamResponse) -> None:

@@ -110,7 +110,7 @@ async def _create(cluster: ClusterBackend, wish: Network) -> str:
     for attempt in range(1, CREATE_ATTEMPTS + 1):
         record = cluster.state.cluster
         if record is None:
-            raise FailedPrecondition("the cluster is not founded yet")
+            raise FailedPrecondition("the cluster is not initialized yet")
         try:
             network = admit_network(cluster.state, record, wish, cluster.new_id(), cluster.node_subnets)
         except Forbidden as error:
@@ -120,7 +120,7 @@ async def _create(cluster: ClusterBackend, wish: Network) -> str:
         except (Forbidden, FailedPrecondition) as error:
             # Another network was created first, and has taken what was free. If the user chose it, that is an error.
             _logger.info(
-                "network not created, trying again: %s",
+                "could not create network, retrying: %s",
                 error,
                 extra={"network": wish.name, "attempt": attempt},
             )
@@ -222,7 +222,7 @@ async def _prune_cluster(known: KnownNetworks, cluster: ClusterBackend, filters:
             await _check_unattached(cluster, network)
             await propose(cluster, [RemoveNetwork(network.id)])
         except ClusterError as error:
-            _logger.debug("network is kept: %s", error, extra={"network_id": network.id})
+            _logger.debug("network not pruned: %s", error, extra={"network_id": network.id})
         else:
             deleted.append(network.name)
     return deleted

@@ -55,7 +55,7 @@ async def init(request: web.Request) -> web.StreamResponse:
     validate_cluster_spec(spec)
     if spec.signing_certificate:
         raise NotSupported(
-            "a new swarm makes its own root certificate: replace it afterwards, with docker swarm ca --rotate"
+            "a new swarm generates its own root certificate: replace it afterwards with docker swarm ca --rotate"
         )
     _check_network_defaults(body)
     try:

@@ -70,7 +70,7 @@ class NamespaceConnections(Connections):
             await run("nsenter", f"--net={namespace}", "nft", "--file", "-", stdin=hold_script(ports))
         except OSError as error:
             # It then takes longer until no request is in hand.
-            logger.warning("later requests are not held back: %s", error)
+            logger.warning("could not block new requests on open connections: %s", error)
 
     async def kept(self, process_id: int) -> frozenset[tuple[str, str]]:
         return kept_by_clients(await self._sockets(process_id, self._read_exchanges))
@@ -100,7 +100,7 @@ class NamespaceConnections(Connections):
                 return []
             # Without this knowledge every open connection counts.
             if not self._is_blind:
-                logger.warning("idle connections cannot be told from others: %s", error.strerror or error)
+                logger.warning("cannot detect idle connections: %s", error.strerror or error)
             self._is_blind = True
             return self._read(process_id)
 

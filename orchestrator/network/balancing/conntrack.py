@@ -216,7 +216,7 @@ class FlowTable:
     async def _forget(self, flows: Iterable[Flow]) -> None:
         doomed = list(flows)
         if doomed:
-            logger.debug("forgetting flows", extra={"count": len(doomed)})
+            logger.debug("deleting conntrack entries", extra={"count": len(doomed)})
             await asyncio.to_thread(self._tracking.forget, doomed)
 
 

@@ -68,7 +68,7 @@ class PortClaims:
             async with asyncio.timeout(ENGINE_DEADLINE_S):
                 return await self._task_ports()
         except OSError as error:
-            logger.warning("the ports of the node's tasks are unknown: %s", error or "the engine does not answer")
+            logger.warning("the ports of the node's tasks are unknown: %s", error or "the engine is not responding")
             return frozenset()
 
     @property
@@ -80,14 +80,15 @@ class PortClaims:
 def _explain(port: Port, service: str) -> str:
     protocol, number = port
     return (
-        f"port {number}/{protocol} of service {service} is not served at this node: another program or container has it"
+        f"port {number}/{protocol} of service {service} is not served on this node: another program or container is "
+        "using it"
     )
 
 
 def _explain_unseen(protocol: str, error: KernelLacks) -> str:
     return (
-        f"{error.strerror}, so services get their published {protocol} ports even where another program has them: "
-        "boot a kernel with it, or keep such ports free"
+        f"{error.strerror}, so services take their published {protocol} ports even if another program is using them: "
+        "boot a kernel with this option, or keep those ports free"
     )
 
 

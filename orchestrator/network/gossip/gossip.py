@@ -178,7 +178,7 @@ class _Socket(asyncio.DatagramProtocol):
             is_verdict = Standing.DEAD in (change.standing, change.before)
             logger.log(
                 logging.INFO if is_verdict else logging.DEBUG,
-                "gossip: node=%s is held %s",
+                "gossip: node=%s is considered %s",
                 change.member,
                 change.standing.name.lower(),
             )

@@ -60,7 +60,7 @@ class HaproxyProcess:
             await run("haproxy", "-D", "-f", str(self._settings_file), "-p", str(self._process_file))
         except CommandFailed as error:
             alerts = [line for line in error.output.splitlines() if "[ALERT]" in line]
-            raise OSError(errno.EIO, f"haproxy does not start: {' '.join(alerts[:1])}") from error
+            raise OSError(errno.EIO, f"haproxy failed to start: {' '.join(alerts[:1])}") from error
 
     async def ask(self, commands: str) -> str:
         """The answers to the commands, which are separated by "; ". Raises `OSError`, a `TimeoutError` among them."""
@@ -161,7 +161,7 @@ class HttpIngress:
                         await self._haproxy.ask(f"show map {settings_rules.PORTS_MAP}")
                         continue
                 except OSError as error:
-                    logger.error("haproxy does not answer: %s", error)
+                    logger.error("haproxy is not responding: %s", error)
                 await self._reach_or_replace(self._configuration)
 
     async def _reach_or_replace(self, configuration: NetworkConfiguration) -> frozenset[int]:
@@ -190,4 +190,4 @@ class HttpIngress:
             if servers_rules.is_reached(wanted, observed):
                 self._busy = servers_rules.busy_tasks(wanted, observed)
                 return frozenset(wanted.backends)
-        raise OSError(f"haproxy does not do as told: {' '.join(''.join(answers).split())[:200]}")
+        raise OSError(f"haproxy rejected a command: {' '.join(''.join(answers).split())[:200]}")

@@ -67,7 +67,7 @@ def parse(answer: str) -> Observed:
     """What haproxy answered to `OBSERVE`. Raises `ValueError` for anything else."""
     listed, found, table = answer.partition("# be_id")
     if not found:
-        raise ValueError(f"haproxy's answer has no list of servers: {answer[:200]}")
+        raise ValueError(f"haproxy's response has no server list: {answer[:200]}")
     entries = [line.split() for line in listed.splitlines() if line.startswith("0x")]
     header, *rows = ("be_id" + table).splitlines()
     columns = header.split()

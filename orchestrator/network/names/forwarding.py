@@ -80,7 +80,7 @@ class Forwarder:
         own = self._under_way.held_by(asker)
         if own and asker not in self._refused:
             self._refused.add(asker)
-            logger.warning("too many pending queries for outside names", extra={"asker": asker, "own": own})
+            logger.warning("too many pending DNS queries for external names", extra={"asker": asker, "own": own})
 
     async def _first_useful(self, question: Question, resolvers: Sequence[str], *, stream: bool) -> bytes | None:
         failure: bytes | None = None
@@ -91,7 +91,7 @@ class Forwarder:
                     reply = await exchange(question, resolver)
             # ValueError: the node's resolver file contains something that is no address.
             except (TimeoutError, OSError, ValueError, asyncio.IncompleteReadError) as error:
-                logger.info("resolver %s gave no answer: %r", resolver, error)
+                logger.info("resolver %s did not respond: %r", resolver, error)
                 continue
             if not is_failure(reply):
                 return reply
@@ -136,5 +136,5 @@ async def _exchange_stream(question: Question, resolver: str) -> bytes:
     finally:
         writer.close()
     if not is_answer_to(question, reply):
-        raise OSError(f"resolver {resolver} answered another question")
+        raise OSError(f"resolver {resolver} responded to a different query")
     return reply

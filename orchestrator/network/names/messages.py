@@ -69,7 +69,7 @@ def read_question(data: bytes) -> Question:
         raise Malformed("shorter than a header")
     if unpack_from("!H", data, 2)[0] & _IS_RESPONSE:
         # If answers were answered, two servers could go on for ever.
-        raise Malformed("not a question")
+        raise Malformed("not a query")
     try:
         message = dns.message.from_wire(data, ignore_trailing=True)
     except (dns.exception.DNSException, ValueError) as error:

@@ -127,7 +127,7 @@ class NameServer:
                 datagrams.close()
                 raise
         except OSError as error:
-            logger.error("the name server cannot listen at %s: %s", gateway, error, extra={"network_id": network_id})
+            logger.error("the DNS server cannot listen on %s: %s", gateway, error, extra={"network_id": network_id})
             return
         self._listeners[network_id] = _Listener(gateway, datagrams, server)
 
@@ -138,7 +138,7 @@ class NameServer:
         try:
             question = messages.read_question(data)
         except messages.Malformed as malformed:
-            logger.debug("malformed question from %s: %s", source[0], malformed)
+            logger.debug("malformed DNS query from %s: %s", source[0], malformed)
             if malformed.reply is not None:
                 send(malformed.reply)
             return
@@ -205,7 +205,7 @@ class _Datagrams(asyncio.DatagramProtocol):
 
     def error_received(self, exc: Exception) -> None:
         # The asker has gone: the kernel reports that at our next datagram.
-        logger.debug("a reply did not arrive: %s", exc)
+        logger.debug("could not deliver a DNS response: %s", exc)
 
     def _send(self, reply: bytes, addr: tuple[str, int]) -> None:
         if self._transport is not None and not self._transport.is_closing():
@@ -235,7 +235,7 @@ class _Connections:
             logger.debug("a client's connection ended: %r", error)
         except asyncio.CancelledError:
             # The server closes. Python 3.11 would report that as an error of this task.
-            logger.debug("a client's connection is cut")
+            logger.debug("closing a DNS client's connection")
         finally:
             self.tasks.discard(task)
             self._slots.give_back(client)

@@ -183,7 +183,7 @@ class Overlay:
             is_settled = await self._ask(lambda: self._bridge_networks.ensure(network, name))
         except OSError as refusal:
             if self._refusals.get(network.network_id) != str(refusal):
-                logger.error("network is not carried: %s", refusal, extra={"network_id": network.network_id})
+                logger.error("could not set up network: %s", refusal, extra={"network_id": network.network_id})
             self._refusals[network.network_id] = str(refusal)
             self._ensured.pop(network.network_id, None)
             self._held = None
@@ -218,7 +218,7 @@ class Overlay:
                 async with asyncio.timeout(ENGINE_DEADLINE_S):
                     return await question()
         self._is_engine_silent = True
-        raise TimeoutError(f"the node's engine has not answered within {ENGINE_DEADLINE_S:g} s")
+        raise TimeoutError(f"the node's engine did not respond within {ENGINE_DEADLINE_S:g} s")
 
 
 def _desired(configuration: NetworkConfiguration, present: Devices) -> list[Tunnel]:

@@ -21,12 +21,12 @@ def admitted(**wish: object) -> Network:
 @pytest.mark.parametrize(
     ("subnet", "message"),
     [
-        ("10.9.0.0/24", "node host-n1 has the address 10.9.0.1, and could not be reached any more"),
-        ("127.0.0.0/24", "127.0.0.0/8 is kept for loopback"),
-        ("0.0.0.0/8", "0.0.0.0/8 is kept for this host"),
-        ("224.0.0.0/24", "224.0.0.0/4 is kept for multicast"),
-        ("255.255.255.0/24", "240.0.0.0/4 is kept for broadcast and future use"),
-        ("0.0.0.0/0", "0.0.0.0/8 is kept for this host"),
+        ("10.9.0.0/24", "node host-n1 has the address 10.9.0.1 and would become unreachable"),
+        ("127.0.0.0/24", "127.0.0.0/8 is reserved for loopback"),
+        ("0.0.0.0/8", "0.0.0.0/8 is reserved for this host"),
+        ("224.0.0.0/24", "224.0.0.0/4 is reserved for multicast"),
+        ("255.255.255.0/24", "240.0.0.0/4 is reserved for broadcast and future use"),
+        ("0.0.0.0/0", "0.0.0.0/8 is reserved for this host"),
         ("10.7.0.0/30", "an overlay network needs at least a /29"),
     ],
 )

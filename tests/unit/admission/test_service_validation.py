@@ -170,7 +170,7 @@ def test_specs_that_are_fine(spec: ServiceSpec) -> None:
         (replace(SPEC, labels=(("swarm.drain-timeout", "soon"),)), 'invalid duration "soon"'),
         (
             replace(SPEC, labels=(("swarm.ingress", "tcp"),)),
-            'invalid label swarm.ingress=tcp: write "http" or "mesh"',
+            'invalid label swarm.ingress=tcp: use "http" or "mesh"',
         ),
         (
             with_container(hostname="{{.Nope}}"),
@@ -178,7 +178,7 @@ def test_specs_that_are_fine(spec: ServiceSpec) -> None:
         ),
         (
             with_container(hostname="h" * 65),
-            f"hostname {'h' * 65} is too long: Linux takes 64 characters at most",
+            f"hostname {'h' * 65} is too long: Linux allows at most 64 characters",
         ),
         (with_container(hostname="{{.Task.ID}}-{{.Service.ID}}-{{.Node.ID}}"), "hostname xxxxxx"),
         (
@@ -211,7 +211,7 @@ def test_a_preference_that_spreads_over_nothing_is_taken_with_a_warning(descript
     validate_service(spec)
     assert warnings_for(spec) == [
         f"placement preference 'spread={descriptor}' has no effect: "
-        "give spread=node.labels.<label> or spread=engine.labels.<label>"
+        "use spread=node.labels.<label> or spread=engine.labels.<label>"
     ]
 
 

@@ -14,7 +14,7 @@ def told(may_shut_down: bool | None) -> Assignments:
 
 
 @pytest.mark.parametrize(
-    ("answer", "reason"), [(True, "other nodes have taken over"), (None, "the managers are of an earlier version")]
+    ("answer", "reason"), [(True, "were rescheduled where possible"), (None, "the managers run an older version")]
 )
 def test_an_answer_ends_it_at_once(answer: bool | None, reason: str) -> None:
     departure = Departure(NOW, TIMEOUT)

@@ -191,7 +191,7 @@ def test_a_bug_is_one_line_for_the_user() -> None:
 
     async def scenario(api: Api) -> None:
         status, answer = await api.call("POST", "/services/create", IMAGE_SPEC)
-        assert (status, answer) == (500, {"message": "internal error: see the log of swarmd"})
+        assert (status, answer) == (500, {"message": "internal error: see the swarmd log"})
 
     run(scenario, lifecycle=manager(backend))
 

@@ -12,7 +12,7 @@ def test_followers_are_bounded_and_make_room_when_they_go(monkeypatch: pytest.Mo
     async def scenario(api: Api) -> None:
         await api.create()
         streams = [await api.stream("/events"), await api.stream("/events")]
-        message = "more than 2 clients follow logs and events of this node"
+        message = "more than 2 clients are following logs and events on this node"
         for path in ("/events", "/services/web/logs?stdout=1"):
             assert await api.call("GET", path) == (503, {"message": message})
         for stream in streams:

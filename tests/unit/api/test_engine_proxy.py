@@ -217,7 +217,7 @@ def test_an_endless_head_is_refused(run: Run) -> None:
 def test_a_late_head_is_refused(run: Run) -> None:
     async def scenario() -> None:
         async with front(answer_ok, head_deadline_s=0.02) as it:
-            assert error_of(await it.ask(b"GET / HT")) == (408, "request head did not arrive in time")
+            assert error_of(await it.ask(b"GET / HT")) == (408, "timed out reading the request headers")
             assert await it.ask(b"") == b""
 
     run(scenario())
@@ -252,7 +252,7 @@ def test_a_stale_socket_is_replaced_and_a_file_is_not(run: Run) -> None:
             await it.proxy.listen(make_socket(str(stale)))
             assert stale.stat().st_mode & 0o777 == 0o660
             (it.directory / "file").touch()
-            with pytest.raises(OSError, match="is no socket"):
+            with pytest.raises(OSError, match="is not a socket"):
                 await it.proxy.listen(make_socket(str(it.directory / "file")))
 
     run(scenario())

@@ -110,8 +110,8 @@ def test_nothing_else_of_the_request_changes() -> None:
     ("endpoint", "host", "warning"),
     [
         ({"Aliases": ["db"]}, {}, "network-scoped aliases are not supported on network att"),
-        ({}, {"Dns": ["192.0.2.7"]}, "DNS servers 192.0.2.7 are asked only if the name server of network att"),
-        ({}, {"NetworkMode": "mine"}, "names of containers on network mine are not resolved"),
+        ({}, {"Dns": ["192.0.2.7"]}, "DNS servers 192.0.2.7 are queried only if the DNS server of network att"),
+        ({}, {"NetworkMode": "mine"}, "container names on network mine do not resolve"),
     ],
 )
 def test_what_a_container_does_not_get_is_said(endpoint: dict[str, Any], host: dict[str, Any], warning: str) -> None:

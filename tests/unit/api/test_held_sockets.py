@@ -65,7 +65,7 @@ def test_a_command_holds_the_sockets_and_hands_them_over(tmp_path: Path) -> None
 def test_a_socket_that_answers_is_left_alone(tmp_path: Path) -> None:
     path = tmp_path / "docker.sock"
     with make_socket(str(path)) as theirs:
-        with pytest.raises(OSError, match=r"docker\.sock is in use: another daemon answers there"):
+        with pytest.raises(OSError, match=r"docker\.sock is in use: another daemon is listening on it"):
             take_sockets([tmp_path / "free", path], 0)
         with connected(path), theirs.accept()[0] as answered:
             assert answered.getsockname() == str(path)
@@ -78,7 +78,7 @@ def test_a_socket_that_answers_is_left_alone(tmp_path: Path) -> None:
 def test_a_file_of_somebody_s_own_is_no_stale_socket(tmp_path: Path) -> None:
     path = tmp_path / "docker.sock"
     path.write_text("notes")
-    with pytest.raises(OSError, match=r"docker\.sock is no socket"):
+    with pytest.raises(OSError, match=r"docker\.sock is not a socket"):
         make_socket(str(path))
     assert path.read_text() == "notes"
 
@@ -107,7 +107,7 @@ def test_passed_sockets_are_known_whichever_way_their_path_is_written(
 def test_a_passed_socket_that_cannot_be_used_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.create_server(("127.0.0.1", 0)) as passed:
         monkeypatch.setattr(held_sockets, "_handed_sockets", lambda _: [passed])
-        with pytest.raises(InvalidArgument, match=r"passes the socket \('127\.0\.0\.1', .*only listening Unix sockets"):
+        with pytest.raises(InvalidArgument, match=r"passed the socket \('127\.0\.0\.1', .*only listening Unix sockets"):
             take_sockets([tmp_path / "docker.sock"], 1)
     assert list(tmp_path.iterdir()) == []
 
@@ -141,10 +141,10 @@ def test_who_comes_between_two_daemons_is_answered_by_the_second(tmp_path: Path)
 def test_who_waits_in_vain_is_told_why(tmp_path: Path) -> None:
     with make_socket(str(tmp_path / "api")) as holder, connected(tmp_path / "api") as client:
         client.sendall(REQUEST)
-        assert refuse_waiting(holder, "swarmd does not start") == 1
+        assert refuse_waiting(holder, "swarmd failed to start") == 1
         head, _, body = client.recv(4096).partition(b"\r\n\r\n")
         assert head.startswith(b"HTTP/1.1 503 ")
-        assert json.loads(body) == {"message": "swarmd does not start"}
+        assert json.loads(body) == {"message": "swarmd failed to start"}
         assert refuse_waiting(holder, "nobody is left") == 0
 
 

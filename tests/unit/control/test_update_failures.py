@@ -195,7 +195,7 @@ def test_an_update_that_goes_on_ends_when_the_restart_policy_grants_no_other_att
     status = rollout.service.update_status
     assert status is not None
     assert status.state is UpdateState.COMPLETED
-    assert status.message == "update completed; 3 of 3 tasks were kept, for the new ones failed"
+    assert status.message == "update completed; 3 of 3 tasks were kept because their replacements failed"
     assert {task.id for task in rollout.tasks() if task.is_live} == old
 
 

@@ -57,7 +57,7 @@ def test_what_the_image_says_holds_where_the_user_said_nothing() -> None:
 
 def test_a_hostname_that_only_the_nodes_name_makes_too_long_is_refused_in_one_sentence() -> None:
     task = with_container(hostname="{{.Node.Hostname}}")
-    with pytest.raises(InvalidArgument, match=r"^hostname n{65} is too long: Linux takes 64 characters at most$"):
+    with pytest.raises(InvalidArgument, match=r"^hostname n{65} is too long: Linux allows at most 64 characters$"):
         create_body(task, NodeDescription("n" * 65))
 
 

@@ -136,7 +136,7 @@ def test_a_container_may_take_longer_than_the_engines_silence(tmp_path: Path, mo
         async with engine.client(tmp_path) as client:
             assert await client.call_patiently("POST", "containers/create") == {"Id": "made"}
             engine.is_alive = False
-            with pytest.raises(EngineError, match=r"answers nothing for 0\.8 s, POST containers/create neither"):
+            with pytest.raises(EngineError, match=r"any request for 0\.8 s, including POST containers/create"):
                 await client.call_patiently("POST", "containers/create")
 
     asyncio.run(scenario())

@@ -94,7 +94,7 @@ def test_a_template_that_means_nothing_rejects_the_task(directory: Path) -> None
 
 
 def test_an_owner_without_a_number_is_rejected(directory: Path) -> None:
-    with pytest.raises(TaskRejected, match="uid 'root' is not a number"):
+    with pytest.raises(TaskRejected, match="uid 'root' is not a numeric user or group id"):
         MemoryTaskFiles(directory, lambda: NODE).write(
             a_task(FileReference("s1", "key", "key", uid="root")), payloads(s1=b"x")
         )

@@ -160,7 +160,7 @@ def test_a_session_in_which_nothing_can_be_sent_is_ended_and_says_why(
         with monkeypatch.context() as broken:
             broken.setattr(agent_session_rules, "tasks_for", Mock(side_effect=KeyError("no such task")))
             async with rig.running():
-                await until(lambda: "no assignments can be sent node=n1" in caplog.text)
+                await until(lambda: "cannot send assignments node=n1" in caplog.text)
                 assert "no such task" in caplog.text
                 broken.undo()
                 # The agent came back by itself.
@@ -302,7 +302,7 @@ def test_a_node_says_what_was_attached_to_its_networks_by_hand() -> None:
                 )
             assert list(answers) == [{"net1": "byhand"}] * 2
             rig.dispatcher.attachment_broker._deadline_s = 0.1
-            with pytest.raises(Unavailable, match="node gone does not say"):
+            with pytest.raises(Unavailable, match="node gone did not report"):
                 await rig.dispatcher.attachment_broker.ask("gone")
 
     asyncio.run(scenario())
@@ -315,7 +315,7 @@ def test_a_node_that_does_not_say_what_is_attached_is_no_node_without() -> None:
         async with rig.running() as session:
             await until(lambda: bool(rig.agent.received))
             rig.dispatcher.attachment_broker._deadline_s = 0.1
-            with pytest.raises(Unavailable, match="node n1 does not say"):
+            with pytest.raises(Unavailable, match="node n1 did not report"):
                 await rig.dispatcher.attachment_broker.ask("n1")
             # Its session goes on.
             session.report("t1", TaskStatus(TaskState.PREPARING))

@@ -132,7 +132,7 @@ def test_a_refused_token_and_a_manager_that_does_not_lead(monkeypatch: pytest.Mo
         store = await founded()
         assert await ask(store, a_request("nonsense")) == [(400, "invalid join token")]
         store.depose()
-        assert await ask(store, a_request()) == [(421, "this manager does not lead")]
+        assert await ask(store, a_request()) == [(421, "this manager is not the leader")]
         assert not store.state.nodes
 
     asyncio.run(scenario())
@@ -149,7 +149,7 @@ def test_a_leader_that_is_deposed_while_it_catches_up_sends_nodes_to_its_success
             raise NoLeader
 
     async def scenario() -> None:
-        assert await ask(DeposedStore(), a_request()) == [(421, "this manager does not lead")]
+        assert await ask(DeposedStore(), a_request()) == [(421, "this manager is not the leader")]
 
     asyncio.run(scenario())
 
@@ -160,7 +160,7 @@ def test_a_manager_whose_copy_of_the_state_is_damaged_sends_nodes_to_others() ->
             raise Unavailable("this manager's copy of the swarm's state is damaged")
 
     async def scenario() -> None:
-        assert await ask(DamagedStore(), a_request()) == [(421, "this manager does not lead")]
+        assert await ask(DamagedStore(), a_request()) == [(421, "this manager is not the leader")]
 
     asyncio.run(scenario())
 

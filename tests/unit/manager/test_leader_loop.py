@@ -168,7 +168,7 @@ def test_a_fault_in_a_decider_is_logged_and_decided_again(caplog: pytest.LogCapt
     check(scenario)
     (record,) = caplog.records
     assert record.exc_info is not None
-    assert record.getMessage() == "deciding failed"
+    assert record.getMessage() == "control loop failed"
 
 
 @pytest.mark.parametrize("steps", range(6))
@@ -198,4 +198,4 @@ def test_what_keeps_a_decider_from_its_work_is_told_once(caplog: pytest.LogCaptu
             await deciders.wait_calls(2)
 
     check(scenario)
-    assert [record.getMessage() for record in caplog.records] == ["a decider was passed over: no way"]
+    assert [record.getMessage() for record in caplog.records] == ["skipped a decider: no way"]

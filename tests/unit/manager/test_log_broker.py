@@ -74,7 +74,7 @@ def test_a_node_that_says_nothing_is_named(monkeypatch: pytest.MonkeyPatch) -> N
         reading = asyncio.create_task(read_all(nodes, ("n1", LogRequest(1, "a")), ("n2", LogRequest(2, "b"))))
         await asyncio.sleep(0)
         nodes.broker.take("n1", LogFrame(nodes.numbers()[0], end=True))
-        assert await reading == [LogFrame(1, end=True), LogFrame(2, end=True, error="node n2 does not answer")]
+        assert await reading == [LogFrame(1, end=True), LogFrame(2, end=True, error="node n2 is not responding")]
 
     run(scenario)
 

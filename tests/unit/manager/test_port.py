@@ -75,7 +75,7 @@ async def refusals(port: Port, tls: ssl.SSLContext, paths: Sequence[tuple[str, s
 def test_a_stranger_gets_the_root_certificate_and_nothing_else(is_leader: bool) -> None:
     async def scenario(port: Port) -> None:
         assert await ask(port, stranger(), "GET", "/ca") == (200, CLUSTER.ca_certificate)
-        assert await refusals(port, stranger(), ALL_PATHS) == {(403, "this takes a certificate of the swarm")}
+        assert await refusals(port, stranger(), ALL_PATHS) == {(403, "a swarm certificate is required")}
 
     run(scenario, is_leader=is_leader)
 
@@ -86,7 +86,7 @@ def test_a_worker_is_refused_on_every_path_of_the_managers(is_leader: bool) -> N
         if is_leader:
             await port.add("w1", NodeRole.WORKER)
         worker = authority.client_context(issued("w1", NodeRole.WORKER))
-        assert await refusals(port, worker, MANAGERS_PATHS) == {(403, "this takes a manager's certificate")}
+        assert await refusals(port, worker, MANAGERS_PATHS) == {(403, "a manager certificate is required")}
 
     run(scenario, is_leader=is_leader)
 
@@ -138,7 +138,7 @@ def test_a_manager_that_was_demoted_has_a_worker_s_rights() -> None:
         demotion = act.UpdateNodeSpec("m2", node.version, NodeSpec(NodeRole.WORKER))
         await port.store.propose((demotion, act.SetNodeRole("m2", NodeRole.WORKER)))
         former = authority.client_context(issued("m2", NodeRole.MANAGER))
-        assert await refusals(port, former, MANAGERS_PATHS) == {(403, "this takes a manager's certificate")}
+        assert await refusals(port, former, MANAGERS_PATHS) == {(403, "a manager certificate is required")}
         # Not refused, but told that it sends no request: so it comes by a worker's certificate.
         assert (await ask(port, former, "POST", "/renew"))[0] == 400
 
@@ -152,7 +152,7 @@ def test_a_manager_that_does_not_lead_turns_away_no_member_it_has_yet_to_hear_of
 
     async def scenario(port: Port) -> None:
         newcomer = authority.client_context(issued("new", NodeRole.WORKER))
-        assert await refusals(port, newcomer, MEMBERS_PATHS) == {(421, "this manager does not lead")}
+        assert await refusals(port, newcomer, MEMBERS_PATHS) == {(421, "this manager is not the leader")}
 
     run(scenario, is_leader=False)
 

@@ -267,7 +267,7 @@ def test_a_machine_that_cannot_be_replaced_stays_what_it_was() -> None:
 
 def test_a_machine_that_joins_anew_ends_what_it_was() -> None:
     async def scenario(rig: Rig) -> None:
-        with pytest.raises(InvalidArgument, match="that of node h3, which is up"):
+        with pytest.raises(InvalidArgument, match="belongs to node h3, which is up"):
             await rig.leaving.replaced("10.1.0.3", is_there=False)
         assert rig.removed == []
         await rig.leaving.replaced("10.1.0.3", is_there=True)

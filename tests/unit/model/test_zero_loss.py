@@ -34,5 +34,5 @@ def test_each_switch() -> None:
 
 
 def test_a_switch_is_on_or_off() -> None:
-    with pytest.raises(InvalidArgument, match=r'invalid label swarm\.drain=no: write "on" or "off"'):
+    with pytest.raises(InvalidArgument, match=r'invalid label swarm\.drain=no: use "on" or "off"'):
         switches_of((("swarm.drain", "no"),))

@@ -8,6 +8,6 @@ MESH = AttachedNetwork("mesh", "ingress", "10.0.0.0/24", 4096, "10.0.0.2")
 
 def test_an_overlap_is_named_with_the_interface_and_the_way_out() -> None:
     assert explain_overlaps([MESH], {"192.168.1.0/24": "eth0", "10.0.0.0/16": "eth1"}) == [
-        "network ingress has the addresses 10.0.0.0/24, but eth1 is on 10.0.0.0/16: this node may not reach machines "
-        "there. Create the network again with another --subnet"
+        "network ingress uses the subnet 10.0.0.0/24, but eth1 is on 10.0.0.0/16: this node may not reach machines "
+        "there. Recreate the network with another --subnet"
     ]

@@ -155,7 +155,7 @@ def test_no_manager_is_restored_beside_those_that_live(tmp_path: Path) -> None:
         await first.close()
         backup(rig.directory(1), tmp_path / "swarm.tar.gz")
         await rig.running[2].close()
-        with pytest.raises(FailedPrecondition, match=f"the manager {rig.address(3)} still answers"):
+        with pytest.raises(FailedPrecondition, match=f"the manager {rig.address(3)} is still reachable"):
             lose_and_restore(rig, tmp_path / "swarm.tar.gz")
         assert not rig.directory(1).exists()
 
@@ -199,10 +199,10 @@ def test_a_manager_does_not_wait_to_lead_alone_with_a_damaged_log(tmp_path: Path
         async with asyncio.timeout(store_waits.LEADER_DEADLINE_S / 2):
             await again.start()
             if by == "force":
-                with pytest.raises(Unavailable, match="cannot lead alone"):
+                with pytest.raises(Unavailable, match="cannot become the only manager"):
                     await again.init(alone(rig))
         assert again.local.state is LocalNodeState.ERROR
-        assert again.local.error.startswith("this manager cannot lead alone: this manager's copy")
+        assert again.local.error.startswith("this manager cannot become the only manager: this manager's copy")
         assert again.local.is_manager
 
     run(tmp_path / "kept", scenario)
@@ -235,7 +235,8 @@ def test_a_log_in_another_swarm_is_named(tmp_path: Path) -> None:
         again = await rig.restart(1)
         await until(lambda: again.local.state is LocalNodeState.ERROR)
         assert again.local.error == (
-            f"{rig.directory(1)}/raft is not the log of this swarm: stop swarmd, and restore all of {rig.directory(1)}"
+            f"{rig.directory(1)}/raft is not the Raft log of this swarm: "
+            f"stop swarmd, and restore all of {rig.directory(1)}"
         )
 
     run(tmp_path / "kept", scenario)
@@ -249,7 +250,7 @@ def test_a_membership_without_its_log_is_named(tmp_path: Path) -> None:
         again = rig.make(1)
         await again.start()
         await until(lambda: again.local.state is LocalNodeState.ERROR)
-        assert "is not the log of this swarm" in again.local.error
+        assert "is not the Raft log of this swarm" in again.local.error
 
     run(tmp_path / "kept", scenario)
 
@@ -258,7 +259,9 @@ def test_nobody_founds_a_swarm_over_the_log_of_another(tmp_path: Path) -> None:
     async def scenario(rig: Nodes) -> None:
         await found_and_copy(rig, tmp_path / "copy")
         shutil.copytree(tmp_path / "copy" / "raft", rig.directory(1) / "raft")
-        with pytest.raises(FailedPrecondition, match=r"raft has the log of a swarm, but .*membership\.json is missing"):
+        with pytest.raises(
+            FailedPrecondition, match=r"raft contains a swarm's Raft log, but .*membership\.json is missing"
+        ):
             await rig.found()
         assert (rig.directory(1) / "raft" / "journal").exists()
 

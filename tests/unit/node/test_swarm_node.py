@@ -84,7 +84,7 @@ def test_managers_listen_on_the_ports_they_were_told(tmp_path: Path) -> None:
             assert second.manager is not None
             listed = await second.manager.ask_leader("GET", "/nodes", {"filters": '{"role":["manager"]}'})
             assert sorted(node["ManagerStatus"]["Addr"] for node in listed) == addresses
-            with pytest.raises(Unavailable, match="the leader answered 404 to GET /nodes/none"):
+            with pytest.raises(Unavailable, match="the leader returned 404 for GET /nodes/none"):
                 await second.manager.ask_leader("GET", "/nodes/none", {})
             assert [node.is_ready for node in first.manager.state.nodes.values()] == [True, True]
 
@@ -166,7 +166,7 @@ def test_a_manager_that_cannot_go_on_alone_goes_on_as_before(tmp_path: Path, mon
             alone = InitOptions(addresses=addresses, force_new_cluster=True)
             with monkeypatch.context() as patch:
                 patch.setattr(recovery, "stand_alone", fails)
-                with pytest.raises(Unavailable, match=r"cannot go on alone: .*No space left"):
+                with pytest.raises(Unavailable, match=r"cannot force a new cluster: .*No space left"):
                     await node.init(alone)
             assert state_of(node).network_revision < recovery.LEAP
             await until(lambda: ready(node) == 1)
@@ -200,7 +200,7 @@ def test_a_restarted_node_takes_part_once_its_port_is_free(tmp_path: Path) -> No
             async with a_node(tmp_path, FakeDataPlane()) as node:
                 await node.start()
                 assert node.local.state is LocalNodeState.ERROR
-                assert "cannot take part yet" in node.local.error
+                assert "cannot participate in the cluster yet" in node.local.error
                 holder.close()
                 await until(lambda: node.local.state is LocalNodeState.ACTIVE)
                 assert (node.local.node_id, node.local.error) == (node_id, "")

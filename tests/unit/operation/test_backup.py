@@ -184,7 +184,7 @@ def test_a_daemon_that_runs_is_not_copied(tmp_path: Path) -> None:
 
 
 def test_a_worker_has_no_swarm_to_back_up(tmp_path: Path) -> None:
-    with pytest.raises(FailedPrecondition, match="this node is no manager"):
+    with pytest.raises(FailedPrecondition, match="this node is not a manager"):
         backup(tmp_path, tmp_path / "swarm.tar.gz")
 
 
@@ -210,8 +210,8 @@ def test_a_restore_beside_a_manager_that_lives_changes_nothing(tmp_path: Path) -
         with pytest.raises(FailedPrecondition) as refused:
             restore(tmp_path / "new", tmp_path / "swarm.tar.gz")
     assert str(refused.value) == (
-        "the manager 127.0.0.1 still answers: join this machine as a new manager, or, if most managers are lost, "
-        "use docker swarm init --force-new-cluster on 127.0.0.1, which knows more than a backup"
+        "the manager 127.0.0.1 is still reachable: join this machine as a new manager, or, if most managers are lost, "
+        "use docker swarm init --force-new-cluster on 127.0.0.1, whose state is newer than a backup"
     )
     assert not (tmp_path / "new").exists()
     restore(tmp_path / "new", tmp_path / "swarm.tar.gz")
@@ -236,7 +236,7 @@ def test_another_file_changes_nothing(tmp_path: Path) -> None:
     with tarfile.open(tmp_path / "other.tar", "w") as archive:
         archive.add(tmp_path / "text", arcname="text")
     for name in ("text", "other.tar"):
-        with pytest.raises(InvalidArgument, match="is no backup of a manager"):
+        with pytest.raises(InvalidArgument, match="is not a manager backup"):
             restore(tmp_path / "state", tmp_path / name)
     assert not (tmp_path / "state").exists()
 
@@ -247,7 +247,7 @@ def test_a_damaged_backup_changes_nothing(tmp_path: Path) -> None:
     whole = file.read_bytes()
     for damaged in (whole[:50_000], whole[:50_000] + bytes(4) + whole[50_004:]):
         file.write_bytes(damaged)
-        with pytest.raises(InvalidArgument, match="is no backup of a manager, or damaged"):
+        with pytest.raises(InvalidArgument, match="is not a manager backup, or is damaged"):
             restore(tmp_path / "new", file)
     assert not (tmp_path / "new").exists()
 
@@ -255,12 +255,12 @@ def test_a_damaged_backup_changes_nothing(tmp_path: Path) -> None:
 def test_a_backup_needs_the_name_of_a_file(tmp_path: Path) -> None:
     directory = manager(tmp_path / "state")
     for path in (tmp_path, Path(), tmp_path / "missing" / "swarm.tar.gz"):
-        with pytest.raises(InvalidArgument, match="name a file in a folder that exists"):
+        with pytest.raises(InvalidArgument, match="specify a file in an existing directory"):
             backup(directory, path)
 
 
 def test_a_pipe_is_not_replaced_by_a_file(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
-    with pytest.raises(InvalidArgument, match="name a file"):
+    with pytest.raises(InvalidArgument, match="specify a file"):
         backup(manager(tmp_path / "state"), tmp_path / "pipe")
     assert (tmp_path / "pipe").is_fifo()

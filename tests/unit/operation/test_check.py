@@ -21,7 +21,7 @@ def test_a_taken_port_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
         port = taken.getsockname()[1]
         monkeypatch.setattr(check, "PORTS", ((port, "udp"),))
         (finding,) = check._ports()
-    assert (finding.state, finding.text) == (MISSING, f"{port}/udp must be free: another program has it (ss -lnp)")
+    assert (finding.state, finding.text) == (MISSING, f"{port}/udp must be free: another program is using it (ss -lnp)")
     (finding,) = check._ports()
     assert finding.state == OK
 
@@ -47,14 +47,14 @@ def test_a_manager_that_does_not_answer_is_named() -> None:
 def test_what_is_no_address_is_named(given: str) -> None:
     (finding,) = check._manager(given)
     assert finding.is_missing
-    assert finding.text == f"{given} is no address: give one such as 192.168.7.1"
+    assert finding.text == f"{given} is not a valid address: use one such as 192.168.7.1"
 
 
 def test_an_engine_in_a_swarm_of_its_own_is_refused() -> None:
     finding = check.engine_finding({"Swarm": {"LocalNodeState": "active"}})
-    assert finding.text == "Docker has this machine in a swarm of its own: docker swarm leave"
+    assert finding.text == "this machine is in a Docker swarm: run docker swarm leave"
     finding = check.engine_finding({})
-    assert finding.text == "no Docker Engine answers: systemctl start docker"
+    assert finding.text == "Docker Engine is not responding: run systemctl start docker"
 
 
 def test_a_nearly_full_disk_is_missing_room(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

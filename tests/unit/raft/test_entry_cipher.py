@@ -19,7 +19,7 @@ KEY = secret_vault.new_key()
 def test_another_key_opens_nothing() -> None:
     sealed = EntryCipher(KEY).seal(b"batch")
     assert EntryCipher(KEY).open(sealed) == b"batch"
-    with pytest.raises(ValueError, match="cannot be read with its key"):
+    with pytest.raises(ValueError, match="cannot be decrypted with its key"):
         EntryCipher(secret_vault.new_key()).open(sealed)
 
 

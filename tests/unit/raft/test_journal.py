@@ -106,7 +106,7 @@ def test_a_truncated_journal_is_named(tmp_path: Path, length: int) -> None:
 def test_a_journal_without_a_head_is_named(tmp_path: Path, length: int) -> None:
     path = write(tmp_path, 1)
     os.truncate(path, length)
-    with pytest.raises(DamagedData, match="its head is"):
+    with pytest.raises(DamagedData, match="its header is"):
         DurableJournal(path)
 
 

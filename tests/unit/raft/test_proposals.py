@@ -13,7 +13,7 @@ from tests.builders import a_spec
 
 def test_what_some_manager_does_not_know_yet_is_not_proposed() -> None:
     batch = Batch(1.0, (UpdateService("web-id", 1, a_spec(), repeats=True),))
-    with pytest.raises(FailedPrecondition, match=r"some do not know UpdateService\.repeats yet"):
+    with pytest.raises(FailedPrecondition, match=r"some do not support UpdateService\.repeats yet"):
         checked(batch, ClusterState(FIRST_LEVEL))
     assert decode_batch(checked(batch, ClusterState(LEVEL))) == batch
 

@@ -114,7 +114,7 @@ def test_a_leader_that_shall_go_hands_over_first(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
             first, second, third = await group.three()
-            with pytest.raises(Unavailable, match="its successor can remove it"):
+            with pytest.raises(Unavailable, match="the new leader can remove it"):
                 await Voters(first).remove_manager(first.address)
             leader = await leader_of(second, third)
             await Voters(leader).remove_manager(first.address)

@@ -35,7 +35,7 @@ def test_all_that_was_added_to_the_stored_state_has_a_level() -> None:
 @pytest.mark.parametrize("newer", ["CreateService", "ServiceSpec.replicas", "ServiceMode=global"])
 def test_what_some_manager_does_not_know_is_refused(newer: str) -> None:
     spec = replace(a_spec(replicas=3), mode=ServiceMode.GLOBAL)
-    with pytest.raises(FailedPrecondition, match=f"once all managers are upgraded: some do not know {newer} yet"):
+    with pytest.raises(FailedPrecondition, match=f"upgrade all managers first: some do not support {newer} yet"):
         refuse_newer([CreateService(a_service(spec))], 2, {newer: 3})
     refuse_newer([CreateService(a_service(spec))], 3, {newer: 3})
     refuse_newer([CreateService(a_service(a_spec(replicas=None))), RemoveService("a")], 2, {"ServiceSpec.replicas": 3})
@@ -65,9 +65,7 @@ def test_managers_with_the_same_state_have_the_same_digest_from_a_new_level_on()
 
 def test_what_a_later_version_wrote_is_named() -> None:
     scene = Scene([a_node("n1")])
-    with pytest.raises(
-        NotUnderstood, match=rf"changes of level {LEVEL + 1}, and this version knows those up to {LEVEL}"
-    ):
+    with pytest.raises(NotUnderstood, match=rf"changes of level {LEVEL + 1} \(it supports levels up to {LEVEL}\)"):
         scene.apply(RaiseLevel(LEVEL + 1))
     assert scene.state.level <= LEVEL
     with pytest.raises(NotUnderstood, match="the change Teleport"):

@@ -139,7 +139,7 @@ def test_a_subnet_that_stays_held_is_refused_with_the_reason(monkeypatch: pytest
         await remove_with_a_task_that_ends(api)
         status, answer = await api.call("POST", "/networks/create", {"Name": "new", **FIXED})
         assert status == 403
-        assert "network back was removed, but still has tasks that end" in answer["message"]
+        assert "network back was removed, but its tasks are still stopping" in answer["message"]
 
     run(scenario, engine=Engine())
 

@@ -86,7 +86,9 @@ def test_a_kernel_that_does_not_list_udp_servers_is_named_once(
                 claims._held = frozenset()
         (of_port, of_kernel) = claims.warnings
         assert f"port {port}/tcp" in of_port
-        assert of_kernel.startswith("this kernel lacks CONFIG_INET_UDP_DIAG, so services get their published udp ports")
+        assert of_kernel.startswith(
+            "this kernel lacks CONFIG_INET_UDP_DIAG, so services take their published udp ports"
+        )
         assert caplog.messages.count(of_kernel) == 1
 
     asyncio.run(scenario())

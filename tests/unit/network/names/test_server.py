@@ -168,7 +168,7 @@ def test_a_port_that_is_taken_does_not_hold_the_node_back(caplog: pytest.LogCapt
     async def test(rig: Rig) -> None:
         second = NameServer(Forwarder(tuple))
         await second.apply(configuration(web=("10.0.1.7",)))
-        assert f"the name server cannot listen at {GATEWAY}" in caplog.text
+        assert f"the DNS server cannot listen on {GATEWAY}" in caplog.text
         await rig.server.close()
         await until(lambda: second._listeners)
         assert addresses(await rig.udp("tasks.web")) == ["10.0.1.7"]
