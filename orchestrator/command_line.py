@@ -1,11 +1,11 @@
 """The command `swarmd`.
 
-In this order: arguments, settings, what the machine needs, the lock, and only then the sockets. So nothing that is
-refused has touched a daemon that runs.
+Startup order: arguments, settings, machine requirements, the lock, and only then the sockets. A rejected start
+therefore never disturbs a running daemon.
 
-The daemon's modules are imported late: `--help` works without its libraries. With the start come those that every node
-needs for its API and for a membership. When a node becomes a manager, `node/parts.py` imports the Raft store and the
-manager. Four nodes that start together on a small machine spend most of that time here.
+The daemon's modules are imported lazily, so `--help` works without its libraries. Startup imports those that every node
+needs for its API and membership. When a node becomes a manager, `node/parts.py` imports the Raft store and the manager.
+Four nodes that start together on a small machine spend most of that time here.
 """
 
 import argparse

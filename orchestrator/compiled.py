@@ -1,12 +1,12 @@
-"""The daemon's modules in one file, compiled. A start then takes a third less processor time.
+"""Bundles the daemon's compiled modules in one file, which cuts the CPU time of a start by a third.
 
-Python otherwise looks for each of 700 modules in several folders, and opens a file for each. Write the file where
-nothing changes any more, such as in an image:
+Python otherwise looks for each of 700 modules in several directories, and opens a file for each. Write the file where
+the code no longer changes, such as in an image:
 
     python3 -m orchestrator.compiled
 
-It is read only by the Python version that wrote it. What is not in it is imported as ever. This module itself is, so it
-imports only what every Python has loaded when it starts.
+Only the Python version that wrote the file reads it. Other modules are imported normally. That includes this one, so it
+imports only what Python has already loaded at startup.
 """
 
 import marshal

@@ -1,6 +1,6 @@
-"""`swarmd`: creates the parts that every node has, listens for clients, and ends everything in order.
+"""`swarmd`: creates the components that every node has, listens for clients, and shuts down in order.
 
-`node/parts.py` creates the parts that only members of a swarm, or only managers, have.
+`node/parts.py` creates the components that only members of a swarm, or only managers, have.
 """
 
 import asyncio

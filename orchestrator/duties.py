@@ -1,4 +1,4 @@
-"""Runs background work, and waits. Work that fails is reported and started again; the rest of the daemon goes on."""
+"""Runs and awaits background jobs (duties). A failed job is reported and restarted; the daemon keeps running."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Functions that other programs may call, by the names in `pytest_swarm/old_names.py`.
+"""Functions kept for external callers, under the names in `pytest_swarm/old_names.py`.
 
 The orchestrator itself uses none of them.
 """

@@ -1,4 +1,4 @@
-"""The interfaces between the parts that do I/O. Only `daemon.py` knows which class implements which.
+"""The interfaces between the components that do I/O. Only `daemon.py` knows which class implements which.
 
 The docstrings are the contracts. `tests/fakes` has a fake of each interface, which passes the same tests.
 """

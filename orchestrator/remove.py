@@ -1,7 +1,7 @@
-"""Removes what a stopped `swarmd` leaves in the kernel, so that others can use it: `python3 -m orchestrator.remove`.
+"""Removes the kernel state that a stopped `swarmd` leaves behind: `python3 -m orchestrator.remove`.
 
-`swarmd` leaves its networks and balancers behind when it ends, because the node's tasks go on. `docker swarm leave`
-removes them. This is for a node whose `swarmd` was taken away without that.
+`swarmd` leaves its networks and balancers behind when it exits, because the node's tasks keep running. `docker swarm
+leave` removes them. This is for a node whose `swarmd` was removed without leaving the swarm.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Tells the service manager how far the daemon is, as systemd's services of `Type=notify` do, and asks why it ends."""
+"""Reports the daemon's status to the service manager (`Type=notify`), and detects a machine shutdown."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""What has to be true before `swarmd` touches anything: root, the system's commands, and no other `swarmd`."""
+"""Checks the preconditions for starting `swarmd`: root, the required commands, and no other `swarmd`."""
 
 import errno
 import fcntl

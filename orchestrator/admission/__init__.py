@@ -1,4 +1,4 @@
-"""What a request may put into the state: its spec by itself, then beside what the cluster has. Pure.
+"""Admission control: validates a request's spec in isolation, then against the cluster state. Pure.
 
-The refusals have the words that users know from Docker. `state/apply.py` checks again what must hold at commit.
+Error messages match Docker's. `state/apply.py` rechecks the conditions that must hold at commit.
 """

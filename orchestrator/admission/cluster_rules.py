@@ -1,4 +1,4 @@
-"""What the cluster's settings may be, and when a manager may leave. Pure.
+"""Validates cluster settings, and decides when a manager may leave. Pure.
 
 Behaves as swarmkit's `manager/controlapi/cluster.go` and moby's `daemon/cluster/swarm.go`.
 """

@@ -1,4 +1,4 @@
-"""Whether a service's container settings make sense by themselves, whatever the cluster's state.
+"""Validates a service's container settings, independently of the cluster state.
 
 Behaves as swarmkit's `manager/controlapi/service.go` (`validateContainerSpec`, `validateSecretRefsSpec`), message by
 message. Pure.

@@ -1,4 +1,4 @@
-"""Whether a secret or config makes sense by itself.
+"""Validates a secret or config, independently of the cluster state.
 
 Behaves as swarmkit's `manager/controlapi/{secret,config,common}.go`, message by message. Pure.
 """

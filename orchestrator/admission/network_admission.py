@@ -1,7 +1,7 @@
-"""Whether a network that a user asks for may enter the cluster, and which subnet it gets.
+"""Validates a new network against the cluster state, and chooses its subnet.
 
-Behaves as swarmkit's `manager/controlapi/network.go` and libnetwork's address management; `state.apply` checks again
-what must hold at commit. Options of swarm mode that this orchestrator lacks are refused, never ignored. Pure.
+Behaves as swarmkit's `manager/controlapi/network.go` and libnetwork's address management; `state.apply` rechecks what
+must hold at commit. Options of swarm mode that this orchestrator lacks are rejected, never ignored. Pure.
 """
 
 import re

@@ -1,7 +1,7 @@
-"""Whether a valid service spec may enter the cluster as it is now, and how an update does.
+"""Checks a valid service spec against the current cluster state, and determines how an update is applied.
 
-Behaves as swarmkit's `manager/controlapi/service.go`. `state.apply` checks again what must hold at commit; here the
-refusal gets the words that users know. Pure.
+Behaves as swarmkit's `manager/controlapi/service.go`. `state.apply` rechecks what must hold at commit; this module
+produces Docker's error messages. Pure.
 """
 
 from orchestrator.model.errors import ClusterError, FailedPrecondition, InvalidArgument, NotSupported

@@ -1,7 +1,7 @@
-"""Whether a service spec makes sense by itself, whatever the cluster's state.
+"""Validates a service spec, independently of the cluster state.
 
 Behaves as swarmkit's `manager/controlapi/service.go` (`validateServiceSpec`), message by message; in addition, the
-labels that turn off safeguards must be readable. Pure.
+labels that disable safeguards must be valid. Pure.
 """
 
 import re

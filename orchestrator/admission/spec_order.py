@@ -1,7 +1,7 @@
-"""Which lists of a service spec are sets: their order means nothing, so another order is no change. Pure.
+"""Normalizes the unordered lists of a service spec, so that reordering one is not a change. Pure.
 
-Clients do not agree on the order: `docker service update` sorts the mounts, `docker stack deploy` sends them as the
-file has them. The state compares templates literally, so a new spec takes the order of the present one.
+Clients do not agree on the order: `docker service update` sorts the mounts, `docker stack deploy` sends them in file
+order. The state compares templates literally, so a new spec takes the order of the current one.
 """
 
 from collections import Counter

@@ -1,1 +1,1 @@
-"""The node's side of a session: obey assignments, run tasks, carry networks, report back."""
+"""The node's side of a session: applies assignments, runs tasks, sets up networks and reports status."""

@@ -1,6 +1,6 @@
-"""Which managers a node obeys, which of its tasks their assignments begin and end, and when its machine may go.
+"""Decides which managers a node obeys, which tasks to start and stop, and when its machine may shut down.
 
-`agent.py` and `worker.py` run this on a node, the simulated node in the simulation. Pure: no clock, no engine.
+`agent.py` and `worker.py` run these rules on a real node; the simulated node runs them too. Pure: no clock, no engine.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence

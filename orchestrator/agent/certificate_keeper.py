@@ -1,8 +1,8 @@
-"""Keeps the node's certificate valid and true to its role, and makes a promoted node a voter.
+"""Keeps the node's certificate valid and consistent with its role, and makes a promoted node a voter.
 
-A certificate is renewed at a random point in the second half of its life, so that a cluster's nodes do not ask all at
-once (swarmkit's `ca/renewer.go`), and at once when the managers want the node in another role or vouched for by
-another root; for that within a second, at a random moment of it, because all nodes hear of it together.
+A certificate is renewed at a random point in the second half of its lifetime, so that nodes do not all renew at once
+(swarmkit's `ca/renewer.go`). A role change or root rotation triggers a renewal within one second, with jitter because
+all nodes are notified at the same time.
 """
 
 import asyncio

@@ -1,9 +1,9 @@
-"""Who still waits for a draining task, or may come back to it after its end.
+"""Identifies clients that still wait for a draining task, or may reconnect after it has exited.
 
-Two kinds of clients do not notice the end of a task by themselves, and ask for its address again:
+Two kinds of clients do not notice that a task has exited, and connect to its address again:
 
-* Those that keep idle connections to it.
-* Proxies that ask the API which tasks there are, and only now and then. They read it through the engine's socket.
+* Clients with idle keep-alive connections to the task.
+* Proxies that poll the API for the task list. They reach the API through the engine's socket.
 
 Pure.
 """

@@ -1,7 +1,7 @@
-"""Keeps the node away from nodes that are held dead, long before the managers decide what becomes of them.
+"""Avoids nodes that gossip considers dead, long before the managers mark them down.
 
-Its data plane stops sending to them, and its session leaves a leader that is among them. What the managers wait for is
-not touched: `network_follower` reports revisions and flows as if nobody were dead.
+The data plane stops routing to those nodes, and the session disconnects from a leader among them. Reports to the
+managers are unaffected: `network_follower` reports revisions and flows as if all nodes were alive.
 """
 
 import asyncio

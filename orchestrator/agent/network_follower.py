@@ -1,4 +1,4 @@
-"""Keeps the node's data plane at the newest configuration, as `network_rules` says, and counts its connections."""
+"""Applies the newest configuration to the node's data plane, following `network_rules`, and counts connections."""
 
 import asyncio
 from collections.abc import Callable, Mapping

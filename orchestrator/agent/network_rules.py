@@ -1,10 +1,10 @@
-"""How far a node's data plane has come, and when it has something to do.
+"""Tracks the progress of a node's data plane, and decides when it has work to do.
 
-The managers build on what is said here: a task may stop only after every live node has said that it sends nothing to
-the task any more, and that no connection to it is left.
+The managers rely on these reports: a task may stop only after every live node has reported that it no longer routes to
+the task and has no connections to it.
 
-`network_follower.py` runs this over the node's kernel, the simulated node over an invented one. Pure: no clock, no I/O.
-All times are seconds of one clock that never goes back.
+`network_follower.py` runs these rules against the real kernel, the simulated node against a fake. Pure: no clock, no
+I/O. All times are seconds on one monotonic clock.
 """
 
 from orchestrator.model.network import NetworkConfiguration

@@ -1,21 +1,20 @@
-"""The readiness gate: decides when a started task counts as running. Only then do balancers send to it.
+"""The readiness gate: decides when a started task counts as running. Only then do balancers route to it.
 
-With a healthcheck, when it passes; without one, when it listens. Docker calls a task running as soon as its container
-started, which is the first of the four holes in a rolling update.
+A task is ready when its healthcheck passes or, without one, when it listens. Docker reports a task as running as soon
+as its container has started, which is the first of the four ways a rolling update loses requests.
 
-A published port is waited for as long as the task runs. It may be slow or open the port on demand, and stopping it
-would help neither. After `swarm.readiness-timeout` its status says what it waits for, and its update goes no further.
+The gate waits for a published port as long as the task runs. The task may be slow or open the port on demand, and
+stopping it would help in neither case. After `swarm.readiness-timeout` its status names the port, and its update stops.
 
-People publish ports on which nothing listens. So if the managers say that no earlier task listened on a published port
-(`TaskStatus.unserved`), it is waited for only a while. Then the task runs without it, and its status names the port
-until somebody listens there. Managers of earlier versions do not say so.
+Some services publish ports on which nothing listens. If the managers report that no earlier task listened on a
+published port (`TaskStatus.unserved`), the wait is brief. The task then runs without the port, and its status names the
+port until a process listens on it. Older managers do not report this.
 
-A service that publishes nothing can still be reached by name on its networks, at a port nobody has told us. Its tasks
-are waited for until they listen where earlier ones did (`TaskStatus.listens_on`), or for `swarm.readiness-timeout`. If
-those accepted none, or there are none, any port will do, and the wait is short: the service may be a worker that never
-listens.
+A service that publishes nothing can still be reached by name on its networks, on an unknown port. The gate waits until
+its tasks listen where earlier ones did (`TaskStatus.listens_on`), or for `swarm.readiness-timeout`. If no earlier task
+accepted connections, any port counts, and the wait is short: the service may be a worker that never listens.
 
-A running task that does not listen everywhere is watched, for the tasks after it.
+A running task that does not listen on all ports is monitored, so that later tasks know which ports to expect.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
-"""The agent's one session with the leader: a WebSocket over mutual TLS, renewed for as long as the node is a member.
+"""The agent's session with the leader: a WebSocket over mutual TLS, reopened as long as the node is a member.
 
-Any manager may be asked; one that does not lead names the one that does. Everything is sent whole or re-sent on
+The agent may connect to any manager; a follower redirects it to the leader. Everything is sent in full or re-sent on
 connecting (`Hello` carries all statuses), so a lost session loses nothing.
 """
 

@@ -1,7 +1,7 @@
-"""What a node does for one task next, from its assignment to its end, and what it says of it.
+"""Decides a node's next step for one task, from assignment to exit, and which status to report.
 
 `next_step` is the table, in the shape of swarmkit's `agent/exec.Do`: each step moves a task by one state. `TaskLife`
-walks a task through it. `task_runner.py` does the work with the node's engine, the simulated node with an invented one.
+walks a task through it. `task_runner.py` does the work with the node's engine, the simulated node with a fake.
 
 Pure: no clock, no engine.
 """

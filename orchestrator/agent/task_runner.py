@@ -1,4 +1,4 @@
-"""One task of this node, from assignment to its end: does with the engine what `task_rules` says, piece by piece."""
+"""Runs one task from assignment to exit by executing the steps of `task_rules` against the engine."""
 
 import asyncio
 import logging

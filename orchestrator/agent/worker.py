@@ -1,4 +1,4 @@
-"""All tasks of this node: starts a runner for each assigned task and erases those that are no longer assigned."""
+"""Manages this node's tasks: starts a runner for each assigned task and removes those no longer assigned."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""The application: the routes, and what all answers have in common."""
+"""The HTTP application: routes, and the handling that all responses share."""
 
 import logging
 from collections.abc import Awaitable, Callable

@@ -1,4 +1,4 @@
-"""The cluster's events as `docker events` tells them, derived from what a batch changed. Pure.
+"""Derives the cluster events of `docker events` from the changes in a batch. Pure.
 
 Names, actions and attributes are those of moby's `daemon/events.go`.
 """

@@ -1,7 +1,8 @@
-"""The engine's answers about containers, as the cluster's users should see them.
+"""Rewrites the engine's responses about containers to match the cluster's view.
 
-The engine knows a cluster network as a bridge with an id of its own, and has files of ours mounted into containers.
-Programs compare a container's network ids with those of `docker network inspect`, and copy its settings to a new one.
+The engine knows a cluster network as a bridge with a different id, and lists the files that `swarmd` mounts into
+containers. Programs compare a container's network ids with those of `docker network inspect`, and copy its settings to
+a new one.
 
 Pure: the engine's JSON in, Docker's JSON out.
 """

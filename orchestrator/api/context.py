@@ -1,4 +1,4 @@
-"""What every handler gets: the parts behind the HTTP layer, and the request's API version."""
+"""The context of every handler: the components behind the HTTP layer, and the request's API version."""
 
 import asyncio
 import contextlib

@@ -1,7 +1,7 @@
 """Connects two protocols of one event loop without a socket between them.
 
-What one writes, the other gets at once. Through a socket, it would wait for all else that the loop has to do, and the
-answer to a change would come after everybody's reaction to it.
+Writes are delivered immediately. With a socket they would queue behind all other work on the loop, and the response to
+a change would be sent only after every component had reacted to it.
 """
 
 import asyncio

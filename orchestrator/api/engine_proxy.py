@@ -1,14 +1,13 @@
-"""The front of a node's Docker API. It reads the head of a request, and connects the client to our API or to the
-engine.
+"""The front end of a node's Docker API: reads the request headers and routes the client to our API or the engine.
 
-After that it copies bytes in both directions unchanged. So everything in the engine's API works (hijacked exec and
+The proxy then copies bytes unchanged in both directions, so everything in the engine's API works (hijacked exec and
 attach, uploads, followed logs, events, file copies). It never reads bodies, and holds no more than one buffer per
 direction.
 
-The next request on a connection might be for the other backend. So the proxy must know where a request and its answer
-end. From our own API it does, unless the answer is a stream: such a connection is kept for more requests. All others
-carry only one, so it is passed on with `Connection: close`. That is not possible for an upgrade. If the backend refuses
-it, the answer gets `Connection: close` instead.
+The next request on a connection might be for the other backend, so the proxy must know where a request and its response
+end. It knows this for our own API unless the response is a stream, and keeps those connections alive. All other
+connections carry one request, which is forwarded with `Connection: close`. That is not possible for an upgrade; if the
+backend rejects the upgrade, the response gets `Connection: close` instead.
 """
 
 import asyncio

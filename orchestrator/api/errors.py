@@ -1,7 +1,7 @@
-"""Maps errors to HTTP answers: the only place that knows status codes.
+"""Maps errors to HTTP responses: the only place that knows status codes.
 
-In Docker an error of the cluster passes two layers, gRPC and HTTP, and its text shows both. The statuses are those of
-moby's `daemon/server/httpstatus`, the codes those of swarmkit's `manager/controlapi`.
+In Docker a cluster error passes two layers, gRPC and HTTP, and its text shows both. The statuses are those of moby's
+`daemon/server/httpstatus`, the codes those of swarmkit's `manager/controlapi`.
 """
 
 from http import HTTPStatus

@@ -1,8 +1,8 @@
-"""Containers started by hand on the cluster's networks: how they resolve the cluster's names.
+"""Configures DNS for standalone containers (`docker run`) on the cluster's networks.
 
-The engine's own resolver knows only this node's containers, asks no other server on internal networks, and with some
-options does not pass on names without a dot (moby's `libnetwork/resolver.go`). So the container gets a mounted
-resolv.conf, as a task does, in which the cluster's name server comes first. The engine's resolver asks it, too.
+The engine's own resolver knows only this node's containers, queries no other server on internal networks, and with some
+options does not forward names without a dot (moby's `libnetwork/resolver.go`). So the container gets a mounted
+resolv.conf, as a task does, in which the cluster's DNS server comes first. The engine's resolver queries it, too.
 
 Pure: request body in, request body out.
 """

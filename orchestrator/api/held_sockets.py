@@ -1,7 +1,7 @@
 """The unix sockets of a node's Docker API, which outlive the daemon that serves them.
 
 The program that starts `swarmd` may create the sockets, and hold them while `swarmd` restarts. Then their files stay
-the same, so a socket that is mounted into a container goes on working, and clients wait for the next `swarmd`. The
+the same, so a socket that is mounted into a container keeps working, and clients wait for the next `swarmd`. The
 sockets are passed as systemd passes them to its services (sd_listen_fds(3)).
 
     python3 -m orchestrator.api.held_sockets COMMAND ...

@@ -1,6 +1,6 @@
-"""The networks that a node's users see: the cluster's, as far as the node knows them, and its engine's own.
+"""The networks visible to a node's users: the cluster networks that the node knows, and the engine's local ones.
 
-The engine's bridge networks by which this node carries the cluster's are never shown.
+The engine's bridge networks that implement cluster networks are never shown.
 """
 
 import asyncio

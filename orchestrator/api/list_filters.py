@@ -1,7 +1,7 @@
 """The `filters` of list requests: parsing, and how each kind of filter matches.
 
-The engine matches names with Go's regular expressions, which take linear time. Python's may take exponential time. So
-patterns that could are refused: those with a repeated group, or with more than a few choices in a row.
+The engine matches names with Go's regular expressions, which take linear time. Python's may take exponential time, so
+risky patterns are rejected: those with a repeated group, or with more than a few choices in a row.
 """
 
 import re

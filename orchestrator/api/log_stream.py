@@ -1,4 +1,4 @@
-"""Turns pieces of tasks' logs into the stream that Docker's clients read: complete lines in frames. Without I/O.
+"""Turns chunks of task logs into the stream that Docker clients read: complete lines in frames. No I/O.
 
 The clients' parsers depend on every frame holding exactly one line (docker/cli `cli/command/service/logs.go`).
 """

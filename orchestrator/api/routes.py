@@ -1,4 +1,4 @@
-"""All routes of the API, and the test by which the proxy separates our requests from the engine's."""
+"""All API routes, and the predicate that the proxy uses to separate our requests from the engine's."""
 
 import re
 from collections.abc import Awaitable, Callable

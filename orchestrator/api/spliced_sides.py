@@ -1,4 +1,4 @@
-"""The ends of the connections that the front splices: a client's, the engine's, and our own API's."""
+"""The connection ends that the proxy splices: the client's, the engine's, and our own API's."""
 
 import asyncio
 import logging

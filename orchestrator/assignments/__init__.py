@@ -1,1 +1,1 @@
-"""What each node is told besides its tasks, derived from the state: names, networks and needed files. Pure."""
+"""Derives what each node receives besides its tasks: DNS names, networks and required files. Pure."""

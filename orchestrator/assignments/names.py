@@ -1,9 +1,9 @@
-"""What names mean on each network, derived from the state: zone files that are always whole.
+"""Derives each network's DNS records from the state, always as complete zones.
 
-A name leads to a task only while the task serves on a ready node. Balancers use the same rule, so one revision takes a
-withdrawn task out of both, and a node's acknowledgement covers both. While none of a service's tasks serves, its names
-lead to those that are starting: the members of a database must find one another by `tasks.<service>` before they can be
-healthy. Names of the routing mesh's own network do not exist, as in swarm mode.
+A name resolves to a task only while the task serves on a ready node. Balancers use the same rule, so one revision takes
+a withdrawn task out of both, and a node's acknowledgement covers both. While none of a service's tasks serves, its
+names resolve to those that are starting: the members of a database must find one another by `tasks.<service>` before
+they can be healthy. The ingress network has no DNS names, as in swarm mode.
 """
 
 from collections.abc import Iterable, Mapping

@@ -1,6 +1,6 @@
-"""Which secrets and configs a node gets: those of tasks that it has yet to start, and no others.
+"""Selects the secrets and configs for a node: only those of tasks that it has yet to start.
 
-Once a task is starting, its node has the files. Sending them again would only spread them.
+Once a task is starting, its node has the files. Sending them again would only increase their exposure.
 """
 
 from orchestrator.model.container import ContainerSpec

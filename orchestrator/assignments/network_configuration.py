@@ -1,4 +1,4 @@
-"""What each node's data plane and agent should have, derived from the state: always everything, never a difference."""
+"""Derives each node's data plane and agent configuration from the state: always complete, never a delta."""
 
 from collections.abc import Iterator, Sequence
 

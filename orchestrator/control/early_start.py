@@ -1,10 +1,11 @@
-"""Starts the new task of a stop-first update beside an old one that only waits for its clients.
+"""Starts the new task of a stop-first update alongside an old one that is only draining.
 
-Proxies keep connections, and may take 15 s to notice that a task is withdrawn. Otherwise an update would wait for that
-again and again. The old task is released by the same rules as ever (`withdrawal.py`), so this puts no request at risk.
+Proxies keep connections, and may take 15 s to notice that a task is withdrawn. Without an early start, an update would
+incur that wait repeatedly. The old task is released by the usual rules (`withdrawal.py`), so this puts no request at
+risk.
 
-It takes room for more tasks than the service has. So their nodes must have enough free memory, and no more than half of
-the slots have two tasks at a time. Nodes of earlier versions do not tell their memory: there, the new task waits.
+The extra tasks need capacity: their nodes must have enough free memory, and at most half of the slots have two tasks at
+a time. Older nodes do not report their memory, so on them the new task waits.
 """
 
 from collections import defaultdict

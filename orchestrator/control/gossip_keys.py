@@ -1,11 +1,11 @@
-"""Rotates the keys that seal the nodes' probes, so that any two nodes can always read each other's.
+"""Rotates the keys that encrypt gossip, so that any two nodes can always decrypt each other's probes.
 
-There are two keys, and a rotation has two steps. First a fresh key replaces the older one: nodes can open what is
-sealed with it, but none seals with it yet. An hour later all seal with it. Two nodes that are one step apart always
-share the key that either seals with.
+There are two keys, and a rotation has two steps. First a fresh key replaces the older one: nodes can decrypt with it,
+but none encrypts with it yet. An hour later all encrypt with it. Two nodes that are one step apart always share the key
+that either encrypts with.
 
-Nodes are told of each step at once, and do not confirm it. The hour is for nodes that are cut off: one that has missed
-both steps is suspected until it is told.
+Each step is sent to nodes immediately and is not acknowledged. The hour allows for partitioned nodes: one that has
+missed both steps is suspected until it receives the keys.
 
 Docker's swarm mode rotates at the same pace (swarmkit `manager/keymanager`, DefaultKeyRotationInterval).
 """

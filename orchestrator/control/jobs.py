@@ -1,4 +1,4 @@
-"""Jobs: tasks that run to completion. A replicated job has a number in all and at a time, a global job one per node.
+"""Jobs: tasks that run to completion. A replicated job has a total and a concurrency, a global job one task per node.
 
 Every update of the service begins another iteration, which runs the job again; tasks of earlier iterations are stopped.
 Within an iteration a completed task is never repeated; a failed one is, by its restart policy. Follows swarmkit's

@@ -1,8 +1,8 @@
-"""Which decider runs when, and how their plans become one batch.
+"""Runs the deciders in order, and merges their plans into one batch.
 
-Each decider sees the state as the deciders before it want it: their actions are applied to a draft, never to the
+Each decider sees the state as modified by the preceding deciders: their actions are applied to a draft, never to the
 replicated state. The result is one batch, which can create a task and assign its node in a single commit. This module
-proposes nothing, and does not know what a decider is about.
+proposes nothing, and treats all deciders alike.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,7 @@
-"""Which nodes are up, from what the leader heard of them.
+"""Determines which nodes are up, from the heartbeats that the leader has received.
 
-The leader keeps the times in memory and proposes only a changed verdict. A node is READY only when its data plane holds
-no endpoint that was withdrawn while it was away: withdrawals wait for READY nodes alone.
+The leader keeps the times in memory and proposes only state changes. A node is READY only when its data plane holds no
+endpoint that was withdrawn while it was away: withdrawals wait for READY nodes alone.
 """
 
 from collections.abc import Iterator, Sequence

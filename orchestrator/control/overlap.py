@@ -1,7 +1,7 @@
 """Whether a task may run beside the one it replaces, and whether the old one may still be running.
 
 A service with clients loses fewer requests when its tasks overlap; one with data may lose data. So tasks overlap if the
-user asked for start-first, or if the service publishes ports and its slots do not each write to a volume of their own.
+user chose start-first, or if the service publishes ports and its slots do not each write to a separate volume.
 """
 
 from orchestrator.control.slots import SlotKey

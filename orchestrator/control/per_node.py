@@ -1,4 +1,4 @@
-"""Global services: one task on every node that takes it.
+"""Global services: one task on every eligible node.
 
 The slot is the node. If the node has left, died, is drained or no longer matches, its task is to be removed. When the
 node comes back, it gets a new one.

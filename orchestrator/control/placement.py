@@ -1,7 +1,7 @@
-"""Whether a task may stay where it is, and whether it has to be replaced for its service's present spec.
+"""Decides whether a task may stay on its node, and whether its service's current spec requires replacing it.
 
 As in swarm mode, an update of the placement alone replaces no task that the new placement allows where it is. Such a
-task keeps its spec, with the placement it was made with. What holds for it is the service's placement.
+task keeps its spec, with the placement it was created with, but the service's placement applies to it.
 """
 
 from collections.abc import Collection

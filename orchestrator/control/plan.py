@@ -1,4 +1,4 @@
-"""What a decider gets, and what it returns."""
+"""The input and output types of a decider."""
 
 from collections.abc import Callable, Iterable, Mapping
 from typing import TypeVar

@@ -1,4 +1,4 @@
-"""Replicated services: as many slots as the user asked for, each with one task.
+"""Replicated services: as many slots as the spec requests, each with one task.
 
 This module only counts slots. `restart` replaces tasks that have ended, `rolling_update` outdated ones.
 """

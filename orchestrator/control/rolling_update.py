@@ -1,8 +1,8 @@
 """Rolling updates and rollbacks: which slot is replaced when, and what a failure means for the others.
 
-The table STEPS leads each slot through its phases, one step per call. The phase follows from `situation.state` alone,
-so a new leader continues where the old one stopped. Unlike in swarm mode (moby#28312), a stop-first replacement is
-prepared (image pulled, container created) before the old task is withdrawn. If it cannot be prepared, the old task
+The table STEPS leads each slot through its phases, one step per call. The phase is derived from `situation.state`
+alone, so a new leader continues where the old one stopped. Unlike in swarm mode (moby#28312), a stop-first replacement
+is prepared (image pulled, container created) before the old task is withdrawn. If it cannot be prepared, the old task
 stays. `restart` starts the prepared task once the old one has ended, so that a paused update leaves no slot empty.
 """
 

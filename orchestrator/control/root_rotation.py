@@ -1,8 +1,8 @@
-"""Ends the rotation of the root certificate when every node has a certificate of the new one.
+"""Completes a root CA rotation once every node has a certificate from the new root.
 
-As in swarm mode, a node that is down holds up the rotation until it is back or removed: after the rotation, nobody
-would accept its certificate. A node that has left does not. Follows swarmkit's `ca/reconciler.go`. The nodes'
-assignments say what they have to do.
+As in swarm mode, a node that is down blocks the rotation until it is back or removed: after the rotation, no peer would
+accept its certificate. A node that has left does not. Follows swarmkit's `ca/reconciler.go`. The nodes' assignments
+specify their next step.
 """
 
 from orchestrator.control.plan import NOTHING, Plan, Situation

@@ -1,7 +1,7 @@
-"""What several deciders ask about a service's slots: which task fills one, which is coming, which is leaving.
+"""Slot queries that several deciders share: which task fills a slot, which is starting, and which is leaving.
 
 A slot is a number of a replicated service or a node of a global one. A task that is to be removed has left its slot.
-Nothing is decided here.
+This module makes no decisions.
 """
 
 from collections.abc import Callable, Iterable, Sequence

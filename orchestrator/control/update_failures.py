@@ -1,8 +1,8 @@
-"""Which failures count against an update, and what follows from them.
+"""Decides which failures count against an update, and what action they trigger.
 
 A task of this update counts as a failure if it ended before it ran or within `monitor` of running, or if it runs and is
-not ready in time. The latter goes on, but the update replaces no further task. Each slot counts once. The counted ids
-are in the replicated status, so that a new leader continues the count.
+not ready in time. An unready task keeps running, but the update replaces no further task. Each slot counts once. The
+counted ids are in the replicated status, so that a new leader continues the count.
 """
 
 from msgspec import Struct

@@ -1,18 +1,18 @@
-"""How a task leaves: every live node stops sending to it, its connections end, and then it may be stopped.
+"""Task withdrawal: every live node stops routing to the task, its connections close, and then it may be stopped.
 
-Four parts take a step each, and each step waits for the one before it:
+Four components take a step each, and each step waits for the one before it:
 
-1. `state/apply_task.py` begins the withdrawal, in the batch that makes the task unwanted or unhealthy.
+1. `state/apply_task.py` begins the withdrawal, in the batch that makes the task undesired or unhealthy.
 2. This module decides when all live nodes have acknowledged it, and when the endpoint is released.
-3. `Task.ordered_state` keeps the stop from the node until then.
-4. The node alone sees what came in at the last moment: `agent/task_rules.py` (`_stop_unbalanced`) waits for these
-   answers, and then stops the container.
+3. `Task.ordered_state` withholds the stop order from the node until then.
+4. Only the node sees requests that arrived at the last moment: `agent/task_rules.py` (`_stop_unbalanced`) waits for
+   their responses, and then stops the container.
 
-Clients that look up tasks by name may use an answer until its TTL is over. So a task stays that long after the last
-answer with its address, plus a moment to notice a connection made at the very end. Each node counts such clients among
-the connections, unless it is of an older version.
+Clients that look up tasks by name may cache a DNS response until its TTL expires. A task therefore stays that long
+after the last response with its address, plus a moment to detect a last connection. Each node counts such clients among
+the connections, unless it runs an older version.
 
-No request is lost because nodes acknowledge the withdrawal; no timer guesses it. Silence is no acknowledgement: if
+No request is lost because nodes acknowledge the withdrawal; no timer guesses it. Silence is not an acknowledgement: if
 every node seems to be down, the leader may be the one that is cut off. Then only the drain timeout ends the wait.
 """
 

@@ -1,7 +1,7 @@
 """Tasks as containers of the node's own Docker engine.
 
-Each method is one step of a task's life, and the agent decides what comes next. Every
-start of a task pays for each call to the engine, so the common path has only these: create; start and inspect; wait.
+Each method is one step of a task's life, and the agent decides what comes next. Each engine call slows down every task
+start, so the common path has only these: create; start and inspect; wait.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """One node's engine over its unix socket. Every call has a deadline, and every failure is an `EngineError`.
 
-It speaks HTTP itself. The usual libraries for this API have no deadline per call, need more round trips, and take long
-to import.
+The client implements HTTP itself. The usual libraries for this API have no deadline per call, need more round trips,
+and take long to import.
 """
 
 import asyncio

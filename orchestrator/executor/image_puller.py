@@ -1,7 +1,7 @@
 """Pulls a task's image, so that an unreachable registry never blocks a task.
 
-As in Docker's swarm mode, the image is pulled at each start of a task, because its tag may have moved. A failure is no
-error here: either there is a local copy, or the engine says "No such image" when the container is created (moby
+As in Docker's swarm mode, the image is pulled at each start of a task, because its tag may have moved. A failure is not
+an error here: either there is a local copy, or the engine reports "No such image" when the container is created (moby
 `controller.Prepare`). A pull may take any time, as long as it makes progress.
 """
 

@@ -1,4 +1,4 @@
-"""Decodes Docker's multiplexed log stream. Without I/O, so that tests can feed it byte by byte.
+"""Decodes Docker's multiplexed log stream. No I/O, so that tests can feed it byte by byte.
 
 Format: header of 8 bytes (stream number, three zero bytes, big-endian length), then that many bytes (Docker Engine API,
 ContainerAttach, "Stream format").

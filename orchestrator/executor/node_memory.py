@@ -1,4 +1,4 @@
-"""How much memory the node has left, and how much the processes of a task take, as the kernel says."""
+"""Reads the node's free memory and a task's memory usage from the kernel."""
 
 import asyncio
 import os

@@ -1,4 +1,4 @@
-"""Turns an engine's answers into `TaskStatus` and `NodeDescription`.
+"""Turns an engine's responses into `TaskStatus` and `NodeDescription`.
 
 Pure. Messages and error texts are those of moby's `daemon/cluster/executor/container` and swarmkit's `agent/exec`.
 """

@@ -1,6 +1,6 @@
 """Secrets and configs of this node's tasks as files in memory. They never reach the node's disk.
 
-Calls return at once, because a tmpfs needs no disk.
+Calls return immediately, because a tmpfs needs no disk.
 """
 
 import asyncio

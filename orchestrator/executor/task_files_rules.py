@@ -1,4 +1,4 @@
-"""Where a task's secrets and configs lie on the node and in its container. Pure.
+"""The paths of a task's secrets and configs on the node and in its container. Pure.
 
 In the container they are where Docker puts them: secrets in /run/secrets, configs in /, and both at their target if
 that is absolute (moby's `container/container_unix.go`).

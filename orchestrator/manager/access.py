@@ -1,4 +1,4 @@
-"""Whoever asks at the managers' port comes past here first: `access_rules.py` says who gets an answer to what."""
+"""Authorizes every request on the management port, following `access_rules.py`."""
 
 from collections.abc import Awaitable, Callable
 

@@ -1,8 +1,8 @@
-"""Whom a certificate admits to what on the managers' port.
+"""Authorization rules for the management port: which certificate permits which request.
 
-TLS has proved that this cluster issued the certificate, that it has not expired, and that the visitor holds its key.
-But the node may have been removed or demoted since. There is no list of revoked certificates: the managers know every
-node, so they look at its present role. Pure.
+TLS has proved that this cluster issued the certificate, that it has not expired, and that the client holds its key. But
+the node may have been removed or demoted since. There is no list of revoked certificates: the managers know every node,
+so they check its current role. Pure.
 """
 
 from orchestrator.model.errors import Forbidden, InvalidArgument

@@ -1,6 +1,6 @@
-"""Asks agents which containers that somebody started by hand are on their nodes' networks.
+"""Queries agents for the standalone containers on their nodes' networks.
 
-The managers know only tasks. So before a network is removed, every node asks its engine what else is on it.
+The managers know only tasks, so before a network is removed, every node queries its engine for other containers on it.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
-"""The catalog of services and nodes, as agents are told of them: worked out once for all agents.
+"""The catalog of services and nodes that agents receive, computed once for all agents.
 
-Every service has a version here. A session that has the last but one gets the difference between the two, which is the
-same object for all sessions, so that it is encoded once. Any other session gets all of the service.
+Every service has a version here. A session that has the previous version gets the delta, which is the same object for
+all sessions, so that it is encoded once. Any other session gets the full service.
 
 Pure: no clock, no sockets.
 """

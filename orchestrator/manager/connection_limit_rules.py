@@ -1,8 +1,7 @@
-"""Limits the connections to the managers' port, so that strangers cannot shut the members out.
+"""Limits connections to the management port, so that unauthenticated peers cannot lock members out.
 
-A connection counts as a stranger's until TLS has seen a certificate. Only nodes that join are rightful strangers, and
-they are few. A handshake costs a manager a millisecond or two, so an address that is no node's may begin only a few.
-Pure.
+A connection counts as unauthenticated until TLS has seen a certificate. Only joining nodes legitimately lack one, and
+they are few. A handshake costs a manager a millisecond or two, so an unknown address may start only a few. Pure.
 """
 
 from msgspec import Struct, field

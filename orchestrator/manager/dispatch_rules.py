@@ -1,7 +1,7 @@
-"""What the leader tells its nodes, when, and what it takes from them.
+"""Decides what the leader sends to its nodes, when, and which reports it accepts.
 
-`dispatcher.py` runs this over WebSockets, and the simulated cluster over a simulated network. What has to be committed
-on the way is yielded as a batch of actions. Whoever runs it commits the batch before it asks for the next.
+`dispatcher.py` runs this over WebSockets, and the simulated cluster over a simulated network. Changes to commit are
+yielded as batches of actions. The caller commits each batch before requesting the next.
 
 Pure: no clock, no sockets.
 """

@@ -1,7 +1,7 @@
-"""The leader's end of all agents' sessions: a WebSocket to each, and what `dispatch_rules` says to do with them.
+"""The leader's end of the agent sessions: one WebSocket per agent, driven by `dispatch_rules`.
 
-Only the leader holds sessions. When it stops leading it ends them, and the agents look for the next leader. A leader
-may not know that it was deposed: every message carries its term, and agents that have heard a later leader refuse it.
+Only the leader holds sessions. When it stops leading it closes them, and the agents look for the next leader. A leader
+may not know that it was deposed: every message carries its term, and agents that have seen a later term reject it.
 """
 
 import asyncio

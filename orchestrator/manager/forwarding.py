@@ -1,8 +1,8 @@
-"""Hands API requests on to the leader and streams its answers back, so that any manager serves the API.
+"""Forwards API requests to the leader and streams its responses back, so that any manager serves the API.
 
-A leader that has died, hangs or is cut off does not answer. So a request waits for a leader only as long as the
-managers follow it. If that leader cannot have begun the request, its successor is asked. Otherwise the request is
-refused, because it may have taken effect.
+A leader that has died, hangs or is partitioned does not respond, so a request waits for a leader only as long as the
+managers follow it. If that leader cannot have started the request, it is retried on the successor. Otherwise it fails,
+because it may have taken effect.
 """
 
 import asyncio

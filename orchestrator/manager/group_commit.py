@@ -1,6 +1,6 @@
-"""Commits what many agents report at the same moment as one batch.
+"""Commits concurrent agent reports as one batch.
 
-A report that comes alone is proposed at once. While `UNDER_WAY_MAX` batches are on their way, all others gather.
+A single report is proposed immediately. While `UNDER_WAY_MAX` batches are in flight, further reports accumulate.
 """
 
 import asyncio

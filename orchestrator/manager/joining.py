@@ -1,7 +1,7 @@
 """Admits nodes: checks the token, signs the certificate, adds the node to the state and managers to the Raft group.
 
 A manager joins in two steps: first as a node (`/join`), then, when its Raft transport listens, as a voter (`/raft`).
-Adding a voter that does not answer yet could cost the others their majority.
+Adding a voter that does not respond yet could cost the others their majority.
 """
 
 import asyncio

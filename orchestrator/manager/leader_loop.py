@@ -1,7 +1,7 @@
 """Runs the deciders while this manager leads: state and clock in, committed actions out.
 
-Nobody acts on "I am leader": what the deciders want takes effect only when a majority has committed it, and a plan
-made from an outdated view is refused by `apply` as a whole.
+Believing to be the leader has no effect by itself: a plan takes effect only when a majority has committed it, and a
+plan made from an outdated view is rejected by `apply` as a whole.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
-"""Lets a node go: its tasks run elsewhere and are drained before it may stop them, and it votes no more.
+"""Handles a node's departure: moves and drains its tasks before it may stop them, and removes it as a voter.
 
-Runs on the leader, asked by the node that leaves. What cannot be moved in time is ended by the node all the same.
+Runs on the leader, at the request of the leaving node. The node stops any tasks that cannot be moved in time.
 """
 
 import logging

@@ -1,6 +1,6 @@
-"""The managers' port: accepts connections within limits, and hangs up on strangers that stay.
+"""The management port: accepts connections within limits, and closes those that stay unauthenticated.
 
-aiohttp accepts whoever comes and waits for a first request for as long as it takes.
+aiohttp alone accepts every connection and waits indefinitely for its first request.
 """
 
 import asyncio

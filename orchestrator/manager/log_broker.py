@@ -1,6 +1,6 @@
-"""Passes tasks' logs from the agents' sessions to whoever reads them.
+"""Relays task logs from agent sessions to their readers.
 
-An agent may send only as many frames as it has credit for. So a slow reader holds back its own log, and not the
+An agent may send only as many frames as it has credit for, so a slow reader blocks only its own log, and not the
 session, which also carries the heartbeats.
 """
 

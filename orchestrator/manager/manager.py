@@ -1,4 +1,4 @@
-"""One manager: the parts that run only where the cluster's state is kept, wired together."""
+"""A manager: wires together the components that run only on nodes that store the cluster state."""
 
 import asyncio
 import ssl

@@ -1,4 +1,4 @@
-"""What a node's assignments contain that the state alone does not give: it takes a manager's keys and addresses."""
+"""The parts of a node's assignments that need a manager's keys and addresses in addition to the state."""
 
 import logging
 from collections.abc import Callable, Sequence

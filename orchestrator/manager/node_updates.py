@@ -2,8 +2,8 @@
 
 A client reads a node, and sends its change with the version that it has read. The cluster raises that version too: when
 the node takes on a role, gets an address on a network or misses a heartbeat. This happens often right after `docker
-node demote`. Docker's CLI asks only once, and would be told that its change came too late. So a change is proposed for
-the node's present version, unless another operator has changed the node since the client read it.
+node demote`. Docker's CLI does not retry, and would fail with a version conflict. A change is therefore proposed for
+the node's current version, unless another operator has changed the node since the client read it.
 """
 
 from collections.abc import Callable, Collection, Sequence

@@ -1,7 +1,7 @@
-"""Demotes managers: takes them out of the consensus, one at a time.
+"""Demotes managers by removing them from the Raft group, one at a time.
 
-A promotion is not made here. The node acts itself: it gets a manager's certificate, starts its store, and asks to be
-made a voter (`manager/joining.py`). Follows swarmkit's `manager/role_manager.go`.
+Promotion is driven by the node itself: it gets a manager's certificate, starts its store, and requests to become a
+voter (`manager/joining.py`). Follows swarmkit's `manager/role_manager.go`.
 """
 
 import asyncio

@@ -1,8 +1,8 @@
-"""When agents are told of changes: in rounds, each of which tells all agents whom the changes concern.
+"""Schedules updates to agents in rounds; each round notifies all agents that the changes affect.
 
-After quiet a round begins at once. It is followed by a pause of the same length, in which further changes gather. So
-half of the leader's time is left for its consensus. With a few agents the pause is too short to be noticed, even on a
-busy machine.
+After an idle period a round starts immediately. A pause of the same length follows, in which further changes
+accumulate, so half of the leader's time is left for Raft. With a few agents the pause is too short to be noticed, even
+on a busy machine.
 """
 
 import asyncio

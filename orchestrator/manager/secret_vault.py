@@ -1,8 +1,8 @@
-"""Secrets as ciphertext: sealed before they are proposed, opened only for a node that is to run a task with them.
+"""Encrypts secrets before they are proposed, and decrypts them only for a node that runs a task with them.
 
-AES-256-GCM under one data key of the cluster. The key is made when the cluster is founded and handed to each manager
-as it joins; it lies beside the manager's certificate and never in the Raft journal or a snapshot. So a copy of those
-files, or of a worker's disk, holds no secret.
+AES-256-GCM under one data key of the cluster. The key is generated when the cluster is initialized and sent to each
+manager as it joins; it is stored next to the manager's certificate and never in the Raft journal or a snapshot. So a
+copy of those files, or of a worker's disk, holds no secret.
 """
 
 from cryptography.exceptions import InvalidTag

@@ -1,8 +1,9 @@
-"""Asks the machines of silent nodes whether they still run.
+"""Probes whether the machines of silent nodes are still up.
 
-On a busy machine a daemon may take half a minute to start again. Meanwhile its node's containers go on, so it does not
-count as down, and its balancers go on sending to the tasks that they know, so those must not stop yet. A machine that
-refuses a connection runs without its daemon. One that says nothing is gone, so its node is down sooner than others.
+On a busy machine a daemon may take half a minute to restart. Meanwhile the node's containers keep running, so it does
+not count as down, and its balancers keep routing to the tasks that they know, so those must not stop yet. A machine
+that refuses a connection is up without its daemon. One that does not respond is gone, so its node is marked down
+sooner.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
-"""Puts a node's assignments together from the differences that the leader has for it.
+"""Reassembles a node's assignments from the leader's deltas.
 
-Agents do this with what they are sent. For an agent that takes no differences, the leader does it.
+Agents do this with the deltas that they receive. For an agent without delta support, the leader does it.
 """
 
 from collections.abc import Mapping

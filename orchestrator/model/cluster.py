@@ -1,4 +1,4 @@
-"""The cluster's own record: its settings and the secrets by which nodes join."""
+"""The cluster record: its settings and join secrets."""
 
 from msgspec import Struct, field
 

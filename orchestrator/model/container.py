@@ -1,6 +1,6 @@
-"""What a service's container is made of: Docker's ContainerSpec and its parts.
+"""A service's container settings: Docker's ContainerSpec and its parts.
 
-Durations are seconds (float). Optional values are None or empty where the user said nothing.
+Durations are seconds (float). Optional values are None or empty if the user did not set them.
 """
 
 from msgspec import Struct

@@ -1,7 +1,7 @@
 """Docker's options for volumes and security, read from the JSON text that the state keeps.
 
-They stay text in journals, snapshots and orders to agents, because nodes of other versions read and write them so.
-Everybody else reads the fields below.
+The options remain text in journals, snapshots and assignments, because nodes of other versions use that format. All
+other code reads the fields below.
 """
 
 import json

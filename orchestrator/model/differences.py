@@ -1,7 +1,7 @@
-"""What nodes are told of services and of one another, as differences.
+"""Deltas of the service and node information that agents receive.
 
-The leader compares what a service was with what it is, once for all nodes. Agents make the same step: `difference` and
-`applied` belong together.
+The leader computes each service's delta once for all nodes, and agents apply it: `applied` is the inverse of
+`difference`.
 """
 
 from collections.abc import Iterable, Mapping

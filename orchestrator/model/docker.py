@@ -1,4 +1,4 @@
-"""Docker's own names, numbers and texts, each of them once. Clients and engines compare them letter by letter."""
+"""Docker's names, numbers and messages, each defined once. Clients and engines compare them exactly."""
 
 # Labels ----------------------------------------------------------------------------------------------------
 

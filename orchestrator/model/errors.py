@@ -1,6 +1,6 @@
-"""Why a request to change or read the cluster is refused.
+"""Errors that reject a request to change or read the cluster.
 
-The message is the one Docker users know; `api/errors.py` alone knows the HTTP status of each class.
+Messages match Docker's; `api/errors.py` alone knows the HTTP status of each class.
 """
 
 

@@ -1,4 +1,4 @@
-"""Secrets and configs: small files that the cluster keeps, and mounts into the tasks that name them.
+"""Secrets and configs: small files that the cluster keeps, and mounts into the tasks that reference them.
 
 A secret's payload is in the replicated state only as ciphertext; its key never is (`manager/secret_vault.py`). Sizes
 and texts are swarmkit's (`manager/controlapi/{secret,config}.go`).

@@ -1,4 +1,4 @@
-"""What nodes need to probe one another: the members, and the keys that seal their datagrams."""
+"""The inputs of gossip: the members, and the keys that encrypt their datagrams."""
 
 from msgspec import Struct
 

@@ -1,4 +1,4 @@
-"""Which published ports go through the HTTP ingress, and what happens to requests there: a service's labels.
+"""Parses the service labels that select and configure the HTTP ingress for published ports.
 
 `swarm.ingress` is for all ports of the service, `swarm.ingress.8080` for one.
 """

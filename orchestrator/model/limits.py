@@ -1,4 +1,4 @@
-"""Size limits of what is read or sent, in bytes: how much memory one peer may cost the other."""
+"""Message size limits in bytes, which bound the memory that a peer can consume."""
 
 MAX_API_BODY_BYTES = 4 * 2**20
 """Of a request to the Docker API, forwarded or not. The limit of swarmkit's gRPC."""

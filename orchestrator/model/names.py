@@ -1,4 +1,4 @@
-"""What the names of the cluster's networks mean, as plain data: the zone files of a node's name server."""
+"""The DNS records of the cluster's networks as plain data: the zones of a node's DNS server."""
 
 from msgspec import Struct
 

@@ -1,4 +1,4 @@
-"""Changed copies of frozen objects."""
+"""Creates modified copies of frozen objects."""
 
 from typing import TYPE_CHECKING
 

@@ -1,4 +1,4 @@
-"""resolv.conf(5): which name servers a C library asks and how, as data and as the text of the file. Pure."""
+"""resolv.conf(5): which name servers a C library queries and how, as data and as the text of the file. Pure."""
 
 import ipaddress
 from collections.abc import Iterable

@@ -1,8 +1,8 @@
-"""What the user wants of a service: what to run, how many, where, and how to update it. The container is in
-`container.py`.
+"""A service's desired state: what to run, how many, where, and how to update it.
 
-Durations are seconds (float), memory is bytes, CPU is nano-CPUs (1e9 = one core), as in Docker's own objects. Optional
-sections are None when the user left them out, so the API returns exactly what it was given.
+The container spec is in `container.py`. Durations are seconds (float), memory is bytes, CPU is nano-CPUs (1e9 = one
+core), as in Docker's own objects. Optional sections are None when the user left them out, so the API returns exactly
+what it was given.
 """
 
 from collections import Counter

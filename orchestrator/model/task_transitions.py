@@ -1,6 +1,6 @@
 """The state transitions of a task as a table, with who may make each of them.
 
-Follows swarmkit's `design/tla/Tasks.tla`: no transition goes backwards, and each state has one owner. `apply` asks
+Follows swarmkit's `design/tla/Tasks.tla`: no transition goes backwards, and each state has one owner. `apply` calls
 `check_transition` before it changes a task's observed state; nothing else may decide it.
 """
 

@@ -1,6 +1,6 @@
-"""The safeguards against lost requests, which a service's labels can turn off.
+"""The safeguards against lost requests, which a service's labels can disable.
 
-Each prevents one way to lose requests during a rolling update. Turn one off to measure what it prevents.
+Each prevents one way to lose requests during a rolling update. Disable one to measure what it prevents.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""Runs the system's network commands, without a shell and with a deadline. Errors have the command's own text."""
+"""Runs the system's network commands, without a shell and with a deadline. Errors include the command's output."""
 
 import asyncio
 import errno

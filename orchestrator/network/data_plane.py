@@ -6,13 +6,13 @@
 3. haproxy's servers, before connections are redirected to it;
 4. the balancers, in one transaction, and the wait for packets that may have seen the old ones. A virtual address is on
    its bridge only while there are rules for it: it is removed before them, and added after them;
-5. the names, because now all that they resolve to can be reached;
-6. the addresses of tasks that have ended, at which this node answers its own tasks for a while;
+5. the DNS records, because now all that they resolve to can be reached;
+6. the addresses of tasks that have ended, at which this node responds to its own tasks for a while;
 7. the tracked connections, because from now on no new one can reach a withdrawn endpoint. For why zero open flows are
    final, see `flow_rules`.
 
-Others may change the kernel's tables, too: a firewall that starts again throws away all rules. So the data plane looks
-after its own, and writes everything again when something is missing.
+Other programs may change the kernel's tables too: a restarting firewall flushes all rules. The data plane therefore
+monitors its rules, and rewrites them all when any are missing.
 """
 
 import asyncio

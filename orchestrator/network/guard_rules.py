@@ -1,20 +1,20 @@
-"""Who may send into this node's tunnels, and who may ask its name server: two nftables tables. Pure: text in, text out.
+"""Two nftables tables that restrict access to this node's tunnels and DNS server. Pure: text in, text out.
 
-**Tunnels.** VXLAN has no authentication: whoever reaches the port could send packets into every overlay network. So
-only the cluster's nodes may. Only packets to this node with the number of one of our networks are checked, so other
-tunnels of the machine, and those of its guests, are not affected.
+**Tunnels.** VXLAN has no authentication: any host that reaches the port could send packets into every overlay network.
+So only the cluster's nodes may. Only packets to this node with the VXLAN id of one of our networks are checked, so
+other tunnels of the machine, and those of its guests, are not affected.
 
 The nodes are a named set, which stays when the script is loaded again. So no packet of a node that was in it before
 finds it empty. Packets from elsewhere are dropped, and their senders remembered for a while: a node may send from
 another address than the one that it advertises.
 
-**The name server.**
+**The DNS server.**
 
-* Only the network's own containers and this node itself can ask it. Packets to a gateway's port 53 from any other
-  interface are dropped. A node routes, so otherwise outside hosts could ask, too, and containers of one network at
+* Only the network's own containers and this node itself can query it. Packets to a gateway's port 53 from any other
+  interface are dropped. A node routes, so otherwise outside hosts could query it too, and containers of one network at
   another's gateway.
-* Queries and answers are not tracked. So names work even if the table of tracked connections is full, and the routing
-  mesh, which translates only tracked packets, leaves port 53 alone even if a service publishes it.
+* Queries and responses are not tracked, so DNS works even if the conntrack table is full, and the routing mesh, which
+  translates only tracked packets, leaves port 53 alone even if a service publishes it.
 """
 
 from orchestrator.model.network import NetworkConfiguration

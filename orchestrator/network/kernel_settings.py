@@ -1,6 +1,6 @@
 """The kernel settings (`/proc/sys/net`) that the data plane needs, and why. Blocking.
 
-What the machine had is kept, so that it gets it back when its node is taken away.
+The original values are saved, and restored when the node is removed.
 """
 
 import json

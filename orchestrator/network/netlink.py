@@ -1,7 +1,7 @@
 """Netlink: messages as bytes, and the socket that carries them.
 
-Written by hand, because a node reads these lists again and again. pyroute2 takes 150 us per tracked connection and 1 ms
-per interface, and reads every interface to return two; this takes 10 us.
+Written by hand, because a node reads these lists frequently. pyroute2 takes 150 us per tracked connection and 1 ms per
+interface, and reads every interface to return two; this takes 10 us.
 
 Blocking: call it in a thread. Everything happens in the network namespace of that thread.
 """

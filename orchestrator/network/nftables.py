@@ -1,7 +1,8 @@
-"""Our nftables tables: loads their rules, and notices when others change them.
+"""Loads our nftables tables, and detects when other programs change them.
 
-Others do, for example by `nft flush ruleset` or a restart of a firewall. The kernel counts the changes of all tables.
-So a look costs one question as long as nobody changes anything, and our rules are compared only after a change.
+That happens, for example, with `nft flush ruleset` or a restart of a firewall. The kernel counts the changes of all
+tables. A check therefore costs one netlink request while nothing changes, and our rules are compared only after a
+change.
 Layouts: include/uapi/linux/netfilter/nf_tables.h.
 """
 

@@ -1,4 +1,4 @@
-"""The networks that this node's interfaces are on, without the cluster's own. Blocking, over netlink."""
+"""Lists the subnets of this node's interfaces, excluding cluster networks. Blocking, over netlink."""
 
 from collections.abc import Iterable
 from ipaddress import IPv4Interface

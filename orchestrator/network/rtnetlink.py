@@ -1,8 +1,8 @@
-"""Interfaces, their IPv4 addresses, neighbours, and the peers of tunnels: what the kernel has, and changes of it.
+"""Reads and changes interfaces, their IPv4 addresses, neighbours and tunnel peers in the kernel.
 
 Written by hand, because a library for this takes a quarter of a second to import, which each node would spend while it
 joins. Blocking: call it in a thread. Everything happens in the network namespace of that thread. All functions raise
-`OSError`. What is to be added may be there already, and what is to be removed may be gone.
+`OSError`. Adding and removing are idempotent.
 
 Layouts: include/uapi/linux/rtnetlink.h, if_link.h, if_addr.h and neighbour.h.
 """

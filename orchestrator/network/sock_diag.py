@@ -1,4 +1,4 @@
-"""What the kernel knows of sockets, over netlink (sock_diag(7)): the node's servers, and a task's connections.
+"""Reads socket information over netlink (sock_diag(7)): the node's listeners, and a task's connections.
 
 Blocking. All functions raise `OSError`, and `KernelLacks` where the kernel keeps no such list.
 Layouts: include/uapi/linux/inet_diag.h and tcp.h.

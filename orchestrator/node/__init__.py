@@ -1,1 +1,1 @@
-"""A node as a member of a swarm: how it joins and leaves, what it keeps on its disk, and which parts run on it."""
+"""A node's swarm membership: joining and leaving, persistent state, and the components that run on the node."""

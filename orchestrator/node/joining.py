@@ -1,4 +1,4 @@
-"""Asks the managers for their root certificate, to admit this node, to renew its certificate, and to let it leave."""
+"""A node's requests to the managers: fetch the root certificate, join, renew its certificate, and leave."""
 
 import asyncio
 import hmac

@@ -1,9 +1,9 @@
-"""What a member keeps on its disk: its certificate and key, and a few settings.
+"""A member's persistent state: its certificate and key, and a few settings.
 
-With autolock, a manager's keys are sealed there (`pki/key_locker.py`).
+With autolock, a manager's keys are encrypted on disk (`pki/key_locker.py`).
 
-What changes while the node is a member is written in a thread. All nodes do that at the same moment, and a busy disk
-takes its time: if the event loop waited for it, the leader would fall silent and lose its office at once.
+Changes during membership are written in a thread. All nodes write at the same moment, and a busy disk is slow: if the
+event loop blocked on it, the leader would miss heartbeats and lose leadership.
 """
 
 import asyncio

@@ -1,6 +1,6 @@
-"""What runs on a node while it is a member: its agent, and on a manager also the store and what uses it.
+"""The components of a member node: the agent and, on a manager, the store and its users.
 
-The modules of a manager are imported when the node becomes one. `orchestrator/command_line.py` says why.
+The modules of a manager are imported when the node becomes one. `orchestrator/command_line.py` explains why.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""What a manager waits for in its own store."""
+"""Waits for conditions in a manager's local store."""
 
 import logging
 from typing import TYPE_CHECKING

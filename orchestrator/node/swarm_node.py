@@ -1,4 +1,4 @@
-"""Lets this node found, join and leave a swarm, and resume after a restart."""
+"""Lets this node initialize, join and leave a swarm, and resume after a restart."""
 
 import asyncio
 import logging

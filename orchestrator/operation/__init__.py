@@ -1,1 +1,1 @@
-"""The commands an administrator gives `swarmd` on a machine of one's own, and the numbers it shows about itself."""
+"""The administrative subcommands of `swarmd` for self-managed machines, and its metrics."""

@@ -1,6 +1,6 @@
-"""`swarmd backup` and `swarmd restore`: a manager's state folder as one file, which holds the whole swarm and its keys.
+"""`swarmd backup` and `swarmd restore`: a manager's state directory, including the swarm's keys, as one file.
 
-`swarmd` pauses while its folder is copied or replaced. Its tasks go on, and clients of the API wait.
+`swarmd` pauses while its directory is copied or replaced. Its tasks keep running, and API clients wait.
 """
 
 import contextlib

@@ -1,6 +1,6 @@
-"""`swarmd check`: what this machine needs to be a node, one line for each thing. It changes nothing.
+"""`swarmd check`: checks that this machine can be a node, one line per requirement. Changes nothing.
 
-Whether the kernel can do what the networks need is tried out, in a network namespace that ends with the attempt.
+Kernel networking features are tested in a temporary network namespace.
 """
 
 import contextlib

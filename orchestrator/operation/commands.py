@@ -1,4 +1,4 @@
-"""Runs the machine's own commands. A failure is one line that names the command and the end of what it said."""
+"""Runs system commands. A failure is reported as one line with the command and the end of its output."""
 
 import subprocess
 from collections.abc import Sequence

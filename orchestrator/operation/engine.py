@@ -1,7 +1,7 @@
-"""The machine's own engine: what it says of itself, wherever it listens, and its setting `live-restore`.
+"""Queries the machine's engine on whichever socket it uses, and manages its `live-restore` setting.
 
-With that, the engine's containers outlive a restart of it. The engine reads its daemon.json again without a new start.
-What the file was before is kept beside it.
+With `live-restore`, containers survive an engine restart. The engine reloads daemon.json without restarting. The
+original file is saved next to it.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
-"""`swarmd install` and `swarmd uninstall`: put `swarmd` before the machine's engine, and take it away again.
+"""`swarmd install` and `swarmd uninstall`: put `swarmd` in front of the machine's engine, and remove it.
 
-The engine's containers go on through both. `swarmd` gets the engine's usual socket, so the engine has to start again at
-another one; with `live-restore` that ends no container. What fails half way is taken back.
+The engine's containers keep running during both. `swarmd` gets the engine's usual socket, so the engine has to restart
+on another one; with `live-restore` that stops no container. A partial failure is rolled back.
 """
 
 import asyncio

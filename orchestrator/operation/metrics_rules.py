@@ -1,6 +1,6 @@
-"""A node's numbers in Prometheus' text format, under the names that Docker's engine gives them. Pure.
+"""A node's metrics in the Prometheus text format, under the names that Docker Engine uses. Pure.
 
-Names that only `swarmd` has: those of the consensus, of drains, and of held requests.
+The metrics for Raft, drains and held requests exist only in `swarmd`.
 """
 
 from collections import Counter

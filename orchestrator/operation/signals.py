@@ -1,4 +1,4 @@
-"""Signals that end a command, such as Ctrl-C or a lost terminal: it first takes back what it has begun."""
+"""Handles termination signals, such as Ctrl-C or a hangup, so that a command rolls back its partial work first."""
 
 import contextlib
 import signal

@@ -1,4 +1,4 @@
-"""The subcommands of `swarmd`. What they do is imported late: `--help` works without it."""
+"""The subcommands of `swarmd`. Their implementations are imported lazily, so `--help` works without them."""
 
 import argparse
 import os

@@ -1,4 +1,4 @@
-"""The files that `swarmd install` gives to systemd, and `swarmd uninstall` takes back. Their text is in `systemd/`."""
+"""The systemd units that `swarmd install` writes and `swarmd uninstall` removes. Their text is in `systemd/`."""
 
 import os
 from pathlib import Path

@@ -1,8 +1,8 @@
 """Encrypts a manager's keys on its disk, so that a copy of the disk, or a restart by a thief, does not reveal them.
 
-The keys are sealed under a key of this node, and that key under the cluster's unlock key, in one small file. So
-changing the unlock key is one atomic write. While that file exists, the keys can be used only after somebody has given
-the unlock key. Unlock keys have swarmkit's format (`manager/encryption/encryption.go`).
+The keys are encrypted under a key of this node, and that key under the cluster's unlock key, in one small file. So
+changing the unlock key is one atomic write. While that file exists, the keys can be used only after an operator has
+provided the unlock key. Unlock keys have swarmkit's format (`manager/encryption/encryption.go`).
 """
 
 import base64

@@ -1,7 +1,7 @@
-"""Replaces the root of the cluster's certificates by a new one, or by the user's, which the present root cross-signs.
+"""Rotates the cluster's root CA to a generated or user-provided one, which the current root cross-signs.
 
-During the change, each node shows two certificates: its own, signed by the new root, and the new root's, signed by the
-old one. So nodes that trust either root accept it.
+During the change, each node presents two certificates: its own, signed by the new root, and the new root's, signed by
+the old one. So nodes that trust either root accept it.
 """
 
 import base64

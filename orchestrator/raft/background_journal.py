@@ -1,7 +1,7 @@
-"""The log as PySyncObj sees it: changes are in memory at once, and on the disk later.
+"""The log as PySyncObj sees it: changes reach memory immediately, and the disk later.
 
 A busy disk takes seconds for a sync. If the event loop waited for it, a leader's heartbeats would stop, and it would be
-deposed. So changes go to the file in the background and in order, one flight after another. A flight contains all
+deposed. So changes go to the file in the background and in order, one batch ("flight") at a time. A flight contains all
 changes made during the one before it, and takes one sync. `made` counts the changes, `written` those that the disk has.
 A message about a change waits until `written` has reached it (`raft/durable_transport.py`).
 

@@ -5,7 +5,7 @@ one that is set an hour ahead would cut off every drain, and its successor would
 time counts for all: it advances with its monotonic clock, is sent with each heartbeat, and a successor continues it.
 
 When all managers restart, the first leader begins with its machine's clock, but never before the latest time in the
-state. A cluster whose clock was ahead therefore stays ahead, and comes back by 3 minutes an hour.
+state. A cluster whose clock was ahead therefore stays ahead, and converges by 3 minutes an hour.
 """
 
 from collections.abc import Callable

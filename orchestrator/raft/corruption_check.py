@@ -1,13 +1,13 @@
-"""Notices when this manager's state is not what the log says, and has it replaced by the leader's.
+"""Detects when this manager's state diverges from the log, and replaces it with the leader's.
 
 That happens if this version does not understand an entry, cannot decrypt it, or fails while it applies it, and if the
 state's digest differs from the others' after the same entry. Then this manager applies nothing more and never leads.
-Its log is intact, so it goes on to store entries and to vote. Only an upgrade helps a manager that lacks something. All
-others ask the leader for its snapshot.
+Its log is intact, so it keeps storing entries and voting. Only an upgrade helps a manager that is too old. All others
+request the leader's snapshot.
 
-Followers send the digest with their answers, and the leader compares. If most others differ from it, it is the leader's
-state that is wrong, and it gives way. Digests are sent only while the state's level is the version's own: managers of
-two versions may hash different fields.
+Followers send the digest with their responses, and the leader compares. If most others differ from it, it is the
+leader's state that is wrong, and it steps down. Digests are sent only while the state's level is the version's own:
+managers of two versions may hash different fields.
 """
 
 import logging

@@ -1,4 +1,4 @@
-"""Which managers' disks have room for more of the log. A manager without room stores nothing, and should not lead."""
+"""Tracks which managers have disk space for the log. A manager without space stores nothing, and should not lead."""
 
 import logging
 

@@ -1,9 +1,10 @@
 """Drives a `Replica` on the event loop: its files, threads, sockets and timer.
 
-Everything except writing files happens on the loop's thread. Messages and proposals are handled at once.
+Everything except writing files happens on the loop's thread. Messages and proposals are handled immediately.
 
-The replica has to tick while something is under way, and at rest only for heartbeats, keepalives and elections. Most
-messages at rest are heartbeats and their answers. They change nothing, so there is nothing to do after them.
+The replica has to tick while something is in progress, and when idle only for heartbeats, keepalives and elections.
+Most messages on an idle cluster are heartbeats and their responses. They change nothing, so there is nothing to do
+after them.
 """
 
 import asyncio

@@ -1,9 +1,9 @@
 """Sits between PySyncObj and its transport: no message about an entry or a vote leaves before the disk has it.
 
-PySyncObj acknowledges an entry as soon as it is in memory, and votes at once. Here such a message waits until the disk
-has every change that was made before it. Other messages go at once: a leader may send an entry while its own disk
-writes it. While a leader waits for a follower with a slow disk, it is told that the follower is alive. It also
-adds the fields that PySyncObj's messages lack: see `elections` and `log_matching`.
+PySyncObj acknowledges an entry as soon as it is in memory, and votes immediately. Here such a message waits until the
+disk has every change that was made before it. Other messages are sent immediately: a leader may send an entry while its
+own disk writes it. While a leader waits for a follower with a slow disk, it is notified that the follower is alive.
+This layer also adds the fields that PySyncObj's messages lack: see `elections` and `log_matching`.
 """
 
 from collections.abc import Callable

@@ -4,14 +4,14 @@ In PySyncObj a follower that misses its leader raises the term at once, and ever
 manager that was cut off or slow deposes a healthy leader when it comes back. Here, as in Ongaro's dissertation (section
 9.6) and in etcd's Raft:
 
-- **Pre-vote.** Before it stands, a manager asks the others whether they would vote for it, without raising the term.
-  Only a majority of such promises lets PySyncObj hold its election.
-- **Stickiness.** A manager that hears a leader, or leads with a majority, neither promises a vote nor gives one, unless
-  the leader itself asked for the election to hand over.
+- **Pre-vote.** Before it stands, a manager checks whether the others would vote for it, without raising the term. Only
+  a majority of such promises lets PySyncObj hold its election.
+- **Stickiness.** A manager that hears from a leader, or leads with a majority, neither promises a vote nor gives one,
+  unless the leader itself requested the election to transfer leadership.
 - **Votes are counted per voter**, so a repeated message is one vote.
-- **Answers carry their term**, and those of an earlier term are ignored.
-- **A manager whose term is behind is told so.** A deposed leader learns it from the first follower that it contacts,
-  and a manager whose term is ahead of the others' is not shut out for ever.
+- **Responses carry their term**, and those of an earlier term are ignored.
+- **A manager whose term is behind is notified.** A deposed leader learns it from the first follower that it contacts,
+  and a manager whose term is ahead of the others' is not excluded forever.
 - **Succession.** When the connection to the leader breaks, the leader has most likely died. So the pre-vote begins
   after a moment instead of a whole election timeout. If the leader is alive, the others hear it and refuse.
 - **An election waits for slow disks.** While a manager's disk does not have its latest vote, it neither stands again

@@ -5,11 +5,11 @@ whole one. This one is a write-ahead log: `sync` puts all new entries on the dis
 durable when `setCurrentTerm` returns. Its methods wait for the disk, so a running manager uses it through
 `BackgroundJournal`.
 
-The file has a head of four slots, then the records. The checksum of each record continues that of the one before it, so
-leftovers of deleted records never continue the log. Slots come in pairs and are written in turns: if one is torn, the
-other still has the value before. One pair holds the term and the vote, the other says up to where the records have been
-synced. If something is broken *before* that mark, acknowledged data is lost, and the file is damaged. What is broken
-after it was never acknowledged, and is dropped, as after a power cut during a write.
+The file has a header of four slots, then the records. The checksum of each record continues that of the one before it,
+so leftovers of deleted records never continue the log. Slots come in pairs and are written alternately: if one is torn,
+the other still has the previous value. One pair holds the term and the vote, the other records how far the records have
+been synced. If something is broken *before* that mark, acknowledged data is lost, and the file is damaged. What is
+broken after it was never acknowledged, and is dropped, as after a power cut during a write.
 
 Space is allocated ahead, so a full disk is noticed (`has_room`) before an entry is accepted, not while it is written.
 """

@@ -1,7 +1,7 @@
-"""The listener of the Raft port, which strangers can reach, too.
+"""The listener on the Raft port, which unauthenticated peers can also reach.
 
 PySyncObj's own listener reads from a connection as long as bytes arrive, buffers up to two gigabytes for one message,
-keeps silent connections for ever, and stops listening for good after one failed accept. Here a peer that has not yet
+keeps silent connections forever, and stops listening permanently after one failed accept. Here a peer that has not yet
 authenticated gets little memory and little time, and only a few such peers are accepted at once.
 """
 

@@ -1,9 +1,9 @@
-"""Managers that others have told this one of, and that its own log does not name yet.
+"""Tracks managers that peers have reported but this manager's log does not contain yet.
 
 A manager that was offline while managers were replaced knows only the old ones. If a new one leads, this manager would
 never get a log: it accepts none from an unknown manager, and the known ones do not lead. So managers that refuse it
-their vote, because they hear a leader, also tell it who the managers are. It then accepts a log from these, and the log
-names them. Until then it neither counts them nor asks for their votes.
+their vote, because they have a leader, also send it the manager list. It then accepts a log from these, and the log
+names them. Until then it neither counts them nor requests their votes.
 """
 
 from collections.abc import Iterable

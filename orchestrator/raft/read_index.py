@@ -1,8 +1,8 @@
 """Linearizable reads without a log entry: Raft's ReadIndex (Ongaro's dissertation, section 6.4). PySyncObj lacks it.
 
-A manager that wants to read asks the leader how far the log is committed. Before the leader answers, a majority must
-confirm, after the question arrived, that it is still in the leader's term. Then no later leader can have acknowledged
-anything that the answer lacks. Questions that arrive during such a round share the next one.
+A manager that wants to read requests the commit index from the leader. Before the leader responds, a majority must
+confirm, after the request arrived, that it is still in the leader's term. Then no later leader can have acknowledged
+anything that the response lacks. Requests that arrive during such a round share the next one.
 """
 
 from collections.abc import Callable

@@ -1,8 +1,8 @@
-"""Lets one manager go on without the others, who are lost for good: `docker swarm init --force-new-cluster`.
+"""Lets one manager continue after the others are permanently lost: `docker swarm init --force-new-cluster`.
 
 `swarmd restore` does the same, because the nodes may know more than the backup.
 
-Follows etcd's `--force-new-cluster`: the log stays, without its changes of the managers, and the list of managers is
+Follows etcd's `--force-new-cluster`: the log stays, without its membership changes, and the list of managers is
 emptied. Uncommitted entries also stay, because the lost majority may have acknowledged them.
 """
 

@@ -1,8 +1,8 @@
 """Writes snapshots, sends them to other managers and receives them: PySyncObj's serializer.
 
 PySyncObj's own serializer blocks while it writes, or forks. Here a snapshot is written in the background. Until it is
-complete, managers that need one get the one before. A snapshot from the leader is used at once. The journal writes it
-to the disk before the log that follows it, so no message that depends on it leaves earlier.
+complete, managers that need one get the previous one. A snapshot from the leader is used immediately. The journal
+writes it to the disk before the log that follows it, so no message that depends on it leaves earlier.
 """
 
 import logging

@@ -1,7 +1,7 @@
 """State transfer: a manager that lacks entries, or whose state is damaged, gets the leader's state as a snapshot.
 
-`SnapshotExchange` writes, sends and receives snapshots for PySyncObj. Here is what they contain, who gets one besides
-those that lack entries, and when the leader's replaces this manager's state.
+`SnapshotExchange` writes, sends and receives snapshots for PySyncObj. This module defines what they contain, who gets
+one besides those that lack entries, and when the leader's replaces this manager's state.
 """
 
 import logging

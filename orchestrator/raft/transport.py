@@ -8,13 +8,13 @@
 3. PySyncObj may send a request for a vote during the handshake, which breaks it. `send` waits for the end.
 4. If the kernel accepts only a part of a message, PySyncObj sends the rest with the next message. Here it is sent as
    soon as the socket has room.
-5. Strangers could use up memory, time and the port itself: see `raft/listener.py`.
+5. Unauthenticated peers could use up memory, time and the port itself: see `raft/listener.py`.
 6. PySyncObj compresses every message. Entries and snapshots are encrypted, so they do not shrink, but two megabytes for
-   a new manager kept the leader busy until it was deposed. Here messages are sent as they are, in zlib's format: every
+   a new manager kept the leader busy until it was deposed. Here messages are sent uncompressed, in zlib's format: every
    version reads that.
 
-PySyncObj's own encryption uses one password, which every former manager knows. Here both ends show a manager's
-certificate, and the node in it must have the address that the replicated state says. So a removed manager is refused,
+PySyncObj's own encryption uses one password, which every former manager knows. Here both ends present a manager's
+certificate, and the node in it must have the address recorded in the replicated state. So a removed manager is refused,
 and no manager can pose as another. Nothing is unpickled before that.
 """
 

@@ -1,4 +1,4 @@
-"""Adds and removes voters of the consensus: one at a time, by the leader.
+"""Adds and removes voters of the Raft group: one at a time, by the leader.
 
 PySyncObj implements Raft's single-server change. A change takes effect as soon as it is appended, and is refused while
 another one is not committed. The new manager counts for the majority at once, so the second manager must itself

@@ -1,8 +1,7 @@
-"""The one way the replicated state changes. `state/actions.py` says what each action means.
+"""The one way the replicated state changes. `state/actions.py` documents what each action means.
 
-`apply` is deterministic: the same batches in the same order give the same state on every manager. A batch is whole or
-nothing. An action that the present state does not allow raises a `ClusterError`. The proposer gets it, and decides
-again.
+`apply` is deterministic: the same batches in the same order give the same state on every manager. A batch is atomic. An
+action that the current state does not allow raises a `ClusterError`. The proposer gets it, and decides again.
 """
 
 from collections.abc import Callable

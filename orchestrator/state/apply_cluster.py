@@ -1,4 +1,4 @@
-"""What actions on the cluster as a whole do to the state."""
+"""Applies cluster-wide actions to the state."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""What actions on secrets and configs do to the state."""
+"""Applies secret and config actions to the state."""
 
 from collections.abc import Callable, Iterable, Mapping
 

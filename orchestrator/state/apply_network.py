@@ -1,4 +1,4 @@
-"""What actions on networks do to the state."""
+"""Applies network actions to the state."""
 
 from orchestrator.model.docker import POOL_OVERLAPS
 from orchestrator.model.errors import AlreadyExists, FailedPrecondition, Forbidden, NotFound

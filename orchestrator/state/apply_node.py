@@ -1,4 +1,4 @@
-"""What actions on nodes do to the state."""
+"""Applies node actions to the state."""
 
 from ipaddress import ip_address
 

@@ -1,4 +1,4 @@
-"""What actions on services do to the state."""
+"""Applies service actions to the state."""
 
 from collections.abc import Mapping
 

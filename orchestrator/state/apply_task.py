@@ -1,4 +1,4 @@
-"""What actions on tasks do to the state: to the task's own state, and to that of its endpoint."""
+"""Applies task actions to the state: to the task itself and to its endpoint."""
 
 from typing import Any
 

@@ -1,6 +1,6 @@
-"""The cluster's whole state: its objects, what has changed, drafts to try actions on, and the way to write.
+"""The full cluster state: objects, change tracking, drafts for trying out actions, and transactions.
 
-**Invariant:** only `state.apply` writes here, inside `transaction()`; everyone else reads. Objects are frozen: a
+**Invariant:** only `state.apply` writes here, inside `transaction()`; all other code only reads. Objects are frozen: a
 change replaces the object. Iteration follows insertion, which is the same on every manager.
 """
 

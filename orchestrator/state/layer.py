@@ -1,4 +1,4 @@
-"""Changes laid over a mapping that itself stays as it is: a draft of it, at the cost of the changes alone."""
+"""A copy-on-write overlay of a mapping: a draft whose cost depends only on the changes."""
 
 from collections.abc import Iterator, MutableMapping, ValuesView
 from itertools import chain

@@ -1,13 +1,13 @@
-"""Which kinds of changes there are, and since when: so that no manager is given one that it does not understand.
+"""Feature levels of the replicated state, so that no manager receives a change that it does not support.
 
-Managers are upgraded one by one. Whoever does not know an action or a word misses it, and forgets a field.
-So the replicated state has a level. The leader raises it when every manager has said that it knows the next one
-(`raft/replica.py`), and until then nothing of that level is proposed. The level never falls, and a manager that
-does not know it cannot join. etcd's cluster version works like this.
+Managers are upgraded one by one. An older manager would miss an unknown action or enum value, and drop an unknown
+field, so the replicated state has a level. The leader raises it when every manager has reported support for the next
+one (`raft/replica.py`), and until then nothing of that level is proposed. The level never decreases, and a manager that
+does not support it cannot join. etcd's cluster version works like this.
 
-To add an action, a field or a word to what is stored: name it in `SINCE` with the next level, and raise `LEVEL` to it.
-If a release already has that level, begin another one. Handlers and proposers ask `ClusterState.level` whether they may
-use it. So does a handler that is to do something else from a level on.
+To add an action, a field or an enum value to what is stored: name it in `SINCE` with the next level, and raise `LEVEL`
+to it. If a release already has that level, begin another one. Handlers and proposers check `ClusterState.level` before
+using it, as does a handler whose behaviour changes at a level.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

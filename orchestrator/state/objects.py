@@ -1,4 +1,4 @@
-"""What the cluster has, and how readers find it: by id, by name, by node."""
+"""Read access to the cluster's objects: by id, by name, by node."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any

@@ -1,4 +1,4 @@
-"""A table of frozen objects by id. Its indexes follow every change, also one that undoes another."""
+"""A table of frozen objects by id. Its indexes follow every change, including rollbacks."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Generic, Protocol, TypeVar

@@ -1,4 +1,4 @@
-"""Container specs between Docker's JSON and the model."""
+"""Converts container specs between Docker's JSON and the model."""
 
 import base64
 import binascii

@@ -1,4 +1,4 @@
-"""A node between Docker's JSON and the model."""
+"""Converts nodes between Docker's JSON and the model."""
 
 from orchestrator.api.convert.service import resources_to_wire
 from orchestrator.api.convert.units import cluster_object, counterpart

@@ -1,4 +1,4 @@
-"""Services, their task templates and resources between Docker's JSON and the model."""
+"""Converts services, task templates and resources between Docker's JSON and the model."""
 
 from typing import Any
 

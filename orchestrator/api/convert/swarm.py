@@ -1,4 +1,4 @@
-"""The cluster's record and settings between Docker's JSON and the model."""
+"""Converts the cluster's record and settings between Docker's JSON and the model."""
 
 import base64
 from functools import lru_cache

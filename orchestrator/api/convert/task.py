@@ -1,4 +1,4 @@
-"""A task in Docker's JSON."""
+"""Converts tasks to Docker's JSON."""
 
 from orchestrator.api.convert.network import network_to_wire
 from orchestrator.api.convert.service import claims_to_wire, template_to_wire

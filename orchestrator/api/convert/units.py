@@ -1,4 +1,4 @@
-"""Units of Docker's JSON and of the model, and how a structure of the one becomes its counterpart in the other."""
+"""Converts units and equivalent structures between Docker's JSON and the model."""
 
 import time
 import typing

@@ -1,4 +1,4 @@
-"""Containers, which are the engine's. On the cluster's networks, those created by hand also get its name server."""
+"""Containers: handled by the engine. Standalone containers on cluster networks also get the cluster's DNS server."""
 
 from http import HTTPStatus
 

@@ -1,4 +1,4 @@
-"""What the requests for secrets and configs have in common. They differ only in how the content is stored."""
+"""Shared handling of secret and config requests, which differ only in how the content is stored."""
 
 import base64
 import binascii

@@ -1,4 +1,4 @@
-"""Networks: requests for the cluster's networks are answered here; all others go to the node's engine."""
+"""Networks: requests for the cluster's networks are handled here; all others go to the node's engine."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""Requests about the cluster as a whole: found, join, leave, read and change it."""
+"""Swarm: init, join, leave, inspect, update."""
 
 import ipaddress
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""Ping, version and info, merged with the engine's answer; and a node's own view, for troubleshooting."""
+"""Ping, version and info, merged with the engine's response; and the node's internal state, for troubleshooting."""
 
 import msgspec
 from aiohttp import web

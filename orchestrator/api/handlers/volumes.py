@@ -1,4 +1,4 @@
-"""Volumes: the engine's. Cluster volumes are not supported."""
+"""Volumes: handled by the engine. Cluster volumes are not supported."""
 
 from http import HTTPStatus
 from typing import NoReturn

@@ -1,4 +1,4 @@
-"""How Docker spells its JSON, and shapes that several of its objects share."""
+"""Docker's JSON naming conventions, and structures that several objects share."""
 
 import types
 import typing

@@ -1,4 +1,4 @@
-"""What requests say of the cluster, its nodes, networks, secrets and configs."""
+"""Request bodies for the swarm, nodes, networks, secrets and configs."""
 
 from msgspec import field
 

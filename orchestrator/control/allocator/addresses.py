@@ -1,4 +1,4 @@
-"""Addresses of a network: which are taken, and which comes next."""
+"""A network's address pool: tracks used addresses and picks the next free one."""
 
 import ipaddress
 from collections import Counter

@@ -1,6 +1,6 @@
-"""Fills in what users leave to the cluster: the mesh's network, node gateways, published ports, task addresses.
+"""Allocates what users leave unspecified: the ingress network, node gateways, published ports, task addresses.
 
-Nothing here fails. A task that gets no address says so in its status, and gets one when one is freed.
+Allocation never raises. A task that gets no address reports this in its status, and gets one when one is freed.
 """
 
 from collections.abc import Iterator

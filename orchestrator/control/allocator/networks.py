@@ -1,4 +1,4 @@
-"""Networks: the mesh's own, free subnets and VXLAN numbers, and each node's addresses on the networks it carries."""
+"""Allocates the ingress network, subnets, VXLAN ids, and each node's addresses on its networks."""
 
 from collections.abc import Collection, Iterable, Iterator
 from ipaddress import IPv4Network

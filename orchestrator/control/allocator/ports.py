@@ -1,4 +1,4 @@
-"""Published ports: the numbers users left open are filled in."""
+"""Allocates the published ports that users left unspecified."""
 
 from collections.abc import Callable
 

@@ -1,1 +1,1 @@
-"""Chooses nodes for pending tasks: filters say where a task may run, the ranking where it runs best."""
+"""Chooses nodes for pending tasks: filters select the eligible nodes, and the ranking picks the best."""

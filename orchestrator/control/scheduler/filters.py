@@ -1,4 +1,4 @@
-"""Where a task may run: one filter per reason. Each can say in swarm mode's words why it refused nodes."""
+"""Scheduling filters, one per reason. Each explains in Docker's wording why it rejected nodes."""
 
 from collections import Counter
 from collections.abc import Iterable

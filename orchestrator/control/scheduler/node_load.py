@@ -1,4 +1,4 @@
-"""What is on one node, as the scheduler counts it."""
+"""The tasks and resources on one node, as the scheduler counts them."""
 
 from collections.abc import Collection, Iterable
 

@@ -1,4 +1,4 @@
-"""Which node is best for a task: its service is spread evenly over labels, if asked for, and then over nodes."""
+"""Ranks nodes for a task: spreads its service evenly over labels, if configured, and then over nodes."""
 
 import heapq
 from collections.abc import Iterable

@@ -1,7 +1,7 @@
-"""Gives every pending task a node, or says why none takes it.
+"""Assigns every pending task to a node, or reports why no node is suitable.
 
 Tasks of the same service and version are placed as a group. Few nodes have tasks of the service already. The others
-differ only in how many tasks they have, so they are looked at in that order, and only until there are enough.
+differ only in how many tasks they have, so they are examined in that order, and only until there are enough.
 """
 
 from collections.abc import Iterable, Iterator

@@ -1,1 +1,1 @@
-"""Which task gets a new connection to a service, and which connections are open."""
+"""Load balancing: selects the task for each new connection to a service, and tracks open connections."""

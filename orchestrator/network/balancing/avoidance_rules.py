@@ -1,11 +1,11 @@
-"""The configuration of a node's balancers and names without the tasks on nodes that it considers dead.
+"""Removes the tasks on nodes considered dead from a node's balancer and DNS configuration.
 
-If a service would have no task left, all of them stay: a wrong verdict must not turn a slow service into none
+If a service would have no task left, all of them stay: a wrong verdict must not turn a slow service into an outage
 (Kubernetes learned this with terminating endpoints, KEP-1669). Tasks that are left out get no new connections, but may
-still answer. Once the managers have also declared the node down, they are removed: clients that wait for an answer get
-a reset at once instead of a timeout. Both must agree, because a node that was declared down for being late still
-serves. This holds for draining tasks, too: the managers replace those of a node that is down, and nobody need wait for
-connections to them.
+still respond. Once the managers have also declared the node down, they are removed: clients that wait for a response
+get an immediate reset instead of a timeout. Both must agree, because a node that was declared down for being late still
+serves. This holds for draining tasks, too: the managers replace those of a node that is down, and their connections
+need not drain.
 
 Otherwise draining endpoints stay the same, and the revision always does, so a verdict alone does not change what the
 managers wait for.

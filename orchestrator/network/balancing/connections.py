@@ -1,7 +1,7 @@
 """Reads the sockets of a task; `connections_rules` interprets them.
 
-Who listens is in the tables of `/proc`. What went over a connection is not, so a withdrawn task is looked at from
-inside its network namespace (`sock_diag`). It never connects to a task.
+Listening sockets are in the `/proc` tables. Connection activity is not, so a withdrawn task is inspected from inside
+its network namespace (`sock_diag`). This module never connects to a task.
 """
 
 import asyncio

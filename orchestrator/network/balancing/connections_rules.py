@@ -3,21 +3,22 @@
 Reading the tables needs no probes, so the service sees only connections of its clients. The format is described in the
 kernel's Documentation/networking/proc_net_tcp.rst.
 
-Of a withdrawn task, it also tells which connections still have a request in hand. Proxies, browsers and pools keep
-connections open on which nothing happens. If a task waited for them, its stop would take as long as they like. The
-kernel knows when data last came and last went (`tcp_info`):
+For a withdrawn task, this module also determines which connections have an in-flight request. Proxies, browsers and
+pools keep idle connections open, and waiting for those would delay the stop indefinitely. The kernel records when data
+was last received and sent (`tcp_info`):
 
-* Received after sent: a request is being worked on, however long that takes.
-* Sent after received: the answer is out. But it may have been only a part of it, after which the server pauses. So a
-  connection is idle only when it has been silent for a while, and for longer than the answer took until then: one that
-  has sent now and then for a minute is a stream.
-* Both at the same time, because the kernel counts in steps of some milliseconds: a quick answer, or a quick client
-  whose next request came right after it. Then acknowledgements tell. If the client's came alone, soon after the answer,
-  it had nothing to ask. And if the server never sent one alone, it has no request in hand, because it would have
-  acknowledged that by now. If neither is so, the silence must last longer.
+* Received after sent: a request is being processed, however long that takes.
+* Sent after received: the response was sent. It may be only a part, after which the server pauses. A connection is
+  therefore idle only when it has been silent for a while, and for longer than the response has taken so far: one that
+  has sent intermittently for a minute is a stream.
+* Both at the same time, because the kernel counts in steps of some milliseconds: a quick response, or a quick client
+  whose next request followed immediately. ACKs distinguish the two. If the client sent a bare ACK soon after the
+  response, it had no further request. If the server never sent a bare ACK, it has no in-flight request, because it
+  would have acknowledged one by now. Otherwise the silence must last longer.
 
-What looks idle and is not: an answer whose first part is followed by a longer pause, and a slow request that shares its
-connection with others (HTTP/2) when these have ended. `swarm.drain-idle` sets how long the silence must last.
+Two cases are wrongly considered idle: a response whose first part is followed by a longer pause, and a slow request
+that shares its connection with others (HTTP/2) when these have ended. `swarm.drain-idle` sets how long the silence must
+last.
 
 Pure.
 """

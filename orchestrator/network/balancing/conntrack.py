@@ -1,7 +1,7 @@
-"""Keeps the kernel's connection tracking table in step with the balancers, over netlink.
+"""Keeps the kernel's connection tracking table in sync with the balancers, over netlink.
 
-It counts open connections to withdrawn endpoints, and deletes the rest. `flow_rules` decides which are open and which
-to delete.
+This module counts open connections to withdrawn endpoints, and deletes the rest. `flow_rules` decides which are open
+and which to delete.
 """
 
 import asyncio

@@ -1,49 +1,49 @@
 """What to do with a tracked connection to a withdrawn endpoint: count it as open, delete its entry, or ignore it.
 
 `DataPlane.flows` promises this: once it is zero for a withdrawn endpoint, this node sends no new connection there, and
-no answer that passes this node is cut off. The reasons:
+no response that passes through this node is cut off. The reasons:
 
 1. *No new entry.* `apply` commits rules without the endpoint, and then waits until every packet that may have seen the
    old rules has left the network stack (`ingress.wait_for_packets_under_way`). After that, every connection that can
    still reach the endpoint is in the tracking table. So a later dump lists all of them.
-2. *Entries only get fewer.* So one dump at the withdrawal finds all of them, and after that each is looked up by itself
-   (a dump reads the table of the whole machine, 10 ms here; a look-up takes 20 us). An entry counts until its last byte
-   is acknowledged or it is reset. A SYN repeated for a connection in SYN_SENT or a later state belongs to that
-   connection, so it is counted. But an entry in SYN_SENT is deleted if the task does not respond, as when its listen
-   backlog is full. A client that gives up sends nothing, so its entry would stay for two minutes. One that is still
-   connecting is balanced to another task with its next SYN.
+2. *The set of entries only shrinks.* One dump at the withdrawal finds all of them, and after that each is looked up by
+   itself (a dump reads the table of the whole machine, 10 ms here; a look-up takes 20 us). An entry counts until its
+   last byte is acknowledged or it is reset. A SYN repeated for a connection in SYN_SENT or a later state belongs to
+   that connection, so it is counted. But an entry in SYN_SENT is deleted if the task does not respond, as when its
+   listen backlog is full. A client that gives up sends nothing, so its entry would stay for two minutes. One that is
+   still connecting is balanced to another task with its next SYN.
 3. *A reused source port.* Linux itself balances a SYN afresh that meets an entry in TIME_WAIT, or one that the client
    reset: it deletes the entry and looks again (nf_conntrack_proto_tcp.c, "Attempt to reopen a closed/aborted
-   connection"). Not so after a reset by the server: there the SYN would follow the old entry to the old endpoint. Such
+   connection"). It does not after a server reset: there the SYN would follow the old entry to the old endpoint. Such
    entries, in state CLOSE, are deleted before zero is reported.
 4. *No mistaken deletion.* A client may use its port again, so that its next connection, to another endpoint, replaces
    the entry. The kernel's id does not always tell the two apart: it comes from the client's side of the connection and
    from the entry's place in memory, which the next one may get (nf_conntrack_core.c, `nf_ct_get_id`). So entries are
-   looked up and deleted by the tuple of the answers, which names the endpoint.
+   looked up and deleted by the reply tuple, which names the endpoint.
 
-TIME_WAIT is left alone for a second: the state says that an acknowledgement was seen after both FINs, not that it
-was the last one. A segment lost between here and the client is sent again through that entry. Later, the task's own
-node deletes the entry, and for that the task still runs. Otherwise the node's engine would do so when the container
-ends, entry by entry. The engine finds them by the client's side, and that may by then be a new connection from the same
-port, to another task: a busy client uses its ports again after some 3,000 connections. Its answer would be lost. On
-other nodes no engine does that. There the entries stay, as deleting thousands would only hold up a withdrawal, or the
-clients that are still connecting to a node that has fallen silent.
+TIME_WAIT is left alone for a second: the state means that an acknowledgement was seen after both FINs, not that it was
+the last one. A segment lost between here and the client is sent again through that entry. Later, the task's own node
+deletes the entry, and for that the task still runs. Otherwise the node's engine would do so when the container ends,
+entry by entry. The engine finds them by the client's side, and that may by then be a new connection from the same port,
+to another task: a busy client uses its ports again after some 3,000 connections. Its response would be lost. On other
+nodes no engine does that. There the entries stay, as deleting thousands would only delay a withdrawal, or the clients
+that are still connecting to a node that has fallen silent.
 
-If the server closed first and its FIN was acknowledged (CLOSE_WAIT, begun by the answering side), the client has its
-answer, and a pooling client may keep its half open for long. So this does not count as open. Whether the last bytes
+If the server closed first and its FIN was acknowledged (CLOSE_WAIT, begun by the responding side), the client has its
+response, and a pooling client may keep its half open for long. So this does not count as open. Whether the last bytes
 arrived shows best in the task's own sockets (`connections_rules`).
 
-Connections that are kept for later requests are no reason to wait. The task's own node knows from the sockets which of
-them have a request in hand (`connections_rules`), and reports these. The others only see whether packets pass. So they
-count what passed packets a moment ago, which the task's node may not have seen when it last looked.
+Idle keep-alive connections do not delay a stop. The task's own node knows from the sockets which of them have an
+in-flight request (`connections_rules`), and reports these. The others only see whether packets pass. So they count what
+passed packets a moment ago, which the task's node may not have seen when it last checked.
 
 When a task has ended, all its entries are deleted (`FlowTable.follow`). Otherwise a connection that was cut off would
 stay for half a minute in LAST_ACK, waiting for an acknowledgement that never comes. A client that uses the same address
 and port in that time would be sent to the dead task. Without the entry, the client's next packet on the old connection
 gets a reset (`ingress_rules`).
 
-UDP connections have no end. The entry of an answered one is deleted at once, so that the next datagram goes to a live
-endpoint. One without an answer counts as open for a few seconds.
+UDP connections have no end. The entry of a flow with a reply is deleted immediately, so that the next datagram goes to
+a live endpoint. One without a reply counts as open for a few seconds.
 
 Pure.
 """

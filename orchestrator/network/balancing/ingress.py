@@ -5,10 +5,10 @@ For that, the machine's own firewall gets rules for four kinds of packets, made 
 * Forwarded to a task: the engine drops what is not its own. It runs the chain `DOCKER-USER` first, and never changes
   it.
 * Switched between tasks: the firewall sees these, too, if the machine filters bridged traffic (`switching_rules`).
-* Redirected to haproxy, if the node has a port of the HTTP ingress: a firewall that admits only what is listed does not
-  know the port where haproxy listens. Ports of the mesh, and of the engine, never ask it either.
-* From tasks to the node's name server: such a firewall would leave them without names. The engine's own server is
-  inside each container. Who may ask at all is decided by the table `swarm_names`.
+* Redirected to haproxy, if the node has a port of the HTTP ingress: a firewall that uses an allowlist does not know the
+  port where haproxy listens. Ports of the mesh, and of the engine, bypass that list too.
+* From tasks to the node's DNS server: such a firewall would block their queries. The engine's own server is inside each
+  container. The table `swarm_names` controls who may query ours.
 """
 
 import asyncio

@@ -3,30 +3,30 @@
 Why the rules look as they do (kernel sources: net/netfilter/nf_tables_api.c, nf_tables_core.c):
 
 * One transaction replaces all rules, and the base chains stay. A packet reads the generation once per base chain and
-  then sees all of the old rules or all of the new. Were the chains themselves deleted and made anew, as `delete table`
-  does, a packet could pass the new chain before the commit and the old one after it, and match neither.
-* No sets and no maps on the path of a request. Their elements carry a generation of their own, read at each lookup: a
+  then sees all of the old rules or all of the new. If the chains themselves were deleted and recreated, as `delete
+  table` does, a packet could pass the new chain before the commit and the old one after it, and match neither.
+* No sets and no maps on the path of a request. Their elements carry a separate generation, read at each lookup: a
   packet inside the old rules could look into an old map just after the commit and find it empty. So endpoints are a
   sequence of rules, each taking every n-th of the connections that reach it: of three endpoints the first takes one in
-  three, the second one in two of the rest, the third what is left. `numgen inc` counts atomically over all processors,
-  so the shares are exact.
+  three, the second one in two of the rest, the third what is left. `numgen inc` counts atomically over all CPUs, so the
+  shares are exact.
 * Each connection gets a mark that identifies it as ours and names its endpoint. The rules for masquerading and for the
   engine's firewall look only at the mark, so they never change. It also finds the connections of one endpoint quickly.
-* Masquerading sends the answers back through this node: from tasks on other nodes, and from a task that is its own
+* Masquerading sends the responses back through this node: from tasks on other nodes, and from a task that is its own
   client. If the client is on the node's loopback, it also makes the source address routable.
-* Each connection goes to the target port that its task was made with. After an update of the target port, old tasks do
-  not listen on the new one.
+* Each connection goes to the target port that its task was created with. After an update of the target port, old tasks
+  do not listen on the new one.
 * A service without an endpoint refuses: a reset or "port unreachable" at once, as in swarm mode. It refuses before the
   connection is tracked, so no entry is left that could lead the client's next attempt from the same port nowhere.
 * As in IPVS, only the first packet of a TCP connection is balanced. A later packet of a connection whose task has ended
   gets a reset from this node. If another task got it, that might have an older connection with the same addresses and
-  ports in TIME_WAIT, which acknowledges and never resets: the client would wait for ever.
+  ports in TIME_WAIT, which acknowledges and never resets: the client would wait forever.
 * Connections to a port of the HTTP ingress go to the node's haproxy, even without an endpoint: there, requests wait.
 
 Every node's bridge on the network has the service's virtual address (`virtual_addresses`). So each node balances the
 requests of its own tasks, and only those:
 
-* It works for the network's members and for the node itself. From elsewhere it does not exist.
+* The address works for the network's members and the node itself, and is unreachable from elsewhere.
 * It is an address of the node, but ports that other services publish, in the mesh or on the node, must not be reachable
   at it. So its rules come first. Connections that they do not balance are translated to the address itself, and no
   later rule changes that.

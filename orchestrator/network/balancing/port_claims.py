@@ -1,4 +1,4 @@
-"""Leaves the ports alone that somebody else's program or container had before a service published them."""
+"""Skips ports that another program or container was using before a service published them."""
 
 import asyncio
 import logging

@@ -1,4 +1,4 @@
-"""Which published ports this node may take: not those that somebody else's program or container has here.
+"""Decides which published ports this node may claim: those that no other program or container uses.
 
 Pure.
 """

@@ -1,1 +1,1 @@
-"""Nodes probe one another, so that all know of a death within a second."""
+"""Nodes probe one another, so that all detect a node failure within a second."""

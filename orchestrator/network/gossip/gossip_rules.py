@@ -1,23 +1,24 @@
 """Failure detection among all nodes. Takes messages and the time, returns messages and verdicts.
 
-It implements SWIM (for the papers see `members_rules`). Each node pings the others in turn. If one does not answer, the
-node asks others to ping it. If they get no answer either, the member is suspected, and considered dead unless it
-refutes in time. News is sent with the probes and, while there is any, also to some other members.
+This module implements SWIM (for the papers see `members_rules`). Each node pings the others in turn. If one does not
+respond, the node requests indirect pings from others. If those also fail, the member is suspected, and considered dead
+unless it refutes in time. Updates are piggybacked on probes and, while any are pending, also sent to some other
+members.
 
-A slow node must not accuse the others. So, as in Lifeguard:
-* the clock here stops while this node should have run and did not, so a late answer does not count as missing;
-* a node that may be slow itself gives all others more time (`health`): one that runs late, misses answers from helpers,
-  or is suspected;
+A slow node must not falsely suspect the others. So, as in Lifeguard:
+* the clock here stops while this node should have run and did not, so a late response does not count as missing;
+* a node that may be slow itself gives all others more time (`health`): one that runs late, misses responses from
+  helpers, or is suspected;
 * a suspicion begins with a long deadline, which gets shorter when other members confirm it by their own probes. What
   Lifeguard calls the buddy system is `MemberList.held`: every message to a member that is suspected or considered dead
-  tells it so, and it can refute at once.
+  includes that state, so it can refute immediately.
 
-In a cluster without any task, nobody waits for a verdict, so nodes ping rarely. They ping quickly as soon as one of
-them has a task or sends to one, which it says in its messages, and whenever a member is suspected.
+In a cluster without any task, detection is not urgent, so nodes ping rarely. They ping quickly as soon as one of them
+has a task or sends to one, which it reports in its messages, and whenever a member is suspected.
 
-A message from a member does not prove that it is well: it may send and not receive. Only a refutation does.
+A message from a member does not prove that it is healthy: it may send and not receive. Only a refutation does.
 
-Pure: no clock, no chance, no sockets.
+Pure: no clock, no randomness, no sockets.
 """
 
 import math

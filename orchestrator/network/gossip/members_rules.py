@@ -1,4 +1,4 @@
-"""What a node believes about every member, which news takes precedence, and what it passes on. Pure.
+"""A node's view of every member, which updates take precedence, and which it propagates. Pure.
 
 SWIM (Das, Gupta, Motivala: "SWIM: Scalable Weakly-consistent Infection-style Process Group Membership Protocol", DSN
 2002), section 4.2: only a member itself raises its incarnation number. A higher number wins, and for equal numbers the

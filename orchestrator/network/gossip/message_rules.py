@@ -1,8 +1,8 @@
-"""The messages between probing nodes as plain data, before they are sealed, and which of them are replayed. Pure.
+"""Gossip messages as plain data, before encryption, and replay detection. Pure.
 
 Within a session each number counts once, in a window as in IPsec's anti-replay service (RFC 4303, section 3.4.3). A
-session counts only after the member has answered a ping in it: the answer contains a fresh random number, so it
-cannot be a recording.
+session counts only after the member has acknowledged a ping in it: the ack contains a fresh random number, so it cannot
+be a replay.
 """
 
 from enum import Enum, IntEnum, auto

@@ -1,11 +1,11 @@
-"""Gossip on the wire: one datagram, sealed with AES-256-GCM under a key of the cluster.
+"""Gossip on the wire: one datagram, encrypted with AES-256-GCM under a key of the cluster.
 
     version (1 byte), tag of the cluster (4), tag of the key (4), nonce (12), ciphertext and GCM tag (16)
 
-The head is authenticated, and so is the receiver's id, which is not sent. So a recorded datagram cannot be replayed to
-another node. Tags only help to find the key, which is what authenticates the sender. Keys and tags are derived by HKDF
-(RFC 5869). Nonces are random: one key seals some 2**30 datagrams in the 12 hours of even a thousand nodes, and GCM
-allows 2**32 (NIST SP 800-38D, section 8.3).
+The header is authenticated, and so is the receiver's id, which is not sent. So a recorded datagram cannot be replayed
+to another node. Tags only help to find the key, which is what authenticates the sender. Keys and tags are derived by
+HKDF (RFC 5869). Nonces are random: one key encrypts some 2**30 datagrams in the 12 hours of even a thousand nodes, and
+GCM allows 2**32 (NIST SP 800-38D, section 8.3).
 """
 
 import msgspec

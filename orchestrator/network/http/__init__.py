@@ -1,1 +1,1 @@
-"""The HTTP ingress: one haproxy per node, for published ports whose service asks for it."""
+"""The HTTP ingress: one haproxy per node, for published ports whose service enables it."""

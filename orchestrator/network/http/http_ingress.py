@@ -1,7 +1,7 @@
-"""Runs the node's haproxy, and keeps its servers as the configuration wants them.
+"""Runs the node's haproxy, and keeps its servers in sync with the configuration.
 
-haproxy is a process of its own: it goes on while `swarmd` restarts. One that crashes or does not answer is replaced.
-If none can be started, the routing mesh carries the ports.
+haproxy is a separate process that keeps running while `swarmd` restarts. One that crashes or does not respond is
+replaced. If none can be started, the ports use the routing mesh.
 """
 
 import asyncio

@@ -1,10 +1,10 @@
-"""From what haproxy has to what it should have, as commands for its control socket.
+"""Computes the control socket commands that take haproxy from its current state to the desired one.
 
-haproxy itself remembers everything, so a restarted `swarmd` goes on where it was. A server is a task: `TASK-PORT`. One
-that is not wanted any more is disabled, and then deleted. haproxy refuses to delete it while it has a request. So as
-long as a withdrawn task still is a server, something is in flight to it.
+haproxy itself holds all state, so a restarted `swarmd` resumes where it stopped. A server is a task: `TASK-PORT`. One
+that is no longer needed is disabled, and then deleted. haproxy refuses to delete it while it has a request. So as long
+as a withdrawn task still is a server, something is in flight to it.
 
-Requests to a task that has ended are ended, too: its node may be silent. But one that the task did not take stays with
+Requests to a task that has exited are aborted: its node may be silent. But one that the task did not accept stays with
 its server for up to two seconds, until haproxy tries another.
 
 A port that leaves the ingress keeps its backend as long as the service publishes it: clients may have connections.

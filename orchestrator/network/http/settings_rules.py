@@ -1,15 +1,15 @@
 """haproxy's configuration file: one listener for all published ports, and empty backends that are filled at run time.
 
-A change never needs a reload, which would leave an old process behind with the old servers. Why the lines are as they
-are stands beside them.
+A change never needs a reload, which would leave an old process behind with the old servers. Comments in the template
+explain each setting.
 
-A service can ask for two things, which are no defaults:
+A service can opt in to two features:
 
-* Safe requests (GET, HEAD, OPTIONS) are repeated when their task dies. They pass haproxy twice. The inner pass waits
-  for a task like any other, and closes without an answer if the task dies. Then the outer pass repeats the request
-  once, after a pause: a task that is being killed may still accept connections.
-* Safe requests share connections to the tasks. The others still have one of their own. An idle connection takes a place
-  at a server that works on few at a time. And `retry-on` cannot tell a connection that was closed before the request
+* Safe requests (GET, HEAD, OPTIONS) are retried when their task dies. They pass haproxy twice. The inner pass waits for
+  a task like any other, and closes without a response if the task dies. Then the outer pass retries the request once,
+  after a pause: a task that is being killed may still accept connections.
+* Safe requests share connections to the tasks. The others still use one each. An idle connection occupies a worker on a
+  server that handles few at a time. And `retry-on` cannot distinguish a connection that was closed before the request
   from a task that the request has crashed.
 
 Pure.

@@ -1,1 +1,1 @@
-"""The name server of a node, which answers its tasks."""
+"""The DNS server that a node runs for its tasks."""

@@ -1,7 +1,7 @@
-"""The answers of a node's name server, from the question and the asker.
+"""Computes a DNS response from the query and the client.
 
-The answer depends on the asker. A task sees the networks that it is on; any other container of the node sees the
-network whose gateway it asked. Names, in the order of the look-up, alone or followed by `.<network name>`:
+The response depends on the client. A task sees the networks that it is on; any other container of the node sees the
+network whose gateway it queried. Names, in lookup order, alone or followed by `.<network name>`:
 
 * `web`, or an alias of the service: its virtual address, or in dnsrr mode its serving tasks;
 * `tasks.web`, also with an alias: every serving task;
@@ -9,10 +9,9 @@ network whose gateway it asked. Names, in the order of the look-up, alone or fol
 * and in reverse: a task's address has the name `web.1.<task id>.<network>`; a virtual address has none.
 
 A service's name exists as long as the service. Without tasks it has no addresses, but still exists. Some names belong
-only to the cluster, and do not exist if they are unknown here: names of one label, `tasks.<label>`, names that end in a
-network's name or a task id, and addresses of the cluster's networks. All other names are outside: other servers are
-asked for them, unless the asker is only on internal networks. Names of a network that the asker is not on do not exist
-for it.
+only to the cluster, and do not exist if they are unknown here: single-label names, `tasks.<label>`, names that end in a
+network's name or a task id, and addresses of the cluster's networks. All other names are external and are forwarded,
+unless the client is only on internal networks. Names of a network that the client is not on do not exist for it.
 
 Pure: no wire format, no sockets.
 """

@@ -1,8 +1,8 @@
-"""Forwards queries for outside names to other resolvers, and returns their answers. Both stay unchanged.
+"""Forwards queries for external names to other resolvers, and returns their responses, both unchanged.
 
 Each query has its own socket, connected to one resolver: the kernel chooses the port, and drops packets from others.
-Every wait has a deadline, and the number of pending queries is limited for each asker and in total. So a dead resolver
-only costs its own askers time.
+Every wait has a deadline, and the number of pending queries is limited per client and in total, so a dead resolver
+delays only its own clients.
 """
 
 import asyncio

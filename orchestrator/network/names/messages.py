@@ -1,7 +1,7 @@
-"""The wire format of DNS: reads queries and writes answers. It knows neither sockets nor the cluster.
+"""The DNS wire format: parses queries and encodes responses. Independent of sockets and the cluster.
 
-Negative answers have no SOA record, so resolvers must not cache them (RFC 2308, section 5). A new name is therefore
-found at once.
+Negative responses have no SOA record, so resolvers must not cache them (RFC 2308, section 5). A new name is therefore
+found immediately.
 """
 
 from struct import pack, unpack_from

@@ -1,8 +1,8 @@
-"""The node's name server: listens at this node's address on every network and answers the containers there.
+"""The node's DNS server: listens on this node's address on every network and serves the containers there.
 
-Each configuration replaces all names at once, so no answer mixes revisions, and after `apply` none uses an older one.
-No input from a client can stop the server: garbage is refused or dropped, and connections, pending queries, sizes and
-waits have limits.
+Each configuration replaces all names at once, so no response mixes revisions, and after `apply` none uses an older one.
+No input from a client can stop the server: malformed input is rejected or dropped, and connections, pending queries,
+sizes and waits have limits.
 """
 
 import asyncio

@@ -1,12 +1,12 @@
-"""The virtual addresses on this node's bridges, so that the node answers for them, but only to its own tasks.
+"""Adds virtual addresses to this node's bridges, so that the node responds at them, but only to its own tasks.
 
-So do those of tasks that have just ended, for a while (`released_addresses_rules`).
+The addresses of tasks that have just exited are added temporarily too (`released_addresses_rules`).
 
-Blocking, over netlink. `ingress_rules.virtual_addresses` says which addresses there should be. The balancing rules for
-an address must be active before it is added to its bridge, and as long as it is there.
+Blocking, over netlink. `ingress_rules.virtual_addresses` lists the desired addresses. The balancing rules for an
+address must be active before it is added to its bridge, and as long as it is there.
 
-Containers remember for up to a minute which hardware address an IPv4 address has, and would go on sending to one that
-is gone. So they are told over ARP (RFC 826 and 5227).
+Containers cache an IPv4 address's MAC address for up to a minute, and would keep sending to a stale one, so changes are
+announced over ARP (RFC 826 and 5227).
 """
 
 import struct

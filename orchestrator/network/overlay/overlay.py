@@ -1,6 +1,6 @@
 """The overlay networks of this node: the engine's bridges, and the tunnels that join them to the other nodes' bridges.
 
-It changes only what differs (`overlay_rules`), so a restart of `swarmd` disturbs no traffic.
+Only differences are applied (`overlay_rules`), so a restart of `swarmd` disturbs no traffic.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Which tunnels the overlay networks need, and which changes to the kernel's tunnels lead there.
+"""Computes the tunnels that the overlay networks need, and the kernel changes that create them.
 
 Every node has one bridge per network, with the network's whole subnet on it, and one VXLAN device enslaved to that
 bridge. The VXLAN device does not learn addresses: a frame for an address that is not on this node goes to every peer,

@@ -1,19 +1,20 @@
-"""Who answers at the address of a task that has ended: for a while, every node does, to its own tasks.
+"""After a task exits, every node temporarily responds to its own tasks at that task's address.
 
-Proxies that ask the API for tasks notice late that one is gone, Traefik after up to 15 seconds. Nobody would answer
-them, and they would hang until their own timeout. So each node takes the address onto its bridge, as it does with
-virtual addresses:
+Proxies that poll the API for tasks notice late that one is gone, Traefik after up to 15 seconds. Without a response,
+they would hang until their own timeout. So each node takes the address onto its bridge, as it does with virtual
+addresses:
 
 * A client that had kept an idle connection to the task gets another task of the service. The connection ended because
   it was found idle, and the client may not know yet that the task is gone.
-* All others get a reset at once, and can go elsewhere. One that has the address from an old list is better off to find
-  out: nothing is behind the address for long.
+* All others get an immediate reset, and can connect elsewhere. A client with a stale address should find out early,
+  because the address will soon be gone.
 
 Before that, while the task is being stopped, its container would refuse connections. So nodes drop the first packet of
-new ones. The client sends it again after a second, and then there is an answer.
+new ones. The client sends it again after a second, and then gets a response.
 
-It ends when the address is given to another task, and after `ANSWERED_FOR_S` in any case. The kernel sees to that: a
-node that keeps the address would cut its tasks off from the next owner, and `swarmd` may have ended.
+The node releases the address when it is assigned to another task, and after `ANSWERED_FOR_S` in any case. The kernel
+enforces the expiry: a node that keeps the address would cut its tasks off from the next owner, and `swarmd` may have
+exited.
 
 Only balancers send to tasks on the mesh's own network, and they are the first to know.
 
