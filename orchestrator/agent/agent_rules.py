@@ -1,6 +1,6 @@
-"""Which managers a node obeys, which of its tasks their assignments begin and end, and when its machine may go.
+"""Decides which managers a node obeys, which tasks to start and stop, and when its machine may shut down.
 
-`agent.py` and `worker.py` run this on a node, the simulated node in the simulation. Pure: no clock, no engine.
+`agent.py` and `worker.py` run these rules on a real node; the simulated node runs them too. Pure: no clock, no engine.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -135,9 +135,9 @@ class Departure:
         if told is not None:
             self._patient_until = now + PATIENCE_S
             if told.may_shut_down is None:
-                return "the managers are of an earlier version, and leave its tasks where they are"
+                return "the managers run an older version that does not move its tasks"
             if told.may_shut_down:
-                return "its tasks have ended, and other nodes have taken over what they could"
+                return "its tasks have stopped and were rescheduled where possible"
         if now >= self._ends_at:
-            return f"its tasks have not all moved within {self._timeout:g} s (SWARM_SHUTDOWN_TIMEOUT)"
+            return f"not all of its tasks moved within {self._timeout:g} s (SWARM_SHUTDOWN_TIMEOUT)"
         return "no manager can be reached" if now >= self._patient_until else ""

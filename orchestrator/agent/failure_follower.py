@@ -1,7 +1,7 @@
-"""Keeps the node away from nodes that are held dead, long before the managers decide what becomes of them.
+"""Avoids nodes that gossip considers dead, long before the managers mark them down.
 
-Its data plane stops sending to them, and its session leaves a leader that is among them. What the managers wait for is
-not touched: `network_follower` reports revisions and flows as if nobody were dead.
+The data plane stops routing to those nodes, and the session disconnects from a leader among them. Reports to the
+managers are unaffected: `network_follower` reports revisions and flows as if all nodes were alive.
 """
 
 import asyncio
@@ -39,9 +39,9 @@ class FailureFollower:
             try:
                 await self._data_plane.avoid(dead)
             except OSError as error:
-                logger.error("the balancers could not be changed: %s", error)
+                logger.error("could not update the load balancers: %s", error)
                 await asyncio.sleep(RETRY_INTERVAL_S)
                 continue
             if dead != avoided:
-                logger.info("balancing without nodes: %s", ", ".join(sorted(dead)) or "none left out")
+                logger.info("nodes excluded from load balancing: %s", ", ".join(sorted(dead)) or "none")
             avoided, is_known = dead, True

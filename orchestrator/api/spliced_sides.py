@@ -1,4 +1,4 @@
-"""The ends of the connections that the front splices: a client's, the engine's, and our own API's."""
+"""The connection ends that the proxy splices: the client's, the engine's, and our own API's."""
 
 import asyncio
 import logging
@@ -132,7 +132,7 @@ class UpgradeBackend(HeadReader):
             if response_status(head) != HTTPStatus.SWITCHING_PROTOCOLS:
                 head = with_connection_close(head)
         except MalformedHead:
-            logger.warning("the backend's answer is not HTTP")
+            logger.warning("invalid HTTP response from the backend")
         return head, math.inf
 
 

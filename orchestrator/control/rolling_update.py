@@ -1,8 +1,8 @@
 """Rolling updates and rollbacks: which slot is replaced when, and what a failure means for the others.
 
-The table STEPS leads each slot through its phases, one step per call. The phase follows from `situation.state` alone,
-so a new leader continues where the old one stopped. Unlike in swarm mode (moby#28312), a stop-first replacement is
-prepared (image pulled, container created) before the old task is withdrawn. If it cannot be prepared, the old task
+The table STEPS leads each slot through its phases, one step per call. The phase is derived from `situation.state`
+alone, so a new leader continues where the old one stopped. Unlike in swarm mode (moby#28312), a stop-first replacement
+is prepared (image pulled, container created) before the old task is withdrawn. If it cannot be prepared, the old task
 stays. `restart` starts the prepared task once the old one has ended, so that a paused update leaves no slot empty.
 """
 
@@ -335,7 +335,7 @@ def _complete(situation: Situation, update: Update, progress: list[Progress]) ->
     is_rollback = update.status.state is UpdateState.ROLLBACK_STARTED
     message = "rollback completed" if is_rollback else "update completed"
     if given_up:
-        message += f"; {given_up} of {len(progress)} tasks were kept, for the new ones failed"
+        message += f"; {given_up} of {len(progress)} tasks were kept because their replacements failed"
     completed = UpdateStatus(
         state=UpdateState.ROLLBACK_COMPLETED if is_rollback else UpdateState.COMPLETED,
         started_at=update.status.started_at,

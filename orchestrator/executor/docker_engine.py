@@ -1,7 +1,7 @@
 """Tasks as containers of the node's own Docker engine.
 
-Each method is one step of a task's life, and the agent decides what comes next. Every
-start of a task pays for each call to the engine, so the common path has only these: create; start and inspect; wait.
+Each method is one step of a task's life, and the agent decides what comes next. Each engine call slows down every task
+start, so the common path has only these: create; start and inspect; wait.
 """
 
 import asyncio
@@ -281,7 +281,7 @@ class DockerEngine(Engine):
                     for stream, data in demultiplexer.feed(chunk):
                         yield LogFrame(number=request.number, stream=stream, data=data.decode("latin-1"))
         except EngineError as error:
-            logger.warning("log of a task broke off", extra={"task_id": request.task_id, "error": str(error)})
+            logger.warning("task log stream was interrupted", extra={"task_id": request.task_id, "error": str(error)})
             problem = "" if error.is_not_found else f"task {request.task_id}: {error}"
         yield LogFrame(number=request.number, end=True, error=problem)
 
@@ -375,7 +375,7 @@ def _turned(sick: asyncio.Task[None], task: Task) -> bool:
     """Whether the watch ended because the container is unhealthy, and not because it ended or was lost."""
     error = sick.exception()
     if isinstance(error, EngineError):
-        logger.warning("health is no longer watched", extra={"task_id": task.id, "error": str(error)})
+        logger.warning("stopped monitoring container health", extra={"task_id": task.id, "error": str(error)})
     return error is None
 
 

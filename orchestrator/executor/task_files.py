@@ -1,6 +1,6 @@
 """Secrets and configs of this node's tasks as files in memory. They never reach the node's disk.
 
-Calls return at once, because a tmpfs needs no disk.
+Calls return immediately, because a tmpfs needs no disk.
 """
 
 import asyncio
@@ -170,5 +170,5 @@ def lift_restrictions(directory: Path) -> None:
             subprocess.run(command, check=True, capture_output=True, text=True, timeout=_MOUNT_DEADLINE_S)
         except (OSError, subprocess.SubprocessError) as error:
             reason = getattr(error, "stderr", None) or error
-            logger.warning("secrets and configs cannot be run as programs: %s", str(reason).strip())
+            logger.warning("secrets and configs will not be executable: %s", str(reason).strip())
             return

@@ -1,4 +1,4 @@
-"""Where a task's secrets and configs lie on the node and in its container. Pure.
+"""The paths of a task's secrets and configs on the node and in its container. Pure.
 
 In the container they are where Docker puts them: secrets in /run/secrets, configs in /, and both at their target if
 that is absolute (moby's `container/container_unix.go`).
@@ -66,5 +66,5 @@ def _file(number: int, kind: str, base: str, reference: FileReference) -> TaskFi
 
 def _owner(what: str, text: str, reference: FileReference) -> int:
     if not re.fullmatch("[0-9]{0,10}", text) or int(text or "0") > MAX_ID:
-        raise InvalidArgument(f"{reference.object_name}: {what} {text!r} is not a number of a user or group")
+        raise InvalidArgument(f"{reference.object_name}: {what} {text!r} is not a numeric user or group id")
     return int(text or "0")

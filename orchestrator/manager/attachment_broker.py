@@ -1,6 +1,6 @@
-"""Asks agents which containers that somebody started by hand are on their nodes' networks.
+"""Queries agents for the standalone containers on their nodes' networks.
 
-The managers know only tasks. So before a network is removed, every node asks its engine what else is on it.
+The managers know only tasks, so before a network is removed, every node queries its engine for other containers on it.
 """
 
 import asyncio
@@ -43,7 +43,7 @@ class AttachmentBroker:
                     await asyncio.sleep(SEND_INTERVAL_S)
                 return await answer
         except TimeoutError:
-            raise Unavailable(f"node {node_id} does not say which containers are on its networks") from None
+            raise Unavailable(f"node {node_id} did not report which containers are on its networks") from None
         finally:
             del self._asked[number]
 

@@ -1,6 +1,6 @@
-"""Commits what many agents report at the same moment as one batch.
+"""Commits concurrent agent reports as one batch.
 
-A report that comes alone is proposed at once. While `UNDER_WAY_MAX` batches are on their way, all others gather.
+A single report is proposed immediately. While `UNDER_WAY_MAX` batches are in flight, further reports accumulate.
 """
 
 import asyncio
@@ -73,7 +73,7 @@ class GroupCommit:
             raise
         except ClusterError as refusal:
             if len(actions) == 1:
-                logger.info("a report was overtaken: %s", refusal)
+                logger.info("dropped an outdated report: %s", refusal)
                 return
             middle = len(actions) // 2
             await self._commit(actions[:middle])

@@ -1,7 +1,7 @@
 """Admits nodes: checks the token, signs the certificate, adds the node to the state and managers to the Raft group.
 
 A manager joins in two steps: first as a node (`/join`), then, when its Raft transport listens, as a voter (`/raft`).
-Adding a voter that does not answer yet could cost the others their majority.
+Adding a voter that does not respond yet could cost the others their majority.
 """
 
 import asyncio
@@ -81,7 +81,7 @@ class Joining:
         check_version(self._store.state, int(await _read(request) or FIRST_LEVEL))
         node = self._store.state.node(node_id)
         if node.spec.role is not NodeRole.MANAGER:
-            raise InvalidArgument(f"node {node_id} is not to be a manager")
+            raise InvalidArgument(f"node {node_id} has not been promoted to manager")
         async with self._one_at_a_time:
             await self._add_raft_member(node.address)
         if node.role is not NodeRole.MANAGER:

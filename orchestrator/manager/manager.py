@@ -1,4 +1,4 @@
-"""One manager: the parts that run only where the cluster's state is kept, wired together."""
+"""A manager: wires together the components that run only on nodes that store the cluster state."""
 
 import asyncio
 import ssl
@@ -169,7 +169,7 @@ class Manager:
         self._duties = [
             start_duty(self._leader_loop.run, "leader loop"),
             start_duty(self._dispatcher.run, "dispatcher"),
-            start_duty(self._silent_nodes.run, "watch of silent nodes"),
+            start_duty(self._silent_nodes.run, "silent node monitor"),
             start_duty(self._roles.run, "role keeper"),
         ]
 

@@ -1,7 +1,7 @@
-"""Demotes managers: takes them out of the consensus, one at a time.
+"""Demotes managers by removing them from the Raft group, one at a time.
 
-A promotion is not made here. The node acts itself: it gets a manager's certificate, starts its store, and asks to be
-made a voter (`manager/joining.py`). Follows swarmkit's `manager/role_manager.go`.
+Promotion is driven by the node itself: it gets a manager's certificate, starts its store, and requests to become a
+voter (`manager/joining.py`). Follows swarmkit's `manager/role_manager.go`.
 """
 
 import asyncio
@@ -78,9 +78,9 @@ class RoleKeeper:
             try:
                 await self._remove_raft_member(address)
             except ClusterError as error:
-                logger.info("still a voter though no manager address=%s: %s", address, error)
+                logger.info("could not remove a voter that is no longer a manager address=%s: %s", address, error)
                 return False
-            logger.warning("a voter that was no manager is none any more address=%s", address)
+            logger.warning("removed a voter that is no longer a manager address=%s", address)
         return True
 
     def _ghosts(self) -> list[str]:

@@ -1,6 +1,6 @@
-"""Puts a node's assignments together from the differences that the leader has for it.
+"""Reassembles a node's assignments from the leader's deltas.
 
-Agents do this with what they are sent. For an agent that takes no differences, the leader does it.
+Agents do this with the deltas that they receive. For an agent without delta support, the leader does it.
 """
 
 from collections.abc import Mapping
@@ -61,7 +61,7 @@ class Assembly(Struct, eq=False):
         self._tasks.update((task.id, task) for task in difference.tasks)
         self._rest = difference.rest or self._rest
         if self._rest is None or self._checksum != difference.checksum:
-            raise LostDifference(f"the assignments of revision {difference.revision} are not whole")
+            raise LostDifference(f"the assignments of revision {difference.revision} are incomplete")
         return replace(
             self._rest,
             tasks=tuple(self._tasks.values()),

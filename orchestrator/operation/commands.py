@@ -1,4 +1,4 @@
-"""Runs the machine's own commands. A failure is one line that names the command and the end of what it said."""
+"""Runs system commands. A failure is reported as one line with the command and the end of its output."""
 
 import subprocess
 from collections.abc import Sequence
@@ -11,7 +11,7 @@ def run(command: Sequence[str], stdin: str = "", deadline_s: float = DEADLINE_S)
     try:
         result = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False, timeout=deadline_s)
     except subprocess.TimeoutExpired:
-        raise OSError(f"{' '.join(command)} did not end within {deadline_s:g} s") from None
+        raise OSError(f"{' '.join(command)} timed out after {deadline_s:g} s") from None
     if result.returncode != 0:
         lines = (result.stderr or result.stdout).strip().splitlines()
         raise OSError(f"{' '.join(command)} failed: {lines[-1].strip() if lines else 'no message'}")

@@ -1,7 +1,7 @@
-"""`swarmd install` and `swarmd uninstall`: put `swarmd` before the machine's engine, and take it away again.
+"""`swarmd install` and `swarmd uninstall`: put `swarmd` in front of the machine's engine, and remove it.
 
-The engine's containers go on through both. `swarmd` gets the engine's usual socket, so the engine has to start again at
-another one; with `live-restore` that ends no container. What fails half way is taken back.
+The engine's containers keep running during both. `swarmd` gets the engine's usual socket, so the engine has to restart
+on another one; with `live-restore` that stops no container. A partial failure is rolled back.
 """
 
 import asyncio
@@ -63,7 +63,8 @@ def uninstall(config: Config, *, force: bool = False) -> None:
     """Leave plain Docker behind. Raises `FailedPrecondition` for a member of a swarm, unless forced, and `OSError`."""
     if KeptMembership(config.state_directory).exists and not force:
         raise FailedPrecondition(
-            "this node is in a swarm: use docker swarm leave first, or --force to end its tasks and forget the swarm"
+            "this node is in a swarm: use docker swarm leave first, or --force to stop its tasks and delete its "
+            "swarm state"
         )
     if units.are_installed():
         _give_back(config, ends_tasks=force)
@@ -119,4 +120,4 @@ def _wait_live_restore(config: Config) -> None:
         if engine.info(config.api_sockets).get("LiveRestoreEnabled"):
             return
         time.sleep(_RELOAD_INTERVAL_S)
-    raise OSError(f"the engine does not take live-restore from {engine.SETTINGS}: see journalctl -u docker")
+    raise OSError(f"the engine did not load live-restore from {engine.SETTINGS}: see journalctl -u docker")

@@ -5,11 +5,11 @@ whole one. This one is a write-ahead log: `sync` puts all new entries on the dis
 durable when `setCurrentTerm` returns. Its methods wait for the disk, so a running manager uses it through
 `BackgroundJournal`.
 
-The file has a head of four slots, then the records. The checksum of each record continues that of the one before it, so
-leftovers of deleted records never continue the log. Slots come in pairs and are written in turns: if one is torn, the
-other still has the value before. One pair holds the term and the vote, the other says up to where the records have been
-synced. If something is broken *before* that mark, acknowledged data is lost, and the file is damaged. What is broken
-after it was never acknowledged, and is dropped, as after a power cut during a write.
+The file has a header of four slots, then the records. The checksum of each record continues that of the one before it,
+so leftovers of deleted records never continue the log. Slots come in pairs and are written alternately: if one is torn,
+the other still has the previous value. One pair holds the term and the vote, the other records how far the records have
+been synced. If something is broken *before* that mark, acknowledged data is lost, and the file is damaged. What is
+broken after it was never acknowledged, and is dropped, as after a power cut during a write.
 
 Space is allocated ahead, so a full disk is noticed (`has_room`) before an entry is accepted, not while it is written.
 """
@@ -280,10 +280,10 @@ class DurableJournal(Log):
         if data.startswith(_MAGIC_OF_ALL) and not data.startswith(_MAGIC):
             raise DamagedData(f"the journal {self._path} was written by a later version of swarmd: upgrade this node")
         if not data.startswith(_MAGIC):
-            raise DamagedData(f"the journal {self._path} is damaged: its head is not a journal's")
+            raise DamagedData(f"the journal {self._path} is damaged: its header is invalid")
         votes, marks = _read_slots(data, _VOTE_SLOTS), _read_slots(data, _MARK_SLOTS)
         if votes is None or marks is None:
-            raise DamagedData(f"the journal {self._path} is damaged: its head is torn")
+            raise DamagedData(f"the journal {self._path} is damaged: its header is torn")
         self._votes_written, self._term, _, vote = votes
         self._vote = vote[1:].decode() if vote else None
         self._marks_written, self._synced_end, self._commit_index, _ = marks
@@ -365,7 +365,7 @@ def _write_at(file: int, offset: int, data: bytes) -> None:
 def _write_slot(file: int, offset: int, number: int, first: int, second: int, text: bytes) -> None:
     body = _SLOT_HEAD.pack(number, first, second, len(text)) + text
     if _CHECKSUM.size + len(body) > _SLOT_SIZE:
-        raise ValueError("a slot of the journal's head is too small for this")
+        raise ValueError("the value is too large for a journal header slot")
     _write_at(file, offset, _CHECKSUM.pack(zlib.crc32(body)) + body)
 
 

@@ -1,7 +1,7 @@
-"""The listener of the Raft port, which strangers can reach, too.
+"""The listener on the Raft port, which unauthenticated peers can also reach.
 
 PySyncObj's own listener reads from a connection as long as bytes arrive, buffers up to two gigabytes for one message,
-keeps silent connections for ever, and stops listening for good after one failed accept. Here a peer that has not yet
+keeps silent connections forever, and stops listening permanently after one failed accept. Here a peer that has not yet
 authenticated gets little memory and little time, and only a few such peers are accepted at once.
 """
 
@@ -116,7 +116,7 @@ class BoundedServer:
                 return
             except OSError as error:
                 # The next accept may succeed: nothing that a stranger does may close the port for everyone.
-                logger.warning("a connection to the raft port was not accepted: %s", error)
+                logger.warning("could not accept a connection on the raft port: %s", error)
                 return
             self._take(raw, address)
 

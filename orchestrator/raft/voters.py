@@ -1,4 +1,4 @@
-"""Adds and removes voters of the consensus: one at a time, by the leader.
+"""Adds and removes voters of the Raft group: one at a time, by the leader.
 
 PySyncObj implements Raft's single-server change. A change takes effect as soon as it is appended, and is refused while
 another one is not committed. The new manager counts for the majority at once, so the second manager must itself
@@ -56,7 +56,7 @@ class Voters:
             if not self._store.peers:
                 raise FailedPrecondition(LAST_MANAGER)
             await self.transfer_leadership()
-            raise Unavailable("this manager led the swarm; its successor can remove it")
+            raise Unavailable("this manager was the leader; the new leader can remove it")
         if address not in self._store.peers:
             return
         self._keep_quorum(address)

@@ -1,4 +1,4 @@
-"""What the requests for secrets and configs have in common. They differ only in how the content is stored."""
+"""Shared handling of secret and config requests, which differ only in how the content is stored."""
 
 import base64
 import binascii
@@ -36,7 +36,9 @@ async def read_new(request: web.Request, kind: FileKind) -> tuple[wire.FileSpec,
     if kind is FileKind.SECRET and spec.driver is not None:
         if not spec.driver.name:
             raise InvalidArgument("secret driver must have a name")
-        raise NotSupported(f"secret driver '{spec.driver.name}' is not supported: only the swarm itself keeps secrets")
+        raise NotSupported(
+            f"secret driver '{spec.driver.name}' is not supported: only the built-in secret store is available"
+        )
     _refuse_templating(spec, kind)
     return spec, payload_from_wire(spec)
 

@@ -1,7 +1,7 @@
 """Reads the sockets of a task; `connections_rules` interprets them.
 
-Who listens is in the tables of `/proc`. What went over a connection is not, so a withdrawn task is looked at from
-inside its network namespace (`sock_diag`). It never connects to a task.
+Listening sockets are in the `/proc` tables. Connection activity is not, so a withdrawn task is inspected from inside
+its network namespace (`sock_diag`). This module never connects to a task.
 """
 
 import asyncio
@@ -70,7 +70,7 @@ class NamespaceConnections(Connections):
             await run("nsenter", f"--net={namespace}", "nft", "--file", "-", stdin=hold_script(ports))
         except OSError as error:
             # It then takes longer until no request is in hand.
-            logger.warning("later requests are not held back: %s", error)
+            logger.warning("could not block new requests on open connections: %s", error)
 
     async def kept(self, process_id: int) -> frozenset[tuple[str, str]]:
         return kept_by_clients(await self._sockets(process_id, self._read_exchanges))
@@ -100,7 +100,7 @@ class NamespaceConnections(Connections):
                 return []
             # Without this knowledge every open connection counts.
             if not self._is_blind:
-                logger.warning("idle connections cannot be told from others: %s", error.strerror or error)
+                logger.warning("cannot detect idle connections: %s", error.strerror or error)
             self._is_blind = True
             return self._read(process_id)
 

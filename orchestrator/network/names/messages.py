@@ -1,7 +1,7 @@
-"""The wire format of DNS: reads queries and writes answers. It knows neither sockets nor the cluster.
+"""The DNS wire format: parses queries and encodes responses. Independent of sockets and the cluster.
 
-Negative answers have no SOA record, so resolvers must not cache them (RFC 2308, section 5). A new name is therefore
-found at once.
+Negative responses have no SOA record, so resolvers must not cache them (RFC 2308, section 5). A new name is therefore
+found immediately.
 """
 
 from struct import pack, unpack_from
@@ -69,7 +69,7 @@ def read_question(data: bytes) -> Question:
         raise Malformed("shorter than a header")
     if unpack_from("!H", data, 2)[0] & _IS_RESPONSE:
         # If answers were answered, two servers could go on for ever.
-        raise Malformed("not a question")
+        raise Malformed("not a query")
     try:
         message = dns.message.from_wire(data, ignore_trailing=True)
     except (dns.exception.DNSException, ValueError) as error:
