@@ -1,4 +1,4 @@
-"""What services, faults and watches need of their swarm."""
+"""The interfaces through which services, faults and observers use a swarm."""
 
 from __future__ import annotations
 
@@ -14,64 +14,50 @@ if TYPE_CHECKING:
 
 
 class SwarmNode(Protocol):
-    """A node of any swarm."""
+    """A node of any swarm. Clients reach it at `address`; `is_down` means that its engine's API is unreachable."""
 
     @property
-    def name(self) -> str:
-        """Its name in the swarm."""
+    def name(self) -> str: ...
 
     @property
-    def address(self) -> str:
-        """Where clients reach it."""
+    def address(self) -> str: ...
 
     @property
-    def is_down(self) -> bool:
-        """Whether its engine's API is out of reach."""
+    def is_down(self) -> bool: ...
 
     @property
-    def client(self) -> docker.DockerClient:
-        """A docker-py client of its engine's API."""
+    def client(self) -> docker.DockerClient: ...
 
 
 class SwarmAccess(Protocol):
-    """Any swarm that runs; `Swarm` is what there is."""
+    """Any swarm. `Swarm` implements and documents the members."""
 
     engine: Engine
     operations: list[Operation]
-    """What was done to it, for the phases of a load."""
     confidential: set[str]
-    """Values that the user supplied, which messages and archives mask."""
 
     @property
-    def api(self) -> Any:
-        """The low-level docker-py client of a manager."""
+    def api(self) -> Any: ...
 
     @property
-    def nodes(self) -> Sequence[SwarmNode]:
-        """Its nodes."""
+    def nodes(self) -> Sequence[SwarmNode]: ...
 
-    def node_ids(self) -> dict[str, str]:
-        """Ask for the swarm's own ids of the nodes, by their names."""
+    def node_ids(self) -> dict[str, str]: ...
 
-    def forget(self, service: object) -> None:
-        """Drop a service that was removed from the swarm's own list."""
+    def forget(self, service: object) -> None: ...
 
 
 class ClusterAccess(SwarmAccess, Protocol):
-    """A cluster of the tests' own; `Cluster` is the one there is."""
+    """A local cluster. `Cluster` implements and documents the members."""
 
     managers: int
 
     @property
-    def nodes(self) -> tuple[Node, ...]:
-        """Its nodes, managers first."""
+    def nodes(self) -> tuple[Node, ...]: ...
 
     @property
-    def leader(self) -> Node:
-        """The manager that leads now."""
+    def leader(self) -> Node: ...
 
-    def node(self, name: str | Node) -> Node:
-        """Return a node by its name."""
+    def node(self, name: str | Node) -> Node: ...
 
-    def wait_ready(self, timeout: float = 60.0) -> None:
-        """Wait until all nodes are Ready and all managers reachable."""
+    def wait_ready(self, timeout: float = 60.0) -> None: ...

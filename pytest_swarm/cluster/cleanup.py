@@ -1,4 +1,4 @@
-"""Remove what a run made, and with `pytest-swarm-cleanup` what crashed runs left behind or were told to keep."""
+"""Removes the resources of a run: when it ends, or with `pytest-swarm-cleanup` if it crashed or kept its cluster."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.cluster.folder import holding, is_in_use, is_standing
+from pytest_swarm.cluster.folder import is_in_use, is_persistent, lock_cluster
+from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.host.entry_point import run_command, with_engine
 from pytest_swarm.host.folders import new_folder, owned_folders, remove_folders
 from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, Owner, OwnerState, life_of
@@ -25,21 +26,19 @@ if TYPE_CHECKING:
     import docker
 
 DESCRIPTION = (
-    "Remove the containers, networks, volumes and folders of clusters whose pytest is gone, kept clusters included. "
-    "Clusters that something still uses are never touched. What may be in use on another machine or in another "
-    "container is named and left: it is removed by its name only."
+    "Remove the containers, networks, volumes and folders of clusters whose pytest process has exited, including kept "
+    "clusters. Clusters in use are never removed. A cluster that may be in use on another machine or in another "
+    "container is listed, and removed only if you name it."
 )
-_NODE_STORAGE = "node-storage"
-"""What the label of a volume says that has no owner but the container that it was made for."""
+_NODE_STORAGE = "node-storage"  # the label value of a volume that belongs to its container, not to a run
 _PARALLEL_REMOVALS = 8
 _REMOVAL_SECONDS = 60.0
 
 
 def remove_owned(client: docker.DockerClient, owner: Owner) -> list[str]:
-    """Remove every container, network, volume and folder with this owner's label; return their names.
+    """Remove every container, network, volume and folder with this owner's label, and return their names.
 
-    What somebody else removes meanwhile is waited for. Raises docker.errors.APIError for what the engine refuses,
-    OSError for what the system does, DeadlineExceeded for a removal by others that does not end.
+    Raises docker.errors.APIError, OSError, and DeadlineExceeded if a removal by another process does not finish.
     """
     from docker.errors import NotFound
 
@@ -47,31 +46,27 @@ def remove_owned(client: docker.DockerClient, owner: Owner) -> list[str]:
     containers = client.api.containers(all=True, filters=filters)
     networks = client.api.networks(filters=filters)
     with ThreadPoolExecutor(_PARALLEL_REMOVALS) as pool:
-        removed = list(pool.map(lambda item: _remove_container(client, item), containers))
+        removed = list(pool.map(lambda container: _remove_container(client, container), containers))
     for network in networks:
         with contextlib.suppress(NotFound):
             client.api.remove_network(network["Id"])
         removed.append(f"network {network['Name']}")
-    for volume in client.api.volumes(filters=filters)["Volumes"] or []:
+    for volume in _volumes(client, filters):
         with contextlib.suppress(NotFound):
             client.api.remove_volume(volume["Name"], force=True)
         removed.append(f"volume {volume['Name']}")
-    removed += [f"folder {folder}" for folder in remove_folders(owner)]
-    return removed
+    return removed + [f"folder {folder}" for folder in remove_folders(owner)]
 
 
 @contextlib.contextmanager
 def owning(
     client: docker.DockerClient, progress: Progress, *, keep: Callable[[], bool] = lambda: False
 ) -> Iterator[tuple[Owner, Path]]:
-    """A new owner and its folder. What bears its label is removed in the end, unless `keep` says otherwise then.
-
-    After an error all of it goes, whatever `keep` would say.
-    """
+    """Yield a new owner and its folder. On exit, remove its resources unless the block succeeded and `keep()`."""
     owner = Owner.current()
     directory = new_folder(owner)
     kept = False
-    with holding(directory, as_owner=True):
+    with lock_cluster(directory, as_owner=True):
         try:
             yield owner, directory
             kept = keep()
@@ -84,158 +79,136 @@ def owning(
 
 @dataclasses.dataclass(frozen=True)
 class Remains:
-    """What there is of a run, dead or not."""
+    """A run, dead or alive, that still has resources. `is_persistent` marks a cluster of `cluster create`."""
 
     owner: Owner
     life: OwnerState
     is_in_use: bool = False
-    """Some process holds the cluster."""
-    is_standing: bool = False
-    """`cluster create` made it to outlive its owner."""
+    is_persistent: bool = False
 
     def reason_to_stay(self, *, is_named: bool, standing: bool) -> str:
-        """Why it may not be removed now, and what would; empty when it may. `is_named`: the user named it. Pure."""
+        """Return why the resources must be kept, or "". `is_named`: the user named the run; `standing`: --all."""
         run, process = self.owner.run, f"process {self.owner.process_id}"
         if self.life is OwnerState.ALIVE:
             return f"{process} uses it"
         if self.is_in_use:
-            return "a session uses it, or it is another user's"
-        if self.is_standing and not standing:
-            return f"it was made to stay; remove it with: swarm-rollout cluster rm {run}"
+            return "a session uses it, or it belongs to another user"
+        if self.is_persistent and not standing:
+            return f"it is a persistent cluster; remove it with: swarm-rollout cluster rm {run}"
         if self.life is OwnerState.UNKNOWN and not is_named:
             return (
-                f"{process} cannot be seen from here, for it is of another machine or container, or of before a "
-                f"restart; if nobody uses it, remove it with: pytest-swarm-cleanup {run}"
+                f"{process} is not visible from here: it belongs to another machine or container, or ran before a "
+                f"restart; if the cluster is unused, remove it with: pytest-swarm-cleanup {run}"
             )
         return ""
 
 
 def find_remains(client: docker.DockerClient) -> list[Remains]:
-    """Every run of which there is something, on the engine or in this machine's folders."""
+    """Return every run that has resources on the engine or folders on this machine."""
     filters = {"label": LABEL}
-    labels: list[dict[str, str]] = [
-        item["Labels"]
-        for listing in (
-            client.api.containers(all=True, filters=filters),
-            client.api.networks(filters=filters),
-            client.api.volumes(filters=filters)["Volumes"] or [],
-        )
-        for item in listing
-    ]
+    containers, networks = client.api.containers(all=True, filters=filters), client.api.networks(filters=filters)
+    labels = [each["Labels"] for each in (*containers, *networks, *_volumes(client, filters))]
     folders = [(Owner.parse(each[LABEL]), Path(each[DIRECTORY_LABEL])) for each in labels if DIRECTORY_LABEL in each]
     folders += owned_folders()
     used = {owner for owner, folder in folders if is_in_use(folder)}
-    standing = {owner for owner, folder in folders if owner not in used and is_standing(folder)}
+    persistent = {owner for owner, folder in folders if owner not in used and is_persistent(folder)}
     owners = {Owner.parse(each[LABEL]) for each in labels} | {owner for owner, _ in folders}
-    return sorted(
-        (Remains(owner, life_of(owner), owner in used, owner in standing) for owner in owners if owner is not None),
-        key=lambda remains: remains.owner.label,
-    )
+    runs = [Remains(owner, life_of(owner), owner in used, owner in persistent) for owner in owners if owner is not None]
+    return sorted(runs, key=lambda run: run.owner.label)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Declare what `prune` reads."""
-    parser.add_argument(
-        "runs", nargs="*", metavar="RUN", help="only these runs, as --dry-run names them (default: all)"
-    )
-    parser.add_argument("--all", action="store_true", help="the clusters of `cluster create` too")
-    parser.add_argument("--dry-run", action="store_true", help="only say which runs left something")
+    """Add the options of `prune`."""
+    parser.add_argument("runs", nargs="*", metavar="RUN", help="runs to remove, as --dry-run lists them (default: all)")
+    parser.add_argument("--all", action="store_true", help="also remove the clusters of `cluster create`")
+    parser.add_argument("--dry-run", action="store_true", help="list the runs that left resources, and remove nothing")
 
 
 def prune(client: docker.DockerClient, options: argparse.Namespace) -> int:
-    """Remove what is left of runs that are gone for sure, or of those that are named; returns the exit status."""
+    """Remove the resources of the named runs, or of all runs that are certainly dead. Returns the exit status."""
     removable = []
-    for remains in find_remains(client):
-        if options.runs and remains.owner.run not in options.runs:
+    for run in find_remains(client):
+        if options.runs and run.owner.run not in options.runs:
             continue
-        reason = remains.reason_to_stay(is_named=bool(options.runs), standing=options.all)
+        reason = run.reason_to_stay(is_named=bool(options.runs), standing=options.all)
         if not reason:
-            removable.append(remains)
-        elif options.runs or remains.life is not OwnerState.ALIVE:
-            sys.stderr.write(f"run {remains.owner.run} is left: {reason}\n")
-    storage = [] if options.runs else _abandoned_storage(client)
-    if not removable and not storage:
+            removable.append(run)
+        elif options.runs or run.life is not OwnerState.ALIVE:
+            sys.stderr.write(f"run {run.owner.run} is kept: {reason}\n")
+    # A node's container that was removed by hand leaves its volume behind.
+    orphans = [] if options.runs else _volumes(client, {"label": f"{LABEL}={_NODE_STORAGE}", "dangling": True})
+    if not removable and not orphans:
         sys.stdout.write("nothing to clean up\n")
-    # Every one is tried, whatever became of those before it.
-    statuses = [_clean_up(client, each, dry_run=options.dry_run) for each in removable]
-    statuses += [_remove_storage(client, name, dry_run=options.dry_run) for name in storage]
+    # One failure does not stop the other removals.
+    statuses = [_prune_run(client, run, dry_run=options.dry_run) for run in removable]
+    statuses += [_prune_volume(client, volume["Name"], dry_run=options.dry_run) for volume in orphans]
     return max(statuses, default=0)
 
 
 @with_engine
 def prune_command(client: docker.DockerClient, options: argparse.Namespace, progress: Progress) -> int:
-    """`prune` as a command."""
     return prune(client, options)
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Entry point of `pytest-swarm-cleanup`; returns the exit status."""
+    """Run `pytest-swarm-cleanup` and return its exit status."""
     parser = argparse.ArgumentParser(prog="pytest-swarm-cleanup", description=DESCRIPTION)
     add_arguments(parser)
     options, silent = parser.parse_args(arguments), Progress(None)
     return run_command(lambda: prune_command(options, silent), silent, "pytest-swarm-cleanup: ")
 
 
-def _clean_up(client: docker.DockerClient, remains: Remains, *, dry_run: bool) -> int:
-    """Say whose remains are there and remove them; the exit status."""
-    from docker.errors import DockerException
-
-    owner = remains.owner
-    fate = "is gone" if remains.life is OwnerState.DEAD else "cannot be seen from here"
-    sys.stdout.write(f"run {owner.run} of process {owner.process_id}, which {fate}\n")
+def _prune_run(client: docker.DockerClient, run: Remains, *, dry_run: bool) -> int:
+    owner = run.owner
+    state = "is gone" if run.life is OwnerState.DEAD else "is not visible from here"
+    sys.stdout.write(f"run {owner.run} of process {owner.process_id}, which {state}\n")
     if dry_run:
         return 0
     try:
         removed = remove_owned(client, owner)
-    except (DockerException, OSError, DeadlineExceeded) as error:
-        reason = one_line(error)
-        sys.stderr.write(f"pytest-swarm-cleanup: run {owner.run} is not all gone: {reason}\n")
+    except api_errors(DeadlineExceeded) as error:
+        sys.stderr.write(f"pytest-swarm-cleanup: run {owner.run} was not fully removed: {one_line(error)}\n")
         return 1
     sys.stdout.writelines(f"  removed {name}\n" for name in removed)
     return 0
 
 
-def _abandoned_storage(client: docker.DockerClient) -> list[str]:
-    """The volumes of nodes that somebody has removed without them."""
-    filters = {"label": f"{LABEL}={_NODE_STORAGE}", "dangling": True}
-    return [volume["Name"] for volume in client.api.volumes(filters=filters)["Volumes"] or []]
-
-
-def _remove_storage(client: docker.DockerClient, name: str, *, dry_run: bool) -> int:
-    """Say that the volume is there and remove it; the exit status."""
+def _prune_volume(client: docker.DockerClient, name: str, *, dry_run: bool) -> int:
     from docker.errors import APIError, NotFound
 
     sys.stdout.write(f"volume {name} of a node that is gone\n")
     if dry_run:
         return 0
     try:
-        client.api.remove_volume(name)
-    except NotFound:
-        pass  # somebody else was faster
+        with contextlib.suppress(NotFound):  # another process removed it first
+            client.api.remove_volume(name)
     except APIError as error:
-        sys.stderr.write(f"pytest-swarm-cleanup: volume {name} is left: {one_line(error)}\n")
+        sys.stderr.write(f"pytest-swarm-cleanup: volume {name} was not removed: {one_line(error)}\n")
         return 1
     return 0
 
 
-def _remove_container(client: docker.DockerClient, item: dict[str, Any]) -> str:
+def _volumes(client: docker.DockerClient, filters: dict[str, Any]) -> list[dict[str, Any]]:
+    return client.api.volumes(filters=filters)["Volumes"] or []
+
+
+def _remove_container(client: docker.DockerClient, container: dict[str, Any]) -> str:
     from docker.errors import APIError, NotFound
 
-    def gone() -> Done[None] | NotYet:
+    def is_gone() -> Done[None] | NotYet:
         try:
-            client.api.inspect_container(item["Id"])
+            client.api.inspect_container(container["Id"])
         except NotFound:
             return Done(None)
-        return NotYet("it is there")
+        return NotYet("it still exists")
 
-    name = item["Names"][0].lstrip("/")
+    name = container["Names"][0].lstrip("/")
     try:
-        client.api.remove_container(item["Id"], force=True, v=True)
-    except NotFound:
-        pass  # somebody else was faster
+        with contextlib.suppress(NotFound):  # another process removed it first
+            client.api.remove_container(container["Id"], force=True, v=True)
     except APIError as error:
         if error.status_code != HTTPStatus.CONFLICT:
             raise
-        # Somebody else is at it. Its network can be removed only when it has gone.
-        wait_until(gone, what=f"removal of container {name} by others", timeout=_REMOVAL_SECONDS)
+        # Another process is removing the container, and its network cannot be removed until that is done.
+        wait_until(is_gone, what=f"removal of container {name} by another process", timeout=_REMOVAL_SECONDS)
     return f"container {name}"

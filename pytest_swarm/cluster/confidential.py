@@ -1,4 +1,4 @@
-"""The user's own values that a service may print, and how they are removed from its output. Pure."""
+"""Finds the user's secrets that a service may print, and removes them from its output. Pure."""
 
 from __future__ import annotations
 
@@ -11,43 +11,43 @@ from swarm_loadgen.masking import Mask, printable, request_values
 from swarm_loadgen.placeholders import text_without_secrets, without_secrets
 
 _SECRET_NAME = re.compile(r"pass|pwd|secret|token|key|credential|auth|private|salt|cookie|dsn", re.IGNORECASE)
-_NAMES_A_FILE = re.compile(r"[_-](file|path)$", re.IGNORECASE)
+_FILE_VARIABLE = re.compile(r"[_-](file|path)$", re.IGNORECASE)
 _URL_PASSWORD = re.compile(r"://[^\s/@:]*:([^\s/@]+)@")
 _ASSIGNED = re.compile(r"[=:]\s*(.+)")
 
 
 def secret_values(variables: Iterable[tuple[str, str]]) -> Iterator[str]:
-    """The values of variables whose names suggest a secret, and the passwords in the URLs of all of them."""
+    """Yield the values of variables whose names suggest a secret, and the passwords of URLs in any variable."""
     for name, value in variables:
         yield from _URL_PASSWORD.findall(value)
-        if _SECRET_NAME.search(name) and not _NAMES_A_FILE.search(name):
+        if _SECRET_NAME.search(name) and not _FILE_VARIABLE.search(name):
             yield from (value, *value.splitlines())
 
 
 def values_in_file(content: bytes) -> Iterator[str]:
-    """The parts of a secret's file that a program may print: its lines, and the values of its settings."""
+    """Yield the parts of a secret's file that a program may print: its lines, and the values of its settings."""
     yield from request_values({}, content, "")
     for line in content.decode(errors="replace").splitlines():
         yield from (line, *_URL_PASSWORD.findall(line), *(each.strip("\"', ") for each in _ASSIGNED.findall(line)))
 
 
 class OutputFilter:
-    """Makes the output of the service with this specification safe to print; `supplied` are further values to mask."""
+    """Redacts the secrets in a service's specification, and the `supplied` values, from the service's output."""
 
     def __init__(self, spec: Mapping[str, Any], supplied: Collection[str]) -> None:
         container = (spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}
-        words = [*(container.get("Command") or ()), *(container.get("Args") or ())]
-        pairs = [each.partition("=")[::2] for each in (*(container.get("Env") or ()), *words)]
-        pairs += [("", word) for word in words]
-        pairs += [(option, value) for option, value in itertools.pairwise(words) if option.startswith("--")]
+        argv = [*(container.get("Command") or ()), *(container.get("Args") or ())]
+        pairs = [each.partition("=")[::2] for each in (*(container.get("Env") or ()), *argv)]
+        pairs += [("", argument) for argument in argv]
+        pairs += [(option, value) for option, value in itertools.pairwise(argv) if option.startswith("--")]
         # The verdict names the service and its image anyway.
         public = f"{spec.get('Name', '')} {container.get('Image', '')}"
         self._mask = Mask.of(each for each in (*secret_values(pairs), *supplied) if each not in public)
 
-    def literally(self, text: str) -> str:
-        """Without the known values and control characters; a colour code may stand inside a value or beside it."""
+    def mask_known(self, text: str) -> str:
+        """Remove known values and control characters. Masks twice: a colour code may be inside a value or beside it."""
         return self._mask(printable(self._mask(text)))
 
     def __call__(self, text: str) -> str:
-        """Also without whatever looks like a secret: those of a swarm that runs already are not known here."""
-        return text_without_secrets(without_secrets(self.literally(text)))
+        """Remove known values and anything that looks like a secret: an existing swarm's secrets are unknown."""
+        return text_without_secrets(without_secrets(self.mask_known(text)))

@@ -1,4 +1,4 @@
-"""What can orchestrate a cluster: our own orchestrator, or Docker's swarm mode as the yardstick."""
+"""The orchestrators that can run a cluster: this project's, and Docker's swarm mode for comparison."""
 
 from __future__ import annotations
 
@@ -7,45 +7,38 @@ import dataclasses
 import functools
 import subprocess
 from pathlib import Path
-from typing import Literal
 
+from pytest_swarm.cluster.service_spec import PublishMode as PublishMode
 from pytest_swarm.host.engine_client import API_MOUNT
 
-# Where each node's API socket appears on the host: a folder of the host, mounted into the node.
-API_SOCKET = f"{API_MOUNT}/docker.sock"
-
-PublishMode = Literal["ingress", "host"]
-
-TABLE = Path("/proc/net/ip_vs")
-"""There once the module ip_vs is, which Docker's routing mesh needs, whether it was loaded or built in."""
+API_SOCKET = f"{API_MOUNT}/docker.sock"  # inside a node, in a folder that is mounted from the host
+IPVS_TABLE = Path("/proc/net/ip_vs")  # exists if the module ip_vs is loaded or built in
 _MODPROBE_SECONDS = 10.0
 
 
 @dataclasses.dataclass
 class Engine:
-    """An orchestrator that speaks the Docker Engine API for swarm mode; `name` is the value of `--swarm-engine`."""
+    """An orchestrator with Docker's swarm API. `name` is the value of `--swarm-engine`; verdicts use `title`."""
 
     name: str
     title: str
-    """What a verdict calls it."""
     state_directory: str
-    """Where a node keeps what it knows of the swarm; the node's entrypoint gives it a disk of its own."""
+    """Where a node stores its swarm state. The node's entrypoint mounts a separate disk there."""
     socket_variable: str
-    """The node's environment variable that lets the API listen on API_SOCKET too."""
+    """The environment variable that makes a node's API also listen on API_SOCKET."""
     boot_command: tuple[str, ...] = ()
-    """A command to run in every node when its API answers, also in one that has run it before."""
+    """An idempotent command to run in each node once its API responds."""
     needs_ipvs: bool = False
-    """Whether its routing mesh needs IPVS in the machine's kernel."""
 
     def publish_mode(self) -> PublishMode:
-        """How services publish ports: on every node (ingress), or only where a task runs (host)."""
+        """Return where services publish ports: on every node (ingress), or only where a task runs (host)."""
         return "host" if self.needs_ipvs and not has_ipvs() else "ingress"
 
     def header_note(self) -> str | None:
-        """One line for pytest's header about a limit of this engine on this machine."""
+        """Return a line for pytest's header if this machine limits the engine."""
         if self.publish_mode() == "ingress":
             return None
-        return f"{why_missing()}, so Docker's routing mesh cannot answer: ports are published in host mode"
+        return f"{why_missing()}, so Docker's routing mesh does not work: ports are published in host mode"
 
 
 Orchestrator = functools.partial(
@@ -57,34 +50,31 @@ DockerSwarm = functools.partial(
     "Docker's swarm mode",
     "/var/lib/docker/swarm",
     "SWARM_SOCKET",
-    # The engine listens on one socket; the CLI inside the node looks for it in the usual place.
+    # The engine listens on one socket, and the CLI inside the node expects it at the default path.
     ("ln", "-sf", API_SOCKET, "/var/run/docker.sock"),
     needs_ipvs=True,
 )
 
 
 def engine_named(name: str) -> Engine:
-    """Return the engine that `--swarm-engine` names; the option has checked the name."""
+    """Return the engine for a value of `--swarm-engine`, which the option has validated."""
     return {engine.name: engine for engine in (Orchestrator(), DockerSwarm())}[name]
 
 
 @functools.cache
 def has_ipvs() -> bool:
-    """Whether this machine's kernel has IPVS, loaded now if need be: an engine inside a node has no modules.
-
-    Docker loads it in the same way where it runs on a machine itself. That takes root.
-    """
-    return TABLE.exists() or (_modprobe("--quiet") and TABLE.exists())
+    """Whether the kernel has IPVS. Tries to load it, as Docker does on a host: a node cannot, and it takes root."""
+    return IPVS_TABLE.exists() or (_modprobe("--quiet") and IPVS_TABLE.exists())
 
 
 @functools.cache
 def can_be_loaded() -> bool:
-    """Whether root could load it."""
+    """Whether root could load IPVS."""
     return _modprobe("--dry-run", "--quiet")
 
 
 def why_missing() -> str:
-    """Say why the kernel does not balance, and what helps if anything does."""
+    """Return why IPVS is unavailable, with the remedy if there is one."""
     return "IPVS is not loaded (sudo modprobe ip_vs)" if can_be_loaded() else "this kernel has no IPVS"
 
 

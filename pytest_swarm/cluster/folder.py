@@ -1,4 +1,4 @@
-"""The marks in a cluster's folder: who uses it now, which images it has, and whether it is to outlive its owner."""
+"""The state files in a cluster's folder: its locks, the images it has, and whether it outlives its owner."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from pytest_swarm.images.services import Archive, Found
 
 _LOCK_FILE = "use.lock"
 _OWNER_LOCK_FILE = "run.lock"
-_STANDING_FILE = "standing"
+_PERSISTENT_FILE = "standing"
 _IMAGES_FILE = "images.json"
 
 
 class InUse(Exception):
-    """Another process holds the cluster."""
+    """Another process holds the cluster's lock."""
 
 
 @contextlib.contextmanager
-def holding(directory: Path, *, as_owner: bool = False) -> Iterator[None]:
-    """Hold the cluster whose folder this is, until this process ends at the latest. Raises InUse.
+def lock_cluster(directory: Path, *, as_owner: bool = False) -> Iterator[None]:
+    """Lock a cluster until the block ends or this process exits. Raises InUse.
 
-    The run that makes a cluster holds it `as_owner` too: containers that share the folder see that it lives.
+    The run that creates a cluster also locks it `as_owner`, so containers that share the folder see that it is alive.
     """
     with (directory / (_OWNER_LOCK_FILE if as_owner else _LOCK_FILE)).open("w") as lock:
         try:
@@ -37,11 +37,11 @@ def holding(directory: Path, *, as_owner: bool = False) -> Iterator[None]:
 
 
 def is_in_use(directory: Path) -> bool:
-    """Whether some process holds the cluster whose folder this is, or it is another user's."""
+    """Whether a process has locked the cluster, or it belongs to another user."""
     try:
         for as_owner, name in ((False, _LOCK_FILE), (True, _OWNER_LOCK_FILE)):
             if (directory / name).exists():
-                with holding(directory, as_owner=as_owner):
+                with lock_cluster(directory, as_owner=as_owner):
                     pass
     except FileNotFoundError:  # removed meanwhile
         return False
@@ -50,38 +50,37 @@ def is_in_use(directory: Path) -> bool:
     return False
 
 
-def mark_standing(directory: Path) -> None:
-    """Note that the cluster whose folder this is was made to outlive its owner, and is whole."""
-    (directory / _STANDING_FILE).touch()
+def mark_persistent(directory: Path) -> None:
+    """Record that the cluster has booted completely and is meant to outlive its owner."""
+    (directory / _PERSISTENT_FILE).touch()
 
 
-def is_standing(directory: Path) -> bool:
-    """Whether the cluster whose folder this is was made to outlive its owner."""
-    return (directory / _STANDING_FILE).exists()
+def is_persistent(directory: Path) -> bool:
+    return (directory / _PERSISTENT_FILE).exists()
 
 
 def changed_images(directory: Path, images: Mapping[str, Found]) -> dict[str, Found]:
-    """Those of the images that the cluster has not got, or got with another content."""
-    known = read_notes(directory / _IMAGES_FILE)
-    return {tag: image for tag, image in images.items() if known.get(tag) != _content_of(image)}
+    """Return the images that the cluster lacks, or has with different content."""
+    known = read_state(directory / _IMAGES_FILE)
+    return {tag: image for tag, image in images.items() if known.get(tag) != _fingerprint(image)}
 
 
 def note_images(directory: Path, images: Mapping[str, Found]) -> None:
-    """Remember what the cluster has got."""
-    known = read_notes(directory / _IMAGES_FILE) | {tag: _content_of(image) for tag, image in images.items()}
+    """Record that the cluster has these images."""
+    known = read_state(directory / _IMAGES_FILE) | {tag: _fingerprint(image) for tag, image in images.items()}
     (directory / _IMAGES_FILE).write_text(json.dumps(known), encoding="utf-8")
 
 
-def read_notes(file: Path) -> dict[str, Any]:
-    """What was noted as JSON; nothing where that is not there, or is no object."""
+def read_state(file: Path) -> dict[str, Any]:
+    """Return the JSON object in a file, or an empty one if the file is missing or invalid."""
     try:
-        noted = json.loads(file.read_text(encoding="utf-8"))
+        state = json.loads(file.read_text(encoding="utf-8"))
     except (OSError, ValueError):
         return {}
-    return dict(noted) if isinstance(noted, dict) else {}
+    return state if isinstance(state, dict) else {}
 
 
-def _content_of(image: Found) -> str:
+def _fingerprint(image: Found) -> str:
     if not isinstance(image, Archive):
         return str(image.id)
     if image.image_id:

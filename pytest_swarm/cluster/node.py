@@ -1,4 +1,4 @@
-"""One node of a cluster: a container with an engine inside, and the client of its API."""
+"""A node of a local cluster: a container that runs an engine, and a client for its API."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.engines import API_SOCKET, Engine
+from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.host.engine_client import API_MOUNT, connect_node
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.images.unpacked import SEEN_AT, Unpacked
@@ -18,15 +19,14 @@ if TYPE_CHECKING:
     import docker
     from docker.models.networks import Network
 
-SOCKET_NAME = "docker.sock"
-"""In a node's folder on this machine: where its API answers."""
+SOCKET_NAME = "docker.sock"  # the API socket in a node's folder on this machine
 _LOG_LINES = 30
 _READ_ATTEMPTS = 3
 
 
 @dataclasses.dataclass(frozen=True)
 class BootPlan:
-    """What to boot, managers first. With `is_bare` the nodes are left as they come up, in no swarm yet."""
+    """The cluster to boot; managers come first in `names`. With `is_bare` the nodes do not form a swarm."""
 
     host: docker.DockerClient
     owner: Owner
@@ -35,19 +35,14 @@ class BootPlan:
     engine: Engine
     names: Sequence[str]
     managers: int
-    labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    """More labels for its network."""
+    labels: Mapping[str, str] = dataclasses.field(default_factory=dict)  # extra labels for the network
     is_bare: bool = False
-    unpacked: Unpacked | None = None
-    """Images that the nodes' engines shall have at their start."""
+    unpacked: Unpacked | None = None  # images to preload into the nodes' engines
 
 
 @dataclasses.dataclass(frozen=True)
 class NodePlan:
-    """One node of a cluster.
-
-    Without an `address` the engine chooses one, and another one when the node's container starts again.
-    """
+    """A node to start. Without an `address` the engine assigns one, and a new one on each restart."""
 
     cluster: BootPlan
     network: Network
@@ -56,7 +51,10 @@ class NodePlan:
 
 
 class Node:
-    """A node. `address` is its address on the cluster's network; `is_down` is set while a fault keeps its API away."""
+    """A node of a local cluster: a container that runs a Docker engine.
+
+    `address` is its IP address on the cluster's network. `is_down` is true while a fault makes its API unreachable.
+    """
 
     def __init__(self, name: str, container: Any, address: str, socket: Path) -> None:
         self.name = name
@@ -72,37 +70,30 @@ class Node:
 
     @property
     def client(self) -> docker.DockerClient:
-        """A docker-py client of the node's own API."""
+        """A docker-py client connected to this node's API."""
         if self._client is None:
             self._client = connect_node(self._socket)
         return self._client
 
     def answers(self) -> Done[None] | NotYet:
-        """Whether the node's API answers yet, and the engine behind it."""
-        return self._try(lambda: self.client.info())
+        """Check whether the node's API and the engine behind it respond."""
+        return self._probe(lambda: self.client.info())
 
     def knows_leader(self) -> Done[None] | NotYet:
-        """Whether the node, if it is a manager, can be asked about the swarm."""
+        """Check whether the node responds and, if it is a manager, can reach a leader to list the nodes."""
+        return self._probe(lambda: self.client.info()["Swarm"]["ControlAvailable"] and self.client.api.nodes())
 
-        def ask() -> None:
-            if self.client.info()["Swarm"]["ControlAvailable"]:
-                self.client.api.nodes()
-
-        return self._try(ask)
-
-    def _try(self, ask: Callable[[], object]) -> Done[None] | NotYet:
-        from docker.errors import DockerException
-
+    def _probe(self, request: Callable[[], object]) -> Done[None] | NotYet:
         try:
             if self._socket.exists() and not os.access(self._socket, os.W_OK):
                 self.open_socket_to_owner()
-            ask()
-        except (DockerException, OSError, RuntimeError) as error:
+            request()
+        except api_errors(RuntimeError) as error:
             return NotYet(f"{self.name}: {str(error).splitlines()[0]}")
         return Done(None)
 
     def has_ended(self) -> bool:
-        """Whether the node's container does not run any more."""
+        """Return whether the node's container has exited."""
         self.container.reload()
         return str(self.container.status) in ("exited", "dead")
 
@@ -112,18 +103,18 @@ class Node:
         return lines[-1] if lines else "(empty)"
 
     def run_command(self, command: list[str]) -> str:
-        """Run a command in the node and return what it printed. Raises RuntimeError when it fails."""
+        """Run a command in the node and return its output. Raises RuntimeError if it fails."""
         status, output = self.container.exec_run(command)
         text = str(output.decode(errors="replace"))
         if status != 0:
-            raise RuntimeError(f"{self.name}: {command} ended with {status}: {text}")
+            raise RuntimeError(f"{self.name}: {command} exited with status {status}: {text}")
         return text
 
     def read_command(self, command: list[str]) -> str:
-        """As `run_command`, for a command that always prints something and changes nothing.
+        """Run a read-only command that always prints something, and retry it if the output is empty.
 
-        Now and then an engine ends a command before its output has arrived. Taken for an answer, that would say that
-        there is nothing: no connection, no request. So the command runs again. Raises RuntimeError if it never prints.
+        An engine sometimes ends a command before its output arrives, which would read as "no connections" or "no
+        requests". Raises RuntimeError if the command fails or never prints anything.
         """
         for _ in range(_READ_ATTEMPTS):
             if text := self.run_command(command):
@@ -131,20 +122,19 @@ class Node:
         raise RuntimeError(f"{self.name}: {command} printed nothing")
 
     def open_socket_to_owner(self) -> None:
-        """Let a pytest that is not root use the API; the socket's folder is private to its user.
-
-        Each daemon that starts may make the socket anew.
-        """
+        """Make the API socket accessible to a non-root pytest. The socket's folder remains private to that user."""
+        # A daemon may recreate the socket each time it starts.
         if os.getuid() != 0:
             self.run_command(["chmod", "0666", f"{API_MOUNT}/{self._socket.name}"])
 
     def close(self) -> None:
+        """Close the client's connections. The container keeps running."""
         if self._client is not None:
             self._client.close()
 
 
 def start_node(plan: NodePlan) -> Node:
-    """Start a node's container; its engine comes up on its own."""
+    """Start a node's container without waiting for its engine."""
     from pytest_swarm.images.node import node_run_options
 
     cluster, network = plan.cluster, plan.network.name

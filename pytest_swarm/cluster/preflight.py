@@ -1,6 +1,6 @@
-"""Whether this machine's Docker can carry a cluster; if not, one line says what to do about it.
+"""Checks that this machine's Docker can run a cluster, before anything slow starts.
 
-Asked before anything slow is started, because Docker's own messages come late and speak of sockets.
+Docker's own errors would come late and mention only sockets.
 """
 
 from __future__ import annotations
@@ -27,13 +27,9 @@ from pytest_swarm.images.locust import ensure_locust
 from pytest_swarm.images.node import ensure_node_image, ensure_service_images, node_run_options
 from pytest_swarm.runtime.progress import Progress
 
-TRIAL_SECONDS = 60
-# The engine looks for what is to be mounted before it looks for the image: nothing has to be there, or is made.
-_NO_IMAGE = "swarm-rollout-asks:nothing"
-_MISSING = "bind source path does not exist"
-
-# What the node's entrypoint starts with; a host that allows these allows the rest.
-TRIAL = """
+_PROBE_SECONDS = 60
+# The first steps of a node's entrypoint. A host that allows these allows the rest.
+_PROBE_SCRIPT = """
 set -e
 mount -o remount,bind,rw /sys
 for path in $(awk '$3 ~ /^cgroup2?$/ { print $2 }' /proc/mounts); do mount -o remount,bind,rw "$path"; done
@@ -44,77 +40,72 @@ nft add table ip trial
 
 
 def usable_node_image(client: docker.DockerClient, progress: Progress, shared: Iterable[Path] = ()) -> str:
-    """The tag of the image that every node runs, built where needed, on an engine that can carry it.
+    """Build the node image if necessary, check that the engine can run it, and return its tag.
 
-    Nodes use the `shared` folders of this machine. Raises DockerUnavailable and ImageError.
+    `shared` are the folders of this machine that nodes mount. Raises DockerUnavailable and ImageError.
     """
-    # Before the image is built, which may take minutes.
-    require_shared_files(client, shared)
+    require_shared_files(client, shared)  # first, because the build may take minutes
     image = ensure_node_image(client, progress=progress)
     check_capabilities(client, image)
     return image
 
 
-def require_shared_files(client: docker.DockerClient, more: Iterable[Path] = ()) -> None:
-    """Raise DockerUnavailable when the engine does not see a folder that containers need, `more` folders included.
+def require_shared_files(client: docker.DockerClient, extra: Iterable[Path] = ()) -> None:
+    """Raise DockerUnavailable if the engine cannot see a folder that containers mount, or one of the `extra` folders.
 
-    The nodes are reached through sockets in a folder that both must have. The engine has not where pytest runs in a
-    container that was given its socket, or where it is in a container beside this one, as `docker:dind` in GitLab.
+    Nodes are reached through sockets in a shared folder. There is none if pytest runs in a container with the engine's
+    socket mounted, or if the engine runs in a sibling container, like `docker:dind` in GitLab.
     """
-    for parent in (Path(tempfile.gettempdir()), cache_directory(), *more):
+    for parent in (Path(tempfile.gettempdir()), cache_directory(), *extra):
         parent.mkdir(parents=True, exist_ok=True)
-        # Of a new name: the engine may have a folder of the same name that is another one.
+        # A new subfolder, because the engine may have an unrelated folder at the parent's path.
         with draft_folder(Owner.current(), parent) as folder:
-            if not _sees(client, folder):
+            if not _engine_sees(client, folder):
                 raise DockerUnavailable(
                     f"the Docker Engine does not see the files in {parent}: run pytest on the engine's own machine, or "
                     "mount that folder of the engine's machine here, at the same path"
                 )
 
 
-def _sees(client: docker.DockerClient, folder: Path) -> bool:
-    options = client.api.create_host_config(mounts=[Mount("/asked", str(folder), type="bind")])
+def _engine_sees(client: docker.DockerClient, folder: Path) -> bool:
+    # The engine validates mounts before it looks up the image, so no image is needed and no container is created.
+    config = client.api.create_host_config(mounts=[Mount("/probe", str(folder), type="bind")])
     try:
-        client.api.create_container(_NO_IMAGE, ["-"], host_config=options, labels=Owner.current().labels)
+        client.api.create_container(
+            "swarm-rollout-probe:none", ["-"], host_config=config, labels=Owner.current().labels
+        )
     except APIError as error:
-        # Any other refusal is that of the image.
-        return _MISSING not in str(error.explanation)
+        # Any other error is about the missing image.
+        return "bind source path does not exist" not in str(error.explanation)
     return True
 
 
 def check_capabilities(client: docker.DockerClient, node_image: str) -> None:
-    """Try what a node does first, in a container with a node's rights; an engine that passed is not asked again.
-
-    Raises DockerUnavailable.
-    """
-    passed = cache_directory() / _engine_key(client)
+    """Run a node's first steps with a node's privileges; success is cached per engine. Raises DockerUnavailable."""
+    key = f"{client.info()['ID']} {client.version()['Version']} {sorted(node_run_options())} {_PROBE_SCRIPT}"
+    passed = cache_directory() / f"passed-{hashlib.sha256(key.encode()).hexdigest()[:16]}"
     if passed.exists():
         return
     try:
-        refusal = _try_what_a_node_needs(client, node_image)
+        failure = _run_probe(client, node_image)
     except APIError as error:
         if advice_for(error):
             raise
-        refusal = str(error.explanation or error)
-    if refusal is not None:
+        failure = str(error.explanation or error)
+    if failure is not None:
         raise DockerUnavailable(
             "Docker refuses what an engine inside a container needs (all capabilities but SYS_RESOURCE, no seccomp; "
-            f"rootless engines do not allow it): {' '.join(refusal.split())}"
+            f"rootless engines do not allow it): {' '.join(failure.split())}"
         )
     passed.touch()
 
 
-def _engine_key(client: docker.DockerClient) -> str:
-    engine = f"{client.info()['ID']} {client.version()['Version']} {sorted(node_run_options())} {TRIAL}"
-    return f"passed-{hashlib.sha256(engine.encode()).hexdigest()[:16]}"
-
-
-def _try_what_a_node_needs(client: docker.DockerClient, node_image: str) -> str | None:
-    """Return what was refused, or None."""
+def _run_probe(client: docker.DockerClient, node_image: str) -> str | None:
+    """Return the probe's error, or None if it succeeds."""
     options: dict[str, Any] = node_run_options() | {"detach": False, "labels": Owner.current().labels}
-    with short_lived_container(client, node_image, entrypoint=["sh", "-c", TRIAL], **options) as container:
+    with short_lived_container(client, node_image, entrypoint=["sh", "-c", _PROBE_SCRIPT], **options) as container:
         container.start()
-        status = container.wait(timeout=TRIAL_SECONDS)["StatusCode"]
+        status = container.wait(timeout=_PROBE_SECONDS)["StatusCode"]
         output = container.logs().decode(errors="replace").strip().splitlines()
     if status == 0:
         return None
@@ -122,7 +113,7 @@ def _try_what_a_node_needs(client: docker.DockerClient, node_image: str) -> str 
 
 
 def main() -> int:
-    """Entry point of the command: make all that a cluster needs before its first boot."""
+    """Build every image that a cluster needs before its first boot, and return the exit status."""
     progress = Progress.on_standard_error()
 
     def run() -> int:

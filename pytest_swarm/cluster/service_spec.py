@@ -1,4 +1,4 @@
-"""A service as the Docker Engine API wants it, from the arguments of `deploy`. Pure."""
+"""Builds, reads and modifies service specifications in the format of the Docker Engine API. Pure."""
 
 from __future__ import annotations
 
@@ -6,21 +6,19 @@ import dataclasses
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
-from pytest_swarm.cluster.engines import PublishMode
-
+PublishMode = Literal["ingress", "host"]
 Order = Literal["stop-first", "start-first"]
 EndpointMode = Literal["vip", "dnsrr"]
 Spec = dict[str, Any]
 
 _NANOSECONDS = 1_000_000_000
-_GRACE_SECONDS = 10.0
-NAMESPACE_LABEL = "com.docker.stack.namespace"
-"""On a service of a stack: the stack's name, with which the service's own begins."""
+_DEFAULT_GRACE_SECONDS = 10.0
+NAMESPACE_LABEL = "com.docker.stack.namespace"  # the name of a service's stack, which prefixes the service's name
 
 
 @dataclasses.dataclass(frozen=True)
 class Healthcheck:
-    """A command that tells whether a task can serve. Times are seconds."""
+    """A container healthcheck. `test` has Docker's format, such as `["CMD", "curl", "-f", URL]`; times are seconds."""
 
     test: Sequence[str]
     interval: float = 1.0
@@ -45,7 +43,7 @@ class Deployment:
     stop_grace_period: float | None = None
     command: Sequence[str] | None = None
     args: Sequence[str] | None = None
-    # Not in the texts of failed assertions: a value may be a secret.
+    # Hidden from assertion messages, because a value may be a secret.
     env: Mapping[str, str] = dataclasses.field(default_factory=dict, repr=False)
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
     constraints: Sequence[str] = ()
@@ -56,7 +54,7 @@ class Deployment:
 
 @dataclasses.dataclass(frozen=True)
 class UpdatePolicy:
-    """How a service is updated. Times are seconds; a monitor of 0 leaves its length to the orchestrator."""
+    """How a service is updated. A `monitor_seconds` of 0 selects the orchestrator's default."""
 
     order: str
     parallelism: int
@@ -67,9 +65,9 @@ class UpdatePolicy:
 
 
 def update_policy(spec: Mapping[str, Any]) -> UpdatePolicy:
-    """Read the policy of a service's specification; what it leaves out has the API's defaults.
+    """Read a specification's update policy, with the API's defaults for missing fields.
 
-    A service without any policy is updated one task at a time, one whose policy names no number all at once.
+    A service without a policy is updated one task at a time; a policy without a parallelism updates all at once.
     """
     config = spec.get("UpdateConfig")
     if config is None:
@@ -85,10 +83,9 @@ def update_policy(spec: Mapping[str, Any]) -> UpdatePolicy:
 
 
 def stop_grace_seconds(spec: Mapping[str, Any]) -> float:
-    """How long a task gets to stop, Docker's default where nothing is said."""
     container = (spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}
     given = container.get("StopGracePeriod")
-    return _GRACE_SECONDS if given is None else given / _NANOSECONDS
+    return _DEFAULT_GRACE_SECONDS if given is None else given / _NANOSECONDS
 
 
 def service_spec(deployment: Deployment) -> Spec:
@@ -113,16 +110,16 @@ def service_spec(deployment: Deployment) -> Spec:
         for published, target in deployment.publish.items()
     ]
     template = {
-        "ContainerSpec": _said(container),
+        "ContainerSpec": _without_none(container),
         "Placement": {"Constraints": list(deployment.constraints)},
         "Networks": [{"Target": network} for network in deployment.networks] or None,
     }
     return {
         "Name": deployment.name,
         "Labels": dict(deployment.labels),
-        "TaskTemplate": _said(template),
+        "TaskTemplate": _without_none(template),
         "Mode": {"Replicated": {"Replicas": deployment.replicas}},
-        "UpdateConfig": _said(update),
+        "UpdateConfig": _without_none(update),
         "EndpointSpec": {"Mode": deployment.endpoint_mode, "Ports": ports},
     }
 
@@ -137,8 +134,7 @@ def _healthcheck(check: Healthcheck) -> Spec:
     }
 
 
-def _said(spec: Spec) -> Spec:
-    """Without what is left to the orchestrator."""
+def _without_none(spec: Spec) -> Spec:
     return {key: value for key, value in spec.items() if value is not None}
 
 
@@ -147,7 +143,7 @@ def _nanoseconds(seconds: float | None) -> int | None:
 
 
 def deployment_of(spec: Mapping[str, Any]) -> Deployment:
-    """What a service was deployed with that somebody else has made, as far as loads and reports ask for it."""
+    """Reconstruct the `deploy` arguments that load runs and reports need, for a service deployed by other means."""
     endpoint = spec.get("EndpointSpec") or {}
     ports = [port for port in endpoint.get("Ports") or () if port.get("Protocol", "tcp") == "tcp"]
     policy = update_policy(spec)
@@ -165,66 +161,57 @@ def deployment_of(spec: Mapping[str, Any]) -> Deployment:
 
 
 def image_of(spec: Mapping[str, Any]) -> str:
-    """The image of the spec's tasks, without the digest that an engine may have added."""
+    """Return the image without the digest that an engine may have appended."""
     return pinned_image_of(spec).partition("@")[0]
 
 
 def pinned_image_of(spec: Mapping[str, Any]) -> str:
-    """The image of the spec's tasks exactly as it is written there, with its digest if it has one."""
+    """Return the image exactly as specified, including any digest."""
     return str(spec["TaskTemplate"]["ContainerSpec"]["Image"])
 
 
 def with_image(spec: Mapping[str, Any], image: str) -> Spec:
-    """Return the specification with another image."""
     template = spec["TaskTemplate"]
     return {**spec, "TaskTemplate": {**template, "ContainerSpec": {**template["ContainerSpec"], "Image": image}}}
 
 
 class ChangedSince(Exception):
-    """Somebody else has changed what was to be taken back; the message is one line."""
+    """Another client has changed a field that was to be reverted."""
 
 
-def taken_back(spec: Mapping[str, Any], before: Mapping[str, Any], changed: Mapping[str, Any]) -> Spec:
-    """Return the specification without what was changed from `before` to `changed`; what others changed since stays.
-
-    Raises ChangedSince where it has neither the value from before nor the changed one.
-    """
-    result: Spec = _taken_back(spec, before, changed, "specification")
-    return result
+def reverted(spec: Mapping[str, Any], before: Mapping[str, Any], changed: Mapping[str, Any]) -> Spec:
+    """Undo the change from `before` to `changed`, keeping later changes. Raises ChangedSince if they conflict."""
+    return dict(_reverted(spec, before, changed, "specification"))
 
 
-def _taken_back(now: Any, before: Any, changed: Any, name: str) -> Any:
+def _reverted(now: Any, before: Any, changed: Any, name: str) -> Any:
     if before == changed or now == before:
         return now
     if all(isinstance(each, Mapping) for each in (now, before, changed)):
         result = dict(now)
         for key in {**before, **changed}:
-            value = _taken_back(now.get(key), before.get(key), changed.get(key), key)
+            value = _reverted(now.get(key), before.get(key), changed.get(key), key)
             if value is None and key not in before:
                 result.pop(key, None)
             elif value is not None or key in now:
                 result[key] = value
         return result
     if now != changed:
-        raise ChangedSince(f"its {name} is {now} by now, not the {changed} that was put there")
+        raise ChangedSince(f"another client has changed its {name} from {changed} to {now}")
     return before
 
 
 def with_forced_update(spec: Mapping[str, Any]) -> Spec:
-    """Return the specification changed just so much that every task is replaced."""
+    """Increment `ForceUpdate`, which replaces every task and changes nothing else."""
     template = spec["TaskTemplate"]
     return {**spec, "TaskTemplate": {**template, "ForceUpdate": int(template.get("ForceUpdate") or 0) + 1}}
 
 
 def with_policy(spec: Mapping[str, Any], order: str | None, parallelism: int, pause: float = 0.0) -> Spec:
-    """Return the specification with another way to update, which changes no task.
-
-    Without an `order` that stays. After so many tasks the update pauses for so many seconds.
-    """
+    """Set the update policy, which replaces no task. None keeps the order; `pause` is the delay between batches."""
     config = {**(spec.get("UpdateConfig") or {}), "Parallelism": parallelism, "Delay": _nanoseconds(pause)}
     return {**spec, "UpdateConfig": {**config, "Order": order} if order else config}
 
 
 def with_replicas(spec: Mapping[str, Any], replicas: int) -> Spec:
-    """Return the specification with another number of replicas."""
     return {**spec, "Mode": {"Replicated": {"Replicas": replicas}}}

@@ -1,4 +1,4 @@
-"""Asking a cluster for a change, in which something else may be changing or going down at the same time."""
+"""Sends changes to a swarm, and retries them during concurrent writes and leader elections."""
 
 from __future__ import annotations
 
@@ -9,15 +9,24 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 T = TypeVar("T")
 
-# Our version was old, for the cluster itself writes too as an update goes on; or a new leader is being elected. Where
-# Docker's managers have waited for one in vain, they say the last.
-_PASSING_REFUSALS = ("out of sequence", "does not have a leader", "context deadline exceeded")
+_TRANSIENT_ERRORS = (
+    "out of sequence",  # our version was stale: the swarm also writes during an update
+    "does not have a leader",
+    "context deadline exceeded",  # Docker's managers timed out waiting for a leader
+)
+
+
+def api_errors(*others: type[Exception]) -> tuple[type[Exception], ...]:
+    """Return the exceptions of a failed API request, and `others`. docker-py is imported only when it is needed."""
+    from docker.errors import DockerException
+
+    return (DockerException, OSError, *others)
 
 
 def submit(request: Callable[[], T], *, what: str, timeout: float) -> T:
-    """Make the request again until it is accepted; returns what it returned.
+    """Retry the request until it is accepted, and return its result.
 
-    Raises docker.errors.APIError when it is refused for good, DeadlineExceeded after `timeout` seconds.
+    Raises docker.errors.APIError for a permanent error, and DeadlineExceeded after `timeout` seconds.
     """
     from docker.errors import APIError
 
@@ -25,10 +34,10 @@ def submit(request: Callable[[], T], *, what: str, timeout: float) -> T:
         try:
             return Done(request())
         except APIError as error:
-            if not any(reason in str(error.explanation) for reason in _PASSING_REFUSALS):
+            if not any(reason in str(error.explanation) for reason in _TRANSIENT_ERRORS):
                 raise
             return NotYet(str(error.explanation))
-        except OSError as error:  # the manager was killed as it was asked; the next attempt asks another one
+        except OSError as error:  # the manager was killed during the request; the next attempt uses another one
             return NotYet(str(error))
 
     return wait_until(attempt, what=f"{what} to be accepted", timeout=timeout)
@@ -43,18 +52,16 @@ def send_spec(
     registry_auth: str | None = None,
     **parameters: str,
 ) -> None:
-    """Give a service this specification just as it is, as `docker service update` does. `api` is docker-py's.
+    """Send a service's specification unchanged, as `docker service update` does. Raises docker.errors.APIError.
 
-    docker-py's `update_service` completes it with the defaults first, which Docker's swarm mode takes for a change of
-    every task: a service that is only scaled has all its tasks replaced. `parameters` are further ones of the request.
-    Without `registry_auth`, the login for the image's registry, the nodes use the one that the service has.
-
-    Raises docker.errors.APIError.
+    docker-py's `update_service` fills in defaults first, which Docker's swarm mode treats as a change to every task:
+    even scaling would replace them all. `parameters` go into the query string. Without `registry_auth`, the nodes use
+    the registry credentials that the service already has.
     """
     from docker.errors import create_api_error_from_http_exception
     from requests import HTTPError
 
-    answer = api.post(
+    response = api.post(
         f"{api.base_url}/v{api.api_version}/services/{service_id}/update",
         params={"version": version, **parameters},
         json=spec,
@@ -62,6 +69,6 @@ def send_spec(
         timeout=api.timeout,
     )
     try:
-        answer.raise_for_status()
+        response.raise_for_status()
     except HTTPError as error:
         create_api_error_from_http_exception(error)

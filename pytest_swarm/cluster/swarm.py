@@ -1,4 +1,4 @@
-"""What tests can do with every swarm, whoever has made it: update services, drain nodes, kill tasks."""
+"""The operations that every swarm supports, local or existing: update services, drain nodes, kill tasks."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from pytest_swarm.analysis.phases import Operation, Replacement
 from pytest_swarm.cluster.access import SwarmNode
-from pytest_swarm.cluster.conditions import AT_REST, is_running, node_is_empty, place_of
+from pytest_swarm.cluster.conditions import AT_REST, is_running, node_is_empty, slot_of
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import deployment_of
@@ -27,11 +27,10 @@ N = TypeVar("N", bound=SwarmNode)
 
 
 class NoSuchService(ExpectedError, ValueError):
-    """There is no service of that name; the message is one line and says which there are."""
+    """The swarm has no service with that name. The message lists the services that exist."""
 
 
 def node_named(nodes: Sequence[N], name: str | SwarmNode) -> N:
-    """Find a node by its name. Raises ValueError when there is none."""
     wanted = name if isinstance(name, str) else name.name
     for node in nodes:
         if node.name == wanted:
@@ -40,31 +39,34 @@ def node_named(nodes: Sequence[N], name: str | SwarmNode) -> N:
 
 
 def try_all(message: str, steps: Iterable[Callable[[], object]]) -> None:
-    """Take every step. Raises ExceptionGroup, with this message, of what went wrong on the way."""
+    """Run every step, then raise an ExceptionGroup with this message if any of them failed."""
     errors = []
     for step in steps:
         try:
             step()
-        except Exception as error:  # noqa: BLE001 - kept, and raised with the others
+        except Exception as error:  # noqa: BLE001 - raised below with the others
             errors.append(error)
     if errors:
         raise ExceptionGroup(message, errors)
 
 
 class Swarm(abc.ABC):
-    """A swarm that runs. `operations` lists what was done to it, for the phases of a load."""
+    """The base class of local clusters and existing swarms."""
 
     engine: Engine
     nodes: Sequence[SwarmNode]
     directory: Path
-    """Where its loads keep their files."""
+    """The folder in which load runs store their files."""
     network: Network | None
-    """The network that containers join to reach its nodes; None where they are reached from this machine."""
+    """The Docker network that containers join to reach the nodes; None if this machine reaches them directly."""
+    _service_type = Service
 
     def __init__(self, progress: Progress) -> None:
         self.progress = progress
         self.operations: list[Operation] = []
+        """The updates, drains and faults so far, which divide a load run into phases."""
         self.confidential: set[str] = set()
+        """Values supplied by the user that are masked in messages and archives."""
         self._services: list[Service] = []
 
     @property
@@ -74,11 +76,11 @@ class Swarm(abc.ABC):
 
     @property
     def services(self) -> tuple[Service, ...]:
-        """Those that were deployed here or asked for."""
+        """The services that were deployed through this object or looked up with `service()`."""
         return tuple(self._services)
 
     def service(self, name: str) -> Service:
-        """The service of this name, whoever has deployed it. Raises ValueError when there is none."""
+        """Return the service with this name or ID, however it was deployed. Raises NoSuchService."""
         from docker.errors import NotFound
 
         for known in self._services:
@@ -89,39 +91,34 @@ class Swarm(abc.ABC):
         except NotFound:
             names = ", ".join(sorted(each["Spec"]["Name"] for each in self.api.services())) or "none"
             raise NoSuchService(f"there is no service {name!r}; there are: {names}") from None
-        service = self._take_up(found)
+        service = self._service_type(self, found["ID"], deployment_of(found["Spec"]))
         self._services.append(service)
         return service
 
     def forget(self, service: object) -> None:
-        """Drop a service that was removed from the cluster's own list."""
+        """Stop tracking a service that was removed, and drop it from `services`."""
         for known in self._services:
             if known is service:
-                # Nobody else could stop that from now on.
-                known.stop_watching()
+                known.stop_watching()  # nothing else would stop its observer later
         self._services = [known for known in self._services if known is not service]
 
     def node(self, name: str | SwarmNode) -> SwarmNode:
-        """Return a node by its name."""
+        """Return the node with this name. Raises ValueError if there is none."""
         return node_named(self.nodes, name)
 
     def node_ids(self) -> dict[str, str]:
-        """Ask for the swarm's own ids of the nodes, by their names."""
-        return {node["Description"]["Hostname"]: node["ID"] for node in self.api.nodes()}
+        """Return the swarm's node IDs by node name."""
+        return {name: node["ID"] for name, node in self._inspect_nodes().items()}
 
     def node_of(self, task: Mapping[str, Any]) -> SwarmNode:
-        """Ask which node a task is on, as the API describes the task; ValueError when it is on none of them."""
-        return self.node(self._node_name_of(task))
-
-    def _node_name_of(self, task: Mapping[str, Any]) -> str:
-        node_id = task.get("NodeID", "")
-        names = [name for name, each in self.node_ids().items() if each == node_id]
-        if not names:
-            raise ValueError(f"task {task['ID']} is on no node of the swarm")
-        return names[0]
+        """Return the node of a task from `service.tasks()`. Raises ValueError if the task has none."""
+        for name, node_id in self.node_ids().items():
+            if node_id == task.get("NodeID"):
+                return self.node(name)
+        raise ValueError(f"task {task['ID']} is on no node of the swarm")
 
     def drain(self, name: str | SwarmNode, *, timeout: float = CONVERGE_SECONDS) -> Operation:
-        """Move all tasks off a node, and wait until it is empty and every service is complete elsewhere."""
+        """Drain a node, and wait until it has no tasks and every service has converged on the other nodes."""
         name = self.node(name).name
         started = time.time()
         node_id = self._set_availability(name, "drain", timeout)
@@ -133,42 +130,36 @@ class Swarm(abc.ABC):
         return operation
 
     def activate(self, name: str, *, timeout: float = CONVERGE_SECONDS) -> None:
-        """Let a drained node take tasks again."""
+        """Make a drained node available for tasks again."""
         self._set_availability(name, "active", timeout)
 
     def kill_task(self, task: Mapping[str, Any], *, timeout: float = CONVERGE_SECONDS) -> Operation:
-        """Kill the container of one of `service.tasks()`, and wait until the service is complete again.
-
-        Raises ValueError for a task that does not run.
-        """
+        """Kill the container of a running task from `service.tasks()`, and wait until the task is replaced."""
         if not is_running(task):
-            raise ValueError(f"task {task['ID']} does not run: it is {task['Status']['State']}")
+            raise ValueError(f"task {task['ID']} is not running: its state is {task['Status']['State']}")
         service = self.service(task["ServiceID"])
-        engine = self.node_of(task).client
+        client = self.node_of(task).client
         started = time.time()
-        engine.api.kill(task["Status"]["ContainerStatus"]["ContainerID"])
+        client.api.kill(task["Status"]["ContainerStatus"]["ContainerID"])
         service.wait_converged(superseded=[task["ID"]], timeout=timeout, ends=AT_REST)
-        successors = [each["ID"] for each in service.tasks() if is_running(each) and place_of(each) == place_of(task)]
-        slot = f"slot {task.get('Slot', 0)}"
-        replaced = Replacement(slot, started, time.time(), successors[0] if successors else "")
+        successors = [each["ID"] for each in service.tasks() if is_running(each) and slot_of(each) == slot_of(task)]
+        replaced = Replacement(f"slot {task.get('Slot', 0)}", started, time.time(), successors[0] if successors else "")
         operation = Operation(f"task of {service.name} killed", started, replaced.finished, (replaced,), is_fault=True)
         self.operations.append(operation)
         return operation
 
-    def _take_up(self, found: Mapping[str, Any]) -> Service:
-        """The service that the API describes like this."""
-        return Service(self, found["ID"], deployment_of(found["Spec"]))
+    def _inspect_nodes(self) -> dict[str, Any]:
+        return {node["Description"]["Hostname"]: node for node in self.api.nodes()}
 
     def _set_availability(self, name: str, availability: str, timeout: float) -> str:
-        """Returns the node's id."""
+        """Set a node's availability and return its ID."""
 
-        def change() -> str:
-            nodes = {node["Description"]["Hostname"]: node for node in self.api.nodes()}
-            node = nodes[self.node(name).name]
+        def attempt() -> str:
+            node = self._inspect_nodes()[self.node(name).name]
             self.api.update_node(node["ID"], node["Version"]["Index"], {**node["Spec"], "Availability": availability})
             return str(node["ID"])
 
-        return submit(change, what=f"{availability} of node {name}", timeout=timeout)
+        return submit(attempt, what=f"{availability} of node {name}", timeout=timeout)
 
     def _stop_watching(self) -> None:
         for service in self._services:

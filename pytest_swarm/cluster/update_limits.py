@@ -1,4 +1,4 @@
-"""How long an update may take, and what makes one wait. Pure."""
+"""Computes how long an update may take, and explains one that keep-alive connections have delayed. Pure."""
 
 from __future__ import annotations
 
@@ -11,57 +11,52 @@ import durationpy
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.cluster.service_spec import stop_grace_seconds, update_policy
 
-STEADY_SECONDS = 120.0
-"""For everything but the wait for old tasks: images, starts, healthchecks."""
-_DRAIN_SECONDS = 60.0
-"""How long our orchestrator lets open connections keep a task, unless the service's label says otherwise."""
+BASE_SECONDS = 120.0  # for everything except waiting for old tasks: images, starts, healthchecks
+_DEFAULT_DRAIN_SECONDS = 60.0  # how long our orchestrator keeps an old task for its open connections
 
 
 def longest_update(spec: Mapping[str, Any], tasks: int) -> float:
-    """How many seconds an update of so many tasks may take whose clients do not close their connections."""
+    """Return how many seconds an update of `tasks` tasks may take if clients never close their connections."""
     policy = update_policy(spec)
-    steps = math.ceil(tasks / (policy.parallelism or max(1, tasks)))
-    each = _drain_seconds(spec) + stop_grace_seconds(spec) + policy.delay_seconds + policy.monitor_seconds
-    return STEADY_SECONDS + steps * each
+    batches = math.ceil(tasks / (policy.parallelism or max(1, tasks)))
+    per_batch = _drain_timeout(spec) + stop_grace_seconds(spec) + policy.delay_seconds + policy.monitor_seconds
+    return BASE_SECONDS + batches * per_batch
 
 
-def held_seconds(transitions: Iterable[Transition], since: float, now: float) -> float:
-    """The longest time for which a task went on running after it was told to stop, from a moment on."""
-    told: dict[str, float] = {}
+def longest_drain(transitions: Iterable[Transition], since: float, now: float) -> float:
+    """Return the longest time, from `since` on, that a task kept running after it was scheduled to stop."""
+    draining: dict[str, float] = {}
     longest = 0.0
     for each in transitions:
         if each.time < since:
             continue
         if each.state == "running" and each.desired != "running":
-            told.setdefault(each.task, each.time)
-        elif each.task in told:
-            longest = max(longest, each.time - told.pop(each.task))
-    return max([longest, *(now - time for time in told.values())])
+            draining.setdefault(each.task, each.time)
+        elif each.task in draining:
+            longest = max(longest, each.time - draining.pop(each.task))
+    return max([longest, *(now - time for time in draining.values())])
 
 
-def kept_connections(spec: Mapping[str, Any], held: float) -> str:
-    """Say that clients which keep their connections made an update wait, and what ends that; empty if they did not.
-
-    `held` is how long a task was kept from stopping. Only ports on every node have another way.
-    """
+def keep_alive_hint(spec: Mapping[str, Any], drain_seconds: float) -> str:
+    """Return advice if keep-alive connections delayed an update, or "". The remedy exists only for ingress ports."""
     ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
     labels = spec.get("Labels") or {}
-    is_in_mesh = any(
-        # One port may have a label of its own.
+    has_tcp_ingress = any(
+        # A port's label overrides the service's.
         labels.get(f"swarm.ingress.{port.get('PublishedPort')}", labels.get("swarm.ingress")) != "http"
         for port in ports
         if port.get("PublishMode", "ingress") == "ingress"
     )
-    if held < _drain_seconds(spec) / 2 or not is_in_mesh:
+    if drain_seconds < _drain_timeout(spec) / 2 or not has_tcp_ingress:
         return ""
     return (
-        f"old tasks ran on for up to {held:.0f} s because clients keep their connections: if they speak HTTP, "
-        f"the label swarm.ingress=http on {spec['Name']} ends this wait (docs/orchestrator.md)"
+        f"old tasks kept running for up to {drain_seconds:.0f} s because of keep-alive connections: if the clients use "
+        f"HTTP, the label swarm.ingress=http on {spec['Name']} ends this wait (docs/orchestrator.md)"
     )
 
 
-def _drain_seconds(spec: Mapping[str, Any]) -> float:
+def _drain_timeout(spec: Mapping[str, Any]) -> float:
     try:
         return float(durationpy.from_str((spec.get("Labels") or {})["swarm.drain-timeout"]).total_seconds())
     except (KeyError, durationpy.DurationError):
-        return _DRAIN_SECONDS
+        return _DEFAULT_DRAIN_SECONDS

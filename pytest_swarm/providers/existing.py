@@ -1,16 +1,12 @@
-"""A swarm that runs already: its services are updated through a manager's API, and what is done to a node is put back.
-
-Whatever else a `Cluster` can is refused in one line.
-"""
+"""An existing swarm: its services are updated through a manager's API, and changes to its nodes are restored."""
 
 from __future__ import annotations
 
 import dataclasses
 import functools
 import tempfile
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
-from types import TracebackType
 from typing import TYPE_CHECKING, Any, cast
 
 from pytest_swarm.analysis.phases import Operation
@@ -19,8 +15,8 @@ from pytest_swarm.cluster.change_log import POLICY, ChangeLog, Restoration
 from pytest_swarm.cluster.endpoints import Endpoint, NoSwarm, endpoint_of_context, endpoint_of_host, open_client
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
-from pytest_swarm.cluster.service_spec import Deployment, Spec, deployment_of, image_of
-from pytest_swarm.cluster.submission import submit
+from pytest_swarm.cluster.service_spec import Deployment, Spec, image_of
+from pytest_swarm.cluster.submission import api_errors, send_spec, submit
 from pytest_swarm.cluster.swarm import Swarm, try_all
 from pytest_swarm.faults.methods import FaultMethods
 from pytest_swarm.providers.local import Cluster
@@ -33,20 +29,20 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded
 if TYPE_CHECKING:
     import docker
 
-_NOWHERE = ("", "0.0.0.0", "127.0.0.1")
+_UNROUTABLE = ("", "0.0.0.0", "127.0.0.1")  # reported by a single-machine swarm that knows no other address
 
 
 class Refused(SwarmError):
-    """What a test asked for may not be done to a swarm that runs, or cannot; the message is one line."""
+    """The operation is not possible on an existing swarm, or needs `--swarm-allow-faults`."""
 
 
 class NotRestored(ExpectedError):
-    """A service keeps a setting of ours; the message is one line and has the command that restores it."""
+    """A service still has a setting of ours. The message includes the command that restores it."""
 
 
 @dataclasses.dataclass(frozen=True)
-class Place:
-    """A node as it is seen from outside. Only the one that was connected to shows its engine."""
+class RemoteNode:
+    """A node of an existing swarm. Only the node that we are connected to has an `engine`."""
 
     name: str
     address: str
@@ -54,19 +50,17 @@ class Place:
 
     @property
     def is_down(self) -> bool:
-        """Whether its engine's API is out of reach."""
         return self.engine is None
 
     @property
     def client(self) -> docker.DockerClient:
-        """A docker-py client of its engine's API. Raises Refused when that is out of reach."""
         if self.engine is None:
-            raise Refused(f"the engine of {self.name} is out of reach: connect to that node itself (--swarm-host)")
+            raise Refused(f"the engine of {self.name} is not reachable: connect to that node with --swarm-host")
         return self.engine
 
 
 class ExistingService(Service):
-    """A service that was there before the tests."""
+    """A service that the tests did not deploy. Changes to it are recorded so that they can be restored."""
 
     def __init__(self, cluster: SwarmAccess, service_id: str, deployment: Deployment) -> None:
         super().__init__(cluster, service_id, deployment)
@@ -77,13 +71,12 @@ class ExistingService(Service):
 
         Returns the specification that was replaced, and the result.
         """
-        from docker.errors import DockerException
 
         def attempt() -> tuple[Spec, Restoration]:
             current = self.inspect()
             restoration = self._changes.restore(current["Spec"], names)
             if restoration.spec != current["Spec"]:
-                self._put(lambda _: restoration.spec, current)
+                self._send(current, lambda _: restoration.spec)
             return current["Spec"], restoration
 
         command = self._changes.command(self.name, names)
@@ -91,7 +84,7 @@ class ExistingService(Service):
         try:
             with ending_before_interrupts():
                 return submit(attempt, what=f"restoring {self.name}", timeout=CONVERGE_SECONDS)
-        except (DockerException, OSError, DeadlineExceeded) as error:
+        except api_errors(DeadlineExceeded) as error:
             raise NotRestored(f"{self.name} could not be restored ({one_line(error)}): run {command}") from None
 
     def has_changed(self, names: Collection[str]) -> bool:
@@ -104,31 +97,30 @@ class ExistingService(Service):
             self.restore(POLICY)
 
     def remove(self, *, timeout: float = CONVERGE_SECONDS) -> None:
-        """Refused: nothing would bring it back."""
-        raise Refused(f"{self.name} was there before the tests, which do not remove it")
+        """Raise Refused: a removed service could not be restored."""
+        raise Refused(f"{self.name} existed before the tests, so they may not remove it")
 
-    def _before_sending(self, current: Spec, spec: Spec) -> None:
-        self._changes.record(current, spec)
-
-    def _registry_auth(self, spec: Spec) -> str | None:
+    def _send(self, current: Spec, change: Callable[[Spec], Spec]) -> None:
         from docker.auth import get_config_header, resolve_repository_name
 
-        swarm = cast(ExistingSwarm, self.cluster)
-        if not swarm.with_registry_auth:
-            return None
-        registry, _ = resolve_repository_name(image_of(spec))
-        header = get_config_header(swarm.api, registry)
-        return None if header is None else header.decode()
+        spec, auth = change(current["Spec"]), None
+        self._changes.record(current["Spec"], spec)
+        if cast(ExistingSwarm, self.cluster).with_registry_auth:
+            registry, _ = resolve_repository_name(image_of(spec))
+            header = get_config_header(self.cluster.api, registry)
+            auth = None if header is None else header.decode()
+        send_spec(self.cluster.api, self.id, spec, current["Version"]["Index"], registry_auth=auth)
 
 
 class ExistingSwarm(Swarm):
-    """A swarm that was there before the tests, which update the services that they ask for, and nothing else.
+    """A swarm that the tests did not create. They can update its services and, with `--swarm-allow-faults`, drain
+    nodes and kill tasks. The other methods of `Cluster` raise `Refused`.
 
-    With `allow_faults` they may also drain nodes and kill tasks. Use it in a `with` block: at its end every node is
-    available as it was.
+    Use it as a context manager: on exit, the availability of every node is restored.
     """
 
     network = None
+    _service_type = ExistingService
 
     def __init__(
         self,
@@ -140,17 +132,16 @@ class ExistingSwarm(Swarm):
         allow_faults: bool,
         with_registry_auth: bool = False,
     ) -> None:
-        """`target` is the address that requests go to; without one they go to the nodes'."""
+        """Requests go to the address `target`, or to the nodes' addresses if it is empty."""
         super().__init__(progress)
         self.with_registry_auth = with_registry_auth
-        """Whether the nodes get this machine's logins for the images of updates."""
+        """Whether updates send this machine's registry credentials to the nodes."""
         self.name = endpoint.name
         self._client = client
         self._allow_faults = allow_faults
-        self._availability_before: dict[str, str] = {}
-        self.nodes: tuple[Place, ...] = self._find_places(target or "", endpoint)
-        # Ours alone answers that.
-        is_ours = client.api.get(f"{client.api.base_url}/debug/swarm").ok
+        self._original_availability: dict[str, str] = {}
+        self.nodes: tuple[RemoteNode, ...] = self._ready_nodes(target, endpoint)
+        is_ours = client.api.get(f"{client.api.base_url}/debug/swarm").ok  # only our orchestrator has this route
         self.engine = engine_named("orchestrator" if is_ours else "docker")
         self._folder = tempfile.TemporaryDirectory(prefix="swarm-load-")
         self.directory = Path(self._folder.name)
@@ -158,9 +149,7 @@ class ExistingSwarm(Swarm):
     def __enter__(self) -> ExistingSwarm:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         try:
             with ending_before_interrupts():
                 self.reset()
@@ -171,90 +160,78 @@ class ExistingSwarm(Swarm):
 
     @property
     def api(self) -> Any:
-        """The low-level docker-py client of the manager that was connected to."""
+        """The low-level docker-py client of the connected manager."""
         return self._client.api
 
     def drain(self, name: str | SwarmNode, *, timeout: float = CONVERGE_SECONDS) -> Operation:
-        """Move all tasks off a node, those of others too. After the test the node is available as before."""
+        """Move the tasks of all services off a node. Its availability is restored after the test."""
         __tracebackhide__ = True
         self._require_faults("drain")
         return super().drain(name, timeout=timeout)
 
     def activate(self, name: str, *, timeout: float = CONVERGE_SECONDS) -> None:
-        """Let a drained node take tasks again."""
         __tracebackhide__ = True
         self._require_faults("activate")
         super().activate(name, timeout=timeout)
 
     def kill_task(self, task: Mapping[str, Any], *, timeout: float = CONVERGE_SECONDS) -> Operation:
-        """Kill a task's container on the node that was connected to, and wait until its service is complete again."""
+        """Kill a task's container, which must be on the connected node, and wait until the task is replaced."""
         __tracebackhide__ = True
         self._require_faults("kill_task")
         return super().kill_task(task, timeout=timeout)
 
     def reset(self, *, keep: object = ()) -> None:
-        """Restore each node's availability, and each update policy that a hold has left behind.
-
-        Raises ExceptionGroup when all have been tried and some failed.
-        """
-        nodes = [functools.partial(self._put_back, *each) for each in self._availability_before.items()]
+        """Restore node availability and any update policy left by a hold. Failures are raised as an ExceptionGroup."""
+        nodes = [functools.partial(self._restore_node, *each) for each in self._original_availability.items()]
         holds = [cast(ExistingService, service).end_hold for service in self._services]
         try_all(f"{self.name} is not fully restored", [*holds, *nodes])
 
     def heal(self, *, wait: bool = True) -> None:
-        """Nothing of it breaks for longer than a call takes."""
+        """Do nothing: no fault on an existing swarm outlasts its call."""
 
     def __getattr__(self, name: str) -> Any:
         __tracebackhide__ = True
         if name.startswith("_") or not hasattr(Cluster, name):
             raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
         if hasattr(FaultMethods, name):
-            raise Refused(f"swarm.{name} needs the nodes' machines: a swarm that runs is reached by its API alone")
-        raise Refused(f"swarm.{name} is for a cluster of the tests' own, not for a swarm that runs")
+            raise Refused(f"swarm.{name} needs the nodes' machines: an existing swarm is reached only through its API")
+        raise Refused(f"swarm.{name} needs a local cluster, not an existing swarm")
 
-    def _require_faults(self, what: str) -> None:
+    def _require_faults(self, method: str) -> None:
         __tracebackhide__ = True
         if not self._allow_faults:
-            raise Refused(f"swarm.{what} disturbs whoever uses {self.name}: allow it with --swarm-allow-faults")
-
-    def _take_up(self, found: Mapping[str, Any]) -> Service:
-        return ExistingService(self, found["ID"], deployment_of(found["Spec"]))
+            raise Refused(f"swarm.{method} disrupts the users of {self.name}: allow it with --swarm-allow-faults")
 
     def _set_availability(self, name: str, availability: str, timeout: float) -> str:
         name = self.node(name).name
-        if name not in self._availability_before:
-            nodes = {node["Description"]["Hostname"]: node for node in self.api.nodes()}
-            self._availability_before[name] = nodes[name]["Spec"]["Availability"]
+        if name not in self._original_availability:
+            self._original_availability[name] = self._inspect_nodes()[name]["Spec"]["Availability"]
         return super()._set_availability(name, availability, timeout)
 
-    def _put_back(self, name: str, availability: str) -> None:
-        from docker.errors import DockerException
-
+    def _restore_node(self, name: str, availability: str) -> None:
         try:
             super()._set_availability(name, availability, CONVERGE_SECONDS)
-        except (DockerException, OSError, DeadlineExceeded) as error:
-            remedy = f"docker node update --availability {availability} {name}"
-            raise RuntimeError(f"{name} could not be put back, do it yourself: {remedy} ({error})") from None
-        del self._availability_before[name]
+        except api_errors(DeadlineExceeded) as error:
+            command = f"docker node update --availability {availability} {name}"
+            raise RuntimeError(f"{name} could not be restored ({one_line(error)}): run {command}") from None
+        del self._original_availability[name]
 
-    def _find_places(self, target: str, endpoint: Endpoint) -> tuple[Place, ...]:
+    def _ready_nodes(self, target: str, endpoint: Endpoint) -> tuple[RemoteNode, ...]:
         from docker.errors import APIError
 
         try:
-            nodes = self.api.nodes()
-            own = self._client.info()["Swarm"]["NodeID"]
+            listed = self.api.nodes()
+            connected_id = self._client.info()["Swarm"]["NodeID"]
         except APIError as error:
-            raise NoSwarm(f"{self.name} leads to no manager of a swarm: {error.explanation or error}") from None
-        places = []
-        for node in nodes:
-            if node["Status"]["State"] != "ready":
-                continue
+            raise NoSwarm(f"{self.name} is not a usable swarm manager: {one_line(error)}") from None
+
+        def remote(node: Mapping[str, Any]) -> RemoteNode:
             address = target or str(node["Status"].get("Addr") or "")
-            if address in _NOWHERE:
-                # Of a swarm of one machine, which knows no other name for itself.
-                address = endpoint.machine
-            places.append(Place(node["Description"]["Hostname"], address, self._client if node["ID"] == own else None))
-        return tuple(places)
+            address = endpoint.machine if address in _UNROUTABLE else address
+            client = self._client if node["ID"] == connected_id else None
+            return RemoteNode(node["Description"]["Hostname"], address, client)
+
+        return tuple(remote(node) for node in listed if node["Status"]["State"] == "ready")
 
 
 def connect(
@@ -266,7 +243,7 @@ def connect(
     allow_faults: bool = False,
     with_registry_auth: bool = False,
 ) -> ExistingSwarm:
-    """Connect to the swarm that a context of docker's names, or a URL (unix, tcp, ssh). Raises NoSwarm."""
+    """Connect to a swarm by Docker context, or else by a unix, tcp or ssh URL. Raises NoSwarm."""
     endpoint = endpoint_of_context(context) if context else endpoint_of_host(host)
     client = open_client(endpoint)
     try:

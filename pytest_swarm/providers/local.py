@@ -1,4 +1,4 @@
-"""A cluster of the tests' own: beside what `Swarm` can, it deploys services, and any part of it can be broken."""
+"""A local cluster whose nodes are containers. It extends `Swarm` with deployments and fault injection."""
 
 from __future__ import annotations
 
@@ -7,24 +7,25 @@ import functools
 import itertools
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.boot import Booted, BootPlan, boot, wait_until_ready
 from pytest_swarm.cluster.cleanup import owning
-from pytest_swarm.cluster.folder import holding
+from pytest_swarm.cluster.folder import lock_cluster
 from pytest_swarm.cluster.leftovers import remove_stacks
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.persistent import ClusterSpec, Found
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import Deployment, EndpointMode, Healthcheck, Order, service_spec
+from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm, node_named, try_all
 from pytest_swarm.dns.watcher import DnsWatch
 from pytest_swarm.faults.fault import Fault
 from pytest_swarm.faults.faults import Faults
 from pytest_swarm.faults.methods import FaultMethods
+from pytest_swarm.host.folders import cache_directory
 from pytest_swarm.host.ownership import SERVICE_LABEL
 from pytest_swarm.images.services import Archive, Source, as_archives, load_into_all
 from pytest_swarm.images.unpacked import Unpacked
@@ -45,10 +46,7 @@ __tracebackhide__ = is_expected
 
 
 class Cluster(Swarm, FaultMethods):
-    """A running cluster. `operations` lists what was done to it, for the phases of a load.
-
-    `names_of_others` are those of services that somebody else has deployed on a cluster that is used again.
-    """
+    """A local swarm whose nodes are containers. Tests deploy services on it, update them and inject faults."""
 
     nodes: tuple[Node, ...]
     network: Network
@@ -67,73 +65,59 @@ class Cluster(Swarm, FaultMethods):
         self.docker_version = booted.docker_version
         self.booted_at = time.time()
         self.names_of_others: frozenset[str] = frozenset()
+        """On a reused cluster, the names of the services that no test deployed."""
         self.faults = Faults(self)
 
     @property
     def api(self) -> Any:
-        """The low-level docker-py client of the first manager that no fault keeps from its fellows."""
+        """The low-level docker-py client of the first manager that no fault has cut off."""
         return self.faults.usable_managers()[0].client.api
 
     @property
     def leader(self) -> Node:
-        """The manager that leads now. Raises DeadlineExceeded when there is none for 30 s."""
+        """The current leader. Raises DeadlineExceeded if there is none for 30 s."""
         return self.wait_for_leader()
 
     def wait_for_leader(self, timeout: float = 30.0) -> Node:
-        """Wait until a manager that no fault keeps from its fellows names a leader, and return that leader.
-
-        Raises DeadlineExceeded after `timeout` seconds.
-        """
+        """Wait until a manager that no fault has cut off reports a leader, and return it. Raises DeadlineExceeded."""
         return wait_until(self._find_leader, what="a leader", timeout=timeout, interval=0.02)
 
     def failover_seconds(self, fault: Fault, timeout: float = 30.0) -> float:
-        """Wait until the managers that no fault keeps from their fellows name a leader; return the seconds since the
-        fault began.
+        """Wait for a leader and return the seconds since `fault` began. Call it right after injecting the fault.
 
-        They cannot name one that they do not reach. A failover is only seen by asking, so ask right after the fault.
-        Raises DeadlineExceeded after `timeout` seconds.
+        Only polling detects a failover. The remaining managers never report a leader that they cannot reach.
         """
         self.wait_for_leader(timeout)
         return time.time() - fault.started
 
     def node(self, name: str | SwarmNode) -> Node:
-        """Return a node by its name, n1 to nN."""
+        """Return the node with this name: `n1`, `n2` and so on, managers first. Raises ValueError if there is none."""
         return node_named(self.nodes, name)
 
     def node_of(self, task: Mapping[str, Any]) -> Node:
-        """Ask which node a task is on, as the API describes the task; ValueError when it is on none of them."""
-        return self.node(self._node_name_of(task))
+        """Return the node of a task from `service.tasks()`. Raises ValueError if the task has none."""
+        return self.node(super().node_of(task))
 
     def client(self, name: str) -> docker.DockerClient:
-        """Return a docker-py client of a node's own API."""
+        """Return a docker-py client connected to a node's API."""
         return self.node(name).client
 
     def wait_ready(self, timeout: float = 60.0) -> None:
-        """Wait until all nodes are Ready and all managers reachable."""
+        """Wait until all nodes are Ready and all managers are reachable. Raises DeadlineExceeded."""
         wait_until_ready(self.faults.usable_managers()[0], len(self.nodes), self.managers, timeout)
 
     def wait_answering(self, timeout: float = 30.0) -> None:
-        """Wait until each node's API answers that no fault keeps away: a daemon that has crashed is started again.
-
-        Raises DeadlineExceeded after `timeout` seconds.
-        """
-        if isinstance(self._all_answer(), Done):
-            return
-        wait_until(self._all_answer, what="every node's API", timeout=timeout)
-        # What the daemon was part of takes it in again.
-        self.wait_for_leader(timeout)
+        """Wait until every node that no fault keeps down responds, such as after a crash. Raises DeadlineExceeded."""
+        if isinstance(self._all_respond(), NotYet):
+            wait_until(self._all_respond, what="every node's API", timeout=timeout)
+            self.wait_for_leader(timeout)  # a restarted daemon has yet to rejoin the swarm
 
     def load_images(self, images: Mapping[str, Source]) -> None:
-        """Bring images into every node, in parallel, each under the name it is mapped from.
-
-        Raises BadImage for what is no image.
-        """
-        from pytest_swarm.host.folders import cache_directory
-
+        """Load images into all nodes in parallel, each tagged with its key. Raises BadImage for an invalid source."""
         self.load_archives(as_archives(images, self.host, cache_directory(), self.progress))
 
     def load_archives(self, archives: Mapping[str, Archive]) -> None:
-        """Bring archives into every node, in parallel. Raises BadImage for one that holds no image."""
+        """Load image archives into all nodes in parallel. Raises BadImage for an archive without an image."""
         load_into_all([node.client for node in self.nodes], archives)
 
     def deploy(
@@ -158,11 +142,10 @@ class Cluster(Swarm, FaultMethods):
         endpoint_mode: EndpointMode = "vip",
         timeout: float = CONVERGE_SECONDS,
     ) -> Service:
-        """Create a service and wait until all replicas run.
+        """Create a service and wait until all replicas are running. `publish` maps published to target TCP ports
+        (default: `{8080: 8080}`). `command` replaces the image's ENTRYPOINT, and `args` its CMD.
 
-        `publish` maps published to target TCP ports, {8080: 8080} by default. `command` stands in for the image's
-        ENTRYPOINT, `args` for its CMD, as in `docker service create IMAGE ARGS`. Times are seconds.
-        Raises docker.errors.APIError for what the cluster refuses, DeadlineExceeded after `timeout`.
+        Raises docker.errors.APIError if the swarm rejects the service, and DeadlineExceeded after `timeout` seconds.
         """
         deployment = Deployment(
             image=image,
@@ -200,10 +183,10 @@ class Cluster(Swarm, FaultMethods):
             return service
 
     def deploy_stack(self, *files: str | Path, name: str = "", timeout: float = CONVERGE_SECONDS) -> Stack:
-        """Deploy compose files by `docker stack deploy` and wait until every service runs.
+        """Deploy Compose files with `docker stack deploy`, and wait until every service is running.
 
-        Images come from the local engine, or are built where the file says `build:`. The stack is called `name`, or
-        like its folder. Raises BadStack with one line that says what would be right, and as `deploy` does.
+        Images come from the local engine, or are built for services with `build:`. `name` defaults to the first
+        file's folder. Raises BadStack for a stack that cannot be tested, and the errors of `deploy`.
         """
         paths = [find_file(Path(file)) for file in files]
         if not paths:
@@ -218,65 +201,53 @@ class Cluster(Swarm, FaultMethods):
         return next(name for name in (f"web{number}" for number in numbers) if name not in self.names_of_others)
 
     def dns(self, service: Service, name: str = "", *, network: str, image: str = "") -> DnsWatch:
-        """Watch a name (the service's own, unless said otherwise) from a task on every node.
-
-        `image` must have a Python; it is the service's own unless said otherwise.
+        """Query a DNS name (default: the service's) repeatedly from a task on every node. The tasks run `image`
+        (default: the service's), which must contain Python.
         """
         return DnsWatch(self, service, name or service.name, network, image or service.deployment.image)
 
     def activate_all(self) -> None:
-        """Undo every drain. Raises ExceptionGroup when all nodes have been tried and some failed."""
-        names = [node["Description"]["Hostname"] for node in self.api.nodes() if _is_inactive(node)]
+        """Activate every drained or paused node. Failures are raised together as an ExceptionGroup."""
+        names = [name for name, node in self._inspect_nodes().items() if node["Spec"]["Availability"] != "active"]
         try_all("nodes could not be activated", [functools.partial(self.activate, name) for name in names])
 
-    # The end -------------------------------------------------------------------------------------------------
-
     def reset(self, *, keep: Collection[Service] = ()) -> None:
-        """Heal all faults, remove all services but those to keep, and undo every drain.
+        """Heal all faults, remove all services except those in `keep`, and activate all nodes.
 
-        Raises ExceptionGroup when all of it has been tried and some failed.
+        Every step is attempted; failures are raised together as an ExceptionGroup.
         """
         removals = [service.remove for service in self._services if service not in keep]
         try_all("the cluster could not be reset", [self.heal, *removals, self.activate_all])
 
     def close(self) -> None:
-        """Stop watching the services and close the connections to the nodes; the containers stay."""
+        """Stop observing the services and close the connections to the nodes. The containers keep running."""
         self._stop_watching()
         for node in self.nodes:
             node.close()
 
-    def _all_answer(self) -> Done[None] | NotYet:
-        from docker.errors import APIError, DockerException
+    def _all_respond(self) -> Done[None] | NotYet:
+        from docker.errors import APIError
 
         for node in self.nodes:
             if not node.is_down:
                 try:
                     node.client.api.nodes()
                 except APIError:
-                    continue  # a refusal, as a worker's, is an answer too
-                except (DockerException, OSError) as error:
+                    continue  # an error status, such as a worker's, is a response too
+                except api_errors() as error:
                     return NotYet(f"{node.name}: {error}")
         return Done(None)
 
     def _find_leader(self) -> Done[Node] | NotYet:
-        from docker.errors import DockerException
-
-        for node in self.faults.usable_managers():
-            try:
-                listing = node.client.api.nodes()
-            except (DockerException, OSError):
-                continue
-            for each in listing:
-                if (each.get("ManagerStatus") or {}).get("Leader"):
-                    return Done(self.node(each["Description"]["Hostname"]))
-        return NotYet("no manager names a leader")
+        for manager in self.faults.usable_managers():
+            with contextlib.suppress(*api_errors()):
+                for node in manager.client.api.nodes():
+                    if (node.get("ManagerStatus") or {}).get("Leader"):
+                        return Done(self.node(node["Description"]["Hostname"]))
+        return NotYet("no manager reports a leader")
 
 
-def _is_inactive(node: Mapping[str, Any]) -> bool:
-    return bool(node["Spec"]["Availability"] != "active")
-
-
-@contextmanager
+@contextlib.contextmanager
 def running_cluster(
     host: docker.DockerClient,
     wanted: ClusterSpec,
@@ -285,25 +256,21 @@ def running_cluster(
     *,
     keep: Callable[[], bool],
 ) -> Iterator[Cluster]:
-    """Boot a cluster and remove it at the end, whatever happens, unless `keep` then says otherwise.
-
-    What a failed or interrupted boot has made so far is removed as well. The nodes' engines have the `unpacked` images
-    at their start.
-    """
+    """Boot a cluster with the `unpacked` images. Remove it on exit unless `keep()`, and always after an error."""
     with owning(host, progress, keep=keep) as (owner, directory):
         plan = wanted.plan(host, owner, directory, unpacked=unpacked)
         with contextlib.closing(_boot(plan, progress)) as cluster:
             yield cluster
 
 
-@contextmanager
+@contextlib.contextmanager
 def staying_cluster(
     host: docker.DockerClient, wanted: ClusterSpec, progress: Progress, unpacked: Unpacked | None
 ) -> Iterator[Cluster]:
-    """As `running_cluster`, for one that stays, whatever happens, once it has booted."""
+    """Boot and lock a cluster for reuse. It is removed only if the boot fails."""
     with contextlib.ExitStack() as stack:
         with owning(host, progress, keep=lambda: True) as (owner, directory):
-            stack.enter_context(holding(directory))
+            stack.enter_context(lock_cluster(directory))
             plan = wanted.plan(host, owner, directory, unpacked=unpacked)
             cluster = stack.enter_context(contextlib.closing(_boot(plan, progress)))
         yield cluster
@@ -314,27 +281,22 @@ def _boot(plan: BootPlan, progress: Progress) -> Cluster:
         return Cluster(plan, boot(plan, progress), progress)
 
 
-@contextmanager
+@contextlib.contextmanager
 def reused_cluster(
     host: docker.DockerClient, wanted: ClusterSpec, claim: Found, progress: Progress
 ) -> Iterator[Cluster]:
-    """Take up a cluster that runs, rid of what earlier sessions have deployed there.
-
-    Raises CannotReuse when it does not come back, or does not get rid of that.
-    """
-    from docker.errors import DockerException
-
+    """Attach to a cluster and remove what earlier sessions deployed. Raises CannotReuse if either step fails."""
     plan = wanted.plan(host, claim.owner, claim.directory)
-    with progress.durations.of("taking up the cluster"):
+    with progress.durations.of("attaching to the cluster"):
         booted = reuse.attach(plan, claim, progress)
     with contextlib.closing(Cluster(plan, booted, progress)) as cluster:
-        with progress.durations.of("removing what was left there"):
+        with progress.durations.of("removing leftovers"):
             try:
                 cluster.names_of_others = reuse.tidy(cluster.api, cluster.activate_all)
                 remove_stacks(cluster.api, cluster.nodes, cluster.directory)
-            except (DeadlineExceeded, DockerException, RuntimeError, OSError) as error:
+            except api_errors(DeadlineExceeded, RuntimeError) as error:
                 raise reuse.CannotReuse(
-                    f"what its last session left cannot be removed: {one_line(error)}; "
+                    f"the leftovers of its last session cannot be removed: {one_line(error)}; "
                     f"remove it: pytest-swarm-cleanup {claim.owner.run}"
                 ) from None
         yield cluster

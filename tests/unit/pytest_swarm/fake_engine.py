@@ -1,4 +1,4 @@
-"""An engine that is nothing but an HTTP server on a unix socket, and answers what a test tells it to."""
+"""A fake Docker Engine: an HTTP server on a unix socket that returns the responses that a test configures."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ PODMAN = {
     "Os": "linux",
     "Arch": "amd64",
 }
-"""As its documentation and its source have it."""
+"""Taken from Podman's documentation and source."""
 
 FULL = "write /var/lib/docker/overlay2/b1946ac9/diff/usr/lib/libpython3.13.so.1: no space left on device"
 
@@ -60,9 +60,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
 
 class FakeEngine(socketserver.ThreadingUnixStreamServer):
-    """`answers`: "METHOD /path", a pattern -> JSON, (status, JSON), or None to break off. The first that fits wins.
+    """`answers` maps a pattern for "METHOD /path" to JSON, (status, JSON), or None to close the connection.
 
-    A function gets the request's body and returns one of these.
+    The first match wins. A callable is passed the request body and returns one of these.
     """
 
     daemon_threads = True
@@ -79,7 +79,7 @@ class FakeEngine(socketserver.ThreadingUnixStreamServer):
 
 @contextlib.contextmanager
 def engine_at(path: Path, version: Mapping[str, Any] = DOCKER) -> Iterator[FakeEngine]:
-    """An engine of this version that answers there."""
+    """Serve a fake engine with this version at `path`."""
     path.parent.mkdir(parents=True, exist_ok=True)
     with FakeEngine(path, {"GET /version": version}) as engine:
         thread = threading.Thread(target=engine.serve_forever, kwargs={"poll_interval": 0.01})

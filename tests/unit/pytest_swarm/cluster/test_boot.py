@@ -26,7 +26,7 @@ def test_a_node_that_has_ended_is_not_waited_for(tmp_path: Path) -> None:
     with pytest.raises(DeadlineExceeded) as failure:
         prepare_node(Node("n1", container, "10.0.0.1", tmp_path / "docker.sock"), Orchestrator())
 
-    assert str(failure.value) == "API of n1: the node's container has ended; the node's log ends: no cgroups"
+    assert str(failure.value) == "API of n1: the node's container has exited; the node's log ends: no cgroups"
 
 
 def test_the_first_node_founds_the_swarm_while_the_others_still_start() -> None:

@@ -14,7 +14,7 @@ from docker.errors import APIError, NotFound
 
 from pytest_swarm.cluster import cleanup
 from pytest_swarm.cluster.cleanup import Remains
-from pytest_swarm.cluster.folder import holding, mark_standing
+from pytest_swarm.cluster.folder import lock_cluster, mark_persistent
 from pytest_swarm.host import entry_point
 from pytest_swarm.host.folders import cache_directory, draft_folder, new_folder
 from pytest_swarm.host.ownership import LABEL, Owner, OwnerState
@@ -112,7 +112,7 @@ def test_a_refusal_is_one_line(monkeypatch: pytest.MonkeyPatch, capsys: pytest.C
     assert cleanup.main([]) == 1
 
     assert capsys.readouterr().err == (
-        "pytest-swarm-cleanup: run 0badcafe is not all gone: network swarm has active endpoints\n"
+        "pytest-swarm-cleanup: run 0badcafe was not fully removed: network swarm has active endpoints\n"
     )
     assert engine.closed
 
@@ -138,7 +138,7 @@ def test_the_storage_of_a_node_goes_once_its_container_is_gone(
     assert capsys.readouterr().out.splitlines() == [said, "nothing to clean up", said]
 
 
-def test_a_folder_of_a_dead_run_is_found_though_nothing_else_tells_of_it(
+def test_the_folder_of_a_dead_run_is_found_without_other_resources(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     engine = Engine(is_empty=True)
@@ -160,7 +160,7 @@ def test_a_folder_of_a_dead_run_is_found_though_nothing_else_tells_of_it(
 
 def test_a_standing_clusters_folder_stays() -> None:
     folder = new_folder(DEAD)
-    mark_standing(folder)
+    mark_persistent(folder)
     engine = cast(docker.DockerClient, Engine(is_empty=True))
 
     assert find_dead_owners(engine) == []
@@ -175,31 +175,29 @@ def test_a_standing_clusters_folder_stays() -> None:
         (Remains(DEAD, OwnerState.ALIVE), True, True),
         (Remains(DEAD, OwnerState.DEAD, is_in_use=True), True, True),
         (Remains(DEAD, OwnerState.UNKNOWN, is_in_use=True), True, True),
-        (Remains(DEAD, OwnerState.DEAD, is_standing=True), True, True),
+        (Remains(DEAD, OwnerState.DEAD, is_persistent=True), True, True),
     ],
 )
-def test_only_what_is_gone_for_sure_is_removed_unasked(
-    remains: Remains, is_left: bool, is_left_when_named: bool
-) -> None:
+def test_only_dead_runs_are_removed_by_default(remains: Remains, is_left: bool, is_left_when_named: bool) -> None:
     assert bool(remains.reason_to_stay(is_named=False, standing=False)) is is_left
     assert bool(remains.reason_to_stay(is_named=True, standing=False)) is is_left_when_named
 
 
-def test_the_run_of_another_machine_is_named_and_left_until_it_is_asked_for(
+def test_the_run_of_another_machine_is_listed_and_kept_unless_named(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(entry_point, "connect_host", lambda: Engine(is_empty=True))
     folder, standing = new_folder(ELSEWHERE), new_folder(DEAD)
-    mark_standing(standing)
+    mark_persistent(standing)
 
     assert cleanup.main([]) == 0
 
     output = capsys.readouterr()
     assert output.out == "nothing to clean up\n"
     assert output.err.splitlines() == [
-        "run 0badcafe is left: it was made to stay; remove it with: swarm-rollout cluster rm 0badcafe",
-        "run 0cafe000 is left: process 1 cannot be seen from here, for it is of another machine or container, or of "
-        "before a restart; if nobody uses it, remove it with: pytest-swarm-cleanup 0cafe000",
+        "run 0badcafe is kept: it is a persistent cluster; remove it with: swarm-rollout cluster rm 0badcafe",
+        "run 0cafe000 is kept: process 1 is not visible from here: it belongs to another machine or container, or ran "
+        "before a restart; if the cluster is unused, remove it with: pytest-swarm-cleanup 0cafe000",
     ]
     assert folder.exists()
 
@@ -215,11 +213,11 @@ def test_a_run_whose_folder_is_held_stays_though_it_is_named(
     monkeypatch.setattr(entry_point, "connect_host", lambda: Engine(is_empty=True))
     folder = new_folder(ELSEWHERE)
 
-    with holding(folder, as_owner=True):
+    with lock_cluster(folder, as_owner=True):
         assert cleanup.main(["0cafe000"]) == 0
 
     assert folder.exists()
-    assert capsys.readouterr().err.startswith("run 0cafe000 is left: a session uses it")
+    assert capsys.readouterr().err.startswith("run 0cafe000 is kept: a session uses it")
 
 
 def test_a_run_holds_its_folder_while_it_lasts() -> None:
@@ -240,7 +238,7 @@ def test_a_folder_that_only_looks_like_ours_stays() -> None:
     assert foreign.exists()
 
 
-def test_a_folder_that_cannot_be_removed_is_said(
+def test_a_folder_that_cannot_be_removed_is_reported(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(entry_point, "connect_host", lambda: Engine(is_empty=True))
@@ -254,7 +252,7 @@ def test_a_folder_that_cannot_be_removed_is_said(
     assert cleanup.main([]) == 1
 
     assert capsys.readouterr().err == (
-        f"pytest-swarm-cleanup: run 0badcafe is not all gone: [Errno 13] Permission denied: '{folder}'\n"
+        f"pytest-swarm-cleanup: run 0badcafe was not fully removed: [Errno 13] Permission denied: '{folder}'\n"
     )
 
 

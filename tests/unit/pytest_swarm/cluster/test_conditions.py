@@ -96,7 +96,7 @@ def test_tasks_have_to_run_the_digest_of_the_service() -> None:
         ([task("a"), task("b"), task("old", "running", "shutdown", "web:1")], "1 old tasks have not stopped"),
     ],
 )
-def test_a_service_that_has_not_converged_says_why(tasks: list[dict[str, Any]], words: str) -> None:
+def test_a_service_that_has_not_converged_reports_why(tasks: list[dict[str, Any]], words: str) -> None:
     assert reason(service_converged(service(), tasks, "web:2")).startswith(words)
 
 
@@ -118,7 +118,7 @@ def test_waiting_for_a_failed_update_is_pointless(state: str) -> None:
         service_converged(service(state=state), [])
 
 
-def test_a_rollback_that_was_asked_for_is_waited_for() -> None:
+def test_a_requested_rollback_is_awaited() -> None:
     tasks = [task("a"), task("b")]
     going_on = service_converged(service(state="rollback_started"), tasks, ends=ROLLED_BACK)
     assert reason(going_on) == "update status is rollback_started"

@@ -213,12 +213,12 @@ def test_the_user_s_own_ssh_logs_in_once(logins: Path, server: Server) -> None:
     assert server.connections == 1
 
 
-def test_what_ssh_says_is_passed_on(logins: Path) -> None:
+def test_the_error_of_ssh_is_reported(logins: Path) -> None:
     with pytest.raises(NoSwarm) as refused:
         open_client(endpoint_of_host("ssh://nobody@staging", {}))
 
     assert str(refused.value) == (
-        "nothing answers at ssh://nobody@staging: nobody@staging: Permission denied (publickey)."
+        "cannot connect to ssh://nobody@staging: nobody@staging: Permission denied (publickey)."
     )
 
 
@@ -244,7 +244,7 @@ def test_a_bad_address_is_one_line(url: str) -> None:
     assert "secret" not in str(refused.value)
 
 
-def test_an_unknown_context_is_told_with_those_that_there_are(tmp_path: Path) -> None:
+def test_an_unknown_context_is_reported_with_the_available_ones(tmp_path: Path) -> None:
     environment = context_with(tmp_path, "unix:///run/docker.sock", None)
 
     with pytest.raises(NoSwarm, match="docker has no context 'stagin': it has staging"):

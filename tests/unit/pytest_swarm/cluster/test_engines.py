@@ -49,7 +49,7 @@ def test_the_mesh_is_used_where_the_kernel_has_it(
         command = tmp_path / "modprobe"
         command.write_text(modprobe.format(table=table))
         command.chmod(0o755)
-    monkeypatch.setattr(engines, "TABLE", table)
+    monkeypatch.setattr(engines, "IPVS_TABLE", table)
     monkeypatch.setenv("PATH", f"{tmp_path}:/bin:/usr/bin" if modprobe else str(tmp_path))
 
     engine = engine_named("docker")

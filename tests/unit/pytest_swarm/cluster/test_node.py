@@ -15,10 +15,10 @@ def node_that_prints(*outputs: bytes) -> Node:
     return Node("n1", container, "192.0.2.1", Path("docker.sock"))
 
 
-def test_output_that_got_lost_is_asked_for_again() -> None:
+def test_a_command_whose_output_was_lost_is_retried() -> None:
     assert node_that_prints(b"", b"two connections").read_command(["conntrack", "-L"]) == "two connections"
 
 
-def test_no_output_at_all_is_no_answer() -> None:
+def test_a_command_that_never_prints_is_an_error() -> None:
     with pytest.raises(RuntimeError, match=r"conntrack.* printed nothing"):
         node_that_prints(b"", b"", b"").read_command(["conntrack", "-L"])

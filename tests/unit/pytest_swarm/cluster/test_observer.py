@@ -44,7 +44,7 @@ def test_the_tasks_of_a_removed_service_have_ended() -> None:
     assert not life.has_failed
 
 
-def test_a_change_says_for_how_long_nobody_had_looked() -> None:
+def test_a_transition_records_the_time_since_the_last_poll() -> None:
     has_looked_again = threading.Event()
     ended = {**TASK, "Status": {"State": "shutdown"}}
     answers = iter([[TASK], OSError("no leader"), OSError("no leader"), [ended]])
@@ -70,8 +70,8 @@ def test_a_change_says_for_how_long_nobody_had_looked() -> None:
     assert last.time - last.unseen_seconds <= first.time
 
 
-def test_a_service_is_looked_at_less_often_while_nobody_follows_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(observer_module, "_REST_SECONDS", 3600.0)
+def test_a_service_is_polled_less_often_without_a_follower(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(observer_module, "_IDLE_POLL_SECONDS", 3600.0)
     looks: queue.Queue[None] = queue.Queue()
 
     def list_tasks() -> list[dict[str, object]]:

@@ -66,7 +66,7 @@ def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
 
 
-def test_an_engine_that_passed_is_not_asked_again() -> None:
+def test_an_engine_that_passed_is_not_probed_again() -> None:
     engine = Engine()
 
     engine.check()
@@ -75,7 +75,7 @@ def test_an_engine_that_passed_is_not_asked_again() -> None:
     assert [trial.removed for trial in engine.trials] == [True]
 
 
-def test_a_refusal_inside_the_container_is_quoted_and_asked_again() -> None:
+def test_a_failed_probe_is_quoted_and_not_cached() -> None:
     engine = Engine(status=1, log=b"noise\nmount: /sys: permission denied.\n")
 
     for _ in range(2):
@@ -85,7 +85,7 @@ def test_a_refusal_inside_the_container_is_quoted_and_asked_again() -> None:
     assert [trial.removed for trial in engine.trials] == [True, True]
 
 
-def test_a_refusal_without_a_word_tells_its_status() -> None:
+def test_a_probe_that_fails_without_output_reports_its_status() -> None:
     with pytest.raises(DockerUnavailable, match=r"status 126$"):
         Engine(status=126).check()
 

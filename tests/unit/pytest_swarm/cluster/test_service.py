@@ -14,7 +14,7 @@ from requests import Response
 from pytest_swarm.analysis.phases import images_in_service
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import ChangedSince, Deployment, taken_back, with_image, with_policy
+from pytest_swarm.cluster.service_spec import ChangedSince, Deployment, reverted, with_image, with_policy
 
 NO_LEADER = APIError("503", explanation="rpc error: code = Unknown desc = The swarm does not have a leader. ...")
 LATE = APIError("500", explanation="rpc error: code = DeadlineExceeded desc = context deadline exceeded")
@@ -105,7 +105,7 @@ def test_a_change_that_is_refused_is_not_tried_again() -> None:
     assert manager.changes == 0
 
 
-def test_nothing_is_sent_that_was_not_asked_for() -> None:
+def test_only_the_requested_change_is_sent() -> None:
     """A default that is filled in would be a change of every task to Docker's swarm mode."""
     manager = Manager()
 
@@ -119,20 +119,20 @@ def spec_of(image: str, replicas: int = 2, **more: Any) -> dict[str, Any]:
     return {"TaskTemplate": template, "Mode": {"Replicated": {"Replicas": replicas}}, **more}
 
 
-def test_what_a_check_changed_is_taken_back_and_nothing_else() -> None:
+def test_only_the_changes_of_a_check_are_reverted() -> None:
     """Colleagues have scaled the service and given it a variable meanwhile."""
     before = spec_of("web:1@sha256:00")
     changed = with_policy(with_image(before, "web:2"), "start-first", 2)
     now = {**changed, "Mode": {"Replicated": {"Replicas": 5}}, "Labels": {"team": "shop"}}
     now["TaskTemplate"] = {"ContainerSpec": {"Image": "web:2", "Env": ["A=1", "B=2"]}}
 
-    back = taken_back(now, before, changed)
+    back = reverted(now, before, changed)
 
     assert back["TaskTemplate"]["ContainerSpec"] == {"Image": "web:1@sha256:00", "Env": ["A=1", "B=2"]}
     assert back["Mode"] == {"Replicated": {"Replicas": 5}}
     assert back["Labels"] == {"team": "shop"}
     assert "UpdateConfig" not in back
-    assert taken_back(changed, before, changed) == taken_back(before, before, changed) == before
+    assert reverted(changed, before, changed) == reverted(before, before, changed) == before
 
 
 def test_a_service_that_others_have_updated_stays_theirs() -> None:
@@ -140,7 +140,7 @@ def test_a_service_that_others_have_updated_stays_theirs() -> None:
     manager = Manager()
     manager.image = "web:3"
 
-    with pytest.raises(ChangedSince, match=r"^its Image is web:3 by now, not the web:2 that was put there$"):
+    with pytest.raises(ChangedSince, match=r"^another client has changed its Image from web:2 to web:3$"):
         service_of(manager).take_back(before, with_image(before, "web:2"))
 
     assert manager.changes == 0
@@ -196,11 +196,11 @@ def test_an_update_can_be_held_while_half_of_the_tasks_are_new() -> None:
 
 
 def test_a_single_task_has_no_half() -> None:
-    with pytest.raises(ValueError, match=r"^hold needs two tasks or more, and web has 0: give it replicas$"):
+    with pytest.raises(ValueError, match=r"^hold needs two tasks or more, and web has 0: add replicas$"):
         service_of(Manager()).update("web:2", hold=1)
 
 
-def test_two_versions_have_to_answer_only_where_the_image_was_another() -> None:
+def test_two_versions_must_respond_only_if_the_image_changed() -> None:
     service = service_of(Manager())
 
     assert not service.update("web:1", force=True).images
@@ -244,9 +244,9 @@ def test_a_service_that_could_not_be_removed_is_not_forgotten() -> None:
     assert forgotten == []
 
 
-def test_an_update_is_not_slowed_by_whoever_waits_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_waiting_does_not_slow_an_update_down(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each look at the tasks takes time from the managers, and what is asked for most is whether the update goes on."""
-    monkeypatch.setattr("pytest_swarm.cluster.service._TASKS_SECONDS", 60.0)
+    monkeypatch.setattr("pytest_swarm.cluster.service._TASK_POLL_SECONDS", 60.0)
     asked: list[str] = []
 
     class Updating(Manager):
@@ -288,7 +288,7 @@ class Failing(Manager):
         return [b"com.docker.swarm.task.id=t Traceback:\n", b"com.docker.swarm.task.id=t KeyError: 'DATABASE'\n"]
 
 
-def test_a_wait_that_is_pointless_ends_soon_and_says_which_task_where_and_why() -> None:
+def test_a_permanent_failure_ends_the_wait_and_names_task_node_and_reason() -> None:
     service = service_of(Failing())
     service.cluster.node_ids = lambda: {"n2": "id2"}  # type: ignore[method-assign]
 

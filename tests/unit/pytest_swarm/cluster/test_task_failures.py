@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.cluster.task_failures import dead_end
+from pytest_swarm.cluster.task_failures import permanent_failure
 
 NEVER_STARTS = 'exec: "serve": executable file not found in $PATH'
 EXIT_1 = "task: non-zero exit (1)"
@@ -43,18 +43,18 @@ CRASHES = [task(1), task(8), task(15), AGAIN]
 @pytest.mark.parametrize("error", [NEVER_STARTS, "No such image: web:2", "invalid mount config for type bind"])
 def test_what_no_repetition_starts_is_given_up_after_the_second_attempt(error: str) -> None:
     attempts = [task(1, "rejected", error), task(2, "rejected", error), AGAIN]
-    assert dead_end(service(), attempts) == f"its tasks cannot start: {error}"
-    assert dead_end(service(), attempts[1:]) == ""
+    assert permanent_failure(service(), attempts) == f"its tasks cannot start: {error}"
+    assert permanent_failure(service(), attempts[1:]) == ""
 
 
 def test_a_task_that_fails_again_and_again_is_given_up() -> None:
-    assert dead_end(service(), CRASHES) == f"slot 1 on n1 ended 3 times in the same way: {EXIT_1}"
+    assert permanent_failure(service(), CRASHES) == f"slot 1 on n1 ended 3 times in the same way: {EXIT_1}"
 
 
 def test_tasks_that_were_killed_one_after_another_are_no_reason_to_give_up() -> None:
     killed = [each["ID"] for each in CRASHES[:3]]
-    assert dead_end(service(), CRASHES, earlier=killed) == ""
-    assert dead_end(service(), [*CRASHES, task(31), task(32), task(33)], earlier=killed) != ""
+    assert permanent_failure(service(), CRASHES, earlier=killed) == ""
+    assert permanent_failure(service(), [*CRASHES, task(31), task(32), task(33)], earlier=killed) != ""
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_tasks_that_were_killed_one_after_another_are_no_reason_to_give_up() -> 
     ],
 )
 def test_a_task_that_may_still_come_to_run_is_waited_for(service: dict[str, Any], tasks: list[dict[str, Any]]) -> None:
-    assert dead_end(service, tasks) == ""
+    assert permanent_failure(service, tasks) == ""
 
 
 def test_a_task_may_fail_for_want_of_a_service_that_has_just_begun() -> None:
@@ -77,25 +77,28 @@ def test_a_task_may_fail_for_want_of_a_service_that_has_just_begun() -> None:
     late = [task(70), task(77), task(84), AGAIN]
     fails_too = [task(80, of="worker"), task(83, "running", of="worker")]
     for database, others in ((task(20, "running", of="db"), True), (task(30, "running", of="db"), False)):
-        assert bool(dead_end(service(), late, all_tasks=lambda found=database: [*late, found, *fails_too])) is others
-    assert dead_end(service(), late, all_tasks=lambda: [task(3, "preparing", of="db")]) == ""
+        assert (
+            bool(permanent_failure(service(), late, all_tasks=lambda found=database: [*late, found, *fails_too]))
+            is others
+        )
+    assert permanent_failure(service(), late, all_tasks=lambda: [task(3, "preparing", of="db")]) == ""
 
 
 def test_a_task_that_ends_well_and_is_always_started_again_was_to_run_once() -> None:
     ends = [task(number, "complete") for number in (1, 8, 15)]
-    said = dead_end(service(Condition="any"), ends, all_tasks=lambda: [task(14, "running", of="db")])
-    assert said.startswith("slot 1 on n1 ended 3 times in the same way: exit code 0; if it is to run only once, set ")
-    assert dead_end(service(Condition="on-failure"), ends) == ""
+    said = permanent_failure(service(Condition="any"), ends, all_tasks=lambda: [task(14, "running", of="db")])
+    assert said.startswith("slot 1 on n1 ended 3 times in the same way: exit code 0; if it should run only once, set ")
+    assert permanent_failure(service(Condition="on-failure"), ends) == ""
 
 
 @pytest.mark.parametrize("policy", [{"Condition": "none"}, {"Condition": "on-failure", "MaxAttempts": 1}])
 def test_a_task_that_failed_and_gets_no_other_attempt_is_given_up_at_once(policy: dict[str, Any]) -> None:
-    assert dead_end(service(**policy), [task(1)]) == f"slot 1 on n1 is not started again: {EXIT_1}"
-    assert dead_end(service(**policy), [task(1), AGAIN]) == ""
-    assert dead_end(service(1, **policy), [task(1, slot=2), task(9, "running")]) == "", "it was scaled down"
-    assert dead_end(service(2, **policy), [task(1, slot=2), task(9, "complete")]) != ""
+    assert permanent_failure(service(**policy), [task(1)]) == f"slot 1 on n1 is not started again: {EXIT_1}"
+    assert permanent_failure(service(**policy), [task(1), AGAIN]) == ""
+    assert permanent_failure(service(1, **policy), [task(1, slot=2), task(9, "running")]) == "", "it was scaled down"
+    assert permanent_failure(service(2, **policy), [task(1, slot=2), task(9, "complete")]) != ""
 
 
 def test_while_an_update_goes_on_the_managers_decide_what_follows_from_a_failure() -> None:
     updating = {**service(Condition="none"), "UpdateStatus": {"State": "updating"}}
-    assert dead_end(updating, [task(1)]) == ""
+    assert permanent_failure(updating, [task(1)]) == ""

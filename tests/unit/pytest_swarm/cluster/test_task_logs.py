@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from pytest_swarm.cluster.task_logs import complaint_of_check, lines_of_failed, plain_log
+from pytest_swarm.cluster.task_logs import failure_log, healthcheck_output, plain_log
 
 
 def line(task: str, words: str) -> str:
@@ -21,7 +21,7 @@ LOG = line("old", "GET / 200") + line("new", "Traceback:") + line("new", "") + l
 TASKS = [task("old", 1, "running"), task("new", 2, "failed"), task("mute", 2, "failed", "2026-01-01T00:00:09Z")]
 
 
-def test_a_log_has_names_and_words() -> None:
+def test_log_lines_are_prefixed_with_task_names() -> None:
     assert plain_log(LOG + line("gone", "bye"), "shop_web", TASKS).splitlines() == [
         "shop_web.1: GET / 200",
         "shop_web.2: Traceback:",
@@ -32,12 +32,12 @@ def test_a_log_has_names_and_words() -> None:
     assert plain_log("a log without attributes", "web", []) == "a log without attributes"
 
 
-def test_the_task_that_failed_has_the_last_word() -> None:
-    assert lines_of_failed(LOG, TASKS, 5) == ["Traceback:", "KeyError: 'DATABASE'"]
-    assert lines_of_failed(LOG, TASKS, 1) == ["KeyError: 'DATABASE'"]
-    assert lines_of_failed(LOG, TASKS[:1], 2) == ["Traceback:", "KeyError: 'DATABASE'"]
+def test_the_log_of_the_failed_task_is_preferred() -> None:
+    assert failure_log(LOG, TASKS, 5) == ["Traceback:", "KeyError: 'DATABASE'"]
+    assert failure_log(LOG, TASKS, 1) == ["KeyError: 'DATABASE'"]
+    assert failure_log(LOG, TASKS[:1], 2) == ["Traceback:", "KeyError: 'DATABASE'"]
     # What the others say has nothing to do with it.
-    assert lines_of_failed(line("old", "GET / 200"), TASKS, 5) == []
+    assert failure_log(line("old", "GET / 200"), TASKS, 5) == []
 
 
 def test_a_healthcheck_whose_command_is_missing_is_named() -> None:
@@ -56,6 +56,6 @@ def test_a_healthcheck_whose_command_is_missing_is_named() -> None:
     node: Any = SimpleNamespace(is_down=False, client=SimpleNamespace(api=api))
     down: Any = SimpleNamespace(is_down=True)
 
-    assert complaint_of_check([down, node], "web") == 'exec: "curl": not found'
+    assert healthcheck_output([down, node], "web") == 'exec: "curl": not found'
     states.pop("b")
-    assert complaint_of_check([node], "web") == ""
+    assert healthcheck_output([node], "web") == ""

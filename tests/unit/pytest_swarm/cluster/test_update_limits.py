@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.analysis.task_lifetimes import Transition
-from pytest_swarm.cluster.update_limits import STEADY_SECONDS, held_seconds, kept_connections, longest_update
+from pytest_swarm.cluster.update_limits import BASE_SECONDS, keep_alive_hint, longest_drain, longest_update
 
 PORTS = {"Ports": [{"PublishedPort": 80, "TargetPort": 80}]}
 HOST_PORTS = {"Ports": [{"PublishedPort": 80, "TargetPort": 80, "PublishMode": "host"}]}
@@ -29,16 +29,16 @@ def seen(time: float, task: str, state: str, desired: str) -> Transition:
 
 @pytest.mark.parametrize(("parallelism", "steps"), [(1, 6), (4, 2), (0, 1)])
 def test_an_update_gets_time_for_each_step(parallelism: int, steps: int) -> None:
-    assert longest_update(spec(parallelism), 6) == STEADY_SECONDS + steps * (60 + 5 + 2)
+    assert longest_update(spec(parallelism), 6) == BASE_SECONDS + steps * (60 + 5 + 2)
 
 
 def test_without_a_policy_one_task_is_updated_after_the_other() -> None:
     without = {name: value for name, value in spec().items() if name != "UpdateConfig"}
 
-    assert longest_update(without, 3) == STEADY_SECONDS + 3 * (60 + 5)
+    assert longest_update(without, 3) == BASE_SECONDS + 3 * (60 + 5)
 
 
-def test_tasks_that_run_on_after_they_were_told_to_stop_are_held() -> None:
+def test_a_drain_lasts_while_a_stopping_task_keeps_running() -> None:
     transitions = [
         seen(1.0, "a", "running", "running"),
         seen(10.0, "a", "running", "shutdown"),
@@ -46,16 +46,16 @@ def test_tasks_that_run_on_after_they_were_told_to_stop_are_held() -> None:
         seen(72.0, "b", "running", "shutdown"),
     ]
 
-    assert held_seconds(transitions, 0.0, 80.0) == 60.0
-    assert held_seconds(transitions, 0.0, 140.0) == 68.0
-    assert held_seconds(transitions, 71.0, 80.0) == 8.0
-    assert held_seconds([], 0.0, 80.0) == 0.0
+    assert longest_drain(transitions, 0.0, 80.0) == 60.0
+    assert longest_drain(transitions, 0.0, 140.0) == 68.0
+    assert longest_drain(transitions, 71.0, 80.0) == 8.0
+    assert longest_drain([], 0.0, 80.0) == 0.0
 
 
-def test_kept_connections_are_told_with_what_ends_the_wait() -> None:
-    assert kept_connections(spec(), 59.0) == (
-        "old tasks ran on for up to 59 s because clients keep their connections: if they speak HTTP, the label "
-        "swarm.ingress=http on web ends this wait (docs/orchestrator.md)"
+def test_keep_alive_connections_are_reported_with_the_remedy() -> None:
+    assert keep_alive_hint(spec(), 59.0) == (
+        "old tasks kept running for up to 59 s because of keep-alive connections: if the clients use HTTP, "
+        "the label swarm.ingress=http on web ends this wait (docs/orchestrator.md)"
     )
 
 
@@ -70,12 +70,12 @@ def test_kept_connections_are_told_with_what_ends_the_wait() -> None:
     ],
     ids=["a moment", "host ports", "no ports", "http already", "http on this port"],
 )
-def test_nothing_is_said_where_the_label_would_not_help(service: dict[str, Any], held: float) -> None:
-    assert kept_connections(service, held) == ""
+def test_there_is_no_hint_if_the_label_would_not_help(service: dict[str, Any], held: float) -> None:
+    assert keep_alive_hint(service, held) == ""
 
 
-def test_a_shorter_wait_counts_where_the_service_asks_for_one() -> None:
+def test_the_drain_timeout_of_the_service_is_used() -> None:
     labels = {"swarm.drain-timeout": "10s"}
 
-    assert kept_connections({**spec(), "Labels": labels}, 9.0)
-    assert longest_update({**spec(), "Labels": labels}, 1) == STEADY_SECONDS + 10 + 5 + 2
+    assert keep_alive_hint({**spec(), "Labels": labels}, 9.0)
+    assert longest_update({**spec(), "Labels": labels}, 1) == BASE_SECONDS + 10 + 5 + 2

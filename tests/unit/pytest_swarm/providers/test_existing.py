@@ -80,12 +80,12 @@ def swarm_of(engine: Engine, *, allow_faults: bool = False, **more: bool) -> Exi
 @pytest.mark.parametrize(
     ("act", "reason"),
     [
-        (lambda swarm: swarm.drain("n2"), "^swarm.drain disturbs .* staging: allow it with --swarm-allow-faults$"),
+        (lambda swarm: swarm.drain("n2"), "^swarm.drain disrupts .* staging: allow it with --swarm-allow-faults$"),
         (lambda swarm: swarm.activate("n3"), "--swarm-allow-faults$"),
         (lambda swarm: swarm.kill_task({}), "--swarm-allow-faults$"),
         (lambda swarm: swarm.kill("n2"), "^swarm.kill needs the nodes' machines"),
-        (lambda swarm: swarm.deploy("web:1"), "^swarm.deploy is for a cluster of the tests' own"),
-        (lambda swarm: swarm.service("shop_web").remove(), "^shop_web was there before the tests"),
+        (lambda swarm: swarm.deploy("web:1"), "^swarm.deploy needs a local cluster"),
+        (lambda swarm: swarm.service("shop_web").remove(), "^shop_web existed before the tests"),
     ],
     ids=["drain", "activate", "kill_task", "kill", "deploy", "remove"],
 )
@@ -125,7 +125,7 @@ def test_each_node_is_available_as_before() -> None:
     assert engine.availability == {"n1": "active", "n2": "active", "n3": "pause"}
 
 
-def test_who_has_to_put_a_node_back_is_told_how(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_restore_reports_the_command_to_run(monkeypatch: pytest.MonkeyPatch) -> None:
     engine = Engine()
 
     def refuse(*_: object) -> None:
@@ -138,7 +138,7 @@ def test_who_has_to_put_a_node_back_is_told_how(monkeypatch: pytest.MonkeyPatch)
         swarm.__exit__(None, None, None)
 
     (error,) = caught.value.exceptions
-    assert "do it yourself: docker node update --availability active n2 (this node" in str(error)
+    assert "(this node is no manager any more): run docker node update --availability active n2" in str(error)
     assert engine.killed == ["the client"]
 
 
@@ -155,7 +155,7 @@ def test_a_task_is_killed_where_its_engine_is_in_reach() -> None:
         assert swarm.service("web") is web
 
         engine.on = "n2"
-        with pytest.raises(Refused, match="the engine of n2 is out of reach"):
+        with pytest.raises(Refused, match="the engine of n2 is not reachable"):
             swarm.kill_task(web.tasks()[0])
 
 
@@ -164,7 +164,7 @@ def test_a_task_that_has_ended_cannot_be_killed() -> None:
     with swarm_of(engine, allow_faults=True) as swarm:
         (task,) = swarm.service("shop_web").tasks()
 
-        with pytest.raises(ValueError, match=r"^task task0 does not run: it is complete$"):
+        with pytest.raises(ValueError, match=r"^task task0 is not running: its state is complete$"):
             swarm.kill_task({**task, "Status": {"State": "complete"}})
 
     assert engine.killed == ["the client"]

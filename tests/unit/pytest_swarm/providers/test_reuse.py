@@ -14,7 +14,7 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_swarm.cluster.engines import Orchestrator
-from pytest_swarm.cluster.folder import InUse, changed_images, holding, is_in_use, note_images
+from pytest_swarm.cluster.folder import InUse, changed_images, is_in_use, lock_cluster, note_images
 from pytest_swarm.cluster.node import BootPlan, Node
 from pytest_swarm.cluster.persistent import ClusterSpec
 from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, SERVICE_LABEL, Owner
@@ -75,9 +75,9 @@ def test_labels_that_are_not_ours_are_no_cluster() -> None:
 
 def test_only_one_holds_a_cluster(tmp_path: Path) -> None:
     assert not is_in_use(tmp_path)
-    with holding(tmp_path):
+    with lock_cluster(tmp_path):
         assert is_in_use(tmp_path)
-        with pytest.raises(InUse), holding(tmp_path):
+        with pytest.raises(InUse), lock_cluster(tmp_path):
             pass
     assert not is_in_use(tmp_path)
 
@@ -90,7 +90,7 @@ def test_a_cluster_of_another_user_is_in_use(monkeypatch: pytest.MonkeyPatch, tm
 
 
 def test_who_fails_lets_go(tmp_path: Path) -> None:
-    with contextlib.suppress(RuntimeError), holding(tmp_path):
+    with contextlib.suppress(RuntimeError), lock_cluster(tmp_path):
         raise RuntimeError
     assert not is_in_use(tmp_path)
 
@@ -119,7 +119,9 @@ def test_an_image_is_loaded_again_when_its_content_has_changed(tmp_path: Path) -
         ("exited", ["started", "answers"]),
     ],
 )
-def test_what_a_killed_session_broke_is_mended(monkeypatch: pytest.MonkeyPatch, status: str, deeds: list[str]) -> None:
+def test_a_node_that_a_killed_session_broke_is_recovered(
+    monkeypatch: pytest.MonkeyPatch, status: str, deeds: list[str]
+) -> None:
     said: list[str] = []
 
     def execute(command: list[str]) -> tuple[int, bytes]:
@@ -199,6 +201,6 @@ def test_only_what_tests_deployed_is_removed() -> None:
 def test_a_cluster_whose_folder_is_elsewhere_is_refused(tmp_path: Path) -> None:
     network = {"Labels": {DIRECTORY_LABEL: str(tmp_path / "gone")}}
 
-    with pytest.raises(CannotReuse, match="is of another machine, container or user; use"):
+    with pytest.raises(CannotReuse, match="belongs to another machine, container or user; use"):
         directory_of(network)
     assert directory_of({"Labels": {DIRECTORY_LABEL: str(tmp_path)}}) == tmp_path
