@@ -224,7 +224,7 @@ def _desired_tasks(service: ApiObject, tasks: Sequence[ApiObject], completed: in
     """Count the tasks that must run or have completed. A global service has one on each eligible node."""
     if "Replicated" in service["Spec"]["Mode"]:
         return replicas_of(service)
-    return max(1, completed + sum(task["DesiredState"] == "running" for task in tasks))
+    return max(1, completed + len([task for task in tasks if task["DesiredState"] == "running"]))
 
 
 def _as_specified(service: ApiObject, image: str | None) -> str | None:
