@@ -1,4 +1,4 @@
-"""Makes of a run's rows what people read: RESULTS.md, a page with a heat map, and results.json by a schema.
+"""Renders a benchmark run as RESULTS.md, an HTML heat map and results.json.
 
 python -m tests.benchmarks.results bench-report [--write tests/benchmarks/RESULTS.md]
 """
@@ -28,20 +28,20 @@ Row = Mapping[str, Any]
 
 
 def read_rows(directory: Path) -> list[dict[str, Any]]:
-    """The rows of the runs that wrote there. Raises OSError, ValueError."""
+    """Read the rows that benchmarks wrote to this directory. Raises OSError, ValueError."""
     return [json.loads(line) for line in (directory / FILE_NAME).read_text(encoding="utf-8").splitlines()]
 
 
 def collected(rows: Sequence[Row], command: str, now: float) -> dict[str, Any]:
-    """The whole as `results.json`: what was measured, where, when (seconds since the epoch) and by which command."""
-    # A kernel's release names whoever built it too: what is compared is its version.
+    """Build `results.json`: the rows, the machine, the command and the time (seconds since the epoch)."""
+    # The kernel release has a vendor suffix; only the version is comparable.
     system = f"{platform.system()} {platform.release().partition('-')[0]}"
     machine = {"system": system, "processors": os.cpu_count() or 0, "python": platform.python_version()}
     return {"schema_version": 1, "created": now, "command": command, "machine": machine, "rows": list(rows)}
 
 
 def matrix_table(rows: Sequence[Row]) -> list[dict[str, str]]:
-    """A line for each scenario: for each engine the requests lost of those sent, and what else there is to say."""
+    """One line per scenario, with each engine's losses and timings."""
     by_scenario: dict[str, dict[str, list[Row]]] = defaultdict(lambda: defaultdict(list))
     for row in rows:
         if row["table"] == "matrix":
@@ -57,7 +57,7 @@ def matrix_table(rows: Sequence[Row]) -> list[dict[str, str]]:
 
 def _cells(engine: str, runs: Sequence[Row]) -> dict[str, str]:
     measured = [run for run in runs if "sent" in run]
-    keys = [f"{engine}: {name}" for name in ("lost", "how", "gap s", "p99 s", "change s")]
+    keys = [f"{engine}: {name}" for name in ("lost", "failures", "downtime s", "p99 s", "change s")]
     if not measured:
         return dict(zip(keys, ["cannot" if runs else "not run", "", "", "", ""], strict=True))
     classes: dict[str, int] = defaultdict(int)
@@ -75,7 +75,7 @@ _FIGURES = ("gap", "p99", "change")
 
 
 def fault_table(rows: Sequence[Row]) -> list[dict[str, str]]:
-    """A line for each fault and engine: seconds from the fault on, and the requests lost of those that a run sent."""
+    """One line per fault and engine: seconds since the fault, and lost requests."""
     by_fault: dict[tuple[str, str], list[Row]] = defaultdict(list)
     for row in rows:
         if row["table"] == "faults":
@@ -91,18 +91,18 @@ def fault_table(rows: Sequence[Row]) -> list[dict[str, str]]:
                 "runs": str(len(runs)),
                 **{head: spread(seconds, "{:.2f}") for head, seconds in moments.items()},
                 "lost": f"{spread(lost, '{:g}')} of {runs[0]['sent']}",
-                "lost in all": f"{sum(lost)} of {sum(run['sent'] for run in runs)}",
+                "total lost": f"{sum(lost)} of {sum(run['sent'] for run in runs)}",
                 "invalid": str(sum(not run["valid"] for run in runs)),
             }
         )
     return lines
 
 
-_MOMENTS = {"noticed s": "noticed", "left out s": "left_out", "made good s": "made_good", "longest gap s": "gap"}
+_MOMENTS = {"detected s": "noticed", "excluded s": "left_out", "recovered s": "made_good", "downtime s": "gap"}
 
 
 def names_table(rows: Sequence[Row]) -> list[dict[str, str]]:
-    """A line for each change and engine: what the watchers of all nodes were told in a run."""
+    """One line per change and engine: the DNS responses that the watchers on all nodes received."""
     by_change: dict[tuple[str, str], list[Row]] = defaultdict(list)
     for row in rows:
         if row["table"] == "names":
@@ -123,7 +123,7 @@ def names_table(rows: Sequence[Row]) -> list[dict[str, str]]:
 
 
 _NAMES = {
-    "answers": ("samples", "{:g}"),
+    "responses": ("samples", "{:g}"),
     "TTL s": ("ttl", "{:g}"),
     "stale": ("stale_answers", "{:g}"),
     "stale s": ("stale_seconds", "{:.2f}"),
@@ -136,12 +136,12 @@ _NAMES = {
 
 
 def table_of(lines: Sequence[Mapping[str, str]]) -> str:
-    """The lines as a Markdown table."""
+    """Format the lines as a Markdown table."""
     return tabulate(lines, headers="keys", tablefmt="github", disable_numparse=True)
 
 
 def spread(values: Sequence[float], form: str) -> str:
-    """One value as it is, several as "min/median/max"."""
+    """Format a single value, or several as "min/median/max"."""
     if not values:
         return "-"
     if len(set(values)) == 1:
@@ -150,18 +150,18 @@ def spread(values: Sequence[float], form: str) -> str:
 
 
 def reasons(rows: Sequence[Row]) -> list[str]:
-    """Why an engine could not run a scenario, and what invalid runs lacked."""
+    """List why an engine could not run a scenario, and why runs were invalid."""
     lines = []
     for row in rows:
         if row["table"] == "matrix" and (row.get("unable") or row.get("note")):
-            # What follows the first line is every lost request's story.
+            # The remaining lines are the details of each lost request.
             reason = (row.get("unable") or row["note"]).splitlines()[0]
             lines.append(f"{row['engine']}, {row['scenario']}: {reason.removeprefix(row['engine'] + ': ')}")
     return list(dict.fromkeys(lines))
 
 
 def cost_table(rows: Sequence[Row]) -> list[dict[str, str]]:
-    """A line for each measure: each engine's min/median/max, and the ratio of the medians, ours to Docker's."""
+    """One line per measure: each engine's min/median/max, and the orchestrator's median divided by Docker's."""
     by_measure: dict[tuple[str, str], dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
     for row in rows:
         if row["table"] == "costs":
@@ -178,10 +178,10 @@ def cost_table(rows: Sequence[Row]) -> list[dict[str, str]]:
 
 
 def ports_table(rows: Sequence[Row]) -> list[dict[str, str]]:
-    """A line for each way to a published port."""
+    """One line per route to a published port."""
     return [
         {
-            "requests go by": row["way"] + (", Docker's swarm mode" if row["engine"] == "docker" else ""),
+            "route": row["way"] + (", Docker's swarm mode" if row["engine"] == "docker" else ""),
             **{head: spread(row[key], form) for head, (key, form) in _PORTS.items()},
         }
         for row in rows
@@ -191,19 +191,19 @@ def ports_table(rows: Sequence[Row]) -> list[dict[str, str]]:
 
 _PORTS = {
     "requests per s": ("rate", "{:.0f}"),
-    "99th percentile, ms": ("tail_ms", "{:.1f}"),
+    "p99 latency, ms": ("tail_ms", "{:.1f}"),
     "CPU per request, us": ("cpu_us", "{:.0f}"),
 }
 
 
 def shared_table(rows: Sequence[Row]) -> list[dict[str, str]]:
-    """A line for each server: what it answered to clients whose requests share connections, and what got lost."""
+    """One line per server: its responses and losses with each connection-reuse setting."""
     by_server: dict[str, dict[str, list[Row]]] = defaultdict(lambda: defaultdict(list))
     for row in rows:
         if row["table"] == "shared":
             by_server[row["server"]][row["way"]].append(row)
     return [
-        {"the server": server, **{way: _answered(runs) for way, runs in by_way.items()}}
+        {"server": server, **{way: _answered(runs) for way, runs in by_way.items()}}
         for server, by_way in by_server.items()
     ]
 
@@ -214,29 +214,29 @@ def _answered(runs: Sequence[Row]) -> str:
 
 
 def markdown(results: Mapping[str, Any]) -> str:
-    """RESULTS.md."""
+    """Render RESULTS.md."""
     rows, machine = results["rows"], results["machine"]
     day = time.strftime("%Y-%m-%d", time.gmtime(results["created"]))
     text = [
         "# What an update loses, and what it costs",
         "",
-        f"Measured on {day} with {machine['system']}, {machine['processors']} processors, Python {machine['python']}.",
-        f"Command: `{results['command']}`. Both engines ran in the same nodes, one after the other.",
+        f"Measured on {day} with {machine['system']}, {machine['processors']} CPUs, Python {machine['python']}.",
+        f"Command: `{results['command']}`. Both engines ran on the same nodes, one after the other.",
         "",
         "- A cell with several runs shows min/median/max.",
-        "- `lost` counts requests without an answer or with a wrong one. `gap` is the longest time without any answer.",
-        "- Without IPVS in the kernel, Docker's swarm mode publishes its ports in host mode. The load then goes to",
-        "  the nodes with a running task, as the managers report them five times a second, but not to a killed one",
-        "  (FAULTS.md measures that). Scenarios that cannot run this way are listed below the table.",
-        "  What it loses with IPVS is in [a table of its own](MESH.md#planned-changes).",
-        "- No row with losses is left out.",
+        "- `lost` counts requests with no response or a wrong one. `downtime` is the longest time with no response.",
+        "- Without IPVS, Docker's swarm mode publishes ports in host mode. The load then goes to the nodes with a",
+        "  running task, polled from the managers five times per second, but not to a killed node (FAULTS.md measures",
+        "  that). Scenarios that cannot run in host mode are listed below the table.",
+        "  [MESH.md](MESH.md#planned-changes) has Docker's losses with IPVS.",
+        "- No row with losses is omitted.",
         "",
         *_section("The correctness matrix", "", matrix_table(rows)),
         *(f"- {line}" for line in reasons(rows)),
         "",
-        *_section("When things break", _FAULTS_EXPLAINED, fault_table(rows)),
-        *_section("What tasks are told", _NAMES_EXPLAINED, names_table(rows)),
-        *_section("The cost", _COST_EXPLAINED, cost_table(rows)),
+        *_section("Faults", _FAULTS_EXPLAINED, fault_table(rows)),
+        *_section("DNS during changes", _NAMES_EXPLAINED, names_table(rows)),
+        *_section("Time and resource usage", _COST_EXPLAINED, cost_table(rows)),
         *_section("The HTTP ingress beside the mesh", _PORTS_EXPLAINED, ports_table(rows)),
         *_section("Shared connections", _SHARED_EXPLAINED, shared_table(rows)),
     ]
@@ -244,14 +244,14 @@ def markdown(results: Mapping[str, Any]) -> str:
 
 
 def replace_section(page: str, title: str, content: str) -> str:
-    """Put the content below this heading, instead of what was there. A heading that is new comes last."""
+    """Replace the content under this heading. A new heading is appended."""
     before, heading, rest = page.partition(f"\n## {title}\n")
     _, next_heading, others = rest.partition("\n## ")
     return f"{before if heading else before.rstrip() + chr(10)}\n## {title}\n\n{content}{next_heading}{others}"
 
 
 def _merged_into(page: str, text: str) -> str:
-    """The page with the text's beginning and sections. All others stay: other runs and commands have written them."""
+    """Replace the page's introduction and the sections in `text`. Keep the rest, which other commands wrote."""
     _, heading, others = page.partition("\n## ")
     beginning, *sections = text.split("\n## ")
     page = f"{beginning.rstrip()}\n{heading}{others}"
@@ -262,53 +262,52 @@ def _merged_into(page: str, text: str) -> str:
 
 
 def _section(title: str, explained: str, lines: Sequence[Mapping[str, str]]) -> list[str]:
-    """A heading, what its figures mean, and their table; nothing at all when the run measured none."""
+    """Render a heading, its explanation and its table, or nothing if there are no measurements."""
     if not lines:
         return []
     return [f"## {title}", "", *([explained, ""] if explained else []), table_of(lines), ""]
 
 
 _FAULTS_EXPLAINED = """\
-`noticed`: the managers mark the node as down, or have a new leader. `left out`: no other node sends requests to it.
-`made good`: all replicas run on the remaining nodes."""
+`detected`: the managers mark the node as down, or elect a new leader. `excluded`: no other node routes requests to it.
+`recovered`: all replicas run on the remaining nodes."""
 
 _NAMES_EXPLAINED = """\
-A task on every node asks for the service's tasks twenty times a second. The service has no virtual address
-(`--endpoint-mode dnsrr`), so its name leads to the list of its tasks. They end at once when they are told to stop.
+A task on every node queries DNS for the service 20 times per second. The service has no virtual IP
+(`--endpoint-mode dnsrr`), so its name resolves to its tasks. The tasks exit immediately when they are stopped.
 
-- `stale`: answers that, within their TTL, named a container that had ended.
-- `stale s`: how long a client that respects the TTL could use such answers, summed over all nodes.
-- `warning`: the shortest time between the last answer that named a container and the end of that container. A client
-  that asks again for each connection depends on this alone. It is below 0 if the name outlived the container, as after
-  each sudden death.
-- `settled`: the time from the start of the change until every node gets exactly the running tasks.
-- `unsettled`: the number of runs in which some node never got there."""
-
+- `stale`: responses that pointed to a stopped container within their TTL.
+- `stale s`: how long a client that honours the TTL could use such responses, summed over all nodes.
+- `warning`: the shortest time from the last response that listed a container until that container stopped. Only this
+  matters to a client that resolves the name for each connection. It is negative if the record outlived the container,
+  as after every crash.
+- `settled`: the time from the start of the change until every node resolves exactly the running tasks.
+- `unsettled`: the number of runs in which some node never settled."""
 
 _COST_EXPLAINED = """\
-`ratio` is the orchestrator's median divided by Docker's. For rates more is better, for everything else less.
+`ratio` is the orchestrator's median divided by Docker's. Higher is better for rates, lower for everything else.
 
-- A node runs `dockerd`, and for the orchestrator also `swarmd`. So it boots more slowly, and takes more memory.
-- Three of the four idle nodes are managers. Ours write to each other four times a second, so that a dead leader soon
-  has a successor.
-- Before the leader answers with a list, it asks the other managers whether it still leads. So no client gets an
-  outdated list. Docker's leader does not ask."""
+- With the orchestrator, a node runs `swarmd` as well as `dockerd`, so it boots more slowly and uses more memory.
+- Three of the four idle nodes are managers. The orchestrator's managers exchange four heartbeats per second, for fast
+  leader failover.
+- Before the orchestrator's leader returns a list, it confirms its leadership with the other managers, so clients never
+  get stale reads. Docker's leader skips this check."""
 
 _PORTS_EXPLAINED = """\
-One client sends requests over 16 kept connections for 4 s, to one task that answers at once. The ways take turns, three
-times. CPU is what the client and all four nodes use together.
+One client sends requests over 16 keep-alive connections for 4 s to one task that responds immediately. Each route runs
+three times, interleaved. CPU is the total of the client and all four nodes.
 
-Without `reuse=safe`, the ingress loses in every column: it reads each request, and opens a connection to the task for
-it."""
+Without `reuse=safe`, the ingress is worse in every column: it parses each request and opens a new connection to the
+task."""
 
 _SHARED_EXPLAINED = """\
-With `swarm.ingress.reuse=safe`, requests share connections to the task. Some servers do not expect idle connections.
-Ten clients asked such servers for 5 s, one request after the other, and each answer took 5 ms. The cells have the
-number of answers."""
+With `swarm.ingress.reuse=safe`, requests share connections to the task, but some servers handle idle connections badly.
+Ten clients sent sequential requests to such servers for 5 s, at 5 ms per response. Cells show the number of
+responses."""
 
 
 def heat_map(rows: Sequence[Row]) -> str:
-    """One self-contained page: scenarios by engines, coloured by the share of requests lost."""
+    """Render a self-contained page of scenarios by engines, coloured by the share of lost requests."""
     cells = [row for row in rows if row["table"] == "matrix" and "sent" in row]
     worst: dict[tuple[str, str], Row] = {}
     for row in cells:
@@ -334,7 +333,7 @@ def heat_map(rows: Sequence[Row]) -> str:
 
 
 def _cell(row: Row | None) -> str:
-    """From green for no loss over yellow to red for a tenth of all requests or more."""
+    """Colour a cell green for no loss, and yellow to red for losses of up to 10 % or more."""
     if row is None:
         return "<td></td>"
     share = row["lost"] / max(row["sent"], 1)
@@ -343,11 +342,11 @@ def _cell(row: Row | None) -> str:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Read a run's rows and write its results beside them; returns the exit status."""
+    """Read a run's rows and write its results to the same directory. Return the exit status."""
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.results", description="Render a benchmark run.")
-    parser.add_argument("directory", type=Path, help="the report folder of the run")
-    parser.add_argument("--write", type=Path, metavar="FILE", help="where to write the Markdown too")
-    parser.add_argument("--command", default="make bench", help="what made the run, as the text is to say")
+    parser.add_argument("directory", type=Path, help="report directory of the run")
+    parser.add_argument("--write", type=Path, metavar="FILE", help="also merge the Markdown into this file")
+    parser.add_argument("--command", default="make bench", help="command to credit for the run")
     options = parser.parse_args(arguments)
     try:
         rows = read_rows(options.directory)

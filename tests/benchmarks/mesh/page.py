@@ -1,4 +1,4 @@
-"""Writes the page of what both engines lose on a kernel with IPVS, from what was measured last of each part.
+"""Writes MESH.md, both engines' losses on a kernel with IPVS, from the latest measurement of each part.
 
 python -m tests.benchmarks.mesh.page FOLDER
 """
@@ -32,13 +32,13 @@ PAGE = Path(__file__).parents[1] / "MESH.md"
 
 
 def article(rows: Sequence[Row]) -> str:
-    """All values, the cause of each loss, and why runs are invalid."""
+    """Render each run's losses, their causes, and the reasons for invalid runs."""
     lines, notes = [], []
     for engine in ENGINES:
         whole = [row for row in rows if row["engine"] == engine]
         if not whole:
             continue
-        # What was lost before the update has no cause, and is not the update's.
+        # Losses before the update have no cause and do not count against it.
         runs = [{**row, "lost": sum(row["causes"].values())} for row in whole]
         early = [count for row in whole if (count := row["lost"] - sum(row["causes"].values()))]
         if early:
@@ -57,26 +57,26 @@ def article(rows: Sequence[Row]) -> str:
             {
                 "engine": engine,
                 "lost in each valid run": ", ".join(str(run["lost"]) for run in valid),
-                "of": spread([run["sent"] for run in valid], "{:.0f}"),
+                "sent": spread([run["sent"] for run in valid], "{:.0f}"),
                 "median": f"{statistics.median(run['lost'] for run in valid):g}" if valid else "-",
                 "in invalid runs": ", ".join(str(run["lost"]) for run in runs if not run["valid"]) or "-",
                 "update s": spread([run["change"] for run in valid], "{:.0f}"),
                 "load average": spread([run["load"] for run in valid], "{:.0f}"),
-                "why": "; ".join(f"{count} because {cause}" for cause, count in causes.most_common()) or "-",
+                "causes": "; ".join(f"{count} because {cause}" for cause, count in causes.most_common()) or "-",
             }
         )
     return "\n".join([table_of(lines), *(["", *notes] if notes else [])])
 
 
 def changes(rows: Sequence[Row]) -> str:
-    """The planned changes of the matrix, without the times, which a slow processor falsifies."""
-    cells = ("scenario", *(f"{engine}: {what}" for engine in ENGINES for what in ("lost", "how")))
+    """Render the matrix of planned changes without timings, which the slow kernel distorts."""
+    cells = ("scenario", *(f"{engine}: {what}" for engine in ENGINES for what in ("lost", "failures")))
     lines = [{cell: line[cell] for cell in cells} for line in matrix_table(rows)]
     return "\n".join([table_of(lines), "", *(f"- {line}" for line in reasons(rows))]).rstrip()
 
 
 def names(rows: Sequence[Row]) -> str:
-    """What tasks are told."""
+    """Render the DNS table."""
     return table_of(names_table(rows))
 
 
@@ -84,36 +84,35 @@ PARTS: Mapping[str, tuple[str, str, Callable[[Sequence[Row]], str]]] = {
     "article": (
         "The article's run",
         """\
-Three replicas are updated, and ten clients send requests to one node. Each takes a second. This is the experiment of
-the article "I tried the Docker swarm", which lost 8 of 500. An update may outlast 500 requests here, so the clients go
-on for 50 s at least, and until it is over. Three figures in a cell are the least, the median and the most.""",
+This repeats the experiment of the article "I tried the Docker swarm", which lost 8 of 500 requests. Three replicas are
+updated while ten clients send one-second requests to one node. An update can outlast 500 requests here, so the load
+runs for at least 50 s and until the update completes. Cells with three values show min/median/max.""",
         article,
     ),
     "changes": (
         "Planned changes",
         """\
-The scenarios are those of [the matrix](RESULTS.md#the-correctness-matrix). Each load lasts as long as its change.""",
+The scenarios come from [the matrix](RESULTS.md#the-correctness-matrix). Each load lasts as long as its change.""",
         changes,
     ),
     "names": (
-        "What tasks are told",
-        "The columns are those [without IPVS](RESULTS.md#what-tasks-are-told).",
+        "DNS during changes",
+        "[RESULTS.md](RESULTS.md#dns-during-changes) explains the columns.",
         names,
     ),
 }
-"""By folder: the heading, what is to be said of the table, and what makes it."""
+"""By folder: the heading, the explanation, and the function that renders the table."""
 PROXIES = "proxies"
 
 INTRODUCTION = """\
 # Both orchestrators, with Docker's routing mesh
 
-Docker's swarm mode balances published ports and virtual addresses by the kernel's IPVS. The machine of our other
-measurements has none. So here both engines run on a kernel that has it, as a process of that machine: User-Mode Linux.
+Docker's swarm mode load-balances published ports and virtual IPs with IPVS, which the benchmark machine's kernel lacks.
+For this page, both engines ran on a User-Mode Linux kernel with IPVS, as a process on that machine.
 
-- Command: `make bench-mesh`; `PART=article` measures only that. A part that was not measured is not on this page.
-- System calls take ten times as long there, and so does the start of a task. So this page has no costs, and no times
-  after a fault.
-- An invalid run does not cover the whole change: it may have lost more than it counted.
+- Command: `make bench-mesh`; `PART=article` selects one part. Parts that were not measured are omitted.
+- System calls and task startup are ten times slower there, so this page has no resource usage or fault recovery times.
+- An invalid run does not cover the whole change, so it may undercount losses.
 """
 
 
@@ -133,16 +132,16 @@ def main(folder: Path) -> None:
 
 
 _PROXIES_EXPLAINED = """\
-Clients reach the proxy through the mesh, and nginx reaches the service by its virtual address. All else is as
-[without IPVS](RESULTS.md#behind-a-real-proxy)."""
+Clients reach the proxy through the mesh, and nginx reaches the service at its virtual IP. Otherwise the setup is the
+same as [without IPVS](RESULTS.md#behind-a-real-proxy)."""
 
 
 def _measured(folder: Path) -> str:
-    """When and where, and what the file `remark` has to say of the machine."""
+    """Describe the date and kernel, followed by the file `remark` if there is one."""
     file, remark = folder / KERNEL, folder / "remark"
     day = time.strftime("%Y-%m-%d", time.gmtime(file.stat().st_mtime))
-    said = remark.read_text(encoding="utf-8").strip() if remark.exists() else ""
-    return f"Measured on {day} with Linux {file.read_text().partition('-')[0].strip()}. {said}".rstrip()
+    note = remark.read_text(encoding="utf-8").strip() if remark.exists() else ""
+    return f"Measured on {day} with Linux {file.read_text().partition('-')[0].strip()}. {note}".rstrip()
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Writes the part of RESULTS.md with the table of all proxies, from what was measured last of each.
+"""Writes the proxy section of RESULTS.md from the latest measurement of each proxy.
 
 python -m tests.cluster.proxies.page
 """
@@ -18,13 +18,13 @@ from tests.benchmarks.watched import Row
 PAGE = Path(__file__).parents[2] / "benchmarks" / "RESULTS.md"
 TITLE = "Behind a real proxy"
 MEASURED = Path(os.environ.get("MEASURED", Path(__file__).with_name("measured")))
-"""Has a file for each proxy, so that one can be measured again without the others."""
+"""One file per proxy, so that each can be remeasured separately."""
 PROXIES = ("traefik", "nginx", "haproxy", "caddy")
 UPDATE = "docker service update --quiet --force --update-order {} web"
 TWICE = "two updates, one right after the other"
-"""Only for Traefik. The others look for the tasks every second: they know of the first when the second begins."""
+"""Traefik only. The other proxies discover tasks every second, so they are current when the second update starts."""
 WITH_VOLUME = "update, stop-first, with a volume"
-"""Only for the orchestrator. No task of it starts early. For Docker's swarm mode, volumes change nothing."""
+"""Orchestrator only: it starts no task early if the service has a volume. Docker's swarm mode is unaffected."""
 CHANGES = {
     "update, start-first": UPDATE.format("start-first"),
     "update, stop-first": UPDATE.format("stop-first"),
@@ -32,14 +32,14 @@ CHANGES = {
     TWICE: "\n".join([UPDATE.format("stop-first")] * 2),
     "scaling from 3 to 1, then back": "docker service scale web=1\ndocker service scale web=3",
 }
-"""The commands of each."""
+"""The shell commands of each change."""
 
 Measured = Mapping[str, Mapping[str, Mapping[str, Sequence[Row]]]]
 """By proxy, change and engine."""
 
 
 def write_rows(directory: Path, proxy: str, change: str, engine: str, rows: Sequence[Row]) -> None:
-    """Keep what a change came to, instead of what it came to before."""
+    """Store a change's results, replacing its earlier ones."""
     directory.mkdir(parents=True, exist_ok=True)
     known = {key: dict(engines) for key, engines in read_rows(directory).get(proxy, {}).items()}
     known.setdefault(change, {})[engine] = rows
@@ -48,7 +48,7 @@ def write_rows(directory: Path, proxy: str, change: str, engine: str, rows: Sequ
 
 
 def read_rows(directory: Path) -> Measured:
-    """What is known, in the order of the table."""
+    """Read all results, in table order."""
     found: dict[str, dict[str, dict[str, list[Row]]]] = {}
     for proxy in PROXIES:
         file = directory / f"{proxy}.json"
@@ -64,7 +64,7 @@ def read_rows(directory: Path) -> Measured:
 
 
 def section_of(measured: Measured) -> str:
-    """The whole part, without its heading."""
+    """Render the section, without its heading."""
     rows = [row for *_, rows in _cells(measured) for row in rows]
     dates = sorted({row.date for row in rows})
     return _SECTION.format(
@@ -75,7 +75,7 @@ def section_of(measured: Measured) -> str:
 
 
 def changes_table(measured: Measured) -> str:
-    """A line for each proxy, change and engine."""
+    """One line per proxy, change and engine."""
     return table_of([_line(*cell) for cell in _cells(measured)])
 
 
@@ -95,29 +95,28 @@ def _line(proxy: str, change: str, engine: str, rows: Sequence[Row]) -> dict[str
         "change": change,
         "engine": engine,
         "lost": str(sum(row.lost for row in rows)),
-        "of": str(sum(row.sent for row in rows)),
-        "without a loss": f"{sum(not row.lost for row in rows)} of {len(rows)}",
+        "sent": str(sum(row.sent for row in rows)),
+        "lossless runs": f"{sum(not row.lost for row in rows)} of {len(rows)}",
         "change s": spread([row.seconds for row in rows], "{:.0f}"),
-        "longest gap s": spread([row.gap for row in rows], "{:.2f}"),
-        "how they got lost": ", ".join(f"{count} {kind}" for kind, count in kinds.most_common()),
+        "downtime s": spread([row.gap for row in rows], "{:.2f}"),
+        "failures": ", ".join(f"{count} {kind}" for kind, count in kinds.most_common()),
     }
 
 
 _SECTION = """\
-What changes of a service with three replicas lose behind the proxies that people run, at 100 requests a second.
+Losses while a three-replica service changes behind common proxies, at 100 requests per second.
 Measured {dates} on {machines}.
-Command: `make bench-proxies`; `PROXY=nginx` measures only that one.
+Command: `make bench-proxies`; `PROXY=nginx` selects one proxy.
 
-- The client is [`swarm-rollout watch`](../../docs/watch.md). Each change is one sample, however many requests it met.
-- The service answers after 50 ms, and ends at SIGTERM at once, with all requests that it has.
-- Traefik has its default settings; nginx, haproxy and Caddy have the lines that a report advises for them.
-- Traefik learns of an update up to 15 s late, the others within a second or two. So only Traefik has a row for an
-  update that directly follows another.
-- Behind Traefik, a stop-first update by the orchestrator takes longer: old tasks run until it no longer asks them.
-  `swarm.drain-idle=0s` [spares that](../../docs/orchestrator.md#behind-a-proxy).
-- Docker's routing mesh and virtual addresses need IPVS, which this kernel lacks. So no row has a proxy that is reached
-  through the mesh: [those are here](MESH.md#behind-a-real-proxy). And nginx, which asks for the service's own address,
-  is given those of the tasks by Docker.
+- The client is [`swarm-rollout watch`](../../docs/watch.md). Each change is one sample, whatever its request count.
+- The service responds after 50 ms. On SIGTERM it exits immediately, dropping in-flight requests.
+- Traefik uses its default settings; nginx, haproxy and Caddy use the configuration that the report suggests.
+- Traefik notices an update up to 15 s late, the others within a second or two. Only Traefik therefore has a row for
+  back-to-back updates.
+- Behind Traefik, the orchestrator's stop-first update takes longer, because old tasks run until Traefik stops routing
+  to them. `swarm.drain-idle=0s` [skips this wait](../../docs/orchestrator.md#behind-a-proxy).
+- This kernel lacks IPVS, which Docker's routing mesh and virtual IPs need. Docker therefore resolves the service name
+  to the tasks' addresses for nginx. [MESH.md](MESH.md#behind-a-real-proxy) measures proxies behind the mesh.
 
 {table}
 """

@@ -50,7 +50,7 @@ PORT: dict[str, Any] = {
     "tail_ms": [20.0],
     "cpu_us": [700.0],
 }
-TAIL_AND_CPU = {"99th percentile, ms": "20.0", "CPU per request, us": "700"}
+TAIL_AND_CPU = {"p99 latency, ms": "20.0", "CPU per request, us": "700"}
 SHARED: dict[str, Any] = {
     "table": "shared",
     "engine": "orchestrator",
@@ -123,7 +123,7 @@ def test_a_scenario_is_a_line_with_both_engines() -> None:
 
     assert update["orchestrator: lost"] == "0 of 500"
     assert update["docker: lost"] == "8/9/12 of 500"
-    assert update["docker: how"] == "26 refused, 3 reset"
+    assert update["docker: failures"] == "26 refused, 3 reset"
     assert (scale_up["orchestrator: lost"], scale_up["docker: lost"]) == ("not run", "cannot")
 
 
@@ -144,15 +144,15 @@ def test_a_cost_is_a_line_with_the_ratio_of_the_medians() -> None:
 def test_a_fault_is_a_line_for_each_engine() -> None:
     theirs = {**FAULT, "engine": "docker", "asked": "each task", "left_out": None, "valid": False, "note": "too short"}
     ours, docker = fault_table([*ROWS, theirs, {**FAULT, "noticed": 14.0, "lost": 5}])
-    assert (ours["engine"], ours["runs"], ours["noticed s"]) == ("orchestrator", "2", "12.00/13.00/14.00")
-    assert (ours["lost"], ours["lost in all"], ours["invalid"]) == ("3/4/5 of 300", "8 of 600", "0")
-    assert (docker["left out s"], docker["invalid"]) == ("-", "1")
+    assert (ours["engine"], ours["runs"], ours["detected s"]) == ("orchestrator", "2", "12.00/13.00/14.00")
+    assert (ours["lost"], ours["total lost"], ours["invalid"]) == ("3/4/5 of 300", "8 of 600", "0")
+    assert (docker["excluded s"], docker["invalid"]) == ("-", "1")
 
 
-def test_what_tasks_are_told_is_a_line_for_each_engine() -> None:
+def test_the_dns_table_has_a_line_for_each_engine() -> None:
     ours = {**NAMES, "engine": "orchestrator", "shortest_warning": None, "settled": None}
     docker, other = names_table([*ROWS, ours, {**NAMES, "stale_answers": 92, "samples": 500}])
-    assert (docker["engine"], docker["runs"], docker["answers"]) == ("docker", "2", "400/450/500")
+    assert (docker["engine"], docker["runs"], docker["responses"]) == ("docker", "2", "400/450/500")
     assert (docker["TTL s"], docker["stale"], docker["warning s"]) == ("600", "90/91/92", "-0.05")
     assert (other["engine"], other["warning s"], other["unsettled"]) == ("orchestrator", "-", "1")
 
@@ -172,8 +172,8 @@ def test_the_results_keep_to_their_schema_and_the_text_leaves_no_row_out() -> No
     assert "- docker, scale up: no port is free" in text
     assert "| worker killed | orchestrator | 1 " in text
     assert "| scale 6 to 3 | docker   | 1 " in text
-    assert "| mesh             | 900/950/1000 " in text
-    assert "| closes       | 2096, 0 lost " in text
+    assert "| mesh    | 900/950/1000 " in text
+    assert "| closes   | 2096, 0 lost " in text
 
 
 def test_a_run_is_rendered(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -189,7 +189,9 @@ def test_a_run_is_rendered(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -
 def test_what_a_run_has_not_measured_stays_on_the_page_where_it_was(tmp_path: Path) -> None:
     (tmp_path / "rows.jsonl").write_text("".join(json.dumps(row) + "\n" for row in ROWS if row["table"] == "costs"))
     page = tmp_path / "page.md"
-    page.write_text("# Old\n\n## The correctness matrix\n\nkept\n\n## The cost\n\nold\n\n## Another\n\nkept\n")
+    page.write_text(
+        "# Old\n\n## The correctness matrix\n\nkept\n\n## Time and resource usage\n\nold\n\n## Another\n\nkept\n"
+    )
 
     assert main([str(tmp_path), "--write", str(page)]) == 0
 
@@ -208,8 +210,8 @@ def test_a_way_to_a_port_is_a_line() -> None:
     docker = {**PORT, "engine": "docker", "way": "host port", "rate": [800.0]}
 
     assert ports_table([*ROWS, docker]) == [
-        {"requests go by": "mesh", "requests per s": "900/950/1000", **TAIL_AND_CPU},
-        {"requests go by": "host port, Docker's swarm mode", "requests per s": "800", **TAIL_AND_CPU},
+        {"route": "mesh", "requests per s": "900/950/1000", **TAIL_AND_CPU},
+        {"route": "host port, Docker's swarm mode", "requests per s": "800", **TAIL_AND_CPU},
     ]
 
 
@@ -217,5 +219,5 @@ def test_a_server_is_a_line_with_all_ways_to_it() -> None:
     reused = {**SHARED, "way": "reuse=safe", "answered": 3009, "lost": 170}
 
     assert shared_table([*ROWS, reused, {**reused, "answered": 3001, "lost": 0}]) == [
-        {"the server": "closes", "own connections": "2096, 0 lost", "reuse=safe": "3001/3005/3009, 0/85/170 lost"}
+        {"server": "closes", "own connections": "2096, 0 lost", "reuse=safe": "3001/3005/3009, 0/85/170 lost"}
     ]
