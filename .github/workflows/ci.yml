@@ -29,7 +29,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
-      # Docker's routing mesh needs it.
+      # Docker's routing mesh needs IPVS.
       - run: sudo modprobe ip_vs
       - run: make test PYTHON=python${{ matrix.python }}
         timeout-minutes: 15
@@ -42,7 +42,7 @@ jobs:
       - if: always()
         run: make clean
 
-  # All dependencies have locked versions. Once a week this job tries the newest ones.
+  # All dependencies are locked. This weekly job tests their latest versions.
   newest-versions:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
@@ -58,11 +58,11 @@ jobs:
       - run: make lock
       - run: make test
         timeout-minutes: 15
-      # What the gate leaves out. It runs whatever the newest versions have broken.
+      # The tests that `make test` omits. They run even if the latest versions broke the previous step.
       - if: ${{ !cancelled() }}
         run: make weekly
         timeout-minutes: 25
-      # Whether the simulations find what they are for: bugs that are planted.
+      # Check that the simulations detect deliberately injected bugs.
       - if: ${{ !cancelled() }}
         run: .venv/bin/pytest -m soak tests/simulation
         timeout-minutes: 15

@@ -6,7 +6,7 @@
 #       with:
 #         install: pytest-swarm-rollout @ git+https://github.com/OWNER/REPOSITORY
 #         tests: tests/rollout
-#         engine: docker # what runs your service in production
+#         engine: docker # your production orchestrator
 #         loss-budget: lost=0,p99=2s
 name: loss budget
 
@@ -18,19 +18,19 @@ on:
         type: string
         required: true
       install:
-        description: Requirements to install with pip, one per line; this plugin from where you trust it, and what the tests need
+        description: Requirements to install with pip, one per line; include this plugin, from a source you trust, and your test dependencies
         type: string
         required: true
       loss-budget:
-        description: What each load may lose; a test's own marker wins
+        description: Loss budget for each load; a test's marker overrides it
         type: string
         default: lost=0,p99=2s
       nodes:
-        description: Number of nodes
+        description: Number of cluster nodes
         type: string
         default: "4"
       engine:
-        description: "What runs the cluster: docker (Docker's own swarm mode) or orchestrator (this project's)"
+        description: "Orchestrator that runs the cluster: docker (Docker's swarm mode) or orchestrator (this project's)"
         type: string
         default: orchestrator
       baseline:
@@ -38,11 +38,11 @@ on:
         type: string
         default: ""
       compare-fail:
-        description: How much each figure may rise over the baseline
+        description: Maximum increase of each metric over the baseline
         type: string
         default: lost:0
       report-name:
-        description: Name of the artifact with the report; use a different one for each call in a workflow
+        description: Name of the report artifact; must be unique for each call in a workflow
         type: string
         default: swarm-report
       python-version:
@@ -61,7 +61,7 @@ jobs:
       SWARM_ENGINE: ${{ inputs.engine }}
       SWARM_LOSS_BUDGET: ${{ inputs.loss-budget }}
       SWARM_REPORT_DIR: swarm-report
-      # A schedule runs on the default branch alone, and its event names no repository.
+      # Scheduled runs are always on the default branch, but their event has no repository field.
       ON_DEFAULT_BRANCH: ${{ github.event_name == 'schedule' || github.ref_name == github.event.repository.default_branch }}
     steps:
       - uses: actions/checkout@v6

@@ -1,33 +1,33 @@
-# Sends requests to your service while a step deploys it, and fails if too many are lost. In your own workflow:
+# Sends requests to your service while a step deploys it, and fails if too many are lost. Usage:
 #
 #   - uses: OWNER/REPOSITORY/.github/actions/watch@main
 #     with:
 #       url: https://staging.example.com/
 #       run: ./deploy.sh
 name: watch a deploy
-description: Sends requests to a URL while your deploy runs, and fails if it loses more than it may
+description: Sends requests to a URL while your deploy runs, and fails if the loss budget is exceeded
 
 inputs:
   url:
-    description: What your users ask for
+    description: URL to send requests to
     required: true
   run:
-    description: What deploys, as in a step of your own; Bash runs it
+    description: Bash script that deploys, as in a regular run step
     required: true
   loss-budget:
-    description: What the deploy may lose
+    description: Limits on lost requests, downtime and latency, such as lost=0,p99=1s
     default: lost=0
   undo:
-    description: What a shell runs as soon as the budget breaks (default nothing)
+    description: Rollback command to run as soon as the budget is exceeded (default none)
     default: ""
   after:
-    description: How long requests go on after the deploy
+    description: How long the load continues after the deploy
     default: 5s
   options:
-    description: More options of `swarm-rollout watch`, one per line, such as --websocket=/cable
+    description: Additional `swarm-rollout watch` options, one per line, such as --websocket=/cable
     default: ""
   report-dir:
-    description: Folder of the report
+    description: Directory for the report
     default: swarm-report
 
 runs:
@@ -40,10 +40,10 @@ runs:
           echo "::error::the watch action needs Python 3.11 or later: put actions/setup-python before it"
           exit 1
         fi
-        # Apart from your own packages. uv takes seconds where pip takes a minute.
+        # A separate environment leaves the caller's packages alone. uv takes seconds where pip takes a minute.
         python3 -m venv "$RUNNER_TEMP/swarm-rollout"
         export VIRTUAL_ENV="$RUNNER_TEMP/swarm-rollout"
-        # This job holds deploy keys, so it gets the locked versions. The caller's own settings for uv do not apply.
+        # This job holds deploy keys, so install only locked versions and ignore the caller's uv settings.
         cd "$GITHUB_ACTION_PATH/../../.."
         locked=pytest_swarm/images/locked_versions.txt
         "$VIRTUAL_ENV/bin/python" -m pip install --quiet --disable-pip-version-check --constraint "$locked" uv
