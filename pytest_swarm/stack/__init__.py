@@ -1,1 +1,1 @@
-"""Applications as people describe them: compose files, deployed by `docker stack deploy` itself."""
+"""Reads compose files, adapts them to a test cluster and deploys them with `docker stack deploy`."""

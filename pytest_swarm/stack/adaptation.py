@@ -1,6 +1,6 @@
-"""Adapts a configuration to a cluster that has no other machines around it: no storage, devices or networks. Pure.
+"""Adapts a stack to an isolated cluster, which has no external storage, devices or networks. Pure.
 
-Each function changes the configuration in place and says in notes what it did.
+The `adapt_` functions modify the configuration in place and return notes that describe the changes.
 """
 
 from __future__ import annotations
@@ -9,147 +9,136 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Any
 
-_OF_NODES = ("bridge", "host", "none")
-"""Networks that each node has for itself. Not every engine takes services there."""
-_OF_SWARMS = ("", "overlay", "default")
-_LOGS_OF_NODES = ("", "json-file", "local", "none")
-_ON_THIS_NODE = ("", "none", "tmpfs", "bind")
-"""Types of a local volume that need no other machine."""
-_ENGINE = re.compile(r"^\s*engine\.labels\.")
+from pytest_swarm.stack.translation import lookup, note
+
+_LOCAL_LOG_DRIVERS = ("", "json-file", "local", "none")
+_LOCAL_VOLUME_TYPES = ("", "none", "tmpfs", "bind")
+_ENGINE_LABEL = re.compile(r"^\s*engine\.labels\.")
 _LABEL = re.compile(r"\s*node\.labels\.([\w./-]+)\s*==\s*(.+?)\s*")
 _MACHINE = re.compile(r"\s*node\.(?:hostname|id|ip)\s*==\s*(.+?)\s*")
 
 
 def adapt_networks(configuration: Mapping[str, Any]) -> tuple[tuple[str, ...], list[str]]:
-    """The external networks that have to be made, and notes."""
-    external, changed, of_nodes = [], [], []
-    for key, value in list((configuration.get("networks") or {}).items()):
-        if not value:
+    """Return the external networks that must be created, and notes."""
+    external, changed, detached = [], [], []
+    for key, network in list((configuration.get("networks") or {}).items()):
+        if not network:
             continue
-        driver = str(value.get("driver") or "")
-        name = str(value.get("name") or key) if value.get("external") else driver
-        if name in _OF_NODES[1:] or (value.get("external") and name in _OF_NODES):
-            of_nodes += _leave_network(configuration, key)
-        elif value.get("external"):
+        driver = str(network.get("driver") or "")
+        name = str(network.get("name") or key) if network.get("external") else driver
+        # Not every engine runs services on a node's predefined networks.
+        if name in ("host", "none") or (network.get("external") and name == "bridge"):
+            detached += _remove_network(configuration, key)
+        elif network.get("external"):
             external.append(name)
-        elif driver not in _OF_SWARMS:
-            value["driver"] = "overlay"
-            value.pop("driver_opts", None)
+        elif driver not in ("", "overlay", "default"):
+            network["driver"] = "overlay"
+            network.pop("driver_opts", None)
             changed.append(f"{key} ({driver})")
     networks = tuple(dict.fromkeys(external))
-    notes = [f"the external network {network} is made for this test" for network in networks]
-    if changed:
-        notes.append(f"a swarm's services need overlay networks, and so these are some: {', '.join(changed)}")
-    if of_nodes:
-        notes.append(f"on the stack's own networks instead of a node's: {', '.join(of_nodes)}")
-    return networks, notes
+    notes = [f"the external network {name} is created for this test" for name in networks]
+    notes += note("swarm services need overlay networks, so these were converted: {}", changed)
+    return networks, notes + note("moved from a node's network to the stack's networks: {}", detached)
 
 
-def _leave_network(configuration: Mapping[str, Any], network: str) -> list[str]:
-    """Take the network away, and return the services that were on it; without another they join the default one."""
+def _remove_network(configuration: Mapping[str, Any], network: str) -> list[str]:
+    """Return the services that were attached. A service without another network joins the default one."""
     del configuration["networks"][network]
-    left = []
+    detached = []
     for service, body in configuration["services"].items():
         if network in (body.get("networks") or {}):
             del body["networks"][network]
-            left.append(service)
+            detached.append(service)
             if not body["networks"]:
                 del body["networks"]
-    return left
+    return detached
 
 
 def adapt_volumes(configuration: Mapping[str, Any]) -> list[str]:
-    """Volumes that are elsewhere, or need a plugin, become empty local ones."""
+    """Replace remote volumes, and those that need a plugin, with empty local ones."""
     changed = []
-    for key, value in (configuration.get("volumes") or {}).items():
-        if not value:
-            continue
-        options = value.get("driver_opts") or {}
-        driver = str(value.get("driver") or "local")
-        kind = str(options.get("type") or "")
-        if driver != "local" or kind not in _ON_THIS_NODE:
+    for key, volume in (configuration.get("volumes") or {}).items():
+        driver, kind = str(lookup(volume, "driver") or "local"), str(lookup(volume, "driver_opts.type") or "")
+        if driver != "local" or kind not in _LOCAL_VOLUME_TYPES:
             changed.append(f"{key} ({kind if driver == 'local' else driver})")
-            value.pop("driver", None)
-            value.pop("driver_opts", None)
-    return [f"these volumes are empty local ones: {', '.join(changed)}"] if changed else []
+            volume.pop("driver", None)
+            volume.pop("driver_opts", None)
+    return note("replaced with empty local volumes: {}", changed)
 
 
 def adapt_tasks(services: Mapping[str, Any]) -> list[str]:
-    """A task does not start when its log has nowhere to go, or its node may not raise a limit."""
+    """Remove remote log drivers and ulimits, either of which would prevent a task from starting."""
     changed, limited = [], []
     for service, body in services.items():
         if body.pop("ulimits", None):
             limited.append(service)
-        driver = str((body.get("logging") or {}).get("driver") or "")
-        if driver not in _LOGS_OF_NODES:
+        if (driver := str(lookup(body, "logging.driver") or "")) not in _LOCAL_LOG_DRIVERS:
             del body["logging"]
             changed.append(f"{service} ({driver})")
-    notes = [f"these services log to their nodes: {', '.join(changed)}"] if changed else []
-    if limited:
-        notes.append(f"nodes are containers, which may not raise ulimits: those of {', '.join(limited)} are left out")
-    return notes
+    notes = note("these services log to their nodes: {}", changed)
+    return notes + note("nodes are containers and cannot raise ulimits, so those of {} are ignored", limited)
 
 
-def doubts_of_proxies(services: Mapping[str, Any]) -> list[str]:
-    """Traefik finds services by its provider for swarms alone, and their labels below `deploy`."""
+def proxy_caveats(services: Mapping[str, Any]) -> list[str]:
+    """Warn about a Traefik that uses the Docker provider: only the swarm provider discovers services."""
     notes = []
     for service, body in services.items():
-        said = " ".join(
-            [*(body.get("entrypoint") or ()), *(body.get("command") or ()), *(body.get("environment") or ())]
-        )
-        settings = said.lower().replace("_", ".")
+        arguments = [each for key in ("entrypoint", "command", "environment") for each in body.get(key) or ()]
+        settings = " ".join(arguments).lower().replace("_", ".")
         if "traefik" in body["image"] and "providers.docker" in settings and "swarm" not in settings:
             notes.append(
-                f"{service} looks for containers, and will find no service of a swarm: give Traefik --providers.swarm "
+                f"{service} discovers containers, not swarm services: give Traefik --providers.swarm "
                 "(before version 3: --providers.docker.swarmMode), and put its labels below deploy"
             )
     return notes
 
 
-def one_machine_each(
+def colocate_services(
     configuration: Mapping[str, Any], folders: Collection[str], updated: str
 ) -> tuple[dict[str, str], list[str]]:
-    """Return the machine of each service that needs a certain one, and notes.
+    """Return a machine name for each service that must stay on one node, and notes.
 
-    Compose files assume one machine: what a service writes into a volume, another one finds there, and so does the next
-    version of the same. In a swarm each node has a volume of its own.
-
-    `folders` are those that nodes do not have by themselves. The `updated` service needs one also if it shares nothing,
-    unless it has several tasks: these never had the same data.
+    Compose files assume one machine, where other services and the next version see what a service writes to a volume.
+    In a swarm, each node has its own volumes. `folders` are the bind mounts that may hold data. The `updated` service
+    is pinned even if it shares nothing, unless it has several replicas, which never shared their data.
     """
-    users: dict[str, list[str]] = {}
-    written = set()
-    for name, body in configuration["services"].items():
-        if str((body.get("deploy") or {}).get("mode", "")).startswith("global"):
-            continue  # it finds on each node what the others there have
+    services = configuration["services"]
+    machines: dict[str, str] = {}
+    pinned, spread = [], []
+    for members, sources in _sharing_groups(services, folders):
+        names = [name for name in services if name in members]
+        if len(names) == 1 and (names != [updated] or _replicas(services[updated]) > 1):
+            continue
+        spread += [name for name in names if _needs_several_nodes(services[name])]
+        names = [name for name in names if name not in spread]
+        if len(names) > 1 or names == [updated]:
+            machines |= dict.fromkeys(names, f"the-machine-with-{sources[0].strip('/')}")
+            pinned.append(f"{' and '.join(names)} ({', '.join(sources)})")
+    notes = note("each swarm node has its own volumes, so these are pinned to one node: {}", pinned, "; ")
+    return machines, notes + note("{} cannot stay on one node, and may miss data on another node", spread, " and ")
+
+
+def _sharing_groups(services: Mapping[str, Any], folders: Collection[str]) -> list[tuple[set[str], list[str]]]:
+    """Group the services that are connected by writable volumes; return each group with its volumes."""
+    users: dict[str, set[str]] = {}
+    writable = set()
+    for name, body in services.items():
+        if str(lookup(body, "deploy.mode")).startswith("global"):
+            continue  # a global service sees the volumes of every node
         for volume in body.get("volumes") or ():
             source = str(volume.get("source") or "")
             if source and (volume["type"] == "volume" or source in folders):
-                users.setdefault(source, []).append(name)
+                users.setdefault(source, set()).add(name)
                 if not volume.get("read_only"):
-                    written.add(source)
+                    writable.add(source)
     groups: list[tuple[set[str], list[str]]] = []
-    for source in [each for each in users if each in written]:
-        together, sources = set(users[source]), [source]
-        for group in [each for each in groups if each[0] & together]:
+    for source in [each for each in users if each in writable]:
+        members, sources = users[source], [source]
+        for group in [each for each in groups if each[0] & members]:
             groups.remove(group)
-            together, sources = together | group[0], group[1] + sources
-        groups.append((together, sources))
-    machines: dict[str, str] = {}
-    notes, apart = [], []
-    for together, sources in groups:
-        names = [name for name in configuration["services"] if name in together]
-        if len(names) == 1 and (names != [updated] or _replicas(configuration["services"][updated]) > 1):
-            continue
-        apart += [name for name in names if _needs_several_nodes(configuration["services"][name])]
-        names = [name for name in names if name not in apart]
-        if len(names) > 1 or names == [updated]:
-            machines |= dict.fromkeys(names, f"the-machine-with-{sources[0].strip('/')}")
-            notes.append(f"{' and '.join(names)} ({', '.join(sources)})")
-    said = [f"in a swarm each node has its own volumes; so on one node here: {'; '.join(notes)}"] if notes else []
-    if apart:
-        said.append(f"{' and '.join(apart)} cannot stay on one node, and may miss data that is on another one")
-    return machines, said
+            members, sources = members | group[0], group[1] + sources
+        groups.append((members, sources))
+    return groups
 
 
 def _replicas(body: Mapping[str, Any]) -> int:
@@ -157,55 +146,47 @@ def _replicas(body: Mapping[str, Any]) -> int:
 
 
 def _needs_several_nodes(body: Mapping[str, Any]) -> bool:
-    """Whether two of its tasks run at a time that may not be on the same node."""
-    deploy = body.get("deploy") or {}
-    is_alone = (deploy.get("placement") or {}).get("max_replicas_per_node") == 1
-    has_port = any(port.get("mode") == "host" and port.get("published") for port in body.get("ports") or ())
-    starts_first = (deploy.get("update_config") or {}).get("order") == "start-first"
-    return (is_alone or has_port) and (_replicas(body) > 1 or starts_first)
+    """Whether the service runs two tasks at once that cannot share a node."""
+    is_exclusive = lookup(body, "deploy.placement.max_replicas_per_node") == 1
+    has_host_port = any(port.get("mode") == "host" and port.get("published") for port in body.get("ports") or ())
+    starts_first = lookup(body, "deploy.update_config.order") == "start-first"
+    return (is_exclusive or has_host_port) and (_replicas(body) > 1 or starts_first)
 
 
 def adapt_placement(
     services: Mapping[str, Any], machine_of: Mapping[str, str]
 ) -> tuple[tuple[tuple[str, str], ...], tuple[str, ...], list[str]]:
-    """The labels that nodes need, those that one node each needs, and notes.
+    """Return the node labels that constraints need, the labels that each identify one node, and notes.
 
-    A machine that constraints name is one node here, so that a service finds its volumes there after an update.
-    `machine_of` has one for services that name none, and share it.
+    Each machine in a constraint maps to one node, so that a service finds its volumes again after an update.
+    `machine_of` assigns machines to services without such a constraint.
     """
     labels: dict[tuple[str, str], None] = {}
     machines: dict[str, str] = {}
-    without = []
-    named_by = {service: _machines_of(body) for service, body in services.items()}
+    unreserved = []
+    # Engine labels must be set before the engine starts; node labels can be set at any time.
+    constraints = {
+        service: [_ENGINE_LABEL.sub("node.labels.", one) for one in lookup(body, "deploy.placement.constraints") or ()]
+        for service, body in services.items()
+    }
+    named_by = {
+        service: [match[1] for match in map(_MACHINE.fullmatch, constraints[service]) if match] for service in services
+    }
     shared = {machine_of[service]: named for service, named in named_by.items() if named and service in machine_of}
     for service, body in services.items():
-        deploy = body.get("deploy") or {}
-        placement = deploy.get("placement") or {}
-        # An engine's labels are set before it starts, a node's at any time.
-        constraints = [_ENGINE.sub("node.labels.", each) for each in placement.get("constraints") or ()]
-        named = named_by[service]
+        named, required = named_by[service], constraints[service]
         if not named and service in machine_of:
             named = shared.get(machine_of[service], [machine_of[service]])
-            placement = body.setdefault("deploy", {}).setdefault("placement", {})
         if named:
-            # What else is asked for is true of that machine.
+            # The other constraints are assumed to hold on that machine.
             machines |= {name: re.sub(r"[^\w.-]", "-", f"stands-in-for-{name}", flags=re.ASCII) for name in named}
-            placement["constraints"] = [f"node.labels.{machines[name]} == true" for name in named]
-        elif constraints:
-            placement["constraints"] = constraints
-            labels |= {(match[1], match[2]): None for each in constraints if (match := _LABEL.fullmatch(each))}
-        reserved = (deploy.get("resources") or {}).get("reservations") or {}
-        if reserved.pop("generic_resources", None):
-            without.append(service)
-    notes = []
-    if elsewhere := [name for name in machines if name not in machine_of.values()]:
-        notes.append(f"nodes of this cluster stand in for {', '.join(elsewhere)}")
-    if without:
-        notes.append(f"nodes have no generic resources, and so none are reserved for {', '.join(without)}")
+            required = [f"node.labels.{machines[name]} == true" for name in named]
+        else:
+            labels |= {(match[1], match[2]): None for match in map(_LABEL.fullmatch, required) if match}
+        if required:
+            body.setdefault("deploy", {}).setdefault("placement", {})["constraints"] = required
+        if (lookup(body, "deploy.resources.reservations") or {}).pop("generic_resources", None):
+            unreserved.append(service)
+    notes = note("nodes of this cluster stand in for {}", [one for one in machines if one not in machine_of.values()])
+    notes += note("nodes have no generic resources, so none are reserved for {}", unreserved)
     return tuple(labels), tuple(machines.values()), notes
-
-
-def _machines_of(body: Mapping[str, Any]) -> list[str]:
-    """Those that the service's constraints name."""
-    constraints = ((body.get("deploy") or {}).get("placement") or {}).get("constraints") or ()
-    return [match[1] for each in constraints if (match := _MACHINE.fullmatch(each))]

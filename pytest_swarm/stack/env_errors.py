@@ -1,4 +1,4 @@
-"""Rewrites Docker Compose's errors about `.env` and `env_file`, which quote the file, to name only the line."""
+"""Rewrites Docker Compose's errors about `.env` and `env_file` so that they name the line without quoting it."""
 
 from __future__ import annotations
 
@@ -8,38 +8,37 @@ from pathlib import Path
 _FAILURE = re.compile(r"failed to (?:read|parse env_file|load env file) (.+?): (?:line (\d+): )?(.*)")
 _KINDS = {
     "unterminated quoted value": "a quote is not closed",
-    "invalid template": "a $ begins no valid variable: put the value in single quotes",
+    "invalid template": "a $ does not start a valid variable: put the value in single quotes",
     "required variable": "a required variable is not set",
     "unexpected character": "unexpected character in a variable name: quote a value that has several lines",
     "permission denied": "permission denied",
     "is a directory": "it is a directory",
     "no such file": "there is no such file",
 }
-"""Words of Docker Compose, and ours for them. Nothing else of its message is repeated."""
-_SHORTEST = 3
+"""Replacements for Compose's phrases. The rest of its message is dropped, because it may contain secrets."""
+_MIN_VALUE_LENGTH = 3
 
 
 def env_file_error(problem: str) -> str:
-    """The message for an error about a file of variables; empty for any other error."""
-    found = _FAILURE.search(problem)
-    if found is None:
+    """Return the message for an error about an env file; an empty string for any other error."""
+    if (found := _FAILURE.search(problem)) is None:
         return ""
     file, line, detail = found.groups()
     if r"\xff\xfe" in detail:
         return f"{file} is UTF-16: save the file as UTF-8"
     kind = next((ours for theirs, ours in _KINDS.items() if theirs in detail.lower()), "expected NAME=VALUE")
-    # For an open quote, Compose names the end of the file; for a wrong variable, no line at all.
+    # For an open quote, Compose names the end of the file; for an invalid variable, no line at all.
     line = _line_quoted_in(detail, Path(file)) or line
     return f"{file}, line {line}: {kind}" if line else f"{file}: {kind}"
 
 
 def _line_quoted_in(detail: str, file: Path) -> int:
-    """The number of the line whose value ends the message; 0 if there is none."""
+    """Return the number of the line whose value ends the message, or 0."""
     try:
         lines = file.read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:
         return 0
     values = [" ".join(line.split("=", 1)[-1].split()).strip("\"'") for line in lines]
     end = detail.rstrip("\"'")
-    quoted = [each for each in values if len(each) >= _SHORTEST and end.endswith((f'"{each}', f"'{each}"))]
+    quoted = [each for each in values if len(each) >= _MIN_VALUE_LENGTH and end.endswith((f'"{each}', f"'{each}"))]
     return values.index(max(quoted, key=len)) + 1 if quoted else 0

@@ -1,8 +1,6 @@
-"""What a stack needs before a fresh cluster can run it, from its merged configuration.
+"""Plans what a fresh cluster needs to run a stack: images, mounted files, and manually created networks and labels.
 
-A cluster has none of what lies around on the machine where the compose file was written: images, files that are mounted
-into containers, networks and labels that somebody made by hand. Here each is found, replaced with a note, or named as
-missing: all of it at once, before anything starts.
+Each is located, replaced with a note, or reported as missing, all at once and before anything starts.
 """
 
 from __future__ import annotations
@@ -16,68 +14,52 @@ from typing import Any
 
 from pytest_swarm.cluster.engines import PublishMode, why_missing
 from pytest_swarm.images.services import Build
-from pytest_swarm.stack.adaptation import (
-    adapt_networks,
-    adapt_placement,
-    adapt_tasks,
-    adapt_volumes,
-    doubts_of_proxies,
-    one_machine_each,
-)
+from pytest_swarm.stack import adaptation
 from pytest_swarm.stack.compose_files import BadStack, Merged
-from pytest_swarm.stack.mounts import Mount, Origin, find_mount, find_payload
-from pytest_swarm.stack.translation import words
+from pytest_swarm.stack.mounts import Mount, Origin, find_mount, payload_problem
+from pytest_swarm.stack.translation import note, word_set
 
-_OF_DIGEST = "as-pinned"
-"""The tag of an image that the file names by its digest alone: nodes cannot look that up."""
-_OF_ANY_BUILD = words("args cache_from cache_to context dockerfile labels no_cache platforms pull tags target")
-"""What the local engine's own builder knows of `build`, or can do without."""
+_BUILD_KEYS = word_set("args cache_from cache_to context dockerfile labels no_cache platforms pull tags target")
+"""The keys of `build` that the local engine's builder supports or can ignore."""
 
 
 @dataclasses.dataclass(frozen=True)
 class StackPlan:
-    """`configuration` is what is deployed; the rest has to be there before."""
+    """The configuration to deploy, and its prerequisites. Images are keyed by their name in the nodes."""
 
     name: str
     configuration: Mapping[str, Any]
     images: Mapping[str, str]
-    """Name in the nodes -> how the compose file calls it."""
+    """Each image's name in the compose file."""
     builds: Mapping[str, Build]
-    """Name in the nodes -> what it can be built from, where the local engine lacks it."""
+    """How to build an image if the local engine lacks it."""
     mounts: tuple[Path, ...]
-    """Files and folders that every node needs at the same place."""
+    """Files and folders to copy to the same path on every node."""
     payloads: tuple[Path, ...]
-    """What secrets and configs are made of: the manager needs it, while the stack is deployed."""
-    networks: tuple[str, ...]
-    """Networks that are made for it, because it says that they are there."""
+    """The files of secrets and configs, which the manager needs only during the deploy."""
+    networks: tuple[str, ...]  # external networks to create
     node_labels: tuple[tuple[str, str], ...]
     notes: tuple[str, ...]
-    """What is done differently from what the file says, a sentence each."""
+    """How the deploy differs from the compose file."""
     other_names: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
-    """Name in the nodes -> what the image may be called as well: older tools named it otherwise."""
+    """Alternative image names, because older tools named built images differently."""
     empty: tuple[Mount, ...] = ()
-    """Files and folders that are made on the nodes where they lack them."""
+    """Files and folders to create on the nodes that lack them."""
     missing: tuple[str, ...] = ()
-    """What cannot be had, besides images; `image_sources` refuses the plan for it."""
+    """Unavailable prerequisites other than images. `image_sources` reports them, with the `hint`."""
     hint: str = ""
-    """What may be the reason for that."""
     machines: tuple[str, ...] = ()
-    """Labels that one node each gets: it stands in for a machine that a constraint names."""
+    """Labels that each mark one node as the stand-in for a machine in a constraint."""
     confidential: tuple[str, ...] = dataclasses.field(default=(), repr=False)
-    """As in Merged."""
 
 
 def plan_stack(
-    name: str,
-    merged: Merged,
-    publish_mode: PublishMode,
-    given: Mapping[str, Path] | None = None,
-    updated: str = "",
+    name: str, merged: Merged, publish_mode: PublishMode, given: Mapping[str, Path] | None = None, updated: str = ""
 ) -> StackPlan:
-    """Work out what the stack needs. `given` are files for external secrets and configs, by their names.
+    """Plan a stack. `given` maps the names of external secrets and configs to files.
 
-    The new version of the `updated` service finds the data of the old one.
-    Raises BadStack for a file that names no services; what cannot be had is in the plan's `missing`.
+    The `updated` service is placed so that its new version finds the data of the old one. Raises BadStack if there are
+    no services, or one has no image; unavailable prerequisites are listed in `missing` instead.
     """
     configuration = copy.deepcopy(dict(merged.configuration))
     services: dict[str, Any] = configuration.get("services") or {}
@@ -89,26 +71,22 @@ def plan_stack(
         build = body.pop("build", None)
         if "image" not in body and build is None:
             raise BadStack(f"service {service} has neither an image nor a build")
-        project = merged.project or name
-        names = [f"{each}{mark}{service}" for each in dict.fromkeys([project, name]) for mark in "-_"]
-        wanted = body.get("image") or names[0]
-        body["image"] = tag = name_in_nodes(wanted, images)
-        images[tag] = wanted
-        if wanted == names[0]:
+        names = [f"{each}{mark}{service}" for each in dict.fromkeys([merged.project or name, name]) for mark in "-_"]
+        image = body.get("image") or names[0]
+        body["image"] = tag = name_in_nodes(image, images)
+        images[tag] = image
+        if image == names[0]:
             other_names[tag] = tuple(names[1:])
         if build is not None and (known := _build(build)) is not None:
             builds[tag] = known
     mounts, notes, missing = _mounts(configuration)
-    notes = [*merged.notes, *notes, *adapt_tasks(services), *doubts_of_proxies(services)]
+    notes = [*merged.notes, *notes, *adaptation.adapt_tasks(services), *adaptation.proxy_caveats(services)]
     notes += _publish_on_hosts(services) if publish_mode == "host" else []
-    networks, changes = adapt_networks(configuration)
-    notes += changes
+    networks, network_notes = adaptation.adapt_networks(configuration)
     folders = {str(each.path) for each in mounts if each.is_data}
-    machine_of, changes = one_machine_each(configuration, folders, updated)
-    notes += changes
-    node_labels, machines, changes = adapt_placement(services, machine_of)
-    notes += changes
-    payloads, without = _payloads(configuration, given or {})
+    machine_of, volume_notes = adaptation.colocate_services(configuration, folders, updated)
+    node_labels, machines, placement_notes = adaptation.adapt_placement(services, machine_of)
+    payloads, missing_payloads = _payloads(configuration, given or {})
     return StackPlan(
         name,
         configuration,
@@ -118,10 +96,10 @@ def plan_stack(
         payloads,
         networks,
         node_labels,
-        tuple(notes),
+        (*notes, *network_notes, *volume_notes, *placement_notes),
         other_names,
         tuple(each for each in mounts if each.origin in (Origin.NODE, Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)),
-        tuple(dict.fromkeys([*missing, *without])),
+        tuple(dict.fromkeys([*missing, *missing_payloads])),
         merged.hint,
         machines,
         merged.confidential,
@@ -129,20 +107,20 @@ def plan_stack(
 
 
 def stack_name(folder: Path) -> str:
-    """What a stack is called whose files are in this folder: Docker takes letters, digits, '-' and '_'."""
+    """Derive a stack's name from its folder. Docker allows letters, digits, '-' and '_'."""
     return re.sub(r"[^a-z0-9_-]+", "-", folder.name.lower()).strip("-_") or "stack"
 
 
 def tagged(image: str) -> str:
-    """The image's name with a tag and without a digest, as nodes can have it."""
+    """Return the image's name with a tag and without a digest, which nodes cannot resolve."""
     name, _, digest = image.partition("@")
     if ":" in name.rpartition("/")[2]:
         return name
-    return f"{name}:{_OF_DIGEST if digest else 'latest'}"
+    return f"{name}:{'as-pinned' if digest else 'latest'}"
 
 
 def name_in_nodes(image: str, taken: Mapping[str, str]) -> str:
-    """The image's tagged name, made unique if `taken` has that name for another digest of the same repository."""
+    """Return the tagged name, made unique if `taken` has that name for another digest of the same repository."""
     name, digest = tagged(image), image.partition("@")[2]
     if taken.get(name, image).partition("@")[2] == digest:
         return name
@@ -150,9 +128,9 @@ def name_in_nodes(image: str, taken: Mapping[str, str]) -> str:
 
 
 def _build(settings: Mapping[str, Any]) -> Build | None:
-    """What is built, if any engine can; what needs more has to be built by its own tool."""
+    """Return None for a build that needs more than a plain engine; the user must build that image first."""
     context = str(settings["context"])
-    if set(settings) - _OF_ANY_BUILD or "://" in context or context.startswith("git@"):
+    if set(settings) - _BUILD_KEYS or "://" in context or context.startswith("git@"):
         return None
     return Build(
         Path(context),
@@ -163,23 +141,20 @@ def _build(settings: Mapping[str, Any]) -> Build | None:
 
 
 def _publish_on_hosts(services: Mapping[str, Any]) -> list[str]:
-    """Let ports answer without Docker's routing mesh, and names without its virtual addresses."""
-    published = []
-    for service, body in services.items():
+    """Use host-mode ports instead of Docker's routing mesh, and DNS round robin instead of virtual IPs."""
+    for body in services.values():
         for port in body.get("ports") or ():
             port["mode"] = "host"
-        if body.get("ports"):
-            published.append(service)
         body.setdefault("deploy", {})["endpoint_mode"] = "dnsrr"
-    names = " and ".join(published) or "no service"
+    names = " and ".join(service for service, body in services.items() if body.get("ports")) or "no service"
     return [
-        f"{why_missing()}, so Docker's routing mesh cannot answer: {names} publishes in host mode; a proxy that looks "
-        "a name up once loses requests here that it would not lose on your servers"
+        f"{why_missing()}, so Docker's routing mesh is unavailable: {names} publishes in host mode; a proxy that "
+        "resolves a name only once loses requests here that it would not lose on your servers"
     ]
 
 
 def _payloads(configuration: Mapping[str, Any], given: Mapping[str, Path]) -> tuple[tuple[Path, ...], list[str]]:
-    """The files of secrets and configs, and what is wrong with them."""
+    """Return the files of secrets and configs, and a message for each unavailable one."""
     files, missing = [], []
     for kind in ("secrets", "configs"):
         external = []
@@ -194,13 +169,13 @@ def _payloads(configuration: Mapping[str, Any], given: Mapping[str, Path]) -> tu
             elif value.get("driver"):
                 missing.append(f"{what} needs the driver {value['driver']}, which a fresh cluster lacks")
             elif "file" in value:
-                if problem := find_payload(Path(value["file"])):
+                if problem := payload_problem(Path(value["file"])):
                     missing.append(f"{what}: {problem}")
                 files.append(Path(value["file"]))
         if external:
             example = ", ".join(f"{key}: {{file: ./{key}}}" for key in external)
             missing.append(
-                f"external {kind}, which a fresh cluster has none of: {', '.join(external)} "
+                f"external {kind}, which a fresh cluster lacks: {', '.join(external)} "
                 f"(for the test, give them files: --{kind[:-1]} {external[0]}=FILE, or in a second compose file "
                 f"{kind}: {{{example}}})"
             )
@@ -208,27 +183,26 @@ def _payloads(configuration: Mapping[str, Any], given: Mapping[str, Path]) -> tu
 
 
 def _mounts(configuration: Mapping[str, Any]) -> tuple[list[Mount], list[str], list[str]]:
-    """What containers mount from their nodes, with notes, and what cannot be had of it."""
-    notes, missing = adapt_volumes(configuration), []
+    """Return the bind mounts, notes, and a message for each unavailable mount."""
+    notes, missing = adaptation.adapt_volumes(configuration), []
     mounts: dict[Path, Mount] = {}
-    for what, body, source, target in _mounted(configuration):
+    for what, body, source, target in _bind_mounts(configuration):
         mount = find_mount(source, target)
         if mount.origin is Origin.MISSING:
             missing.append(f"{what}: {mount.problem}")
         elif mount.origin is Origin.NO_DEVICE:
             body["volumes"] = [each for each in body["volumes"] if each.get("source") != source]
-            notes.append(f"{what}: nodes have no {source}, and so it is not mounted")
+            notes.append(f"{what}: nodes have no {source}, so it is not mounted")
         mounts.setdefault(mount.path, mount)
     if missing:
         missing[-1] += " (a second compose file can mount another one for the test)"
-    made = [str(each.path) for each in mounts.values() if each.origin in (Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)]
-    if made:
-        notes.append(f"the nodes get empty ones of what this machine lacks: {', '.join(made)}")
+    created = [str(each.path) for each in mounts.values() if each.origin in (Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)]
+    notes += note("not on this machine, so created empty on the nodes: {}", created)
     return list(mounts.values()), notes, missing
 
 
-def _mounted(configuration: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any], str, str]]:
-    """What mounts it, the service's body, the path on the node and that in the container."""
+def _bind_mounts(configuration: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any], str, str]]:
+    """Yield a description, the service's body, the path on the node and the path in the container."""
     for service, body in configuration["services"].items():
         for volume in list(body.get("volumes") or ()):
             if volume.get("type") == "bind" and volume.get("source"):

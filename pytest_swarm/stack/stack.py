@@ -1,4 +1,4 @@
-"""Deploys a planned stack on a cluster by `docker stack deploy`, the stock command in a node."""
+"""Deploys a planned stack by running the unmodified `docker stack deploy` on a manager node."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.confidential import values_in_file
-from pytest_swarm.cluster.leftovers import MARK, Labels, marked, note_paths, note_stack
+from pytest_swarm.cluster.leftovers import MARK, marked, note_paths, note_stack
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.images.services import Source, has_image
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.stack.compose_files import BadStack
 from pytest_swarm.stack.plan import StackPlan
+from pytest_swarm.stack.translation import BadStack
 from swarm_loadgen.masking import Mask, printable
 
 if TYPE_CHECKING:
@@ -32,7 +32,8 @@ if TYPE_CHECKING:
 
 __tracebackhide__ = is_expected
 _FOLDER = "var/lib/swarm-stack"
-_MAKE = """
+# Creates the missing folders and, after `--`, files, writable by any service.
+_CREATE_PATHS = """
 kind=folder
 for path; do
   if [ "$path" = -- ]; then
@@ -43,24 +44,21 @@ for path; do
     mkdir -p "${path%/*}" && : >"$path"
     chmod 666 "$path"
     case $path in
-      */acme.json) chmod 600 "$path" ;; # Traefik refuses keys that others may read
+      */acme.json) chmod 600 "$path" ;; # Traefik rejects keys that other users can read
       /etc/timezone) echo Etc/UTC >"$path" ;;
     esac
   fi
 done
-exit 0  # what could not be made is named by the task that mounts it
+exit 0  # the task that mounts a path reports if it is missing
 """
-"""Makes folders, and after `--` files, where there are none: any service may write into them."""
-_NOT_PLAIN = re.compile("[\x7f-\x84\x86-\x9f\ufffe\uffff]")
-"""Characters that YAML wants escaped, and JSON does not."""
+_YAML_ESCAPES = re.compile("[\x7f-\x84\x86-\x9f\ufffe\uffff]")  # must be escaped in YAML, but not in JSON
+# Deploys from a folder and removes it. `env -i` hides the node's variables: the stack's are already substituted.
 _DEPLOY = """
 env -i /usr/bin/docker stack deploy --resolve-image never -c "$1/stack.json" "$2"
 status=$?
 rm -r "$1"
 exit $status
 """
-"""Deploys what is in a folder, and removes the folder. Without the node's own variables: those of the files have their
-values already."""
 
 
 class StackCluster(ClusterAccess, Protocol):
@@ -68,16 +66,14 @@ class StackCluster(ClusterAccess, Protocol):
 
     progress: Progress
     directory: Path
-    """Its folder on this machine."""
 
-    def service(self, name: str) -> Service:
-        """The service of this name."""
+    def service(self, name: str) -> Service: ...
 
 
 class Stack(Mapping[str, Service]):
-    """A stack that runs; `stack["web"]` is the service that its compose file calls web."""
+    """A deployed stack. `stack["web"]` is the service named web in its compose file."""
 
-    # No dict: that has an `update` of its own, which would silently update no service.
+    # Not a dict, whose `update` method could be mistaken for a service update.
 
     def __init__(self, name: str, services: Mapping[str, Service]) -> None:
         self.name = name
@@ -95,27 +91,22 @@ class Stack(Mapping[str, Service]):
         return len(self._services)
 
     def remove(self) -> None:
-        """Remove its services; all else that it has made goes with the cluster, or before the next session."""
+        """Remove the services. Other resources are removed with the cluster, or before the next session."""
         for service in self.values():
             service.remove()
 
 
 def image_sources(host: docker.DockerClient, plan: StackPlan) -> dict[str, Source]:
-    """Where each image comes from: the local engine, or a folder that is built.
-
-    Raises BadStack that names all that the plan needs and this machine lacks.
-    """
+    """Return each image's source: the local engine or a build. Raises BadStack listing everything that is missing."""
     sources: dict[str, Source] = {}
     missing, problems = [], []
-    for tag, wanted in plan.images.items():
-        names = (wanted, *plan.other_names.get(tag, ()))
-        found = next((name for name in names if has_image(host, name)), None)
-        if found is not None:
+    for tag, image in plan.images.items():
+        if found := next((name for name in (image, *plan.other_names.get(tag, ())) if has_image(host, name)), None):
             sources[tag] = found
         elif tag not in plan.builds:
-            missing.append(wanted)
+            missing.append(image)
         elif not os.path.isfile(plan.builds[tag].file):
-            problems.append(f"there is no {plan.builds[tag].file}, which the image {wanted} is built from")
+            problems.append(f"there is no {plan.builds[tag].file}, which the image {image} is built from")
         else:
             sources[tag] = plan.builds[tag]
     if len(missing) == 1:
@@ -129,25 +120,23 @@ def image_sources(host: docker.DockerClient, plan: StackPlan) -> dict[str, Sourc
 
 
 def deploy(cluster: StackCluster, plan: StackPlan, timeout: float = CONVERGE_SECONDS) -> Stack:
-    """Deploy it and wait until every service runs; its images are in the nodes already.
+    """Deploy the stack and wait until every service runs. The nodes must already have the images.
 
-    Raises BadStack with what the command refused, DeadlineExceeded, and OperationFailed for a task that cannot start.
+    Raises BadStack if Docker rejects the stack, OperationFailed if a task cannot start, and DeadlineExceeded.
     """
     with cluster.progress.durations.of(f"deploying {plan.name}"):
-        cluster.confidential.update(plan.confidential, _values_of_secrets(plan))
+        cluster.confidential.update(plan.confidential, _secret_values(plan))
         note_stack(cluster.directory, {})
         if plan.mounts or plan.empty:
             archive = _archive(plan.mounts)
             with ThreadPoolExecutor(len(cluster.nodes)) as pool:
-                list(pool.map(lambda node: _furnish(node, archive, plan), cluster.nodes))
-        there = {each["Name"] for each in cluster.api.networks()} if plan.networks else ()
+                list(pool.map(lambda node: _provide_mounts(node, archive, plan), cluster.nodes))
+        existing = {each["Name"] for each in cluster.api.networks()} if plan.networks else ()
         for network in plan.networks:
-            # On a cluster that is used again, somebody may have made it already.
-            if network not in there:
+            if network not in existing:  # a reused cluster may already have it
                 cluster.api.create_network(network, driver="overlay", attachable=True, labels=MARK)
         _label_nodes(cluster, plan)
-        manager = cluster.nodes[0]
-        _deploy(manager, plan)
+        _run_stack_deploy(cluster.nodes[0], plan)
         found = cluster.api.services(filters={"label": f"{NAMESPACE_LABEL}={plan.name}"})
         names = sorted(str(each["Spec"]["Name"]) for each in found)
         services = {name.removeprefix(f"{plan.name}_"): cluster.service(name) for name in names}
@@ -158,15 +147,13 @@ def deploy(cluster: StackCluster, plan: StackPlan, timeout: float = CONVERGE_SEC
 
 
 def caveats_of(stack: Stack) -> list[str]:
-    """What is not quite as the file has it though all tasks run, such as a published port where nothing listens."""
-    running = [(name, task["Status"]) for name in stack for task in stack[name].tasks()]
-    said = [
-        f"{name}: {status['Err']}" for name, status in running if status["State"] == "running" and status.get("Err")
-    ]
-    return list(dict.fromkeys(said))
+    """Return the warnings of running tasks, such as a published port on which nothing listens."""
+    statuses = [(name, task["Status"]) for name in stack for task in stack[name].tasks()]
+    caveats = [f"{name}: {each['Err']}" for name, each in statuses if each["State"] == "running" and each.get("Err")]
+    return list(dict.fromkeys(caveats))
 
 
-def _values_of_secrets(plan: StackPlan) -> Iterator[str]:
+def _secret_values(plan: StackPlan) -> Iterator[str]:
     for secret in (plan.configuration.get("secrets") or {}).values():
         if "content" in secret:
             yield from values_in_file(str(secret["content"]).encode())
@@ -174,17 +161,16 @@ def _values_of_secrets(plan: StackPlan) -> Iterator[str]:
             yield from values_in_file(Path(secret["file"]).read_bytes())
 
 
-def _furnish(node: Node, archive: bytes, plan: StackPlan) -> None:
-    """Give a node what containers mount from it."""
+def _provide_mounts(node: Node, archive: bytes, plan: StackPlan) -> None:
     folders = sorted(str(each.path) for each in plan.empty if not each.is_file)
     files = [str(each.path) for each in plan.empty if each.is_file]
     note_paths(node, [*map(str, plan.mounts), *folders, *files])
     node.container.put_archive("/", archive)
-    node.run_command(["sh", "-c", _MAKE, "sh", *folders, "--", *files])
+    node.run_command(["sh", "-c", _CREATE_PATHS, "sh", *folders, "--", *files])
 
 
-def _deploy(manager: Node, plan: StackPlan) -> None:
-    """Run the command on a manager, with the secrets and configs beside it; nothing of them stays on its disk."""
+def _run_stack_deploy(manager: Node, plan: StackPlan) -> None:
+    """Upload the configuration, secrets and configs, and deploy them. None of them stays on the manager's disk."""
     plan = dataclasses.replace(plan, configuration=marked(plan.configuration))
     manager.container.put_archive("/", stack_archive(plan))
     status, output = manager.container.exec_run(["sh", "-c", _DEPLOY, "sh", f"/{_FOLDER}", plan.name])
@@ -194,9 +180,9 @@ def _deploy(manager: Node, plan: StackPlan) -> None:
 
 
 def stack_archive(plan: StackPlan) -> bytes:
-    """The configuration as the command reads it, and the files that it names."""
+    """Return a tar archive of the configuration and the files that it references."""
     configuration = copy.deepcopy(dict(plan.configuration))
-    # With the version that Docker prints there, it would refuse its own words.
+    # With the `version` that Docker prints, `docker stack deploy` rejects keys from the same output.
     configuration.pop("version", None)
     contents: dict[str, bytes] = {}
     buffer = io.BytesIO()
@@ -220,15 +206,12 @@ def stack_archive(plan: StackPlan) -> bytes:
 
 
 def _as_yaml(value: Any) -> str:
-    """JSON that is YAML, too: Docker refuses characters that are written as two halves."""
-    return _NOT_PLAIN.sub(lambda found: f"\\u{ord(found[0]):04x}", json.dumps(value, ensure_ascii=False))
+    """Return JSON that is also valid YAML. Docker rejects escaped surrogate pairs."""
+    return _YAML_ESCAPES.sub(lambda found: f"\\u{ord(found[0]):04x}", json.dumps(value, ensure_ascii=False))
 
 
 def _escaped(value: Any) -> Any:
-    """The same with every `$` doubled: variables have their values, and the command would look for them again.
-
-    It leaves keys as they are.
-    """
+    """Double every `$` in values (not in keys), so that `docker stack deploy` does not substitute variables again."""
     if isinstance(value, str):
         return value.replace("$", "$$")
     if isinstance(value, list):
@@ -237,12 +220,12 @@ def _escaped(value: Any) -> Any:
 
 
 def _archive(files: Sequence[Path]) -> bytes:
-    """The files and folders at their places. Raises BadStack for one that has changed since it was planned."""
+    """Return a tar archive of the mounts. Raises BadStack for one that has become unreadable since planning."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         for path in files:
             try:
-                # What is mounted may be a link; the links inside it stay some, as they do for a container.
+                # As in a bind mount, the path itself is resolved, but symlinks inside it are kept.
                 archive.add(os.path.realpath(path), str(path).lstrip("/"))
             except OSError as error:
                 raise BadStack(f"{error.filename or path} cannot be copied: {error.strerror}") from None
@@ -250,28 +233,22 @@ def _archive(files: Sequence[Path]) -> bytes:
 
 
 def _label_nodes(cluster: StackCluster, plan: StackPlan) -> None:
-    """Give the nodes labels that constraints ask for; several values of one are spread over the nodes."""
+    """Add the labels that constraints require. Several values of one label are spread over the nodes."""
     values: dict[str, list[str]] = {}
     for name, value in plan.node_labels:
         values.setdefault(name, []).append(value)
     nodes = cluster.api.nodes() if values or plan.machines else []
-    # Managers come first, and only they stand in for machines: what runs there may ask for one.
+    # Only managers stand in for machines, because a service that is pinned to one may need a manager.
     nodes.sort(key=lambda node: node["Spec"]["Role"] != "manager")
     managers = sum(node["Spec"]["Role"] == "manager" for node in nodes)
-    added = []
-    for place in range(len(nodes)):
-        own = {name: each[place % len(each)] for name, each in values.items()}
-        if place < managers:
-            own |= dict.fromkeys(plan.machines[place::managers], "true")
-        added.append(own)
-    note_stack(cluster.directory, {node["ID"]: _before(node, own) for node, own in zip(nodes, added, strict=True)})
-    for node, own in zip(nodes, added, strict=True):
-        spec: dict[str, Any] = node["Spec"]
-        changed = {**spec, "Labels": {**(spec.get("Labels") or {}), **own}}
-        cluster.api.update_node(node["ID"], node["Version"]["Index"], changed)
-
-
-def _before(node: Mapping[str, Any], own: Mapping[str, str]) -> Labels:
-    """What the node's labels of these names are now."""
-    labels = node["Spec"].get("Labels") or {}
-    return {name: labels.get(name) for name in own}
+    previous, specs = {}, []
+    for index, node in enumerate(nodes):
+        added = {name: each[index % len(each)] for name, each in values.items()}
+        if index < managers:
+            added |= dict.fromkeys(plan.machines[index::managers], "true")
+        labels = node["Spec"].get("Labels") or {}
+        previous[node["ID"]] = {name: labels.get(name) for name in added}
+        specs.append({**node["Spec"], "Labels": labels | added})
+    note_stack(cluster.directory, previous)
+    for node, spec in zip(nodes, specs, strict=True):
+        cluster.api.update_node(node["ID"], node["Version"]["Index"], spec)

@@ -1,12 +1,11 @@
-"""Says in the words of `docker stack deploy` what `docker compose` has read. Pure.
+"""Translates Docker Compose's model to the format of `docker stack deploy`. Pure.
 
-What means something in a swarm is translated. Everything else is left out, and one note names it: Docker's command
-would refuse a key that it does not know.
+Keys that have no meaning in a swarm are dropped and listed in a note, because `docker stack deploy` would reject them.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from pytest_swarm.runtime.errors import ExpectedError
@@ -14,31 +13,41 @@ from pytest_swarm.runtime.errors import ExpectedError
 Body = dict[str, Any]
 
 
-def words(text: str) -> frozenset[str]:
-    """Each word of the text."""
+def word_set(text: str) -> frozenset[str]:
     return frozenset(text.split())
 
 
-_OF_SERVICES = words(
+def lookup(body: Any, path: str) -> Any:
+    """Return the value at a dotted path such as `deploy.mode`, or None."""
+    for key in path.split("."):
+        body = (body or {}).get(key)
+    return body
+
+
+def note(template: str, items: Collection[str], separator: str = ", ") -> list[str]:
+    """Return one note that lists the items in place of `{}`, or no note if there are no items."""
+    return [template.format(separator.join(items))] if items else []
+
+
+_SERVICE_KEYS = word_set(
     "build cap_add cap_drop command configs credential_spec deploy dns dns_search entrypoint environment extra_hosts "
     "healthcheck hostname image init isolation labels logging networks ports read_only restart secrets stdin_open "
     "stop_grace_period stop_signal sysctls tmpfs tty ulimits user volumes working_dir"
 )
-"""What `docker stack deploy` does something with; `build` is for the images that are missing here."""
-_OF_ENTRIES = {
-    "configs": words("source target uid gid mode"),
-    "ports": words("mode target published protocol"),
-    "secrets": words("source target uid gid mode"),
-    "volumes": words("type source target read_only consistency bind volume tmpfs"),
+"""The keys that `docker stack deploy` uses, plus `build` for images that are missing locally."""
+_ENTRY_KEYS = {
+    "configs": word_set("source target uid gid mode"),
+    "ports": word_set("mode target published protocol"),
+    "secrets": word_set("source target uid gid mode"),
+    "volumes": word_set("type source target read_only consistency bind volume tmpfs"),
 }
-_OF_SECTIONS = {
-    "configs": words("name file content external labels template_driver"),
-    "networks": words("name driver driver_opts ipam external internal attachable labels"),
-    "secrets": words("name file content external labels driver driver_opts template_driver"),
-    "volumes": words("name driver driver_opts external labels"),
+_SECTION_KEYS = {
+    "configs": word_set("name file content external labels template_driver"),
+    "networks": word_set("name driver driver_opts ipam external internal attachable labels"),
+    "secrets": word_set("name file content external labels driver driver_opts template_driver"),
+    "volumes": word_set("name driver driver_opts external labels"),
 }
-_NO_NOTE = words("attach depends_on develop expose platform ports.app_protocol ports.name pull_policy")
-"""What nobody misses in a test."""
+_SILENTLY_IGNORED = word_set("attach depends_on develop expose platform ports.app_protocol ports.name pull_policy")
 _LIMITS = (
     ("cpus", "limits", "cpus"),
     ("mem_limit", "limits", "memory"),
@@ -48,74 +57,57 @@ _LIMITS = (
 
 
 class BadStack(ExpectedError):
-    """The stack cannot be tested as it is; the message is one line and says what would be right."""
+    """The stack cannot be tested as it is. The one-line message explains what to change."""
 
 
 class _Ignored:
-    """What was left out, and of what."""
+    """Collects the dropped keys, with the services or resources that had them."""
 
     def __init__(self) -> None:
         self._owners: dict[str, dict[str, None]] = {}
 
     def add(self, key: str, owner: str) -> None:
-        """Remember that this setting has no meaning here."""
-        if key not in _NO_NOTE:
+        if key not in _SILENTLY_IGNORED:
             self._owners.setdefault(key, {})[owner] = None
 
-    def keep(self, body: Mapping[str, Any], keys: Iterable[str], owner: str, prefix: str = "") -> Body:
-        """The body with these keys alone, and without those that say nothing."""
-        said = {key: value for key, value in body.items() if value is not None and not key.startswith("x-")}
-        for key in said:
+    def keep(self, body: Mapping[str, Any], keys: Collection[str], owner: str, prefix: str = "") -> Body:
+        """Return the body with only these keys, and without null values and `x-` extensions."""
+        present = {key: value for key, value in body.items() if value is not None and not key.startswith("x-")}
+        for key in present:
             if key not in keys:
                 self.add(prefix + key, owner)
-        return {key: value for key, value in said.items() if key in keys}
+        return {key: value for key, value in present.items() if key in keys}
 
-    def notes(self) -> Iterator[str]:
-        """One sentence about all of it, or nothing."""
-        named = ", ".join(f"{key} ({', '.join(owners)})" for key, owners in sorted(self._owners.items()))
-        if named:
-            yield f"a swarm ignores {named}"
+    def notes(self) -> list[str]:
+        return note("a swarm ignores {}", [f"{key} ({', '.join(self._owners[key])})" for key in sorted(self._owners)])
 
 
 def translate(model: Mapping[str, Any], variables: Mapping[str, str]) -> tuple[Body, list[str]]:
-    """The configuration for `docker stack deploy`, and notes; `variables` are what secrets may be made of.
-
-    Raises BadStack.
-    """
+    """Return the stack's configuration and notes. Secrets and configs may come from `variables`. Raises BadStack."""
     ignored = _Ignored()
-    written: Mapping[str, Body] = model.get("services") or {}
-    _require_sections(model, written)
-    finite = {
-        wanted
-        for body in written.values()
-        for wanted, how in (body.get("depends_on") or {}).items()
-        if how["condition"] == "service_completed_successfully"
-    }
-    services = {name: _service(name, body, name in finite, ignored) for name, body in written.items()}
-    notes = _name_them_as_compose_does(written, services)
+    declared: Mapping[str, Body] = model.get("services") or {}
+    _require_definitions(model, declared)
+    dependencies = [each for body in declared.values() for each in (body.get("depends_on") or {}).items()]
+    jobs = {name for name, how in dependencies if how["condition"] == "service_completed_successfully"}
+    services = {name: _service(name, body, name in jobs, ignored) for name, body in declared.items()}
+    notes = _add_aliases(declared, services)
     configuration: Body = {"services": services}
-    for section, keys in _OF_SECTIONS.items():
-        entries = {
-            name: ignored.keep(body or {}, keys | {"environment"}, name)
-            for name, body in (model.get(section) or {}).items()
-        }
-        for name, entry in entries.items():
+    for section, keys in _SECTION_KEYS.items():
+        for name, body in (model.get(section) or {}).items():
+            entry = configuration.setdefault(section, {})[name] = ignored.keep(body or {}, keys | {"environment"}, name)
             if variable := entry.pop("environment", None):
                 if variable not in variables:
-                    raise BadStack(f"the {section[:-1]} {name} is made of the variable {variable}, which is not set")
+                    raise BadStack(f"the {section[:-1]} {name} comes from the variable {variable}, which is not set")
                 entry["content"] = variables[variable]
             if "file" in entry or "content" in entry:
-                # A later file may say so of what is external in an earlier one.
+                # A later file may give a source for what an earlier one declares external.
                 entry.pop("external", None)
             if "ipam" in entry:
                 entry["ipam"] = _ipam(entry["ipam"], name, ignored)
-        if entries:
-            configuration[section] = entries
     return configuration, [*notes, *ignored.notes()]
 
 
-def _require_sections(model: Mapping[str, Any], services: Mapping[str, Body]) -> None:
-    """Raise BadStack for a service that uses what the files do not define."""
+def _require_definitions(model: Mapping[str, Any], services: Mapping[str, Body]) -> None:
     for name, body in services.items():
         used = {
             "configs": [each["source"] for each in body.get("configs") or ()],
@@ -129,17 +121,16 @@ def _require_sections(model: Mapping[str, Any], services: Mapping[str, Body]) ->
                     raise BadStack(f"service {name} uses the {section[:-1]} {source}, which the file does not define")
 
 
-def _service(name: str, written: Body, is_finite: bool, ignored: _Ignored) -> Body:
-    """One service. If others wait for its end, it may end."""
-    conditions = [each["condition"] for each in (written.get("depends_on") or {}).values()]
-    if any(condition != "service_started" for condition in conditions):
+def _service(name: str, declared: Body, is_job: bool, ignored: _Ignored) -> Body:
+    """Translate one service. `is_job` means that another service waits for it to complete."""
+    if any(each["condition"] != "service_started" for each in (declared.get("depends_on") or {}).values()):
         ignored.add("the conditions of depends_on", name)
-    handled = words("scale links container_name") | {key for key, _, _ in _LIMITS}
-    body = ignored.keep(written, _OF_SERVICES | handled, name)
-    _move_into_deploy(name, body, is_finite, ignored)
+    handled = word_set("scale links container_name") | {key for key, _, _ in _LIMITS}
+    body = ignored.keep(declared, _SERVICE_KEYS | handled, name)
+    _move_into_deploy(name, body, is_job, ignored)
     for key in handled:
         body.pop(key, None)
-    for key, keys in _OF_ENTRIES.items():
+    for key, keys in _ENTRY_KEYS.items():
         if key in body:
             body[key] = [ignored.keep(each, keys, name, f"{key}.") for each in body[key]]
     if "ports" in body:
@@ -164,10 +155,10 @@ def _service(name: str, written: Body, is_finite: bool, ignored: _Ignored) -> Bo
     return body
 
 
-def _ports(written: list[Body]) -> list[Body]:
-    """Each published port once: the last file that names it counts, as for `docker stack deploy`."""
+def _ports(declared: list[Body]) -> list[Body]:
+    """Expand port ranges. If a port is published twice, the last file wins, as with `docker stack deploy`."""
     found: dict[object, Body] = {}
-    for port in written:
+    for port in declared:
         if "published" not in port:
             found[len(found)] = port
             continue
@@ -177,35 +168,32 @@ def _ports(written: list[Body]) -> list[Body]:
     return list(found.values())
 
 
-def _move_into_deploy(name: str, body: Body, is_finite: bool, ignored: _Ignored) -> None:
-    """Put the settings of single containers where those of services are."""
-    deploy = body["deploy"] = dict(body.get("deploy") or {})
+def _move_into_deploy(name: str, body: Body, is_job: bool, ignored: _Ignored) -> None:
+    """Move container-level settings to their equivalents under `deploy`."""
+    deploy = dict(body.pop("deploy", None) or {})
     resources = deploy["resources"] = dict(deploy.get("resources") or {})
     for key, kind, setting in _LIMITS:
         if body.get(key) not in (None, 0, -1, "0", "-1"):
             resources.setdefault(kind, {}).setdefault(setting, body[key])
     for kind, keys in (("limits", "cpus memory pids"), ("reservations", "cpus memory generic_resources")):
         if kind in resources:
-            amounts = ignored.keep(resources[kind], words(keys), name, "deploy.resources.")
+            amounts = ignored.keep(resources[kind], word_set(keys), name, "deploy.resources.")
             resources[kind] = amounts | {key: str(amounts[key]) for key in ("cpus", "memory") if key in amounts}
     if "scale" in body:
         deploy.setdefault("replicas", body["scale"])
-    if "restart_policy" not in deploy and (body.get("restart") == "no" or (is_finite and "restart" not in body)):
-        # A swarm starts a task again when it has ended, unless it is told that this one may end. One that fails may
-        # only have come too early: a swarm does not wait for what it depends on.
+    if "restart_policy" not in deploy and (body.get("restart") == "no" or (is_job and "restart" not in body)):
+        # By default a swarm restarts every task that exits. A failed one is still restarted: it may have started too
+        # early, because a swarm does not wait for dependencies.
         body.pop("restart", None)
         deploy["restart_policy"] = {"condition": "on-failure"}
-    for key in [key for key in deploy if not deploy[key]]:
-        if key != "replicas":
-            del deploy[key]
-    if not deploy:
-        del body["deploy"]
+    if deploy := {key: value for key, value in deploy.items() if value or key == "replicas"}:
+        body["deploy"] = deploy
 
 
-def _name_them_as_compose_does(written: Mapping[str, Body], services: Mapping[str, Body]) -> list[str]:
-    """Give services the names that `links` and `container_name` say, as aliases on their networks."""
+def _add_aliases(declared: Mapping[str, Body], services: Mapping[str, Body]) -> list[str]:
+    """Turn `links` and `container_name` into network aliases, and return a note."""
     named: dict[str, str] = {}
-    for name, body in written.items():
+    for name, body in declared.items():
         if container := body.get("container_name"):
             named.setdefault(container, name)
         for link in body.get("links") or ():
@@ -217,16 +205,12 @@ def _name_them_as_compose_does(written: Mapping[str, Body], services: Mapping[st
         networks = services[name].setdefault("networks", {"default": {}})
         for network in networks.values():
             network.setdefault("aliases", []).append(alias)
-    aliases = ", ".join(f"{alias} ({name})" for alias, name in named.items())
-    return (
-        [f"docker stack deploy ignores links and container_name; here these names lead to services: {aliases}"]
-        if named
-        else []
-    )
+    aliases = [f"{alias} ({name})" for alias, name in named.items()]
+    return note("docker stack deploy ignores links and container_name; here they become network aliases: {}", aliases)
 
 
-def _ipam(written: Mapping[str, Any], network: str, ignored: _Ignored) -> Body:
-    ipam = ignored.keep(written, ("driver", "config"), network, "ipam.")
+def _ipam(declared: Mapping[str, Any], network: str, ignored: _Ignored) -> Body:
+    ipam = ignored.keep(declared, ("driver", "config"), network, "ipam.")
     if "config" in ipam:
         ipam["config"] = [ignored.keep(each, ("subnet",), network, "ipam.") for each in ipam["config"]]
     return ipam

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.stack.adaptation import adapt_placement, one_machine_each
+from pytest_swarm.stack.adaptation import adapt_placement, colocate_services
 
 
 def mounting(*sources: str, read_only: bool = False, **body: Any) -> dict[str, Any]:
@@ -15,7 +15,7 @@ def mounting(*sources: str, read_only: bool = False, **body: Any) -> dict[str, A
 
 
 def machines(updated: str = "", **services: Any) -> dict[str, str]:
-    found, _ = one_machine_each({"services": services}, {"/srv/media"}, updated)
+    found, _ = colocate_services({"services": services}, {"/srv/media"}, updated)
     return found
 
 
@@ -62,28 +62,28 @@ def test_a_service_of_all_nodes_stays_there() -> None:
 def test_whose_tasks_need_several_nodes_stays_apart(body: dict[str, Any]) -> None:
     services = {"web": mounting("media", **body), "worker": mounting("media")}
 
-    found, notes = one_machine_each({"services": services}, (), "web")
+    found, notes = colocate_services({"services": services}, (), "web")
 
     assert not found
-    assert notes == ["web cannot stay on one node, and may miss data that is on another one"]
+    assert notes == ["web cannot stay on one node, and may miss data on another node"]
 
 
 def test_a_machine_that_one_of_them_names_is_that_of_all() -> None:
     placement = {"placement": {"constraints": ["node.hostname == db1", "node.role == worker"]}}
     services = {"db": mounting("/srv/Büro", deploy=placement), "backup": mounting("/srv/Büro")}
 
-    machine_of, notes = one_machine_each({"services": services}, {"/srv/Büro"}, "")
+    machine_of, notes = colocate_services({"services": services}, {"/srv/Büro"}, "")
     _, labels, _ = adapt_placement(services, machine_of)
 
     assert labels == ("stands-in-for-db1",)
     for body in services.values():
         assert body["deploy"]["placement"]["constraints"] == ["node.labels.stands-in-for-db1 == true"]
-    assert notes == ["in a swarm each node has its own volumes; so on one node here: db and backup (/srv/Büro)"]
+    assert notes == ["each swarm node has its own volumes, so these are pinned to one node: db and backup (/srv/Büro)"]
 
 
 def test_labels_are_those_that_a_swarm_takes() -> None:
     services = {"db": mounting("Büro daten")}
 
-    _, labels, _ = adapt_placement(services, one_machine_each({"services": services}, (), "db")[0])
+    _, labels, _ = adapt_placement(services, colocate_services({"services": services}, (), "db")[0])
 
     assert labels == ("stands-in-for-the-machine-with-B-ro-daten",)

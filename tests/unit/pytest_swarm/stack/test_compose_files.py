@@ -57,12 +57,12 @@ def test_paths_begin_where_a_link_is_not_where_it_leads(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("services:\n\tweb: {}\n", r"compose\.yml, line 2 is indented with a tab: YAML takes spaces only"),
+        ("services:\n\tweb: {}\n", r"compose\.yml, line 2 is indented with a tab: YAML allows only spaces"),
         (
             "services:\N{NO-BREAK SPACE}\n  web: {}\n",
-            "line 2, or that before it, has a no-break space: type a plain one",
+            "line 2 or the previous line has a no-break space: use a plain space",
         ),
-        ("services:\n  web: {image: caf\udce9}\n", r"compose\.yml, line 2 is no UTF-8: save the file as UTF-8"),
+        ("services:\n  web: {image: caf\udce9}\n", r"compose\.yml, line 2 is not valid UTF-8: save the file as UTF-8"),
         ("services: [web]", r"^compose\.yml: services must be a mapping$"),
         ("services: {web: {imagee: x}}", r"services\.web.*imagee"),
         ("services: {a: {extends: a}}", "Circular reference: a in "),
@@ -75,7 +75,7 @@ def test_paths_begin_where_a_link_is_not_where_it_leads(tmp_path: Path) -> None:
         ("services: {a: {image: a, networks: [n]}}", "service a uses the network n, which the file does not define"),
         (
             "services: {a: {image: a, secrets: [s]}}\nsecrets: {s: {environment: NOT_SET}}",
-            "the secret s is made of the variable NOT_SET, which is not set",
+            "the secret s comes from the variable NOT_SET, which is not set",
         ),
     ],
 )
@@ -210,7 +210,7 @@ def test_names_that_only_docker_compose_gives_are_aliases(tmp_path: Path) -> Non
     assert body["networks"] == {"default": {"aliases": ["w", "shop"]}}
     assert found.configuration["services"]["db"]["networks"] == {"default": {"aliases": ["redash"]}}
     assert found.notes == (
-        "docker stack deploy ignores links and container_name; here these names lead to services: "
+        "docker stack deploy ignores links and container_name; here they become network aliases: "
         "shop (web), redash (db)",
     )
 
@@ -234,7 +234,7 @@ def test_profiles_are_asked_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     found = merged(tmp_path, text)
 
     assert list(found.configuration["services"]) == ["web"]
-    assert found.notes == ("left out, as COMPOSE_PROFILES does not name their profiles: debug",)
+    assert found.notes == ("skipped, because COMPOSE_PROFILES does not include their profiles: debug",)
     monkeypatch.setenv("COMPOSE_PROFILES", "a,debug")
     assert set(merged(tmp_path, text).configuration["services"]) == {"web", "debug"}
 
@@ -303,7 +303,7 @@ def test_a_config_may_be_a_text_and_a_secret_a_variable(tmp_path: Path) -> None:
     ("content", "message"),
     [
         ("A=1\nKEY='wombat walks\nB=2\n", "line 2: a quote is not closed"),
-        ("A=1\nKEY=wom${bat\n", "line 2: a $ begins no valid variable: put the value in single quotes"),
+        ("A=1\nKEY=wom${bat\n", "line 2: a $ does not start a valid variable: put the value in single quotes"),
         ("KEY=-----BEGIN\nwom+bat/\n", "line 2: unexpected character in a variable name: quote a value that has"),
     ],
 )

@@ -11,7 +11,7 @@ import pytest
 from pytest_swarm.cluster import engines
 from pytest_swarm.images.services import Build
 from pytest_swarm.stack.compose_files import BadStack, Merged
-from pytest_swarm.stack.mounts import LARGEST_BYTES
+from pytest_swarm.stack.mounts import MAX_COPY_BYTES
 from pytest_swarm.stack.plan import StackPlan, plan_stack, stack_name, tagged
 
 
@@ -81,7 +81,7 @@ def test_what_lies_around_the_compose_file_comes_along(tmp_path: Path) -> None:
     assert found.payloads == (tmp_path / "key",)
     assert found.networks == ("shared",)
     assert found.node_labels == (("disk", "ssd"),)
-    assert found.notes == ("the external network shared is made for this test",)
+    assert found.notes == ("the external network shared is created for this test",)
 
 
 @pytest.mark.parametrize(
@@ -110,7 +110,7 @@ def test_all_that_is_missing_is_named(tmp_path: Path) -> None:
         "a volume of service web: /no/such/nginx.conf is not on this machine "
         "(a second compose file can mount another one for the test)",
         "the secret cert: /no/cert is not on this machine",
-        "external secrets, which a fresh cluster has none of: key, token (for the test, give them files: "
+        "external secrets, which a fresh cluster lacks: key, token (for the test, give them files: "
         "--secret key=FILE, or in a second compose file secrets: {key: {file: ./key}, token: {file: ./token}})",
         f"the config site: {tmp_path}/site is not on this machine",
     )
@@ -132,7 +132,7 @@ def test_data_that_servers_have_is_an_empty_folder_on_the_nodes(source: str) -> 
     found = mounting(source)
 
     assert [(str(each.path), each.is_file) for each in found.empty] == [(source, False)]
-    assert found.notes == (f"the nodes get empty ones of what this machine lacks: {source}",)
+    assert found.notes == (f"not on this machine, so created empty on the nodes: {source}",)
     assert not found.missing
 
 
@@ -165,12 +165,12 @@ def test_a_device_that_nodes_lack_is_not_mounted() -> None:
     found = mounting("/dev/ttyUSB0", "/dev/ttyUSB0")
 
     assert found.configuration["services"]["web"]["volumes"] == []
-    assert found.notes == ("a volume of service web: nodes have no /dev/ttyUSB0, and so it is not mounted",)
+    assert found.notes == ("a volume of service web: nodes have no /dev/ttyUSB0, so it is not mounted",)
 
 
 def test_a_folder_that_is_too_large_is_named_before_the_boot(tmp_path: Path) -> None:
     with (tmp_path / "film").open("wb") as file:
-        file.truncate(LARGEST_BYTES + 1)
+        file.truncate(MAX_COPY_BYTES + 1)
 
     (problem,) = mounting(str(tmp_path)).missing
 
@@ -217,12 +217,12 @@ def test_what_needs_other_machines_is_replaced() -> None:
     changed = found.configuration["services"]["web"]["deploy"]["placement"]["constraints"]
     assert changed == ["node.labels.stands-in-for-db-1 == true"]
     assert found.notes == (
-        "these volumes are empty local ones: films (nfs), plugged (rexray/ebs)",
-        "the nodes get empty ones of what this machine lacks: /srv/pinned",
+        "replaced with empty local volumes: films (nfs), plugged (rexray/ebs)",
+        "not on this machine, so created empty on the nodes: /srv/pinned",
         "these services log to their nodes: web (fluentd)",
-        "nodes are containers, which may not raise ulimits: those of web are left out",
-        "a swarm's services need overlay networks, and so these are some: front (bridge)",
-        "on the stack's own networks instead of a node's: web",
+        "nodes are containers and cannot raise ulimits, so those of web are ignored",
+        "swarm services need overlay networks, so these were converted: front (bridge)",
+        "moved from a node's network to the stack's networks: web",
         "nodes of this cluster stand in for db-1",
     )
 
@@ -252,10 +252,10 @@ def test_a_stack_is_called_like_its_folder() -> None:
         ({"command": ["--providers.swarm=true"]}, False),
     ],
 )
-def test_a_traefik_that_looks_for_containers_is_told(said: dict[str, Any], is_expected: bool) -> None:
+def test_a_traefik_with_the_docker_provider_gets_a_note(said: dict[str, Any], is_expected: bool) -> None:
     found = plan({"services": {"edge": {"image": "traefik:3", **said}}})
 
-    assert any("will find no service of a swarm" in note for note in found.notes) is is_expected
+    assert any("discovers containers, not swarm services" in note for note in found.notes) is is_expected
 
 
 def test_two_digests_of_one_repository_stay_two_images() -> None:
