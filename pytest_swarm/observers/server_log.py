@@ -1,14 +1,13 @@
-"""What the service itself says about the requests it saw: its containers' logs, read on every node as they grow.
+"""Collects the service's own record of its requests by streaming its containers' logs on every node.
 
-Logs are read live, because a task that is scaled away or replaced takes its log with it. They are read from the
-node's containers rather than from the service's log, so that a manager that fails does not take the evidence along.
+Logs are streamed because a task's log is deleted with the task. They are read from the nodes, not with
+`docker service logs`, so that a manager failure does not lose them.
 """
 
 from __future__ import annotations
 
 import contextlib
 import dataclasses
-import functools
 import json
 import logging
 import threading
@@ -19,49 +18,44 @@ from typing import Any
 from pytest_swarm.analysis.entry import FINISHED, RECEIVED, ServerEvent
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.host.engine_client import SERVICE_LABEL, TASK_LABEL, engine_errors
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 logger = logging.getLogger(__name__)
 
 _POLL_SECONDS = 0.5
-# How long the end of a log may lag behind the end of the load.
-_TAIL_SECONDS = 5.0
+_TAIL_SECONDS = 5.0  # how long a log may lag behind the end of the load
 _CLOSE_SECONDS = 2.0
-_EVENTS = frozenset([RECEIVED, FINISHED])
 _RUNNING = frozenset(["running", "paused", "restarting"])
 _ENDED = frozenset(["exited", "dead"])
 
 
 def parse_line(line: str, task: str, node: str) -> ServerEvent | None:
-    """Read one line of the service's log; None when it is not about a request with an id."""
-    try:
+    """Parse one log line; None unless it is an event of a request with an id."""
+    with contextlib.suppress(ValueError, TypeError, KeyError):
         fields = json.loads(line)
-        if fields["event"] not in _EVENTS or not fields["id"]:
-            return None
-        return ServerEvent(
-            event=fields["event"],
-            request_id=fields["id"],
-            time=float(fields["time"]),
-            task=task or str(fields.get("task", "")),
-            node=node,
-            version=fields.get("version"),
-        )
-    except (ValueError, TypeError, KeyError):
-        return None
+        if fields["event"] in (RECEIVED, FINISHED) and fields["id"]:
+            return ServerEvent(
+                event=fields["event"],
+                request_id=fields["id"],
+                time=float(fields["time"]),
+                task=task or str(fields.get("task", "")),
+                node=node,
+                version=fields.get("version"),
+            )
+    return None
 
 
 def first_served(events: Iterable[ServerEvent]) -> dict[str, float]:
-    """When each task first got a request, by the task's id, which ends its name."""
-    moments: dict[str, float] = {}
+    """Return the time of each task's first request by task id, which is the last part of the task's name."""
+    times: dict[str, float] = {}
     for event in events:
         task = event.task.rpartition(".")[2]
-        moments[task] = min(event.time, moments.get(task, event.time))
-    return moments
+        times[task] = min(event.time, times.get(task, event.time))
+    return times
 
 
 @dataclasses.dataclass(frozen=True)
 class _Container:
-    """A container of the service as its node lists it."""
-
     node: Node
     id: str
     state: str
@@ -74,20 +68,17 @@ class _Container:
 
 @dataclasses.dataclass
 class _Stream:
-    """A log that is being followed. `given_up` is set before it is closed from this end."""
-
     container: _Container
     chunks: Any
     thread: threading.Thread = dataclasses.field(init=False)
-    given_up: bool = False
+    is_closing: bool = False
 
 
 class LogCollector:
-    """Follows the logs of all containers of a service, on all nodes, between `start` and `finish`.
+    """Streams the logs of a service's containers on all nodes, between `start` and `finish`.
 
-    A stream of docker-py ends in the same silence when the log ends and when the connection breaks or times out. So a
-    container that still runs is followed anew, from the beginning of its log, and one that has ended is read once
-    more as a whole; equal lines are one event.
+    A docker-py stream ends silently whether the log ends, or the connection breaks or times out. So a running container
+    is streamed again from the start, and an exited one is read once more in full. Duplicate events are merged.
     """
 
     def __init__(self, nodes: Sequence[Node], service_id: str) -> None:
@@ -95,8 +86,8 @@ class LogCollector:
         self._service_id = service_id
         self._events: dict[ServerEvent, None] = {}
         self._streams: dict[str, _Stream] = {}
-        self._followed: set[str] = set()
-        self._read_whole: set[str] = set()
+        self._streamed: set[str] = set()
+        self._complete: set[str] = set()
         self._problems: dict[str, str] = {}
         self._watchers: list[threading.Thread] = []
         self._lock = threading.Lock()
@@ -104,166 +95,156 @@ class LogCollector:
 
     @property
     def problems(self) -> tuple[str, ...]:
-        """What could not be read and was not read later either, one sentence each."""
+        """A message for each log or node whose last read failed."""
         with self._lock:
-            return tuple(f"{what}: {error}" for what, error in self._problems.items())
+            return tuple(f"{source}: {error}" for source, error in self._problems.items())
 
     def start(self) -> None:
-        """Follow every container there is, then go on in the background with those that appear."""
+        """Stream the existing containers, then poll for new ones in the background."""
         for node in self._nodes:
-            self._look(node)
+            self._poll(node)
         for node in self._nodes:
-            watcher = threading.Thread(
-                target=functools.partial(self._watch, node), name=f"service-log-{node.name}", daemon=True
-            )
+            watcher = threading.Thread(target=self._watch, args=(node,), name=f"service-log-{node.name}", daemon=True)
             self._watchers.append(watcher)
             watcher.start()
 
     def finish(self, awaited: Collection[str] | None = ()) -> list[ServerEvent]:
-        """Stop following, read once more what is still there, and return all events in the order of their reading.
+        """Stop streaming, read the remaining logs once more, and return the events in the order they were read.
 
-        Lines on their way are waited for, 5 s at most, until each request `awaited` has finished by the log. None says
-        that nobody wants the events: then all is let go at once.
+        Waits up to 5 s for the `awaited` requests to be logged as finished. With None, discards all events at once.
         """
         self._stopped.set()
         if awaited is None:
-            self._end_streams(None, 0.0)
+            self._close_streams()
             return []
         for watcher in self._watchers:
             watcher.join(timeout=_TAIL_SECONDS)
         deadline = time.monotonic() + _TAIL_SECONDS
-        remaining = self._sweep()
-        while self._lacks_any(awaited) and time.monotonic() < deadline:
-            time.sleep(_POLL_SECONDS)
-            remaining = self._sweep()
-        self._end_streams(remaining, deadline)
+        readable: set[str] = set()
+
+        def caught_up() -> Done[None] | NotYet:
+            nonlocal readable
+            readable = self._read_remaining()
+            with self._lock:
+                finished = {event.request_id for event in self._events if event.event == FINISHED}
+            # A service that has logged no request keeps no request log.
+            return Done(None) if not finished or finished.issuperset(awaited) else NotYet("requests are missing")
+
+        with contextlib.suppress(DeadlineExceeded):
+            wait_until(caught_up, what="the service's log", timeout=_TAIL_SECONDS, interval=_POLL_SECONDS)
+        # For a container that can no longer be read, the stream is the only source: let it run to its end.
+        for stream in self._open_streams():
+            if stream.container.id not in readable:
+                stream.thread.join(timeout=max(0.0, deadline - time.monotonic()))
+                if stream.thread.is_alive():
+                    self._record_error(stream.container.log_name, TimeoutError("the stream did not end"))
+        for stream in self._close_streams():
+            stream.thread.join(timeout=_CLOSE_SECONDS)
         with self._lock:
             return list(self._events)
 
     def _watch(self, node: Node) -> None:
         while not self._stopped.wait(_POLL_SECONDS):
-            self._look(node)
+            self._poll(node)
 
-    def _look(self, node: Node) -> None:
+    def _poll(self, node: Node) -> None:
         for container in self._containers(node):
             with self._lock:
-                is_settled = container.id in self._streams or container.id in self._read_whole
-            if is_settled:
-                continue
+                if container.id in self._streams or container.id in self._complete:
+                    continue
             if container.state in _RUNNING:
-                self._follow(container)
+                self._start_stream(container)
             elif container.state in _ENDED:
-                self._read_all(container)
+                self._read_log(container)
 
-    def _sweep(self) -> set[str]:
-        """Read the logs of all containers as they are now, and return whose logs could be read."""
+    def _read_remaining(self) -> set[str]:
+        """Read the current log of every container, and return the ids of those that could be read."""
         containers = [container for node in self._nodes for container in self._containers(node)]
         for container in containers:
-            with self._lock:
-                is_read = container.id in self._read_whole
-            if not is_read:
-                self._read_all(container)
+            self._read_log(container)
         with self._lock:
             return {each.id for each in containers if each.log_name not in self._problems}
 
     def _containers(self, node: Node) -> list[_Container]:
-        if node.is_down:  # it would keep us waiting; what it wrote before was read as it came
+        if node.is_down:  # the request would hang, and the node's earlier output was already streamed
             return []
-        filters = {"label": f"{SERVICE_LABEL}={self._service_id}"}
-        listing: list[Mapping[str, Any]] = []
-        with self._noting(f"the containers of {node.name}"):
-            listing = node.client.api.containers(all=True, filters=filters)
-        return [
-            _Container(node, each["Id"], each["State"], str(each["Labels"].get(TASK_LABEL, ""))) for each in listing
-        ]
+        listed: list[Mapping[str, Any]] = []
+        with self._recording_errors(f"the containers of {node.name}"):
+            listed = node.client.api.containers(all=True, filters={"label": f"{SERVICE_LABEL}={self._service_id}"})
+        return [_Container(node, each["Id"], each["State"], str(each["Labels"].get(TASK_LABEL, ""))) for each in listed]
 
-    def _follow(self, container: _Container) -> None:
-        with self._noting(container.log_name):
+    def _start_stream(self, container: _Container) -> None:
+        with self._recording_errors(container.log_name):
             chunks = container.node.client.api.logs(container.id, stream=True, follow=True, stderr=False)
-            stream = _Stream(container, chunks)
-            stream.thread = threading.Thread(
-                target=functools.partial(self._read_stream, stream),
-                name=f"service-log-{container.task}",
-                daemon=True,
-            )
+            stream, name = _Stream(container, chunks), f"service-log-{container.task}"
+            stream.thread = threading.Thread(target=self._read_stream, args=(stream,), name=name, daemon=True)
             with self._lock:
-                self._followed.add(container.id)
+                self._streamed.add(container.id)
                 self._streams[container.id] = stream
             stream.thread.start()
 
     def _read_stream(self, stream: _Stream) -> None:
         try:
-            self._read(stream.chunks, stream.container)
+            rest = b""
+            for chunk in stream.chunks:
+                lines, _, rest = (rest + chunk).rpartition(b"\n")
+                self._add_events(lines, stream.container)
+            self._add_events(rest, stream.container)
         except engine_errors() as error:
-            if not stream.given_up:
-                self._note(stream.container.log_name, error)
+            if not stream.is_closing:
+                self._record_error(stream.container.log_name, error)
         finally:
             with self._lock:
                 del self._streams[stream.container.id]
 
-    def _read_all(self, container: _Container) -> None:
+    def _read_log(self, container: _Container) -> None:
         with self._lock:
-            was_followed = container.id in self._followed
-        # One that was removed meanwhile has been read by its stream.
-        with self._noting(container.log_name, may_be_gone=was_followed):
-            self._read([container.node.client.api.logs(container.id, stderr=False)], container)
+            if container.id in self._complete:
+                return
+            was_streamed = container.id in self._streamed
+        # If the container was removed in the meantime, its stream has read the log.
+        with self._recording_errors(container.log_name, may_be_gone=was_streamed):
+            self._add_events(container.node.client.api.logs(container.id, stderr=False), container)
             if container.state in _ENDED:
                 with self._lock:
-                    self._read_whole.add(container.id)
+                    self._complete.add(container.id)
 
-    def _end_streams(self, readable: Collection[str] | None, deadline: float) -> None:
-        """Wait for the ends of the logs that only their streams still hold, then let all go. None: wait for nothing."""
+    def _open_streams(self) -> list[_Stream]:
         with self._lock:
-            streams = list(self._streams.values())
+            return list(self._streams.values())
+
+    def _close_streams(self) -> list[_Stream]:
+        streams = self._open_streams()
         for stream in streams:
-            if readable is not None and stream.container.id not in readable:
-                stream.thread.join(timeout=max(0.0, deadline - time.monotonic()))
-                if stream.thread.is_alive():
-                    self._note(stream.container.log_name, TimeoutError("it has no end"))
-            stream.given_up = True
-            # It may end at the same moment; then there is nothing left to close.
-            with contextlib.suppress(OSError, AttributeError):
+            stream.is_closing = True
+            with contextlib.suppress(OSError, AttributeError):  # the stream may have just ended by itself
                 stream.chunks.close()
-        for stream in streams if readable is not None else ():
-            stream.thread.join(timeout=_CLOSE_SECONDS)
-
-    def _lacks_any(self, awaited: Collection[str]) -> bool:
-        """Whether a request is missing from a log that tells of others."""
-        with self._lock:
-            finished = {event.request_id for event in self._events if event.event == FINISHED}
-        return bool(finished) and not finished.issuperset(awaited)
+        return streams
 
     @contextlib.contextmanager
-    def _noting(self, what: str, *, may_be_gone: bool = False) -> Iterator[None]:
-        """Keep the error with which something could not be read, until it can be."""
+    def _recording_errors(self, source: str, *, may_be_gone: bool = False) -> Iterator[None]:
+        """Record an engine error as the source's problem; a successful read clears the problem."""
         from docker.errors import NotFound
 
         try:
             yield
         except engine_errors() as error:
             if not (may_be_gone and isinstance(error, NotFound)):
-                self._note(what, error)
+                self._record_error(source, error)
         else:
             with self._lock:
-                self._problems.pop(what, None)
+                self._problems.pop(source, None)
 
-    def _note(self, what: str, error: Exception) -> None:
+    def _record_error(self, source: str, error: Exception) -> None:
         text = f"{type(error).__name__}: {error}"
         with self._lock:
-            is_known = self._problems.get(what) == text
-            self._problems[what] = text
+            is_known = self._problems.get(source) == text
+            self._problems[source] = text
         if not is_known:
-            logger.warning("the service's log could not be read", extra={"what": what, "error": text})
+            logger.warning("the service's log could not be read", extra={"what": source, "error": text})
 
-    def _read(self, chunks: Iterable[bytes], container: _Container) -> None:
-        rest = b""
-        for chunk in chunks:
-            *lines, rest = (rest + chunk).split(b"\n")
-            self._add(lines, container)
-        self._add([rest], container)
-
-    def _add(self, lines: Iterable[bytes], container: _Container) -> None:
-        parsed = (parse_line(line.decode(errors="replace"), container.task, container.node.name) for line in lines)
-        events = [event for event in parsed if event is not None]
+    def _add_events(self, output: bytes, container: _Container) -> None:
+        lines = output.decode(errors="replace").split("\n")
+        events = [event for line in lines if (event := parse_line(line, container.task, container.node.name))]
         with self._lock:
             self._events.update(dict.fromkeys(events))

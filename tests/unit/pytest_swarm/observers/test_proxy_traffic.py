@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from pytest_swarm.observers.proxy_traffic import (
-    LONGEST_SECONDS,
-    Look,
-    addresses_of_ended,
+    STALE_TIMEOUT,
+    Sample,
     is_used_between,
-    taken_over,
+    stale_addresses,
+    stale_connections,
     wait_while_sent_to_ended,
 )
 
@@ -38,7 +38,7 @@ def task(address: str, state: str) -> dict[str, Any]:
 
 def test_an_address_that_a_new_task_has_is_not_stale() -> None:
     tasks = [task("10.0.1.5", "shutdown"), task("10.0.1.6", "shutdown"), task("10.0.1.6", "running")]
-    assert addresses_of_ended(tasks) == {"10.0.1.5"}
+    assert stale_addresses(tasks) == {"10.0.1.5"}
 
 
 def test_only_what_others_answer_counts() -> None:
@@ -52,13 +52,13 @@ def test_only_what_others_answer_counts() -> None:
             "udp      17 29 src=10.0.1.2 dst=10.0.1.5 sport=5 dport=53",
         ]
     )
-    assert {key[1] for key in taken_over(table, {"10.0.1.5"})} == {2, 3}
+    assert {key[1] for key in stale_connections(table, {"10.0.1.5"})} == {2, 3}
 
 
-def seen(moment: float, *connections: tuple[int, int], requests: int = 1000) -> Look:
+def seen(moment: float, *connections: tuple[int, int], requests: int = 1000) -> Sample:
     """A look at connections with these ports, each remembered for so many seconds."""
     table = "\n".join(line("ESTABLISHED", "10.0.1.2", "10.0.1.5", "10.0.1.8", *each) for each in connections)
-    return Look(moment, requests, taken_over(table, {"10.0.1.5"}))
+    return Sample(moment, requests, stale_connections(table, {"10.0.1.5"}))
 
 
 @pytest.mark.parametrize(
@@ -84,7 +84,7 @@ def seen(moment: float, *connections: tuple[int, int], requests: int = 1000) -> 
         "one request is enough to show it",
     ],
 )
-def test_a_proxy_that_has_noticed_begins_no_connection_and_uses_none(last: Look, expected: bool | None) -> None:
+def test_a_proxy_that_has_noticed_begins_no_connection_and_uses_none(last: Sample, expected: bool | None) -> None:
     assert is_used_between(seen(10.0, (1, 431999), requests=0), last) is expected
 
 
@@ -122,7 +122,7 @@ def test_at_a_low_rate_a_moment_without_connections_proves_nothing(monkeypatch: 
     load = Load(monkeypatch, 5.0, told)
 
     assert load.wait() is True
-    assert load.now >= LONGEST_SECONDS
+    assert load.now >= STALE_TIMEOUT
 
 
 @pytest.mark.parametrize(("rate", "expected", "seconds"), [(20.0, False, 2.0), (1.0, False, 6.0), (0.1, None, 36.0)])
@@ -156,7 +156,7 @@ def test_a_load_that_ends_by_itself_shows_what_it_can(
     load = Load(monkeypatch, 20.0, lambda now: used if is_used else "", seconds)
 
     assert load.wait() is expected
-    assert load.now <= min(seconds, LONGEST_SECONDS) + 1.0, "nobody waits for what it cannot show"
+    assert load.now <= min(seconds, STALE_TIMEOUT) + 1.0, "nobody waits for what it cannot show"
 
 
 @pytest.mark.parametrize(

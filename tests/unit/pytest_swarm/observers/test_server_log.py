@@ -232,7 +232,7 @@ def test_the_log_of_a_task_that_ended_is_read_as_a_whole() -> None:
     container.break_streams()
     container.log = line(1)
     events: list[ServerEvent] = []
-    until(lambda: "a" in collector._read_whole, "reading the whole log")
+    until(lambda: "a" in collector._complete, "reading the whole log")
     engine.remove(container)
     events = collector.finish()
 
