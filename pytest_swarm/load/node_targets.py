@@ -1,8 +1,7 @@
-"""Whom a load asks: nodes chosen once, or those that run a task, followed while the load runs.
+"""Selects the nodes that receive a load's requests: a fixed set, or the nodes that currently run a task.
 
-Host-mode ports answer only where a task is. Who uses them learns from the managers where that is, as balancers do that
-know Docker's API (Traefik's swarm provider), and so does the load: else what it lost would be that of a client who
-goes on asking where a task once was.
+A host-mode port is open only on nodes with a task. Load balancers that use Docker's API (such as Traefik's swarm
+provider) follow the tasks, and so does the load: otherwise it would count requests to nodes that a task has left.
 """
 
 from __future__ import annotations
@@ -12,122 +11,107 @@ import dataclasses
 import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.load.settings import BadLoad, LoadSettings, Targets
-
-if TYPE_CHECKING:
-    from pytest_swarm.cluster.service import Service
-    from pytest_swarm.cluster.swarm import Swarm
-    from pytest_swarm.load.url import Destination
+from pytest_swarm.load.url import Destination
+from pytest_swarm.runtime.messages import Message
 
 FILE_NAME = "targets"
+"""The file of HOST:PORT targets. It is written atomically, because the load generator reads it at any time."""
 
 
 class NodeTargets:
-    """The targets of a load on a published port of a service, each HOST:PORT, in a file the load reads.
+    """Maintains the targets file for a published port (default: the first). Raises BadLoad for any other port."""
 
-    Raises BadLoad for a port that the service does not publish; without one the first counts.
-    """
-
-    def __init__(self, cluster: Swarm, entrance: Service, wanted: Targets, port: int | None = None) -> None:
-        self._port = _published(entrance, port)
+    def __init__(self, cluster: Swarm, entrance: Service, selection: Targets, port: int | None = None) -> None:
+        self._port = _published_port(entrance, port)
         self._cluster = cluster
         self._entrance = entrance
-        self._wanted = wanted
+        self._selection = selection
         self._names: Mapping[str, str] = {}
         self._path: Path | None = None
-        self._current: list[str] = []
         self._lock = threading.Lock()
-        self._following = contextlib.ExitStack()
-        self.are_followed = wanted == "task-nodes" or entrance.deployment.publish_mode == "host"
-        """Whether they change with the tasks."""
-
-    @property
-    def current(self) -> list[str]:
-        """Those in the file now."""
-        with self._lock:
-            return list(self._current)
+        self._subscription = contextlib.ExitStack()
+        self.current: list[str] = []
+        self.are_followed = selection == "task-nodes" or entrance.deployment.publish_mode == "host"
 
     def start(self, directory: Path) -> None:
-        """Write them to FILE_NAME there; if tasks are followed, again on every change, until `stop`."""
+        """Write the file. If the targets follow the tasks, rewrite it on every change until `stop`."""
         names = [node.name for node in self._cluster.nodes]
         if self.are_followed:
             self._names = {node_id: name for name, node_id in self._cluster.node_ids().items()}
             names = self._serving(self._entrance.tasks()) or names
-        elif isinstance(self._wanted, tuple):
-            names = list(self._wanted)
-        elif self._wanted == "one-node":
+        elif isinstance(self._selection, tuple):
+            names = list(self._selection)
+        elif self._selection == "one-node":
             names = names[:1]
-        with self._lock:
-            self._path = directory / FILE_NAME
-            self._write(names, self._path)
+        self._path = directory / FILE_NAME
+        self._write(names)
         if self.are_followed:
-            self._following.enter_context(self._entrance.observer.follow(self._follow))
+            self._subscription.enter_context(self._entrance.observer.follow(self._on_tasks))
 
     def stop(self) -> None:
-        """Write no more; without a start that does nothing."""
         with self._lock:
             self._path = None
-        self._following.close()
+        self._subscription.close()
 
-    def _follow(self, tasks: Sequence[Mapping[str, Any]]) -> None:
-        names = self._serving(tasks)
-        with self._lock:
-            # With none left the last ones are asked on.
-            if names and self._path is not None:
-                self._write(names, self._path)
+    def _on_tasks(self, tasks: Sequence[Mapping[str, Any]]) -> None:
+        if names := self._serving(tasks):  # without any task, keep the last targets
+            self._write(names)
 
     def _serving(self, tasks: Sequence[Mapping[str, Any]]) -> list[str]:
-        # A node that joins later is not asked.
+        # A node that joins after `start` gets no requests.
         node_ids = {task["NodeID"] for task in tasks if is_running(task)}
         names = sorted(name for node_id, name in self._names.items() if node_id in node_ids)
-        return [name for name in names if name in self._wanted] if isinstance(self._wanted, tuple) else names
+        return [name for name in names if name in self._selection] if isinstance(self._selection, tuple) else names
 
-    def _write(self, names: Sequence[str], path: Path) -> None:
+    def _write(self, names: Sequence[str]) -> None:
         targets = [f"{self._cluster.node(name).address}:{self._port}" for name in names]
-        if targets == self._current:
-            return
-        # As a whole: the load reads it at any time.
-        write_atomically(path, ",".join(targets))
-        self._current = targets
+        with self._lock:
+            if self._path is not None and targets != self.current:
+                write_atomically(self._path, ",".join(targets))
+                self.current = targets
 
 
 def resolve_url(cluster: Swarm, entrance: Service, settings: LoadSettings) -> LoadSettings:
-    """The settings with the port, and perhaps the node, that the URL and `connect_to` mean. Raises BadLoad.
+    """Return the settings with the port, and possibly the node, that the URL and `connect_to` select. Raises BadLoad.
 
-    The URL's name is the proxy's affair: the load connects to the nodes.
+    The load always connects to the nodes; only the proxy uses the URL's host name.
     """
-    place = settings.destination
-    if place is None:
+    target = settings.destination
+    if target is None:
         return settings
-    if place.is_elsewhere:
+    if target.is_elsewhere:
         nodes = {name: node.name for node in cluster.nodes for name in (node.name, node.address)}
-        if place.host not in nodes:
-            there_are = ", ".join(node.name for node in cluster.nodes)
-            raise BadLoad(f"connect_to leads to {place.host}: expected a node, {there_are}, or no host at all")
-        settings = dataclasses.replace(settings, targets=(nodes[place.host],))
+        if target.host not in nodes:
+            template = "{name.connect_to} points to {host}: expected a node ({nodes}) or an empty host"
+            raise BadLoad(Message(template, host=target.host, nodes=", ".join(node.name for node in cluster.nodes)))
+        settings = dataclasses.replace(settings, targets=(nodes[target.host],))
     if settings.port is None:
-        settings = dataclasses.replace(settings, port=port_of(place, entrance.published_ports, entrance.name))
+        settings = dataclasses.replace(settings, port=port_of(target, entrance.published_ports, entrance.name))
     return settings
 
 
-def port_of(place: Destination, ports: Sequence[int], name: str) -> int:
-    """Which of a service's published ports is meant. Raises BadLoad if none is, or several may be."""
-    if place.port in ports or not ports:
-        return place.port
-    if len(ports) == 1 and not place.is_said:
+def port_of(target: Destination, ports: Sequence[int], service: str) -> int:
+    """Return the published port that a URL refers to. Raises BadLoad if there is none, or it is ambiguous."""
+    if target.port in ports or not ports:
+        return target.port
+    if len(ports) == 1 and not target.is_said:
         return ports[0]
-    there_are = " and ".join(map(str, ports))
-    raise BadLoad(f"the URL leads to port {place.port}, and {name} publishes {there_are}: say which, with port=")
+    template = "the URL points to port {port}, but {service} publishes {ports}: choose one with {use.port}"
+    raise BadLoad(Message(template, port=target.port, service=service, ports=" and ".join(map(str, ports))))
 
 
-def _published(entrance: Service, wanted: int | None) -> int:
+def _published_port(entrance: Service, port: int | None) -> int:
     ports = entrance.published_ports
     if not ports:
         raise BadLoad(f"the service {entrance.name} publishes no port: deploy it with publish={{8080: 8080}}")
-    if wanted is not None and wanted not in ports:
-        raise BadLoad(f"port is {wanted!r}: expected one that the service publishes, {' or '.join(map(str, ports))}")
-    return ports[0] if wanted is None else wanted
+    if port is not None and port not in ports:
+        template = "{name.port} is {port!r}: expected one that the service publishes, {ports}"
+        raise BadLoad(Message(template, port=port, ports=" or ".join(map(str, ports))))
+    return ports[0] if port is None else port

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import http.server
 import json
 import socket
@@ -15,7 +16,6 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.load import port_discovery as module
 from pytest_swarm.load import probe as prober
 from pytest_swarm.load.port_discovery import choose, discover_port, find_entrance
 from pytest_swarm.load.settings import BadLoad, parse_settings
@@ -45,10 +45,10 @@ def test_where_the_requests_go() -> None:
 @pytest.mark.parametrize(
     ("updated", "through", "complaint"),
     [
-        ("web", "", r"web publishes no port, and edge and admin do: say where .* with --through"),
-        ("dns", "", r"dns publishes no port, and edge and admin do"),
-        ("web", "edge:81", r"--through is edge:81, and these TCP ports are published: edge:80, edge:443, admin:8080$"),
-        ("web", ":53", r"--port is 53, and these TCP ports are published: edge:80, edge:443, admin:8080$"),
+        ("web", "", r"web publishes no port, but edge and admin do: choose the target with --through"),
+        ("dns", "", r"dns publishes no port, but edge and admin do"),
+        ("web", "edge:81", r"--through is edge:81, but the published TCP ports are: edge:80, edge:443, admin:8080$"),
+        ("web", ":53", r"--port is 53, but the published TCP ports are: edge:80, edge:443, admin:8080$"),
     ],
 )
 def test_an_entrance_that_is_none_is_refused(updated: str, through: str, complaint: str) -> None:
@@ -57,7 +57,7 @@ def test_an_entrance_that_is_none_is_refused(updated: str, through: str, complai
 
 
 def test_without_any_port_the_advice_is_to_publish_one() -> None:
-    with pytest.raises(BadStack, match=r"^no service publishes a TCP port: give one to dns, or to the proxy"):
+    with pytest.raises(BadStack, match=r"^no service publishes a TCP port: publish one for dns or for its proxy"):
         find_entrance({name: SERVICES[name] for name in ("web", "dns")}, "dns", "")
 
 
@@ -121,7 +121,7 @@ def test_whether_a_port_expects_tls(
     monkeypatch: pytest.MonkeyPatch, plain: int, encrypted: int, spoken: tuple[str, int]
 ) -> None:
     statuses = {"http": plain, "https": encrypted}
-    monkeypatch.setattr(prober, "ask", lambda address, port, path, scheme, host: statuses[scheme])
+    monkeypatch.setattr(prober, "request_status", lambda address, port, path, scheme, host: statuses[scheme])
 
     assert prober.scheme_of("127.0.0.1", 443, "/") == spoken
 
@@ -137,30 +137,37 @@ def test_whether_a_port_expects_tls(
         ({5432: ("", 0), 6379: ("", 0)}, None, (5432, "http")),
     ],
 )
-def test_the_port_that_answers_best_is_chosen(answers: Any, scheme: str | None, chosen: tuple[int, str]) -> None:
+def test_the_port_with_the_best_response_is_chosen(answers: Any, scheme: str | None, chosen: tuple[int, str]) -> None:
     assert choose(answers, scheme) == chosen
+
+
+def discover(swarm: Any, entrance: Any, keywords: dict[str, Any], port: int | None, **options: bool) -> Any:
+    """The port, the scheme and the note. No other setting may change."""
+    settings = parse_settings(keywords)
+    found, note = discover_port(swarm, entrance, settings, port, scheme_is_given="scheme" in keywords, **options)
+    assert dataclasses.replace(found, port=settings.port, scheme=settings.scheme) == settings
+    return found.port, found.scheme, note
 
 
 def answering(monkeypatch: pytest.MonkeyPatch, answers: Any) -> Any:
     """A swarm whose ports answer so."""
-    monkeypatch.setattr(module.prober, "probe", lambda ports, **_: {port: answers[port] for port in ports})
+    monkeypatch.setattr(prober, "probe", lambda ports, **_: {port: answers[port] for port in ports})
     return SimpleNamespace(nodes=[SimpleNamespace(address="127.0.0.1")], network=None)
 
 
-def test_whatever_port_gets_the_requests_it_is_asked_what_it_speaks(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_scheme_of_the_chosen_port_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     edge: Any = SimpleNamespace(name="edge", published_ports=[80, 443])
     web: Any = SimpleNamespace(name="web", published_ports=[8443])
     swarm = answering(monkeypatch, {80: ("", 0), 443: ("https", 200), 8443: ("https", 200)})
-    encrypted = {"port": 443, "scheme": "https"}
 
-    assert discover_port(swarm, edge, {"path": "/"}, 443) == ({"path": "/", **encrypted}, "")
-    assert discover_port(swarm, web, {}, None) == ({"port": 8443, "scheme": "https"}, "")
-    assert discover_port(swarm, web, {"scheme": "http"}, None) == ({"port": 8443, "scheme": "http"}, "")
-    assert discover_port(swarm, web, {"locustfile": "f.py"}, None)[0]["scheme"] == "https"
-    note = "requests go to port 443 of edge, not to 80: --port says otherwise"
-    assert discover_port(swarm, edge, {}, None) == (encrypted, note)
-    with pytest.raises(BadStack, match=r"^web publishes 8443: say where requests go, with --through SERVICE:PORT$"):
-        discover_port(swarm, web, {}, 81)
+    assert discover(swarm, edge, {"path": "/cart"}, 443) == (443, "https", "")
+    assert discover(swarm, web, {}, None) == (8443, "https", "")
+    assert discover(swarm, web, {"scheme": "http"}, None) == (8443, "http", "")
+    assert discover(swarm, web, {"locustfile": "f.py"}, None)[1] == "https"
+    note = "requests go to port 443 of edge, not to 80: change that with --port"
+    assert discover(swarm, edge, {}, None) == (443, "https", note)
+    with pytest.raises(BadStack, match=r"^web publishes 8443: choose the target with --through SERVICE:PORT$"):
+        discover(swarm, web, {}, 81)
 
 
 def test_a_url_leads_to_its_port(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -168,9 +175,9 @@ def test_a_url_leads_to_its_port(monkeypatch: pytest.MonkeyPatch) -> None:
     swarm = answering(monkeypatch, {8080: ("http", 404), 443: ("https", 404), 8443: ("https", 200)})
 
     def port(url: str, **words: str) -> Any:
-        settled, note = discover_port(swarm, edge, {"url": url, **words}, None)
-        parse_settings(settled)
-        return settled["port"], bool(note)
+        chosen, scheme, note = discover(swarm, edge, {"url": url, **words}, None)
+        assert url.startswith(f"{scheme}:")
+        return chosen, bool(note)
 
     assert port("https://shop.example/") == (443, False)
     assert port("https://shop.example:8443/") == (8443, False)
@@ -178,7 +185,7 @@ def test_a_url_leads_to_its_port(monkeypatch: pytest.MonkeyPatch) -> None:
     assert port("https://shop.example/", connect_to="other.example:443::8443") == (443, False)
     # Nothing is published at 80.
     assert port("http://shop.example/") == (8080, True)
-    with pytest.raises(BadLoad, match=r"the URL leads to port 81, and edge publishes 8080 and 443 and 8443: say which"):
+    with pytest.raises(BadLoad, match=r"URL points to port 81, but edge publishes 8080 and 443 and 8443: choose one"):
         port("http://shop.example:81/")
 
 
@@ -213,14 +220,14 @@ class Proxy(http.server.BaseHTTPRequestHandler):
 def test_requests_wait_until_a_proxy_has_found_the_service(
     monkeypatch: pytest.MonkeyPatch, words: dict[str, Any], is_proxied: bool, questions: int
 ) -> None:
-    monkeypatch.setattr(module.prober, "_PAUSE_SECONDS", 0.01)
+    monkeypatch.setattr(prober, "_PAUSE_SECONDS", 0.01)
     monkeypatch.setattr(Proxy, "questions", 0)
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         edge: Any = SimpleNamespace(name="edge", published_ports=[server.server_port])
         swarm: Any = SimpleNamespace(nodes=[SimpleNamespace(address="127.0.0.1")], network=None)
-        settled, _ = discover_port(swarm, edge, words, None, is_proxied=is_proxied)
+        port, *_ = discover(swarm, edge, words, None, is_proxied=is_proxied)
         server.shutdown()
 
-    assert settled["port"] == server.server_port
+    assert port == server.server_port
     assert Proxy.questions == questions
