@@ -136,7 +136,15 @@ def deployed(
         progress(f"deploying the stack {plan.name}")
         stack = deploy(cluster, plan)
         through = stack[entrance] if entrance != wanted.service else None
-        settled, *notes = discover_port(cluster, stack[entrance], settings, port, is_proxied=through is not None)
+        found, *notes = discover_port(
+            cluster,
+            stack[entrance],
+            parse_settings(settings),
+            port,
+            is_proxied=through is not None,
+            scheme_is_given="scheme" in settings,
+        )
+        settled = {**settings, "port": found.port, **({} if found.url else {"scheme": found.scheme})}
         say(progress, *caveats_of(stack), *notes)
         quicker = _quicker(options, stack_name(files[0].parent), cluster.boot_times.total)
         service = stack[wanted.service]

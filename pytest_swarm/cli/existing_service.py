@@ -12,6 +12,7 @@ from pytest_swarm.cluster.change_log import IMAGE, POLICY
 from pytest_swarm.cluster.conditions import AT_REST
 from pytest_swarm.cluster.service_spec import Spec, pinned_image_of
 from pytest_swarm.load.port_discovery import discover_port
+from pytest_swarm.load.settings import parse_settings
 from pytest_swarm.measure.load import Load
 from pytest_swarm.providers.existing import ExistingService, ExistingSwarm, NotRestored
 from pytest_swarm.session.session import Session
@@ -35,7 +36,9 @@ def existing(
         raise BadStack(f"--through is {wanted.through}: expected SERVICE or SERVICE:PORT")
     through = swarm.service(name) if name and name != wanted.service else None
     entrance, number = through or service, int(port) if port else None
-    settled, *notes = discover_port(swarm, entrance, settings, number, is_proxied=through is not None)
+    load, has_scheme = parse_settings(settings), "scheme" in settings
+    load, *notes = discover_port(swarm, entrance, load, number, is_proxied=bool(through), scheme_is_given=has_scheme)
+    settled = {**settings, "port": load.port, **({} if load.url else {"scheme": load.scheme})}
     before: Spec = service.inspect()["Spec"]
     replicated = before.get("Mode", {}).get("Replicated")
     require_replicas(wanted, None if replicated is None else replicated.get("Replicas", 1))
