@@ -1,4 +1,4 @@
-"""Turns the timeline of a run into the data of its figure, which `page/figure.js` draws in the reader's browser."""
+"""Converts the timeline of a run to the data that `page/figure.js` draws in the browser. Pure."""
 
 from __future__ import annotations
 
@@ -9,82 +9,68 @@ from typing import Any
 
 import msgspec
 
-from pytest_swarm.analysis.entry import Entry, ServerEvent
+from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.report.timeline import FAULT, OPERATION, PART, Bar, Bin, Lane, Timeline
-from swarm_loadgen.record import (
-    ANSWERED,
-    CLASSES,
-    CLOSED_EARLY,
-    DUPLICATE,
-    HTTP_ERROR,
-    LOST_CLASSES,
-    REFUSED,
-    RESET,
-    TIMED_OUT,
-    TRUNCATED,
-    UNSENT,
-)
+from swarm_loadgen import record as classes
 
 HELD = "held"
-"""Stands for the part of a request's time in which it waited for a task. The request itself is in a class."""
+"""The time during which a request waited for a task. This is not a request class."""
 
 COLOURS: Mapping[str, str] = {
-    ANSWERED: "#5b8def",
-    HTTP_ERROR: "#e0a100",
-    REFUSED: "#e5383b",
-    RESET: "#e0529c",
-    CLOSED_EARLY: "#f3722c",
-    TRUNCATED: "#9b5de5",
-    TIMED_OUT: "#b5651d",
-    DUPLICATE: "#00a896",
-    UNSENT: "#8d99ae",
+    classes.ANSWERED: "#5b8def",
+    classes.HTTP_ERROR: "#e0a100",
+    classes.REFUSED: "#e5383b",
+    classes.RESET: "#e0529c",
+    classes.CLOSED_EARLY: "#f3722c",
+    classes.TRUNCATED: "#9b5de5",
+    classes.TIMED_OUT: "#b5651d",
+    classes.DUPLICATE: "#00a896",
+    classes.UNSENT: "#8d99ae",
     HELD: "#9040a8",
 }
-"""The colour of each class, and of HELD. Losses are warm, the others cold; all can be told apart on white and black."""
+"""Losses have warm colours and the rest cold ones. All are distinguishable on white and on black."""
 
 _BANDS: Mapping[str, str] = {OPERATION: "#8a8f98", PART: "#c08a2d", FAULT: "#e5383b"}
-_TIMES: Mapping[str, str] = {"p50": "#8a8f98", "p99": COLOURS[ANSWERED]}
+_LATENCY_COLOURS: Mapping[str, str] = {"p50": "#8a8f98", "p99": COLOURS[classes.ANSWERED]}
 _NAME_LENGTH, _ID_LENGTH = 22, 5
-# Losses are at the bottom, so that they are seen however much is answered.
-_STACKED = (*LOST_CLASSES, DUPLICATE, ANSWERED)
+# Losses are stacked at the bottom, where they stay visible at any request rate.
+_STACKED = (*classes.LOST_CLASSES, classes.DUPLICATE, classes.ANSWERED)
 
 
 def figure_of(timeline: Timeline) -> dict[str, Any]:
     """Return everything that is drawn, as plain data. Times are seconds since the run's origin."""
-    stories = Stories(timeline.origin)
-    members: dict[str, list[Bar]] = {name: [] for name in CLASSES}
+    details = RequestDetails(timeline.origin)
+    members: dict[str, list[Bar]] = {name: [] for name in classes.CLASSES}
     for bar in timeline.bars:
         members[bar.entry.request_class].append(bar)
-    bars = {name: {**_places(each), **stories.columns(each)} for name, each in members.items() if each}
+    bars = {name: {**_positions(each), **details.columns(each)} for name, each in members.items() if each}
     if waits := [bar.wait for bar in timeline.bars if bar.entry.record.held_seconds]:
-        bars[HELD] = _places(waits)
+        bars[HELD] = _positions(waits)
     return {
         "seconds": timeline.seconds,
         "rows": timeline.rows,
-        "lanes": [
-            {"label": lane_label(lane), "first_row": lane.first_row, "rows": lane.rows} for lane in timeline.lanes
-        ],
-        "bands": [{**vars(band), "is_part": band.kind == PART, "colour": _BANDS[band.kind]} for band in timeline.bands],
+        "lanes": [{"label": lane_label(one), "first_row": one.first_row, "rows": one.rows} for one in timeline.lanes],
+        "bands": [{**vars(one), "is_part": one.kind == PART, "colour": _BANDS[one.kind]} for one in timeline.bands],
         "bars": bars,
-        "texts": stories.texts,
+        "texts": list(details.texts),
         "bins": [_bin(each, timeline.seconds) for each in timeline.bins],
-        "colours": {**{name: COLOURS[name] for name in bars}, **_TIMES},
+        "colours": {**{name: COLOURS[name] for name in bars}, **_LATENCY_COLOURS},
     }
 
 
 def packed(figure: Mapping[str, Any]) -> str:
-    """Return a figure as the page and a worker's message carry it: JSON, compressed, in base64."""
+    """Encode a figure for the page and for pytest-xdist: JSON, gzip, base64."""
     return base64.b64encode(gzip.compress(msgspec.json.encode(figure), mtime=0)).decode()
 
 
 def lane_label(lane: Lane) -> str:
-    """Return a name for a lane that fits into the margin: `n1 web.1.k3id8` is slot 1 of service web on node n1."""
+    """Return a label that fits the margin: `n1 web.1.k3id8` is slot 1 of service web on node n1."""
     service, *ids = lane.task.split(".") if lane.node else [lane.task]
     name = service if len(service) <= _NAME_LENGTH else f"{service[: _NAME_LENGTH - 1]}…"
     return " ".join(filter(None, [lane.node, ".".join([name, *(each[:_ID_LENGTH] for each in ids)])]))
 
 
-def _places(bars: Sequence[Bar]) -> dict[str, Any]:
+def _positions(bars: Sequence[Bar]) -> dict[str, Any]:
     return {
         "left": [rounded(bar.started) for bar in bars],
         "right": [rounded(bar.finished) for bar in bars],
@@ -95,7 +81,7 @@ def _places(bars: Sequence[Bar]) -> dict[str, Any]:
 def _bin(one: Bin, seconds: float) -> dict[str, Any]:
     return {
         "started": one.started,
-        # The last one may reach beyond the run.
+        # The last bin may extend beyond the run.
         "finished": max(min(one.started + one.seconds, seconds), one.started),
         "rates": {name: one.rates[name] for name in _STACKED if name in one.rates},
         "p50": one.p50,
@@ -103,52 +89,41 @@ def _bin(one: Bin, seconds: float) -> dict[str, Any]:
     }
 
 
-# A tenth of a millisecond: what is shown has no more digits, and each digit costs much in a large report.
-_DIGITS = 4
-
-
-class Stories:
-    """Makes the columns, and collects their texts. 100,000 whole stories would be most of a page."""
+class RequestDetails:
+    """Stores request details in columns, and each distinct text once: 100,000 full texts would dominate the page."""
 
     def __init__(self, origin: float) -> None:
         self._origin = origin
-        self._numbers: dict[str, int] = {}
-
-    @property
-    def texts(self) -> list[str]:
-        """The texts in the order of their numbers. Complete when all columns have been made."""
-        return list(self._numbers)
+        self.texts: dict[str, int] = {}
+        """The index of each text that the columns use so far."""
 
     def columns(self, bars: Sequence[Bar]) -> dict[str, Any]:
-        """Return the columns: numbers of texts, durations in seconds, and moments in seconds since the origin.
+        """Return columns of text indexes, durations in seconds, and times in seconds since the origin.
 
-        None stands for a moment that never came, and for the age of a new connection.
+        None stands for an event that did not happen, and for the age of a new connection.
         """
         entries = [bar.entry for bar in bars]
         return {
             "id": [entry.record.request_id for entry in entries],
             "age": [rounded(entry.record.connection_age) if entry.record.reused else None for entry in entries],
-            "received": [self._moment(entry.received[:1]) for entry in entries],
-            "served": [self._moment(entry.finished[-1:]) for entry in entries],
-            "fate": self._coded(f"{entry.how} in {entry.place}" for entry in entries),
-            "client": self._coded(entry.route for entry in entries),
-            "answer": self._coded(_answer(entry) for entry in entries),
-            "server": self._coded(entry.service_side for entry in entries),
+            "received": [rounded(one.received[0].time - self._origin) if one.received else None for one in entries],
+            "served": [rounded(one.finished[-1].time - self._origin) if one.finished else None for one in entries],
+            "outcome": self._indexes(f"{entry.how} in {entry.place}" for entry in entries),
+            "client": self._indexes(entry.route for entry in entries),
+            "response": self._indexes(_response(entry) for entry in entries),
+            "server": self._indexes(entry.service_side for entry in entries),
         }
 
-    def _coded(self, texts: Iterable[str]) -> list[int]:
-        return [self._numbers.setdefault(text, len(self._numbers)) for text in texts]
-
-    def _moment(self, events: Sequence[ServerEvent]) -> float | None:
-        return rounded(events[0].time - self._origin) if events else None
+    def _indexes(self, texts: Iterable[str]) -> list[int]:
+        return [self.texts.setdefault(text, len(self.texts)) for text in texts]
 
 
-def _answer(entry: Entry) -> str:
+def _response(entry: Entry) -> str:
     record = entry.record
-    if entry.request_class == UNSENT:
+    if entry.request_class == classes.UNSENT:
         return record.detail or "never sent"
     parts = [
-        # Rounded, so that many requests share the text.
+        # Rounded so that many requests share the text.
         f"held {record.held_seconds:.1f} s" if record.held_seconds else "",
         f"status {record.status}" if record.status is not None else "",
         f"version {record.version}" if record.version is not None else "",
@@ -158,5 +133,5 @@ def _answer(entry: Entry) -> str:
 
 
 def rounded(seconds: float) -> float:
-    """As exact as the page tells it."""
-    return round(seconds, _DIGITS)
+    """0.1 ms is more precise than the page displays, and each digit adds much to a large report."""
+    return round(seconds, 4)

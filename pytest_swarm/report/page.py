@@ -1,4 +1,4 @@
-"""Writes `report.html`: one file for a session, with the verdict, the counts and the figure of each load."""
+"""Writes `report.html`: one self-contained file with the verdict, the counts and the figure of each run."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from jinja2 import Environment, PackageLoader, StrictUndefined
+from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.report.figure import COLOURS, figure_of, packed
@@ -31,40 +31,36 @@ _SCRIPTS = ("uPlot/uPlot.iife.min.js", "figure.js", "report.js")
 
 @dataclasses.dataclass(frozen=True)
 class Chapter:
-    """One load on the page."""
+    """One run on the page."""
 
     summary: RunSummary
     drawing: Drawing
 
     @property
     def is_good(self) -> bool:
-        """Whether the run proves something and kept its budget. Without one it may have no loss and no duplicate."""
+        """Whether the run is conclusive and within its budget; without a budget, free of losses and duplicates."""
         run = self.summary
-        return (
-            run.valid and not run.is_unproven and not (run.broken if run.budget else run.lost + run.classes.duplicate)
-        )
+        has_failed = run.broken if run.budget else run.lost + run.classes.duplicate
+        return run.valid and not run.is_unproven and not has_failed
 
 
 def write_page(directory: Path, summary: Summary, drawings: Sequence[Drawing]) -> Path:
-    """Write `report.html` into the folder and return its path. The drawings are in the order of the summary's runs."""
+    """Write the page and return its path. `drawings` must be in the order of the summary's runs."""
     chapters = [Chapter(*pair) for pair in zip(summary.runs, drawings, strict=True)]
     directory.mkdir(parents=True, exist_ok=True)
-    path = directory / FILE_NAME
-    write_atomically(path, render(summary, chapters))
-    return path
+    write_atomically(directory / FILE_NAME, render(summary, chapters))
+    return directory / FILE_NAME
 
 
 def draw(run: LoadRun | WatchRun) -> Drawing:
-    """Draw the figure of a run."""
     timeline = draw_up(run.ledger, run.operations)
     return Drawing(origin=timeline.origin, figure=packed(figure_of(timeline)))
 
 
 def render(summary: Summary, chapters: Sequence[Chapter]) -> str:
-    """Fill in the page. Texts from the tests, the service and the network are escaped."""
+    """Render the page. Text from tests, services and the network is escaped."""
     script = "\n".join((_FOLDER / name).read_text(encoding="utf-8") for name in _SCRIPTS)
-    template = _templates().get_template("report.html")
-    return template.render(
+    return _template().render(
         summary=summary,
         chapters=chapters,
         classes=CLASSES,
@@ -76,8 +72,8 @@ def render(summary: Summary, chapters: Sequence[Chapter]) -> str:
 
 
 @functools.cache
-def _templates() -> Environment:
-    """One for all pages of a process: to compile a template takes longer than to fill it in."""
+def _template() -> Template:
+    """Cached, because compiling the template takes longer than rendering it."""
     environment = Environment(
         loader=PackageLoader("pytest_swarm.report", "page"),
         autoescape=True,
@@ -85,15 +81,7 @@ def _templates() -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    environment.filters["when"] = _when
-    environment.filters["seconds"] = _seconds
+    environment.filters["when"] = lambda moment: time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(moment))
+    environment.filters["seconds"] = lambda value: "-" if value is None else f"{value:.3f} s"
     environment.filters["basename"] = lambda path: Path(path).name
-    return environment
-
-
-def _when(moment: float) -> str:
-    return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(moment))
-
-
-def _seconds(value: float | None) -> str:
-    return "-" if value is None else f"{value:.3f} s"
+    return environment.get_template("report.html")

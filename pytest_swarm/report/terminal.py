@@ -1,138 +1,121 @@
-"""Says the results of a session in lines of text, mainly a table with one row for each load."""
+"""Formats a session's results for the terminal, within 100 columns. Paths and commands are never wrapped."""
 
 from __future__ import annotations
 
 import re
 import statistics
+import textwrap
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING
 
-from pytest_swarm.analysis.baseline import Comparison
-from pytest_swarm.analysis.budget import format_figure
+from pytest_swarm.analysis.baseline import Comparison, Row
+from pytest_swarm.analysis.budget import format_figure, unit_of
 from pytest_swarm.analysis.kinds import format_kinds
 from pytest_swarm.analysis.ledger import share_bound
 from pytest_swarm.analysis.scenario_names import by_itself, short_names
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.report.model import ClusterSummary, FailureSummary, RunSummary, Summary
-from swarm_loadgen.record import LOST_CLASSES
+from swarm_loadgen.record import CLASSES, DUPLICATE, LOST_CLASSES, UNSENT
 
 if TYPE_CHECKING:
     from pytest_swarm.providers.local import Cluster
 
-# The number of the repetition, which the plugin adds to the parameters in a test's id.
-_REPETITION = re.compile(r"(?<=[\[-])run\d+(-|(?=\]))")
+WIDTH = 100
 REGRESSION = "REGRESSION: "
-"""What a line begins with that says what is worse than the baseline by more than it may be."""
+# The repetition number that the plugin adds to the parameters in a test id.
+_REPETITION = re.compile(r"(?<=[\[-])run\d+(-|(?=\]))")
+_NODE_ID = re.compile(r"\S*\.py::\S*")
+_NUMBER = re.compile(r"-|<?[\d.]+[s%]?")
 
 
 def figure_lines(summary: Summary) -> Iterator[str]:
-    """Say how the clusters booted, and what became of the requests of each load."""
+    """Yield the boot times, the tables and the details of each run."""
     yield from map(boot_line, summary.clusters)
     if summary.runs:
         yield run_table(summary)
     if repeated := repetition_table(summary.runs):
-        yield f"\nrepeated:\n{repeated}\n"
+        yield f"\nrepeated tests (downtime and p99 of the worst run, median update time):\n{repeated}"
     for run in summary.runs:
-        yield from run_lines(run)
+        yield "\n" + _wrap(f"{run.scenario} {run.load}" + (f" ({run.policy.order})" if run.policy else ""))
+        yield from (_wrap(line, indent="  ") for line in run_lines(run))
 
 
 def boot_line(cluster: ClusterSummary) -> str:
-    """Say how long a cluster took to boot, step by step; times are seconds."""
     times = cluster.boot_seconds
-    return (
-        f"{cluster.engine}: {cluster.nodes} nodes Ready {times.total:.2f} s after the first container start: "
-        f"containers {times.containers:.2f}, API {times.answering:.2f}, "
-        f"join {times.joined:.2f}, Ready {times.ready:.2f}"
-    )
+    steps = f"containers {times.containers:.2f}, API {times.answering:.2f}, join {times.joined:.2f}"
+    return f"{cluster.engine}: {cluster.nodes} nodes Ready in {times.total:.2f} s ({steps}, Ready {times.ready:.2f})"
 
 
 def run_table(summary: Summary) -> str:
-    """Write the table of the runs. Counts are integers, times seconds."""
-    from tabulate import tabulate
-
     names = short_names(run.test for run in summary.runs)
-    rows = [_row(run, names[run.test]) for run in summary.runs]
-    return tabulate(rows, headers="keys", floatfmt=".3f", missingval="-")
+    classes = [name for name in (*LOST_CLASSES, DUPLICATE) if any(run.classes[name] for run in summary.runs)]
+    return _table([_run_row(run, names[run.test], classes) for run in summary.runs], "test", optional=classes)
+
+
+def repetition_table(runs: Iterable[RunSummary]) -> str:
+    """Return a row for each test that ran more than once; an empty string if there is none."""
+    groups: dict[tuple[str, str, str], list[RunSummary]] = defaultdict(list)
+    for run in runs:
+        groups[run.engine or "", _without_repetition(run.test), run.load].append(run)
+    names = short_names(test for _, test, _ in groups)
+    repeated = [(names[test], group) for (_, test, _), group in groups.items() if len(group) > 1]
+    has_duplicates = any(run.classes.duplicate for _, group in repeated for run in group)
+    return _table([_repetition_row(name, group, has_duplicates) for name, group in repeated], "test", ["max lost"])
 
 
 def run_lines(run: RunSummary) -> list[str]:
-    """Write below the table what has no column: all counts, how requests got lost, and what broke the budget."""
-    where = f"on {engine_named(run.engine).title}, " if run.engine else ""
-    lines = [f"{where}{run.balance}; {run.verdict}"]
+    """Return the details that have no column: the request counts, the causes of losses and the exceeded limits."""
+    engine = f"on {engine_named(run.engine).title}, " if run.engine else ""
+    counts = " + ".join(f"{run.classes[name]} {name}" for name in CLASSES if name != UNSENT and run.classes[name])
+    unsent = f"; unsent {run.classes.unsent} of {run.requested} requested" if run.classes.unsent else ""
+    lines = [f"{engine}sent {run.sent}{counts and ' = '}{counts}{unsent}", run.verdict]
     if run.kinds:
         lines.append(f"lost: {format_kinds(run.kinds)}")
-    lines += [f"{each.count} lost because {each.cause}" for each in run.causes]
+    lines += cause_lines(run)
     lines += [f"changed for clients: {text}" for text in run.changes or ()]
     if run.held:
         requests = "1 request" if run.held.requests == 1 else f"{run.held.requests} requests"
         lines.append(f"{requests} waited for a task, the longest {format_figure(run.held.longest_seconds, 'seconds')}")
-    lines += run.notes
-    lines += [f"over budget: {text}" for text in run.broken]
-    return [f"{run.scenario}: {line}" for line in lines]
+    return [*lines, *run.notes, *(f"over budget: {text}" for text in run.broken)]
+
+
+def cause_lines(run: RunSummary) -> list[str]:
+    return [f"{each.count} lost because {getattr(each, 'message', '') or each.cause}" for each in run.causes]
 
 
 def failure_lines(failures: Sequence[FailureSummary], missing: Sequence[str]) -> list[str]:
-    """Say where the archive of each failure is, or why there is none."""
     lines = [f"failure archived: {failure.archive}" for failure in failures]
-    return lines + [f"failure not archived: {sentence}" for sentence in missing]
+    return lines + [_wrap(f"failure not archived: {reason}") for reason in missing]
 
 
 def comparison_lines(comparison: Comparison, name: str) -> list[str]:
-    """Write the comparison with the baseline of this name."""
-    from tabulate import tabulate
-
     lines = [f"compared with baseline {name}:"]
-    if comparison.rows:
-        cells = [row.cells() for row in comparison.rows]
-        lines.append(tabulate(cells, headers="keys", disable_numparse=True, stralign="left"))
-    lines += [f"not in the baseline: {run}" for run in comparison.only_now]
+    if rows := [row.cells() for row in comparison.rows if not _is_zero_class(row)]:
+        lines.append(_table(rows, name_column=next(iter(rows[0]))))
+    lines += [_wrap(f"not in the baseline: {run}") for run in comparison.only_now]
     if comparison.only_then:
         lines.append(f"runs of the baseline that are not in this session: {len(comparison.only_then)}")
     return lines
 
 
+def regression_lines(comparison: Comparison) -> list[str]:
+    return [_wrap(f"{REGRESSION}{message}") for message in comparison.regressions]
+
+
 def entry_hints(cluster: Cluster) -> list[str]:
-    """Say how to enter each node of a kept cluster, how to drive it from the host, and how to remove it."""
-    lines = ["the cluster was kept; enter a node with"]
-    lines += [f"  docker exec -it {node.container_name} bash" for node in cluster.nodes]
+    """Return the commands that enter, control and remove a kept cluster."""
     socket = cluster.directory / cluster.nodes[0].name / "docker.sock"
-    lines.append(f"or drive it from here: DOCKER_HOST=unix://{socket} docker node ls")
-    return [*lines, f"and remove it with: pytest-swarm-cleanup {cluster.owner.run}"]
-
-
-def _row(run: RunSummary, name: str) -> dict[str, Any]:
-    return {
-        "engine": run.engine or None,
-        "scenario": name,
-        "policy": run.policy.order if run.policy else None,
-        "sent": run.sent,
-        "answered": run.classes.answered,
-        "lost": run.lost,
-        **{name: run.classes[name] for name in LOST_CLASSES},
-        "duplicate": run.classes.duplicate,
-        "gap s": run.longest_gap_seconds,
-        "p50 s": run.p50_seconds,
-        "p99 s": run.p99_seconds,
-        "update s": run.operations_seconds,
-        "valid": "unproven" if run.is_unproven else "yes" if run.valid else "NO",
-    }
-
-
-def repetition_table(runs: Iterable[RunSummary]) -> str:
-    """Write the table, or nothing if no test ran more than once. Times are seconds."""
-    from tabulate import tabulate
-
-    groups: dict[tuple[str, str, str], list[RunSummary]] = defaultdict(list)
-    for run in runs:
-        groups[run.engine or "", _without_repetition(run.test), run.load].append(run)
-    names = short_names(test for _, test, _ in groups)
-    rows = [_repeated_row(names[test], group) for (_, test, _), group in groups.items() if len(group) > 1]
-    return tabulate(rows, headers="keys", floatfmt=".3f", missingval="-") if rows else ""
+    return [
+        "the cluster was kept; enter a node with",
+        *(f"  docker exec -it {node.container_name} bash" for node in cluster.nodes),
+        f"or drive it from here: DOCKER_HOST=unix://{socket} docker node ls",
+        f"and remove it with: pytest-swarm-cleanup {cluster.owner.run}",
+    ]
 
 
 def scenario_of(test: str) -> str:
-    """Return the name of the test without its file and without the number of the repetition."""
+    """Return the test's name without its file and repetition number."""
     return by_itself(_without_repetition(test))
 
 
@@ -140,20 +123,80 @@ def _without_repetition(test: str) -> str:
     return _REPETITION.sub("", test).replace("[]", "").replace("-]", "]")
 
 
-def _repeated_row(scenario: str, runs: Sequence[RunSummary]) -> dict[str, Any]:
-    sent, lost = sum(run.sent for run in runs), sum(run.lost for run in runs)
-    telling = sum(run.valid and not run.is_unproven for run in runs)
+def _is_zero_class(row: Row) -> bool:
+    return row.key != "lost" and unit_of(row.key) == "count" and row.baseline == row.now == 0
+
+
+def _run_row(run: RunSummary, name: str, classes: Iterable[str]) -> dict[str, object]:
     return {
-        "engine": runs[0].engine or None,
-        "scenario": scenario,
+        "engine": run.engine or "-",
+        "test": name,
+        "sent": run.sent,
+        "lost": run.lost,
+        **{each: run.classes[each] for each in classes},
+        "downtime": _seconds(run.longest_gap_seconds),
+        "p50": _seconds(run.p50_seconds),
+        "p99": _seconds(run.p99_seconds),
+        "update": _seconds(run.operations_seconds),
+        "valid": "unproven" if run.is_unproven else "yes" if run.valid else "NO",
+    }
+
+
+def _repetition_row(name: str, runs: Sequence[RunSummary], has_duplicates: bool) -> dict[str, object]:
+    lost = sum(run.lost for run in runs)
+    conclusive = sum(run.valid and not run.is_unproven for run in runs)
+    return {
+        "engine": runs[0].engine or "-",
+        "test": name,
         "runs": len(runs),
-        "sent": sent,
+        "sent": sum(run.sent for run in runs),
         "lost": lost,
-        "most in a run": max(run.lost for run in runs),
-        "losing runs below": share_bound(telling) if telling and not lost else None,
-        "duplicate": sum(run.classes.duplicate for run in runs),
-        "longest gap s": max(run.longest_gap_seconds for run in runs),
-        "p99 s, worst": max((run.p99_seconds for run in runs if run.p99_seconds is not None), default=None),
-        "update s, median": statistics.median(run.operations_seconds for run in runs),
+        "max lost": max(run.lost for run in runs),
+        # The upper bound of the share of runs that lose requests.
+        "risk": f"<{share_bound(conclusive)}" if conclusive and not lost else "-",
+        **({DUPLICATE: sum(run.classes.duplicate for run in runs)} if has_duplicates else {}),
+        "downtime": _seconds(max(run.longest_gap_seconds for run in runs)),
+        "p99": _seconds(max((run.p99_seconds for run in runs if run.p99_seconds is not None), default=None)),
+        "update": _seconds(statistics.median(run.operations_seconds for run in runs)),
         "invalid": sum(not run.valid for run in runs),
     }
+
+
+def _seconds(value: float | None) -> str:
+    return "-" if value is None else f"{value:.3f}s"
+
+
+def _table(rows: Sequence[Mapping[str, object]], name_column: str, optional: Collection[str] = ()) -> str:
+    """Lay out a table. If it is too wide, put each name above its rows; if it still is, omit the optional columns."""
+    if not rows:
+        return ""
+    lines = _align(rows, without=())
+    if max(map(len, lines)) <= WIDTH:
+        return "\n".join(lines)
+    header, rule, *body = (f"  {line}" for line in _align(rows, without=[name_column]))
+    if optional and len(rule) > WIDTH:
+        return _table([{key: row[key] for key in row if key not in optional} for row in rows], name_column)
+    lines, names = [header, rule], [str(row[name_column]) for row in rows]
+    for previous, name, line in zip(["", *names], names, body, strict=False):
+        lines += [line] if name == previous else [*textwrap.wrap(name, WIDTH, break_on_hyphens=False), line]
+    return "\n".join(lines)
+
+
+def _align(rows: Sequence[Mapping[str, object]], without: Collection[str]) -> list[str]:
+    """Return the header, a rule and the rows. Columns of numbers are right-aligned."""
+    columns = []
+    for header in (key for key in rows[0] if key not in without):
+        cells = [str(row[header]) for row in rows]
+        width = max(map(len, [header, *cells]))
+        pad = str.rjust if all(map(_NUMBER.fullmatch, cells)) else str.ljust
+        columns.append([pad(text, width) for text in (header, "-" * width, *cells)])
+    return ["  ".join(line).rstrip() for line in zip(*columns, strict=True)]
+
+
+def _wrap(text: str, indent: str = "") -> str:
+    """Wrap text between words. Only a test id that is longer than a line is split."""
+    hanging = indent + "  "
+    text = _NODE_ID.sub(lambda found: textwrap.fill(found[0], WIDTH - len(hanging), break_on_hyphens=False), text)
+    return textwrap.fill(
+        text, WIDTH, initial_indent=indent, subsequent_indent=hanging, break_long_words=False, break_on_hyphens=False
+    )

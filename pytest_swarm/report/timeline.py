@@ -1,6 +1,6 @@
 """Lays out the figure of a run: a bar for each request, a band for each operation, and rates over time. Pure.
 
-All times are seconds since the run's `origin`, the moment at which its first request was due.
+All times are seconds since the run's `origin`, the time at which its first request was scheduled.
 """
 
 from __future__ import annotations
@@ -13,13 +13,13 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger, latency_percentile
-from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.phases import Operation, Replacement
 from swarm_loadgen.record import ANSWERED, CLASSES, UNSENT
 
-# Rates are counted in bins: of the shortest of these lengths that needs at most so many bins.
+# Rates use the shortest of these bin widths that needs at most _BINS_MAX bins.
 _BIN_SECONDS = (0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 600.0, 3600.0)
 _BINS_MAX = 60
-# Each lane needs room for its name: at least two rows, and at least this fraction of all rows.
+# Each lane needs room for its label: at least two rows, and at least this fraction of all rows.
 _LANES_READABLE = 40
 
 OPERATION, FAULT, PART = "operation", "fault", "part"
@@ -29,7 +29,7 @@ Span = tuple[float, float]
 
 @dataclasses.dataclass(frozen=True)
 class Bar:
-    """One request, from its start to its end on the client. It has a row in the lane of the task that received it."""
+    """One request, from its start to its end on the client. Its row is in the lane of the task that received it."""
 
     entry: Entry
     started: float
@@ -38,7 +38,7 @@ class Bar:
 
     @property
     def wait(self) -> Bar:
-        """The part of it in which the ingress held the request, which is the first after the client began with it."""
+        """The part of the bar during which the ingress held the request. It begins when the client sends."""
         record = self.entry.record
         started = self.started + record.lateness
         finished = min(started + (record.held_seconds or 0.0), self.finished)
@@ -47,21 +47,17 @@ class Bar:
 
 @dataclasses.dataclass(frozen=True)
 class Lane:
-    """The rows of one task, at least as many as it had requests at once. `node` is empty if it is not known."""
+    """The rows of one task, at least one per concurrent request. `node` is empty if unknown."""
 
     node: str
     task: str
     first_row: int
     rows: int
 
-    @property
-    def middle(self) -> float:
-        return self.first_row + (self.rows - 1) / 2
-
 
 @dataclasses.dataclass(frozen=True)
 class Band:
-    """Something that went on during the requests. Its kind is OPERATION, FAULT or PART, the replacement of one slot."""
+    """An OPERATION, a FAULT or a PART (the replacement of one slot) that took place during the run."""
 
     name: str
     started: float
@@ -72,7 +68,7 @@ class Band:
 
 @dataclasses.dataclass(frozen=True)
 class Bin:
-    """The requests that ended within one span of time: their rates by class, and how long the answered ones took."""
+    """The requests that ended in one interval: their rates by class, and the latency of the successful ones."""
 
     started: float
     seconds: float
@@ -98,17 +94,16 @@ class Timeline:
 
 
 def draw_up(ledger: Ledger, operations: Sequence[Operation]) -> Timeline:
-    """Lay out the requests of a run, and its operations as far as they fall into it."""
+    """Lay out the requests of a run, and its operations clipped to the run."""
     records = [entry.record for entry in ledger.entries]
     origin = min((record.scheduled for record in records), default=0.0)
     seconds = max((record.finished for record in records), default=origin) - origin
     lanes, bars = _lay_out(ledger, origin)
-    bands = _bands(operations, origin, seconds)
-    return Timeline(origin, seconds, lanes, bars, bands, _bins(bars, seconds))
+    return Timeline(origin, seconds, lanes, bars, _bands(operations, origin, seconds), _bins(bars, seconds))
 
 
 def pack(spans: Sequence[Span]) -> list[int]:
-    """Return a row for each span, in the given order: the lowest that is free, so that no two spans overlap."""
+    """Return the lowest free row for each span, in the given order, so that no two spans overlap."""
     rows = [0] * len(spans)
     busy: list[tuple[float, int]] = []
     free: list[int] = []
@@ -124,29 +119,26 @@ def pack(spans: Sequence[Span]) -> list[int]:
 def _lay_out(ledger: Ledger, origin: float) -> tuple[tuple[Lane, ...], tuple[Bar, ...]]:
     members: dict[tuple[str, str], list[tuple[Entry, Span]]] = defaultdict(list)
     for entry in ledger.entries:
-        members[_lane_of(entry)].append((entry, _span(entry, origin)))
-    # The tasks of each node in the order of their first requests; last, the requests of which no node is known.
+        finished = entry.record.finished - origin
+        members[_lane_of(entry)].append((entry, (finished - entry.record.seconds, finished)))
+    # Sort by node, then by first request. Lanes with an unknown node come last.
     order = sorted(members, key=lambda lane: (not lane[0], lane[0], min(span for _, span in members[lane]), lane[1]))
     rows = {lane: pack([span for _, span in members[lane]]) for lane in order}
-    least = max(2, sum(max(each) + 1 for each in rows.values()) // _LANES_READABLE)
+    min_rows = max(2, sum(max(each) + 1 for each in rows.values()) // _LANES_READABLE)
     lanes: list[Lane] = []
     bars: list[Bar] = []
     first_row = 0
-    for node, task in order:
-        lane = Lane(node, task, first_row, max(least, max(rows[node, task]) + 1))
-        bars += [
-            Bar(entry, *span, first_row + row)
-            for (entry, span), row in zip(members[node, task], rows[node, task], strict=True)
-        ]
-        lanes.append(lane)
-        first_row += lane.rows
+    for key in order:
+        lanes.append(Lane(*key, first_row, max(min_rows, max(rows[key]) + 1)))
+        for (entry, span), row in zip(members[key], rows[key], strict=True):
+            bars.append(Bar(entry, *span, first_row + row))
+        first_row += lanes[-1].rows
     return tuple(lanes), tuple(bars)
 
 
 def _lane_of(entry: Entry) -> tuple[str, str]:
-    """Return the node and the task that first received a request, by the service's log or by the answer."""
-    events = entry.received or entry.finished
-    if events:
+    """Return the node and the task that first received a request, from the service's log or from the response."""
+    if events := entry.received or entry.finished:
         return events[0].node, events[0].task
     if entry.request_class == UNSENT:
         return "", "never sent"
@@ -158,32 +150,18 @@ def _lane_of(entry: Entry) -> tuple[str, str]:
     return "", f"reached no task, {host}" if entry.is_logged else f"sent to {host}"
 
 
-def _span(entry: Entry, origin: float) -> Span:
-    finished = entry.record.finished - origin
-    return finished - entry.record.seconds, finished
-
-
 def _bands(operations: Sequence[Operation], origin: float, seconds: float) -> tuple[Band, ...]:
-    within = [
-        (each, span) for each in operations if (span := _clip(each.started - origin, each.finished - origin, seconds))
-    ]
+    def clip(interval: Operation | Replacement) -> Span | None:
+        started, finished = max(interval.started - origin, 0.0), min(interval.finished - origin, seconds)
+        return (started, finished) if started < finished else None
+
+    within = [(each, span) for each in operations if (span := clip(each))]
     wholes = [(each.name, span, FAULT if each.is_fault else OPERATION) for each, span in within]
     rows = pack([span for _, span in within])
-    parts = [
-        (part.slot, span, PART)
-        for each, _ in within
-        for part in each.replacements
-        if (span := _clip(part.started - origin, part.finished - origin, seconds))
-    ]
+    parts = [(part.slot, span, PART) for each, _ in within for part in each.replacements if (span := clip(part))]
     first_row = max(rows, default=-1) + 1
     rows += [first_row + row for row in pack([span for _, span, _ in parts])]
     return tuple(Band(name, *span, row, kind) for (name, span, kind), row in zip([*wholes, *parts], rows, strict=True))
-
-
-def _clip(started: float, finished: float, seconds: float) -> Span | None:
-    """Cut off what lies outside the run. None if nothing is left."""
-    span = max(started, 0.0), min(finished, seconds)
-    return span if span[0] < span[1] else None
 
 
 def _bins(bars: Iterable[Bar], seconds: float) -> tuple[Bin, ...]:
@@ -199,11 +177,6 @@ def _bins(bars: Iterable[Bar], seconds: float) -> tuple[Bin, ...]:
 
 def _bin(started: float, width: float, bars: Sequence[Bar]) -> Bin:
     counts = Counter(bar.entry.request_class for bar in bars)
-    answers = [bar.entry.record for bar in bars if bar.entry.request_class == ANSWERED]
-    return Bin(
-        started,
-        width,
-        {name: counts[name] / width for name in CLASSES if counts[name]},
-        latency_percentile(answers, 50),
-        latency_percentile(answers, 99),
-    )
+    successful = [bar.entry.record for bar in bars if bar.entry.request_class == ANSWERED]
+    rates = {name: counts[name] / width for name in CLASSES if counts[name]}
+    return Bin(started, width, rates, latency_percentile(successful, 50), latency_percentile(successful, 99))

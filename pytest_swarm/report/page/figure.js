@@ -1,37 +1,38 @@
 "use strict";
 
-// Draws one load with uPlot: what was done to the cluster, every request, rates and times, all over the same seconds.
-// uPlot has the axes, the pointer and the zoom. Bars of requests are not a chart it knows, so they are painted here.
+// Draws one run on a shared time axis: operations, requests, request rates and latency.
+// uPlot provides the axes, the cursor and the zoom. It has no chart type for request bars, so they are painted here.
 
 const FONT = "11px system-ui, sans-serif";
 const END_PIXELS = 9;
 const REACH_PIXELS = 3;
 const NUMBER_PIXELS = 42;
-const ZOOM_LEAST_SECONDS = 0.002;
+const MIN_ZOOM_SECONDS = 0.002;
 
 class Figure {
-  constructor(place, data, isHidden) {
-    this.place = place;
+  constructor(root, data, isHidden) {
+    this.root = root;
     this.data = data;
     this.isHidden = isHidden;
     // Keep the first and the last bar off the edges.
     const margin = Math.max(data.seconds, 0.001) * 0.01;
     this.whole = [-margin, data.seconds + margin];
+    this.plotArea = root.querySelector(".plots");
     this.labelWidth = Math.max(70, ...data.lanes.map((lane) => widthOf(lane.label) + 14));
-    this.story = place.querySelector(".story");
+    this.tooltip = root.querySelector(".tooltip");
     this.plots = {};
     if (data.bands.length > 0) this.plots.bands = this.bandsPlot();
     this.plots.requests = this.requestsPlot();
     this.plots.rates = this.ratesPlot();
-    this.plots.times = this.timesPlot();
-    new ResizeObserver(() => this.fit()).observe(place.querySelector(".plots"));
-    place.addEventListener("wheel", (event) => this.turnWheel(event), { passive: false });
-    for (const button of place.querySelectorAll(".tools button")) {
+    this.plots.latency = this.latencyPlot();
+    new ResizeObserver(() => this.fit()).observe(this.plotArea);
+    root.addEventListener("wheel", (event) => this.onWheel(event), { passive: false });
+    for (const button of root.querySelectorAll(".tools button")) {
       button.addEventListener("click", () => this.move(button.value));
     }
   }
 
-  // Paint again in the colours that the page has now, without the hidden classes.
+  // Repaint with the current colour scheme and filter.
   refresh() {
     this.plots.rates.setData(this.rateColumns(), false);
     const { min, max } = this.plots.requests.scales.x;
@@ -39,7 +40,7 @@ class Figure {
   }
 
   fit() {
-    const width = this.place.querySelector(".plots").clientWidth;
+    const width = this.plotArea.clientWidth;
     for (const plot of Object.values(this.plots)) {
       if (width > 0 && plot.width !== width) plot.setSize({ width, height: plot.height });
     }
@@ -47,7 +48,7 @@ class Figure {
 
   show(from, to) {
     const [first, last] = this.whole;
-    const span = Math.min(Math.max(to - from, ZOOM_LEAST_SECONDS), last - first);
+    const span = Math.min(Math.max(to - from, MIN_ZOOM_SECONDS), last - first);
     const min = Math.min(Math.max(from, first), last - span);
     for (const plot of Object.values(this.plots)) plot.setScale("x", { min, max: min + span });
   }
@@ -65,8 +66,8 @@ class Figure {
     this.show(...spans[how]);
   }
 
-  // Without a key the wheel scrolls the page.
-  turnWheel(event) {
+  // The wheel zooms only with Ctrl or Cmd; otherwise it scrolls the page.
+  onWheel(event) {
     const plot = Object.values(this.plots).find((each) => each.over.contains(event.target));
     if (plot === undefined || !(event.ctrlKey || event.metaKey)) return;
     event.preventDefault();
@@ -86,10 +87,11 @@ class Figure {
       yScale: { dir: -1, range: [-0.5, rows - 0.5] },
       paint: (plot, context) => {
         for (const band of bands) {
-          const [left, right, top, bottom] = boxOf(plot, band.started, band.finished, band.row);
+          const [left, right] = toPixels(plot, "x", band.started, band.finished);
+          const [top, bottom] = toPixels(plot, "y", band.row - 0.4, band.row + 0.4);
           context.globalAlpha = 0.6;
           context.fillStyle = band.colour;
-          // A gap of a pixel parts the bands of slots that follow each other.
+          // A one-pixel gap separates consecutive slots.
           context.fillRect(left, top, Math.max(right - left - uPlot.pxRatio, 1), bottom - top);
           context.globalAlpha = 1;
           if (band.is_part) continue;
@@ -99,7 +101,7 @@ class Figure {
           context.fillText(band.name, Math.max(left, plot.bbox.left) + 4 * uPlot.pxRatio, (top + bottom) / 2);
         }
       },
-      tell: (plot, second, y) => {
+      describe: (plot, second, y) => {
         const band = bands.find((each) => each.row === Math.round(y) && each.started <= second && second <= each.finished);
         return band && [["", `${band.name}: from ${seconds(band.started)}, for ${seconds(band.finished - band.started)}`]];
       },
@@ -130,9 +132,9 @@ class Figure {
           if (name !== "answered" && name !== "held") paintEnds(plot, context, bars, this.data.colours[name], rows);
         }
       },
-      tell: (plot, second, row) => {
+      describe: (plot, second, row) => {
         const found = this.requestAt(plot, second, row);
-        return found && storyOf(found.bars, found.index, this.data.texts);
+        return found && detailsOf(found.bars, found.index, this.data.texts);
       },
     });
   }
@@ -141,37 +143,36 @@ class Figure {
     return this.plot({
       height: 110,
       xAxis: { show: false },
-      yAxis: { label: "ended/s" },
+      yAxis: { label: "requests/s" },
       columns: this.rateColumns(),
       shade: true,
       paint: (plot, context) => {
         this.data.bins.forEach((bin) => {
           let below = 0;
           for (const [name, rate] of this.shownRates(bin)) {
-            const left = plot.valToPos(bin.started, "x", true);
-            const right = plot.valToPos(bin.finished, "x", true);
-            const [top, bottom] = [below + rate, below].map((value) => plot.valToPos(value, "y", true));
+            const [left, right] = toPixels(plot, "x", bin.started, bin.finished);
+            const [top, bottom] = toPixels(plot, "y", below + rate, below);
             context.fillStyle = this.data.colours[name];
             context.fillRect(left + (right - left) * 0.05, top, (right - left) * 0.9, bottom - top);
             below += rate;
           }
         });
       },
-      tell: (plot, second) => {
+      describe: (plot, second) => {
         const bin = this.binAt(second);
         return bin && [spanOf(bin), ...this.shownRates(bin).reverse().map(([name, rate]) => [name, `${rate.toFixed(1)}/s`])];
       },
     });
   }
 
-  timesPlot() {
-    // The thin line is over the thick one, because they are often the same.
+  latencyPlot() {
+    // The thin line is drawn over the thick one, because p50 and p99 are often equal.
     const lines = [["p99", this.data.colours.p99, 4], ["p50", this.data.colours.p50, 1.5]];
     const ofBins = (name) => [null, ...this.data.bins.map((bin) => bin[name]), null];
     return this.plot({
       height: 166,
       xAxis: { label: "seconds since the first request", labelSize: 18, labelFont: FONT },
-      yAxis: { label: "time, s" },
+      yAxis: { label: "latency, s" },
       columns: [this.rateColumns()[0], ...lines.map(([name]) => ofBins(name))],
       // A value between two gaps has no line.
       series: lines.map(([, stroke, width]) => ({ stroke, width, points: { show: true, size: width + 1, fill: stroke } })),
@@ -185,28 +186,28 @@ class Figure {
           right -= 45 * uPlot.pxRatio;
         }
       },
-      tell: (plot, second) => {
+      describe: (plot, second) => {
         const bin = this.binAt(second);
         return bin && bin.p50 !== null && [spanOf(bin), ["p50", seconds(bin.p50)], ["p99", seconds(bin.p99)]];
       },
     });
   }
 
-  plot({ height, xAxis, yAxis, yScale, columns, series, shade, paint, tell }) {
+  plot({ height, xAxis, yAxis, yScale, columns, series, shade, paint, describe }) {
     const text = () => this.colour("--text");
     const line = () => this.colour("--line");
     const axis = { stroke: text, font: FONT, border: { show: true, stroke: line, width: 1 } };
-    // The frames of all plots begin at the same place.
+    // Align the left edges of all plots.
     const label = yAxis.label ? { labelSize: this.labelWidth - NUMBER_PIXELS, labelFont: FONT } : {};
-    const unseen = { paths: () => null, points: { show: false } };
+    const invisible = { paths: () => null, points: { show: false } };
     const plot = new uPlot(
       {
-        width: this.place.querySelector(".plots").clientWidth,
+        width: this.plotArea.clientWidth,
         height,
         padding: [4, 8, xAxis.show === false ? 4 : 0, 0],
         legend: { show: false },
-        cursor: { y: false, points: { show: false }, sync: { key: this.place.id, scales: ["x", null] } },
-        scales: { x: { time: false }, y: yScale ?? { range: (_, __, most) => [0, (most || 1) * 1.05] } },
+        cursor: { y: false, points: { show: false }, sync: { key: this.root.id, scales: ["x", null] } },
+        scales: { x: { time: false }, y: yScale ?? { range: (_, __, max) => [0, (max || 1) * 1.05] } },
         axes: [
           { ...axis, size: 24, gap: 2, grid: { show: false }, ticks: { stroke: line, width: 1, size: 4 }, ...xAxis },
           {
@@ -218,38 +219,38 @@ class Figure {
             ...yAxis,
           },
         ],
-        series: [{}, ...(series ?? [unseen])],
+        series: [{}, ...(series ?? [invisible])],
         hooks: {
-          drawClear: [(each) => shade && within(each, (context) => this.shadeBands(each, context))],
-          draw: [(each) => within(each, (context) => paint(each, context))],
+          drawClear: [(each) => shade && clipped(each, (context) => this.shadeBands(each, context))],
+          draw: [(each) => clipped(each, (context) => paint(each, context))],
         },
       },
       columns ?? [this.whole, [null, null]],
-      this.place.querySelector(".plots"),
+      this.plotArea,
     );
     plot.over.addEventListener("mousemove", (event) => {
       const box = plot.over.getBoundingClientRect();
       const [x, y] = [event.clientX - box.left, event.clientY - box.top];
-      this.tell(event, tell(plot, plot.posToVal(x, "x"), plot.posToVal(y, "y")));
+      this.showTooltip(event, describe(plot, plot.posToVal(x, "x"), plot.posToVal(y, "y")));
     });
-    plot.over.addEventListener("mouseleave", (event) => this.tell(event, null));
+    plot.over.addEventListener("mouseleave", (event) => this.showTooltip(event, null));
     return plot;
   }
 
   shadeBands(plot, context) {
     context.globalAlpha = 0.12;
     for (const band of this.data.bands) {
-      const [left, right] = [band.started, band.finished].map((each) => plot.valToPos(each, "x", true));
+      const [left, right] = toPixels(plot, "x", band.started, band.finished);
       context.fillStyle = band.colour;
       context.fillRect(left, plot.bbox.top, right - left, plot.bbox.height);
     }
   }
 
-  // Rows of a name and a text, shown beside the pointer. They come from tests and services: text, never markup.
-  tell(event, rows) {
-    this.story.hidden = !rows;
+  // Each row is a name and a text. Both come from tests and services, so they are inserted as text, never as markup.
+  showTooltip(event, rows) {
+    this.tooltip.hidden = !rows;
     if (!rows) return;
-    this.story.replaceChildren(
+    this.tooltip.replaceChildren(
       ...rows.map(([name, text]) => {
         const row = document.createElement("div");
         const strong = document.createElement("b");
@@ -258,12 +259,12 @@ class Figure {
         return row;
       }),
     );
-    const frame = this.place.getBoundingClientRect();
+    const frame = this.root.getBoundingClientRect();
     const [x, y] = [event.clientX - frame.left, event.clientY - frame.top];
-    const { offsetWidth: width, offsetHeight: height } = this.story;
+    const { offsetWidth: width, offsetHeight: height } = this.tooltip;
     const isLeft = x + 14 + width > frame.width;
-    this.story.style.left = `${Math.max(0, isLeft ? x - 14 - width : x + 14)}px`;
-    this.story.style.top = `${event.clientY + 14 + height > innerHeight ? y - 14 - height : y + 14}px`;
+    this.tooltip.style.left = `${Math.max(0, isLeft ? x - 14 - width : x + 14)}px`;
+    this.tooltip.style.top = `${event.clientY + 14 + height > innerHeight ? y - 14 - height : y + 14}px`;
   }
 
   shownBars() {
@@ -285,7 +286,7 @@ class Figure {
     return this.data.bins.find((bin) => bin.started <= second && second < bin.finished);
   }
 
-  // The request whose bar is next to this place. A dot wins over the bars behind it.
+  // The request nearest to this position. A dot takes precedence over the bars behind it.
   requestAt(plot, second, row) {
     const wide = plot.over.clientWidth / (plot.scales.x.max - plot.scales.x.min);
     const high = plot.over.clientHeight / (plot.scales.y.max - plot.scales.y.min);
@@ -312,7 +313,7 @@ class Figure {
   }
 
   colour(name) {
-    return getComputedStyle(this.place).getPropertyValue(name).trim();
+    return getComputedStyle(this.root).getPropertyValue(name).trim();
   }
 }
 
@@ -327,8 +328,8 @@ function paintBars(plot, context, bars, colour, rows) {
     const right = Math.max(Math.ceil(start + bars.right[index] * scale), left + 1);
     if (painted[row][0] <= left && right <= painted[row][1]) continue;
     painted[row] = [left, right];
-    const top = plot.valToPos(row - 0.4, "y", true);
-    context.fillRect(left, top, right - left, plot.valToPos(row + 0.4, "y", true) - top);
+    const [top, bottom] = toPixels(plot, "y", row - 0.4, row + 0.4);
+    context.fillRect(left, top, right - left, bottom - top);
   }
 }
 
@@ -347,21 +348,16 @@ function paintEnds(plot, context, bars, colour, rows) {
 }
 
 function scaleOf(plot) {
-  const start = plot.valToPos(0, "x", true);
-  return { start, scale: plot.valToPos(1, "x", true) - start };
+  const [start, next] = toPixels(plot, "x", 0, 1);
+  return { start, scale: next - start };
 }
 
-function boxOf(plot, from, to, row) {
-  return [
-    plot.valToPos(from, "x", true),
-    plot.valToPos(to, "x", true),
-    plot.valToPos(row - 0.4, "y", true),
-    plot.valToPos(row + 0.4, "y", true),
-  ];
+function toPixels(plot, axis, ...values) {
+  return values.map((value) => plot.valToPos(value, axis, true));
 }
 
-// Paint in the plot's frame alone.
-function within(plot, paint) {
+// Clip the painting to the plot's frame.
+function clipped(plot, paint) {
   const context = plot.ctx;
   const { left, top, width, height } = plot.bbox;
   context.save();
@@ -379,15 +375,15 @@ function widthOf(text) {
   return context.measureText(text).width;
 }
 
-function storyOf(bars, index, texts) {
+function detailsOf(bars, index, texts) {
   const text = (column) => texts[bars[column][index]];
   const moment = (value) => (value === null ? "never" : seconds(value));
   const [left, right, age] = [bars.left[index], bars.right[index], bars.age[index]];
   return [
-    ["request", `${bars.id[index]}: ${text("fate")}`],
-    ["client", `from ${seconds(left)} to ${seconds(right)}, ${seconds(right - left)} in all`],
+    ["request", `${bars.id[index]}: ${text("outcome")}`],
+    ["client", `from ${seconds(left)} to ${seconds(right)}, ${seconds(right - left)} in total`],
     ["", text("client") + (age === null ? "" : ` ${seconds(age)} old`)],
-    ["answer", text("answer")],
+    ["response", text("response")],
     ["service", text("server")],
     ["", `received ${moment(bars.received[index])}, finished ${moment(bars.served[index])}`],
   ];

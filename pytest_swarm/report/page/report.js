@@ -1,6 +1,6 @@
 "use strict";
 
-// A figure is drawn when its run is first opened: a session may have more runs than a browser can draw at once.
+// Figures are drawn lazily, when a run is first opened: a session may have more runs than a browser can draw at once.
 const figures = new Map();
 
 async function unpacked(text) {

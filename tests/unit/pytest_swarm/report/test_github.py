@@ -62,7 +62,7 @@ def test_a_good_run_is_a_row() -> None:
     text = step_summary(summarized(run()), None)
     header, _, row = text.splitlines()[2:5]
 
-    assert [cell.strip() for cell in header.split("|")][1:5] == ["", "scenario", "sent", "lost"]
+    assert [cell.strip() for cell in header.split("|")][1:5] == ["", "test", "sent", "lost"]
     assert "✅" in row
     assert "test_it[a\\|b] load1" in row
     assert "0 of 1 lost while nothing was changed" in row
@@ -111,7 +111,7 @@ def test_the_summary_stays_below_its_limit(tmp_path: Path, already: int) -> None
     content = path.read_bytes()
     assert already <= len(content) <= SUMMARY_BYTES_MAX
     if already < SUMMARY_BYTES_MAX - 1000:
-        assert content.endswith(b"a line of it\n\n... cut off: GitHub shows no more of it.\n")
+        assert content.endswith(b"a line of it\n\n... truncated at GitHub's size limit.\n")
         content.decode()
 
 

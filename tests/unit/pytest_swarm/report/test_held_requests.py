@@ -46,7 +46,7 @@ def run_with(*held: float | None) -> LoadRun:
 
 def test_the_terminal_has_a_line_for_them() -> None:
     assert any(
-        line.endswith(": 2 requests waited for a task, the longest 1.2 s")
+        line == "2 requests waited for a task, the longest 1.2 s"
         for line in run_lines(summarize_run(run_with(None, 0.4, 1.2)))
     )
     assert not any("waited" in line for line in run_lines(summarize_run(run_with(None))))

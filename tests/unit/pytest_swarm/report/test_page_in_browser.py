@@ -45,7 +45,7 @@ const [all, frame] = [plots.requests.root, plots.requests.over].map((each) => ea
 return [all.left, frame.top, frame.left - 2, frame.bottom];
 """
 STORIES = """
-const shown = [...document.querySelectorAll(".story")].filter((each) => each.checkVisibility());
+const shown = [...document.querySelectorAll(".tooltip")].filter((each) => each.checkVisibility());
 return shown.map((each) => each.innerText);
 """
 SPAN = """
@@ -152,7 +152,7 @@ def test_pointing_at_a_loss_tells_both_sides(browser: Browser, page: Path) -> No
     assert story.startswith(
         f"request: run-{LOSS:06d}: the connection was reset in phase update (while replacing slot 2) client: from "
     )
-    assert "to 198.18.0.2:8080 on a fresh connection answer: " in story
+    assert "to 198.18.0.2:8080 on a fresh connection response: " in story
     assert story.endswith(
         "service: had received but not finished it on task web.2.nk3id8cs7epkf7pm1wfsp41ea at node n2 "
         "received 14.401 s, finished never"

@@ -32,7 +32,15 @@ def run(
 
 
 def cells(runs: Sequence[RunSummary]) -> list[list[str]]:
-    return [line.split() for line in repetition_table(runs).splitlines()[2:]]
+    """The cells of each row, with the test's name in its column even if the table has it on a separate line."""
+    rows, name = [], ""
+    for line in repetition_table(runs).splitlines()[2:]:
+        engine, *rest = line.split()
+        if rest:
+            rows.append([engine, name, *rest] if name else [engine, *rest])
+        else:
+            name = engine
+    return rows
 
 
 @pytest.mark.parametrize(
@@ -53,7 +61,7 @@ def test_runs_of_a_scenario_are_added_up() -> None:
     runs = [run("t.py::test_update[run1]"), run("t.py::test_update[run2]", seconds=6.0, p99=None)]
 
     assert cells(runs) == [
-        ["orchestrator", "test_update", "2", "1000", "0", "0", "78%", "0", "0.200", "1.000", "5.000", "0"]
+        ["orchestrator", "test_update", "2", "1000", "0", "0", "<78%", "0.200s", "1.000s", "5.000s", "0"]
     ]
 
 
@@ -61,7 +69,7 @@ def test_runs_that_show_nothing_are_no_samples() -> None:
     good = [run(f"t.py::test_update[run{number}]") for number in range(10)]
     empty = [run(f"t.py::test_update[run{number}]", is_unproven=True) for number in range(10, 20)]
 
-    assert cells(good)[0][6] == cells([*good, *empty])[0][6] == "26%"
+    assert cells(good)[0][6] == cells([*good, *empty])[0][6] == "<26%"
     assert cells(empty)[0][6] == "-"
 
 

@@ -1,0 +1,112 @@
+"""The terminal summary fits 100 columns and omits request classes that are zero."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from pytest_swarm.analysis.baseline import compare, parse_tolerances
+from pytest_swarm.report.model import BootSeconds, CauseSummary, ClassCounts, FailureSummary, Summary
+from pytest_swarm.report.summary import summarize
+from pytest_swarm.report.terminal import (
+    WIDTH,
+    cause_lines,
+    comparison_lines,
+    failure_lines,
+    figure_lines,
+    regression_lines,
+    run_table,
+)
+from tests.unit.pytest_swarm.drawings import a_loss
+from tests.unit.pytest_swarm.rollouts import session_of
+
+NAMES = pytest.mark.parametrize(
+    "name", ["test_it", "test_" + "long_" * 12, "test_" + "very_long_" * 20], ids=["short", "long", "over a line"]
+)
+LONG_PATH = "/srv/" + "a-long-folder/" * 10 + "locustfile.py"
+
+
+def summary_of(*tests: str, **changes: Any) -> Summary:
+    summary = summarize(session_of(a_loss()))
+    return replace(summary, runs=[replace(summary.runs[0], test=test, scenario=test, **changes) for test in tests])
+
+
+def widest(lines: Any) -> int:
+    return max(map(len, "\n".join(lines).splitlines()))
+
+
+@NAMES
+@pytest.mark.parametrize("count", [0, 1_234_567])
+def test_the_summary_fits_the_width(name: str, count: int) -> None:
+    cause = CauseSummary("a task was stopped " * 9, 1, [], "", "")
+    summary = summary_of(
+        *(f"test_shop.py::{name}[run{number}]" for number in (1, 2)),
+        classes=ClassCounts(*[count] * 9),
+        sent=count,
+        lost=count,
+        longest_gap_seconds=3599.0,
+        p99_seconds=120.0,
+        operations_seconds=3599.0,
+        causes=[cause],
+        gaps=["no task was replaced"],
+        verdict="unproven: " + "no task was replaced; " * 9,
+    )
+    summary.clusters[0].boot_seconds = BootSeconds(*[120.0] * 5)
+
+    assert widest(figure_lines(summary)) <= WIDTH == 100
+
+
+def test_the_table_has_only_the_classes_that_occurred() -> None:
+    header, _, row = run_table(summary_of("test_shop.py::test_it")).splitlines()
+
+    assert header.split() == ["engine", "test", "sent", "lost", "reset", "downtime", "p50", "p99", "update", "valid"]
+    assert row.split()[:5] == ["orchestrator", "test_it", "60", "1", "1"]
+
+
+def test_the_details_omit_zero_classes_and_name_the_test_once() -> None:
+    text = "\n".join(figure_lines(summary_of("test_shop.py::test_it")))
+
+    assert "sent 60 = 59 answered + 1 reset\n" in text
+    assert text.count("test_shop.py::test_it") == 1
+    assert not any(name in text for name in ("refused", "duplicate", "unsent"))
+
+
+def test_a_long_name_is_above_its_row() -> None:
+    name = "test_" + "long_" * 12
+
+    _, _, heading, row = run_table(summary_of(f"test_shop.py::{name}")).splitlines()
+
+    assert heading == name
+    assert row.split()[:3] == ["orchestrator", "60", "1"]
+
+
+def test_paths_are_not_wrapped() -> None:
+    summary = summary_of("test_shop.py::test_it", unproven=[f"the locustfile failed in {LONG_PATH} at its start"])
+    failure = FailureSummary("test_it", LONG_PATH, [], "")
+
+    assert LONG_PATH in "\n".join(figure_lines(summary))
+    assert all(LONG_PATH in line for line in failure_lines([failure], [f"cannot write {LONG_PATH}"]))
+
+
+@NAMES
+def test_the_comparison_fits_the_width_and_omits_zero_classes(name: str) -> None:
+    run = f"test_shop.py::{name} load1"
+    then = {"lost": 0, "duplicates": 0, "reset": 0, "p99": 0.012}
+    now = {**then, "lost": 123_456, "reset": 123_456, "p99": 119.123}
+    comparison = compare({run: then}, {run: now, f"other/{run}": now}, parse_tolerances("lost:0,p99:10%"))
+
+    lines = comparison_lines(comparison, "main")
+
+    assert widest([*lines, *regression_lines(comparison)]) <= WIDTH
+    assert "reset" in lines[1]
+    assert "duplicates" not in lines[1]
+
+
+@pytest.mark.parametrize(("message", "shown"), [("the message", "the message"), ("", "the cause")])
+def test_a_cause_is_shown_by_its_message(message: str, shown: str) -> None:
+    run: Any = SimpleNamespace(causes=[SimpleNamespace(count=2, cause="the cause", message=message)])
+
+    assert cause_lines(run) == [f"2 lost because {shown}"]
