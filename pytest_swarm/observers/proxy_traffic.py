@@ -141,19 +141,19 @@ class ArrivalCounter:
     def __init__(self, cluster: Swarm, service: Service) -> None:
         self._cluster = cluster
         self._service = service
-        self._started = 0.0
+        self._began = 0.0
         self._before: Mapping[str, int] | None = None
 
     def start(self) -> None:
         self._before = self._packets()
-        self._started = time.time()
+        self._began = time.time()
 
     def finish(self, records: Iterable[ClientRecord]) -> Arrivals | None:
         """Return the requests sent and the packets received since `start`; None if the counters cannot be read."""
         ended = time.time()
         if self._before is None or (after := self._packets()) is None:
             return None
-        requests = sum(each.request_class != UNSENT and self._started <= each.scheduled < ended for each in records)
+        requests = sum(each.request_class != UNSENT and self._began <= each.scheduled < ended for each in records)
         return Arrivals(requests, sum(count - self._before.get(task, 0) for task, count in after.items()))
 
     def _packets(self) -> Mapping[str, int] | None:
