@@ -10,7 +10,7 @@ from pathlib import Path
 from pytest_swarm.report.github import append_summary, error_commands, step_summary
 from pytest_swarm.report.model import Outcome
 from pytest_swarm.report.summary import write_summary
-from pytest_swarm.report.terminal import REGRESSION, comparison_lines, failure_lines, figure_lines
+from pytest_swarm.report.terminal import comparison_lines, failure_lines, figure_lines, regression_lines
 from pytest_swarm.session import baseline_store
 from pytest_swarm.session.outcome import joined, outcome_of
 from pytest_swarm.session.session import Session
@@ -35,7 +35,7 @@ def write_reports(session: Session, *, has_figures: bool = True) -> Iterator[str
     yield from failure_lines(summary.failures, outcome.not_archived)
     if session.comparison is not None:
         yield from comparison_lines(session.comparison, baseline)
-        yield from (f"{REGRESSION}{line}" for line in session.comparison.regressions)
+        yield from regression_lines(session.comparison)
     with _collecting(errors):
         file = os.environ.get("GITHUB_STEP_SUMMARY")
         if file and (summary.runs or session.comparison is not None):
