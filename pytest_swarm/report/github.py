@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.baseline import Comparison
+from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.kinds import format_times
 from pytest_swarm.report.model import RunSummary
 from pytest_swarm.report.terminal import cause_lines
@@ -58,7 +59,7 @@ def append_summary(path: Path, text: str) -> None:
 
 def annotations_of(runs: Iterable[Result]) -> list[str]:
     """Return an annotation for each run that was invalid or over budget, located at its test."""
-    return [_annotation(run) for run in runs if run.has_ended and (run.violations or run.broken)]
+    return [_annotation(run) for run in runs if run.messages(Severity.INVALID) or run.broken]
 
 
 def error_commands(annotations: Sequence[str]) -> list[str]:
@@ -71,10 +72,10 @@ def error_commands(annotations: Sequence[str]) -> list[str]:
 
 
 def _annotation(run: Result) -> str:
-    path, line = run.location
-    title = "invalid load" if run.violations else "loss budget broken"
-    causes = "; ".join(run.violations or map(str, run.broken))
-    message = f"{run.scenario} {run.name}: {causes}\n{run.explain()}"
+    (path, line), violations = run.config.location, run.messages(Severity.INVALID)
+    title = "invalid load" if violations else "loss budget broken"
+    causes = "; ".join(violations or map(str, run.broken))
+    message = f"{run.config.scenario} {run.config.name}: {causes}\n{run.explain()}"
     where = f"file={_property(path)},line={line}," if path else ""  # a command-line run has no test location
     return f"::error {where}title={_property(title)}::{_data(message)}"
 
