@@ -1,1 +1,1 @@
-"""This machine: its Docker engine, and everything we make there, with its owner."""
+"""The local machine: its Docker Engine, and the containers and folders that a run creates there."""

@@ -1,4 +1,4 @@
-"""Which engine hosts the clusters: the one that the docker command uses, as long as it is on this machine."""
+"""Finds the engine that hosts the clusters: the one that the Docker CLI uses, provided that it is local."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ from pytest_swarm.runtime.errors import ExpectedError
 _SOCKET = Path("/var/run/docker.sock")
 _UNIX = "unix://"
 _DEFAULT = "default"
-_ANSWER_SECONDS = 10.0
+_TIMEOUT_SECONDS = 10.0
 
 
 class NoSuchContext(ExpectedError):
-    """Docker has no context of this name; the message is one line and says which there are."""
+    """The Docker context does not exist. The message lists those that do."""
 
 
 @dataclasses.dataclass(frozen=True)
 class Context:
-    """Where a context of docker's leads. The folder of `certificates` need not be there."""
+    """The endpoint of a Docker context. The `certificates` folder may not exist."""
 
     url: str
     certificates: Path
@@ -37,46 +37,43 @@ class Context:
 
 @dataclasses.dataclass(frozen=True)
 class EngineAddress:
-    """An engine's API. `context` is the one of docker's that leads there, `passed_over` one of another machine."""
+    """An engine's API URL, the Docker context that points to it, and any remote context that was skipped."""
 
     url: str
     context: str = ""
-    passed_over: str = ""
+    skipped_context: str = ""
 
 
 def engine_address(environment: Mapping[str, str] = os.environ) -> EngineAddress:
-    """Look where the docker command looks: DOCKER_HOST, DOCKER_CONTEXT, the current context, the usual sockets.
+    """Search as the Docker CLI does: DOCKER_HOST, DOCKER_CONTEXT, the current context, then the default sockets.
 
-    Passed over are a node of a cluster, as `cluster env` names it, and contexts of other machines, also of virtual ones
-    such as Docker Desktop's and Colima's: no cluster can boot there. Raises NoSuchContext for one that is not there.
+    Skips a cluster node (as exported by `cluster env`) and contexts of other machines, including the VMs of Docker
+    Desktop and Colima: a cluster cannot boot there. Raises NoSuchContext.
     """
     host = environment.get("DOCKER_HOST", "")
-    if host and not names_a_node(host):
+    if host and not is_node(host):
         return EngineAddress(host)
     context = environment.get("DOCKER_CONTEXT") or _current_context(environment)
     if context == _DEFAULT:
-        return EngineAddress(f"{_UNIX}{_usual_socket(environment)}")
+        return EngineAddress(f"{_UNIX}{_default_socket(environment)}")
     url = read_context(context, environment).url
-    if url.startswith(_UNIX) and _is_here(url.removeprefix(_UNIX)):
+    if url.startswith(_UNIX) and _is_local(url.removeprefix(_UNIX)):
         return EngineAddress(url, context)
-    return EngineAddress(f"{_UNIX}{_usual_socket(environment)}", passed_over=context)
+    return EngineAddress(f"{_UNIX}{_default_socket(environment)}", skipped_context=context)
 
 
 def engine_environment(environment: Mapping[str, str] = os.environ) -> dict[str, str]:
-    """The environment in which docker-py and the docker command use that engine."""
+    """Return an environment in which docker-py and the Docker CLI use the host's engine."""
     return {**environment, "DOCKER_HOST": engine_address(environment).url}
 
 
 def configuration_folder(environment: Mapping[str, str]) -> Path:
-    """Where the docker command keeps its settings."""
     return Path(environment.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker"))
 
 
 def read_context(name: str, environment: Mapping[str, str]) -> Context:
-    """A context as `docker context create` has written it. Raises NoSuchContext.
-
-    docker-py finds none where there is no config.json, which that command does not need.
-    """
+    """Read a context that `docker context create` wrote. Raises NoSuchContext."""
+    # docker-py finds no contexts without a config.json, which that command does not need.
     folder = configuration_folder(environment) / "contexts"
     digest = hashlib.sha256(name.encode()).hexdigest()
     try:
@@ -88,8 +85,8 @@ def read_context(name: str, environment: Mapping[str, str]) -> Context:
         raise NoSuchContext(f"docker has no context {name!r}: it has {', '.join(sorted(known)) or 'none'}") from None
 
 
-def names_a_node(host: str) -> bool:
-    """Whether this is the address of the API socket of a cluster's node."""
+def is_node(host: str) -> bool:
+    """Whether the address is the API socket of a cluster node."""
     if not host.startswith(_UNIX):
         return False
     folder = Path(host.removeprefix(_UNIX)).parent.parent
@@ -97,7 +94,6 @@ def names_a_node(host: str) -> bool:
 
 
 def _current_context(environment: Mapping[str, str]) -> str:
-    """What `docker context use` has chosen."""
     try:
         settings = json.loads((configuration_folder(environment) / "config.json").read_bytes())
         return str(settings.get("currentContext") or _DEFAULT)
@@ -105,32 +101,27 @@ def _current_context(environment: Mapping[str, str]) -> str:
         return _DEFAULT
 
 
-def _usual_socket(environment: Mapping[str, str]) -> Path:
-    """Docker's own, or that of rootless Docker where it is alone."""
+def _default_socket(environment: Mapping[str, str]) -> Path:
+    """Return Docker's standard socket, or that of rootless Docker if only that one exists."""
     rootless = Path(environment.get("XDG_RUNTIME_DIR") or f"/run/user/{os.getuid()}", "docker.sock")
     return rootless if rootless.exists() and not _SOCKET.exists() else _SOCKET
 
 
 @functools.cache
-def _is_here(path: str) -> bool:
-    """Whether this machine's own kernel runs the engine: nodes are reached through sockets, which lead into no other.
-
-    One that does not answer is taken to be here, and complained about later.
-    """
-    answer = b""
+def _is_local(path: str) -> bool:
+    """Whether the engine runs on this kernel: nodes are reached through Unix sockets, which cannot cross kernels."""
     try:
-        with socket.socket(socket.AF_UNIX) as engine:
-            engine.settimeout(_ANSWER_SECONDS)
+        with socket.socket(socket.AF_UNIX) as engine, engine.makefile("rb") as stream:
+            engine.settimeout(_TIMEOUT_SECONDS)
             engine.connect(path)
             engine.sendall(b"GET /version HTTP/1.0\r\nHost: docker\r\n\r\n")
-            while piece := engine.recv(1 << 16):
-                answer += piece
+            response = stream.read()
     except OSError:
-        return True
-    kernel = re.search(r'"KernelVersion": *"([^"]+)"', answer.decode(errors="replace"))
+        return True  # the caller reports the error when it connects
+    kernel = re.search(r'"KernelVersion": *"([^"]+)"', response.decode(errors="replace"))
     return kernel is None or _with_patch(kernel[1]) == _with_patch(os.uname().release)
 
 
 def _with_patch(release: str) -> str:
-    """A kernel's release as Docker says it: 6.1-custom is 6.1.0-custom there."""
+    """Normalize a kernel release as Docker does: 6.1-custom becomes 6.1.0-custom."""
     return re.sub(r"^(\d+\.\d+)(?!\.?\d)", r"\1.0", release)

@@ -1,4 +1,4 @@
-"""What a command is, and what several of them take."""
+"""Runs a command, and turns its errors into a message and an exit status."""
 
 from __future__ import annotations
 
@@ -9,7 +9,9 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeAlias
 
 from pytest_swarm.host.engine_client import connect_host
+from pytest_swarm.host.error_format import format_error
 from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
 
@@ -17,23 +19,21 @@ if TYPE_CHECKING:
     import docker
 
 Command: TypeAlias = Callable[[argparse.Namespace, Progress], int]
-"""Does what its arguments say and returns the exit status."""
+"""Runs with the parsed arguments and returns the exit status."""
 
-
-USAGE, INTERRUPTED = 2, 130
-"""Exit statuses. The first is that of argparse for words that are wrong."""
+USAGE, INTERRUPTED = 2, 130  # exit statuses; argparse also uses 2
 
 
 class CommandError(ExpectedError):
-    """What was asked for cannot be done; the message is one line."""
+    """The command cannot be carried out. The message is one line."""
 
 
 class UsageError(CommandError):
-    """The words of the command are wrong, which argparse could not see. Nothing has been done."""
+    """The command line is invalid in a way that argparse cannot detect. Nothing has been changed."""
 
 
 def with_engine(run: Callable[[docker.DockerClient, argparse.Namespace, Progress], int]) -> Command:
-    """A command that needs an engine on this machine, and gets it first. It raises DockerUnavailable without one."""
+    """Make a command that passes the local Docker Engine to `run`, or raises DockerUnavailable."""
 
     def command(options: argparse.Namespace, progress: Progress) -> int:
         with contextlib.closing(connect_host()) as host:
@@ -42,29 +42,23 @@ def with_engine(run: Callable[[docker.DockerClient, argparse.Namespace, Progress
     return command
 
 
-def run_command(run: Callable[[], int], progress: Progress, prefix: str = "") -> int:
-    """Run a command; returns the exit status. Why it could not be done is one line on standard error.
+def run_command(run: Callable[[], int], progress: Progress, prefix: str = "", *, dialect: Dialect = KEYWORDS) -> int:
+    """Run a command and return its exit status. An expected error becomes one line on stderr, plus its notes."""
 
-    The notes of an error follow it.
-    """
+    def report(error: BaseException, message: str) -> None:
+        progress.clear()
+        sys.stderr.writelines(f"{line}\n" for line in (message, *getattr(error, "__notes__", ())))
+
     try:
         with sigterm_as_interrupt():
             return run()
     except KeyboardInterrupt as error:
-        return _told(error, "interrupted", INTERRUPTED, progress)
+        report(error, "interrupted")
+        return INTERRUPTED
     except Exception as error:
-        from pytest_swarm.host.error_format import format_error
-
-        sentence = format_error(error)
-        if not sentence:
+        if not (message := format_error(error, dialect=dialect)):
             raise
-        status = USAGE if isinstance(error, UsageError) else 1
-        return _told(error, f"{prefix}{sentence}", status, progress)
+        report(error, f"{prefix}{message}")
+        return USAGE if isinstance(error, UsageError) else 1
     finally:
         progress.close()
-
-
-def _told(error: BaseException, sentence: str, status: int, progress: Progress) -> int:
-    progress.clear()
-    sys.stderr.writelines(f"{line}\n" for line in (sentence, *getattr(error, "__notes__", ())))
-    return status

@@ -1,71 +1,66 @@
-"""Says in one sentence what went wrong on this machine and what to do, for every command and for pytest alike."""
+"""Formats an expected error as one line with advice, for the commands and for pytest."""
 
 from __future__ import annotations
 
 import re
 
 from pytest_swarm.host.engine_client import causes_of
-from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.errors import ExpectedError, message_of
+from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.runtime.one_line import one_line
 
-_MOST, _BEGINNING = 500, 150
-"""How many characters of somebody else's message are told: the cause is at its end."""
+_MAX_LENGTH, _HEAD_LENGTH = 500, 150
+"""A longer third-party message is shortened in the middle, because the cause is at its end."""
 
-_ADVICE = (
-    (
-        r"no space left on device|disk quota exceeded",
-        "free some disk space, for example with swarm-rollout clean or docker system prune",
+# A pattern in the message, and the advice for it. The first match wins.
+_ADVICE = {
+    r"no space left on device|disk quota exceeded": (
+        "free some disk space, for example with swarm-rollout clean or docker system prune"
     ),
-    (r"toomanyrequests", "wait, or log in to the registry (docker login)"),
-    (
-        r"pull access denied|unauthorized: |requested access to the resource is denied",
-        "log in to the registry (docker login), or build the image yourself under that name",
+    r"toomanyrequests": "wait, or log in to the registry (docker login)",
+    r"pull access denied|unauthorized: |requested access to the resource is denied": (
+        "log in to the registry (docker login), or build the image yourself under that name"
     ),
-    (
-        r'(?-i:Get|Head) "?https?://\S+/v2/|failed to resolve (reference|source metadata)',
-        "the engine needs that registry: correct its proxy or mirror, or bring the image with docker load",
+    r'(?-i:Get|Head) "?https?://\S+/v2/|failed to resolve (reference|source metadata)': (
+        "the engine needs that registry: correct its proxy or mirror, or import the image with docker load"
     ),
-    (
-        r"could not fetch the packages: .*connection broken by",
-        "no package index answers: set PIP_INDEX_URL to one that does, or HTTPS_PROXY",
-    ),
-    (r"failed to fetch http", "let this machine reach that mirror, or its Docker Engine a registry"),
-    (r"^(page )?not found$", "what answers is no Docker Engine: correct DOCKER_HOST, or choose another context"),
-    (r"Docker Engine did not respond", "check whether its machine is overloaded (uptime), then try again"),
-    (r"connection to the Docker Engine broke", "see whether it runs (systemctl status docker), then try again"),
-)
-"""What to do about a message in which this stands; the first that fits counts."""
+    r"could not fetch the packages: .*connection broken by": "set PIP_INDEX_URL to a reachable index, or HTTPS_PROXY",
+    r"failed to fetch http": "give this machine access to that mirror, or its Docker Engine access to a registry",
+    r"^(page )?not found$": "the server is not a Docker Engine: correct DOCKER_HOST, or choose another context",
+    r"Docker Engine did not respond": "check whether its machine is overloaded (uptime), then try again",
+    r"connection to the Docker Engine broke": "check that it is running (systemctl status docker), then try again",
+}
 
 
-def format_error(error: BaseException, *, for_test: bool = False) -> str:
-    """What to tell a user of an error; empty for a fault of this package, whose traceback is needed.
+def format_error(error: BaseException, *, for_test: bool = False, dialect: Dialect = KEYWORDS) -> str:
+    """Return the message for the user, or "" for a bug in this package, which needs its traceback.
 
-    A test is told the name of an image as its `swarm_images` has it.
+    With `for_test`, an image error names its `swarm_images` key. `dialect` spells the settings in the message.
     """
     if isinstance(error, BaseExceptionGroup):
-        sentences = [format_error(each, for_test=for_test) for each in error.exceptions]
-        return "; ".join(dict.fromkeys(sentences)) if all(sentences) else ""
+        messages = [format_error(each, for_test=for_test, dialect=dialect) for each in error.exceptions]
+        return "; ".join(dict.fromkeys(messages)) if all(messages) else ""
     if not isinstance(error, _expected()):
         return ""
-    text = _text(error, for_test=for_test)
-    if not isinstance(error, ExpectedError) and len(text) > _MOST:
-        text = f"{text[:_BEGINNING]} ... {text[_BEGINNING - _MOST :]}"
-    advice = _advice_on(text)
+    text = _describe(error, for_test=for_test, dialect=dialect)
+    if not isinstance(error, ExpectedError) and len(text) > _MAX_LENGTH:
+        text = f"{text[:_HEAD_LENGTH]} ... {text[_HEAD_LENGTH - _MAX_LENGTH :]}"
+    advice = _find_advice(text)
     return f"{text.removesuffix('.')}; {advice}" if advice else text
 
 
 def advice_for(error: BaseException) -> str:
-    """What helps against an error that is nobody's fault but this machine's; empty for all others."""
+    """Return advice for an error that the local environment caused, or "" for any other error."""
     if isinstance(error, BaseExceptionGroup):
         advice = [advice_for(each) for each in error.exceptions]
         return advice[0] if all(advice) else ""
-    if not isinstance(error, _expected()) or _is_of_another_server(error):
+    if not isinstance(error, _expected()) or _is_from_other_server(error):
         return ""
-    return _advice_on(_text(error, for_test=True))
+    return _find_advice(_describe(error, for_test=True))
 
 
-def _is_of_another_server(error: BaseException) -> bool:
-    """Whether a test has asked its own service, by the library that docker-py uses too."""
+def _is_from_other_server(error: BaseException) -> bool:
+    """Whether the error comes from a test's request to its service: tests may use requests, as docker-py does."""
     from docker.errors import DockerException
     from requests import RequestException
     from urllib3.exceptions import HTTPError
@@ -76,16 +71,17 @@ def _is_of_another_server(error: BaseException) -> bool:
     return not re.match(r"http\+docker:|https?://[^/]+/v1\.\d+/", url)
 
 
-def _advice_on(text: str) -> str:
-    return next((advice for mark, advice in _ADVICE if re.search(mark, text, re.IGNORECASE)), "")
+def _find_advice(text: str) -> str:
+    return next((advice for pattern, advice in _ADVICE.items() if re.search(pattern, text, re.IGNORECASE)), "")
 
 
-def _text(error: BaseException, *, for_test: bool) -> str:
+def _describe(error: BaseException, *, for_test: bool, dialect: Dialect = KEYWORDS) -> str:
     from requests import RequestException
     from urllib3.exceptions import HTTPError
 
     if isinstance(error, ExpectedError):
-        return one_line(error if for_test else getattr(error, "reason", error))
+        message = message_of(error, dialect)
+        return one_line(message if for_test else getattr(error, "reason", message)) or type(error).__name__
     if getattr(error, "explanation", None):
         return one_line(error)
     if isinstance(error, RequestException | HTTPError):
@@ -99,7 +95,7 @@ def _text(error: BaseException, *, for_test: bool) -> str:
 
 
 def _expected() -> tuple[type[BaseException], ...]:
-    """What can happen without a fault of this package."""
+    """Return the exception types that do not indicate a bug in this package."""
     from docker.errors import DockerException
     from urllib3.exceptions import HTTPError
 

@@ -1,8 +1,7 @@
-"""The folders that a run makes on this machine: each bears its owner's name, so that none is ever left ownerless.
+"""Creates local folders that record their owner, so that the cleanup can find them.
 
-A process that is killed may leave a folder that no container or network tells of yet. The clean-up finds it by the
-file `owner` in it. Only between two system calls, the making of a folder and the writing of that file, could a kill
-leave an empty folder that nobody owns.
+A killed process may leave a folder that no container or network refers to yet; the `owner` file identifies it. Only a
+kill between creating the folder and writing that file can leave an (empty) folder without an owner.
 """
 
 from __future__ import annotations
@@ -22,25 +21,25 @@ _CACHE = "pytest-swarm-rollout"
 
 
 def cache_path() -> Path:
-    """Where everything that may be built again is kept between runs; the folder may not be there yet."""
+    """Return the path of the cache for everything that can be rebuilt. The folder may not exist yet."""
     if parent := os.environ.get("XDG_CACHE_HOME"):
         return Path(parent) / _CACHE
     try:
         home = Path.home()
-    except RuntimeError:  # a user without a name, as in some containers
+    except RuntimeError:  # the user has no passwd entry, as in some containers
         home = Path("/")
     return home / ".cache" / _CACHE
 
 
 def cache_directory() -> Path:
-    """Make the folder of `cache_path` where it is missing, and return it."""
+    """Return the cache folder, creating it if necessary."""
     directory = cache_path()
     directory.mkdir(parents=True, exist_ok=True)
     return directory
 
 
 def new_folder(owner: Owner, parent: Path | None = None) -> Path:
-    """Make a folder of this owner's, among the temporary files unless a parent is given."""
+    """Create a folder for the owner, by default in the temporary directory."""
     folder = Path(tempfile.mkdtemp(prefix=owner.name_of(""), dir=parent))
     try:
         with naming_full_disk(folder.parent):
@@ -53,7 +52,7 @@ def new_folder(owner: Owner, parent: Path | None = None) -> Path:
 
 @contextlib.contextmanager
 def draft_folder(owner: Owner, parent: Path | None = None) -> Iterator[Path]:
-    """A folder to fill something in before it is moved to its place; it goes at the end, with what is left in it."""
+    """Yield a staging folder, and remove it with its remaining contents afterwards."""
     folder = new_folder(owner, parent)
     try:
         with naming_full_disk(folder.parent):
@@ -63,27 +62,21 @@ def draft_folder(owner: Owner, parent: Path | None = None) -> Iterator[Path]:
 
 
 def owned_folders() -> Iterator[tuple[Owner, Path]]:
-    """Every folder of every owner, among the temporary files and in the cache; other users' are passed over."""
+    """Yield the current user's folders in the temporary directory and the cache, each with its owner."""
     for parent in (Path(tempfile.gettempdir()), cache_path()):
         for file in parent.glob(f"{PREFIX}*/{_OWNER_FILE}"):
-            owner = _read(file)
+            try:
+                owner = Owner.parse(file.read_text()) if file.stat().st_uid == os.getuid() else None
+            except (OSError, UnicodeDecodeError):
+                continue
             if owner is not None and file.parent.name.startswith(owner.name_of("")):
                 yield owner, file.parent
 
 
 def remove_folders(owner: Owner) -> list[Path]:
-    """Remove all folders of this owner and return them. Raises OSError for what cannot be removed."""
+    """Remove the owner's folders and return their paths. Raises OSError."""
     folders = sorted(folder for each, folder in owned_folders() if each == owner)
     for folder in folders:
         with contextlib.suppress(FileNotFoundError):
-            shutil.rmtree(folder)  # somebody else may be at it as well
+            shutil.rmtree(folder)  # another process may be removing it too
     return folders
-
-
-def _read(file: Path) -> Owner | None:
-    try:
-        if file.stat().st_uid != os.getuid():
-            return None
-        return Owner.parse(file.read_text())
-    except (OSError, UnicodeDecodeError):
-        return None

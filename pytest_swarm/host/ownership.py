@@ -1,15 +1,12 @@
-"""Whose containers are these, and does that process still live? The label on all that we create names one of all times.
+"""Labels every resource with the process that owns it, and determines whether that process is still alive.
 
-A process id alone is not enough: ids are reused, each machine has its own, and so has each container on it. The label
-adds the process's start time, the machine's boot id and the process namespace.
-
-Only what is proved counts as dead: a colleague's run on a shared engine, or that of another container, is a process
-that cannot be seen from here.
+PIDs are reused, and are local to a machine or container, so the label adds the start time, the boot ID and the PID
+namespace. An owner counts as dead only with proof: a run on another machine or in another container that shares the
+engine is invisible from here.
 """
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import enum
 import os
@@ -19,26 +16,25 @@ from pathlib import Path
 LABEL = "org.pytest-swarm-rollout"
 DIRECTORY_LABEL = f"{LABEL}.directory"
 REUSE_LABEL = f"{LABEL}.reuse"
-"""On the network of a cluster that later sessions may use: what it is like."""
+"""On the network of a reusable cluster: describes the cluster's configuration."""
 SERVICE_LABEL = f"{LABEL}.service"
-"""On all that a session deploys in a cluster: only this does a later one remove."""
+"""On everything that a session deploys in a cluster. A later session removes only what has this label."""
 PREFIX = "swarm-"
-"""What the names of all that we make on this machine begin with."""
 
-_FIRST_NAMESPACE = "4026531836"
-"""The kernel's number for the process namespace that it starts with. From there every process can be seen."""
+_INITIAL_NAMESPACE = "4026531836"
+"""The inode number of the kernel's initial PID namespace, from which every process is visible."""
 
 
 @dataclasses.dataclass(frozen=True)
 class Owner:
-    """One pytest process. `run` is a short random name that also serves in the names of what it makes."""
+    """A pytest process. `run` is a short random ID that also appears in the names of its resources."""
 
     run: str
     process_id: int
     start_ticks: int
     boot_id: str
     namespace: str = ""
-    """The number of its process namespace; empty if its label does not say it."""
+    """The inode number of the PID namespace; empty if the label does not include it."""
 
     @classmethod
     def current(cls) -> Owner:
@@ -47,7 +43,7 @@ class Owner:
 
     @classmethod
     def parse(cls, label: str) -> Owner | None:
-        """Read a label's value; None when it is not one of ours."""
+        """Parse a label value. Return None if it has another format."""
         parts = label.split("/")
         if len(parts) not in (4, 5) or not parts[1].isdigit() or not parts[2].isdigit():
             return None
@@ -64,26 +60,25 @@ class Owner:
 
     @property
     def name(self) -> str:
-        """What the names of all that it makes begin with, and the name of its network."""
+        """The name of the owner's network, and the prefix of its other resources' names."""
         return f"{PREFIX}{self.run}"
 
     def name_of(self, what: str) -> str:
-        """The name of its container of this kind, such as a node."""
         return f"{self.name}-{what}"
 
 
 def start_ticks(process_id: int) -> int | None:
-    """When a process was started; None when there is none, or it is hidden from this user."""
+    """Return a process's start time, or None if it does not exist or is hidden from this user."""
     try:
         stat = Path(f"/proc/{process_id}/stat").read_text()
     except OSError:
         return None
-    # The command, in parentheses, may hold spaces; what follows it is plain. The start time is field 22.
+    # The start time is field 22. Split after the command, which is in parentheses and may contain spaces.
     return int(stat.rpartition(")")[2].split()[19])
 
 
 def boot_id() -> str:
-    """One start of one machine; empty where the system does not tell."""
+    """Return the ID of this boot of this machine, or "" if it is unavailable."""
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
     except OSError:
@@ -91,7 +86,7 @@ def boot_id() -> str:
 
 
 def namespace() -> str:
-    """The number of this process's process namespace; empty where the system does not tell."""
+    """Return the inode number of this process's PID namespace, or "" if it is unavailable."""
     try:
         return str(os.stat("/proc/self/ns/pid").st_ino)
     except OSError:
@@ -99,32 +94,25 @@ def namespace() -> str:
 
 
 class OwnerState(enum.Enum):
-    """What is known of an owner."""
-
     ALIVE = "alive"
     DEAD = "dead"
     UNKNOWN = "unknown"
 
 
 @dataclasses.dataclass(frozen=True)
-class View:
-    """What can be seen from here: `started` is when the process with the owner's id was started.
-
-    It is None when there is no such process, or when it `is_hidden`. `all_started` are those of every process on the
-    machine, or None where not all can be seen.
-    """
+class ProcessView:
+    """What this process can observe about an owner."""
 
     boot_id: str
     namespace: str
-    started: int | None = None
+    started: int | None = None  # of the process with the owner's PID; None if there is none or it is hidden
     is_hidden: bool = False
-    all_started: frozenset[int] | None = None
+    all_started: frozenset[int] | None = None  # of every process on the machine; None unless all are visible
 
 
-def judge(owner: Owner, view: View) -> OwnerState:
-    """Decide by what can be seen. Pure."""
+def infer_state(owner: Owner, view: ProcessView) -> OwnerState:
     if not owner.boot_id or owner.boot_id != view.boot_id:
-        return OwnerState.UNKNOWN  # another machine, or this one before it was started again
+        return OwnerState.UNKNOWN  # another machine, or this one before a reboot
     if not owner.namespace:
         if owner.start_ticks == view.started:
             return OwnerState.ALIVE
@@ -136,16 +124,15 @@ def judge(owner: Owner, view: View) -> OwnerState:
 
 
 def life_of(owner: Owner) -> OwnerState:
-    """Look for the owner's process."""
+    """Determine whether the owner's process is alive."""
     started = start_ticks(owner.process_id)
     is_hidden = started is None and _exists(owner.process_id)
-    # Only a label without a namespace needs the search.
-    everybody = None if owner.namespace else _all_started()
-    return judge(owner, View(boot_id(), namespace(), started, is_hidden, everybody))
+    all_started = None if owner.namespace else _all_started()  # only a label without a namespace needs the search
+    return infer_state(owner, ProcessView(boot_id(), namespace(), started, is_hidden, all_started))
 
 
 def _exists(process_id: int) -> bool:
-    """Whether there is such a process, be it hidden from this user or not."""
+    """Whether the process exists, even if it is hidden from this user."""
     try:
         os.kill(process_id, 0)
     except ProcessLookupError:
@@ -156,10 +143,8 @@ def _exists(process_id: int) -> bool:
 
 
 def _all_started() -> frozenset[int] | None:
-    # Where a user sees only processes of his own, the first one is hidden too.
-    if namespace() != _FIRST_NAMESPACE or start_ticks(1) is None:
+    # If other users' processes are hidden, so is PID 1.
+    if namespace() != _INITIAL_NAMESPACE or start_ticks(1) is None:
         return None
-    times = set()
-    with contextlib.suppress(OSError):
-        times = {start_ticks(int(path.name)) for path in Path("/proc").iterdir() if path.name.isdigit()}
+    times = (start_ticks(int(path.name)) for path in Path("/proc").glob("[0-9]*"))
     return frozenset(time for time in times if time is not None) or None

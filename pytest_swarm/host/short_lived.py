@@ -1,4 +1,4 @@
-"""Containers that do one thing and go, even if Ctrl-C comes. docker-py's `run` leaves them behind then."""
+"""One-off containers that are removed even after Ctrl-C, which docker-py's `run` does not guarantee."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ if TYPE_CHECKING:
 def short_lived_container(
     client: docker.DockerClient, image: str, command: Sequence[str] = (), **options: Any
 ) -> Iterator[Any]:
-    """A container that is not started yet, and is removed at the end. `options` are those of `containers.create`."""
+    """Create a container without starting it, and remove it afterwards. `options` go to `containers.create`."""
     container = None
     options = {"network_mode": "none", "labels": Owner.current().labels} | options
     try:
-        # An interrupted request would still make the container, and nobody would know of it.
+        # An interrupted request would still create the container, and leak it.
         with ending_before_interrupts():
             container = client.containers.create(image, command=list(command) or None, **options)
         yield container
@@ -31,7 +31,7 @@ def short_lived_container(
 
 
 def output_of(client: docker.DockerClient, image: str, command: Sequence[str], **options: Any) -> bytes:
-    """What the command prints in a container of its own. Raises ContainerError if it fails."""
+    """Run a command in a new container and return its standard output. Raises ContainerError if it fails."""
     from docker.errors import ContainerError
 
     with short_lived_container(client, image, command, **options) as container:

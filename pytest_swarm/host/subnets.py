@@ -1,22 +1,19 @@
-"""Choose a subnet for a cluster that collides with nothing on this machine or inside its nodes. Pure."""
+"""Chooses a cluster subnet that overlaps with nothing on this machine or inside the nodes. Pure."""
 
 from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable, Iterator
 
-# Kept for test networks (RFC 2544), so nobody's real one is hidden; away from the ranges that engines (172.16/12,
-# 192.168/16) and swarm mode (10/8) hand out inside the nodes.
+# Reserved for benchmarks (RFC 2544), so it shadows no real network. It also avoids the ranges that Docker (172.16/12,
+# 192.168/16) and swarm mode (10/8) allocate inside the nodes.
 _POOL = ipaddress.IPv4Network("198.18.0.0/15")
 _PREFIX = 24
-
-
 SUBNETS = 2 ** (_PREFIX - _POOL.prefixlen)
-"""How many the pool has."""
 
 
 def free_subnets(taken: Iterable[ipaddress.IPv4Network], first: int) -> Iterator[ipaddress.IPv4Network]:
-    """Yield the free subnets of the pool in turn, starting at its `first` one (taken modulo their number)."""
+    """Yield the pool's free subnets, starting at index `first` (modulo the pool's size) and wrapping around."""
     occupied = list(taken)
     candidates = list(_POOL.subnets(new_prefix=_PREFIX))
     start = first % len(candidates)
@@ -26,10 +23,7 @@ def free_subnets(taken: Iterable[ipaddress.IPv4Network], first: int) -> Iterator
 
 
 def node_address(subnet: ipaddress.IPv4Network, number: int) -> str:
-    """Return the address of the node with this number, from 1: it keeps it when its container starts again.
-
-    Raises ValueError when the part of the subnet that is kept for nodes is full.
-    """
+    """Return the static address of a node (numbered from 1), which survives restarts. Raises ValueError."""
     address = subnet[number + 1]
     if address in dynamic_range(subnet):
         raise ValueError(f"{subnet} has no room for a node {number}")
@@ -37,15 +31,12 @@ def node_address(subnet: ipaddress.IPv4Network, number: int) -> str:
 
 
 def gateway_of(subnet: ipaddress.IPv4Network) -> str:
-    """Return the host's own address on the subnet."""
+    """Return the host's address on the subnet."""
     return str(subnet[1])
 
 
 def dynamic_range(subnet: ipaddress.IPv4Network) -> ipaddress.IPv4Network:
-    """Return the half from which the engine serves containers without a fixed address.
-
-    The address of a stopped node is free for the engine: it must not give it to somebody else.
-    """
+    """Return the half that the engine allocates from. It would otherwise reassign the address of a stopped node."""
     return list(subnet.subnets(prefixlen_diff=1))[1]
 
 

@@ -1,4 +1,4 @@
-"""Writing to this machine's disk: whether a folder can be written, and files that are written whole or not at all."""
+"""Checks that a folder is writable, and writes files atomically."""
 
 from __future__ import annotations
 
@@ -10,21 +10,18 @@ from pathlib import Path
 
 
 def write_problem(folder: Path) -> str | None:
-    """Say what keeps this user from writing there, or from making the folder; None when nothing does.
-
-    To be asked before anything slow begins whose results would go there.
-    """
+    """Return why the folder cannot be created or written to, or None. Call this before slow work that writes there."""
     absolute = folder.absolute()
     nearest = next((each for each in (absolute, *absolute.parents) if os.path.lexists(each)), absolute)
     if not os.path.isdir(nearest):
-        return f"{nearest} is no folder"
+        return f"{nearest} is not a folder"
     if not os.access(nearest, os.W_OK | os.X_OK):
         return f"this user cannot write to {nearest}"
     return None
 
 
 def write_atomically(path: Path, text: str) -> None:
-    """Write a file. On a full disk an earlier one stays as it was."""
+    """Write a file. If the disk is full, the previous contents are preserved."""
     new = path.with_name(f"{path.name}.new")
     try:
         with naming_full_disk(path):
@@ -36,7 +33,7 @@ def write_atomically(path: Path, text: str) -> None:
 
 @contextlib.contextmanager
 def naming_full_disk(path: Path) -> Iterator[None]:
-    """Name the path in the error of a write: Python does so only when a file cannot be opened."""
+    """Add the path to a disk-full error: Python includes it only when opening a file fails."""
     try:
         yield
     except OSError as error:

@@ -1,1 +1,1 @@
-"""Errors, messages, waits, signals and progress output: what every other part uses."""
+"""Errors, messages, waiting, signals and progress output, for use by every other part."""

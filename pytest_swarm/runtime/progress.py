@@ -1,4 +1,4 @@
-"""Says what a slow step is doing, on a terminal by a spinner, and notes how long each took, for `--durations`."""
+"""Reports the progress of slow steps, with a spinner on a terminal, and times them for `--durations`."""
 
 from __future__ import annotations
 
@@ -16,48 +16,42 @@ if TYPE_CHECKING:
 
 @dataclasses.dataclass(frozen=True)
 class Step:
-    """Something that took a while, in seconds."""
-
     name: str
     seconds: float
 
     def __str__(self) -> str:
-        """As a line of pytest's `--durations`."""
+        """Format the step as a line of pytest's `--durations`."""
         return f"{self.seconds:.2f}s {self.name}"
 
 
 class Durations:
-    """The steps so far, in the order in which they began. Some go on side by side, so their sum says nothing."""
+    """Times steps. Some run concurrently, so their durations do not add up to the total."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self._lock = threading.Lock()
-        self._steps: dict[int, Step] = {}
-        self._begun = 0
+        self._steps: list[Step | None] = []
 
     @property
     def steps(self) -> tuple[Step, ...]:
-        """Those that have ended."""
-        with self._lock:
-            return tuple(step for _, step in sorted(self._steps.items()))
+        """The finished steps, in the order in which they started."""
+        return tuple(step for step in self._steps if step is not None)
 
     @contextlib.contextmanager
     def of(self, name: str) -> Iterator[None]:
-        """Note how long the block takes, however it ends."""
+        """Record the duration of the block, even if it raises."""
         with self._lock:
-            self._begun += 1
-            number = self._begun
-        began = self._clock()
+            index = len(self._steps)
+            self._steps.append(None)
+        started = self._clock()
         try:
             yield
         finally:
-            step = Step(name, self._clock() - began)
-            with self._lock:
-                self._steps[number] = step
+            self._steps[index] = Step(name, self._clock() - started)
 
 
 class Progress:
-    """Writes to `stream`; None keeps it silent. `durations` has what each step took."""
+    """Writes progress messages to `stream`, or nowhere if it is None."""
 
     def __init__(self, stream: TextIO | None) -> None:
         self.durations = Durations()
@@ -66,7 +60,7 @@ class Progress:
 
     @classmethod
     def on_standard_error(cls) -> Progress:
-        """Write to what standard error is now, past any capture that pytest starts later."""
+        """Write to the current standard error, bypassing any capture that pytest starts later."""
         try:
             return cls(os.fdopen(os.dup(2), "w", buffering=1, encoding="utf-8"))
         except OSError:
@@ -81,27 +75,26 @@ class Progress:
         self.update(message)
 
     def update(self, message: str) -> None:
-        """Show where a step has got to; only on a terminal, where it overwrites what was there."""
+        """Replace the spinner's text. Does nothing unless the stream is a terminal."""
         if self._stream is None or not self._stream.isatty():
             return
         if self._status is None:
             from rich.console import Console
 
-            # pytest has written the test's name on this line: do not wipe it out.
+            # Do not overwrite the test name that pytest has printed on this line.
             self._stream.write("\n")
             self._status = Console(file=self._stream).status(message)
             self._status.start()
         self._status.update(message)
 
     def clear(self) -> None:
-        """Take the spinner away."""
+        """Remove the spinner."""
         if self._status is not None:
             with contextlib.suppress(OSError):
                 self._status.stop()
             self._status = None
 
     def close(self) -> None:
-        """Take the spinner away for good."""
         self.clear()
         if self._stream is not None:
             with contextlib.suppress(OSError):

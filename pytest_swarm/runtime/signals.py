@@ -15,26 +15,23 @@ from contextlib import contextmanager
 from types import FrameType
 
 _TERMINATING = (signal.SIGTERM, signal.SIGHUP)
-_OUTPUTS = (1, 2)
 
 
 @contextmanager
 def sigterm_as_interrupt() -> Iterator[None]:
-    """Let SIGTERM and SIGHUP raise KeyboardInterrupt, so that a cancelled job or a closed terminal cleans up.
-
-    A handler that other code has set stays in place.
-    """
+    """Make SIGTERM and SIGHUP raise KeyboardInterrupt, so that a cancelled job or a closed terminal cleans up."""
+    # A handler that other code has installed stays in place.
     with _handling([each for each in _TERMINATING if signal.getsignal(each) is signal.SIG_DFL], _interrupt):
         yield
 
 
 @contextmanager
 def ending_before_interrupts() -> Iterator[None]:
-    """Defer these signals until the block has ended; a second one ends it at once."""
+    """Defer a signal until the block has ended. A second signal interrupts the block immediately."""
     pending: list[signal.Signals] = []
 
     def defer(number: signal.Signals) -> None:
-        # A terminal that closes may send several SIGHUP, and no user has become impatient.
+        # A closing terminal may send SIGHUP several times, which is not a user pressing Ctrl-C twice.
         if pending and number != signal.SIGHUP:
             _interrupt(number)
         pending.append(number)
@@ -68,7 +65,7 @@ def _handling(numbers: Iterable[signal.Signals], handle: Callable[[signal.Signal
 
     def handler(number: int, frame: FrameType | None) -> None:
         if number == signal.SIGHUP:
-            _leave_closed_terminal()
+            _detach_closed_terminal()
         handle(signal.Signals(number))
 
     before = {number: signal.signal(number, handler) for number in numbers}
@@ -76,13 +73,13 @@ def _handling(numbers: Iterable[signal.Signals], handle: Callable[[signal.Signal
         yield
     finally:
         for number, previous in before.items():
-            # None is a handler that no Python code has set, and none can set again.
+            # None means a handler that was installed outside Python, which cannot be restored.
             signal.signal(number, signal.SIG_DFL if previous is None else previous)
 
 
-def _leave_closed_terminal() -> None:
-    """Each write to a closed terminal fails, which would abort the cleanup."""
-    for descriptor in _OUTPUTS:
+def _detach_closed_terminal() -> None:
+    """Every write to a closed terminal fails, which would abort the cleanup."""
+    for descriptor in (1, 2):
         try:
             termios.tcgetattr(descriptor)
         except termios.error as error:

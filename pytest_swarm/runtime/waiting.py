@@ -1,4 +1,4 @@
-"""The one polling loop: every wait of the plugin has a deadline, and a late one says what it last saw."""
+"""Polls a condition until a deadline. On a timeout, the error reports the last observed state."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ Value = TypeVar("Value")
 
 @dataclasses.dataclass(frozen=True)
 class Done(Generic[Value]):
-    """The awaited thing is there."""
+    """The condition is met."""
 
     value: Value
 
 
 @dataclasses.dataclass(frozen=True)
 class NotYet:
-    """The awaited thing is not there, and why."""
+    """The condition is not met yet."""
 
     reason: str
 
 
 class DeadlineExceeded(ExpectedError):
-    """A condition did not come true in time; the message ends with the last reason."""
+    """A condition was not met before its timeout. The message ends with the last observed state."""
 
 
 Condition = Callable[[], Done[Value] | NotYet]
@@ -43,15 +43,12 @@ def wait_until(
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
 ) -> Value:
-    """Poll `condition` every `interval` seconds and return its value.
-
-    Raises DeadlineExceeded after `timeout` seconds, naming `what` was awaited and the last reason it was not there.
-    """
+    """Poll `condition` every `interval` seconds and return its value. Raises DeadlineExceeded, naming `what`."""
     deadline = clock() + timeout
     while True:
-        answer = condition()
-        if isinstance(answer, Done):
-            return answer.value
+        result = condition()
+        if isinstance(result, Done):
+            return result.value
         if clock() >= deadline:
-            raise DeadlineExceeded(f"{what}: not within {timeout:g} s; last seen: {answer.reason}")
+            raise DeadlineExceeded(f"{what}: not within {timeout:g} s; last seen: {result.reason}")
         sleep(interval)

@@ -44,7 +44,7 @@ def use(home: Path, context: str) -> None:
         ({}, EngineAddress("unix://HOME/colima.sock", "colima")),
         ({"DOCKER_HOST": "tcp://127.0.0.1:1", "DOCKER_CONTEXT": "colima"}, EngineAddress("tcp://127.0.0.1:1")),
         ({"DOCKER_CONTEXT": "default"}, EngineAddress(OWN)),
-        ({"DOCKER_CONTEXT": "staging"}, EngineAddress(OWN, passed_over="staging")),
+        ({"DOCKER_CONTEXT": "staging"}, EngineAddress(OWN, skipped_context="staging")),
         ({"DOCKER_CONFIG": "/nowhere"}, EngineAddress(OWN)),
         ({"DOCKER_HOST": NODE}, EngineAddress("unix://HOME/colima.sock", "colima")),
     ],
@@ -89,7 +89,7 @@ def test_the_engine_of_a_virtual_machine_is_of_another_machine(
     monkeypatch.setattr(module, "_SOCKET", Path("/var/run/docker.sock"))
     monkeypatch.setattr(module.os, "uname", lambda: SimpleNamespace(release=release))
     with engine_at(home / "colima.sock", DOCKER | {"KernelVersion": kernel}) as engine:
-        expected = EngineAddress(engine.url, "colima") if is_here else EngineAddress(OWN, passed_over="colima")
+        expected = EngineAddress(engine.url, "colima") if is_here else EngineAddress(OWN, skipped_context="colima")
 
         assert engine_address() == expected
 
@@ -110,7 +110,7 @@ def refusal() -> str:
 
 def test_a_context_without_an_engine_is_named(home: Path) -> None:
     assert refusal() == (
-        f"no Docker Engine answers at unix://{home}/colima.sock, where docker's context colima leads: start it, or "
+        f"cannot connect to the Docker Engine at unix://{home}/colima.sock (Docker context colima): start it, or "
         "choose another one with docker context use"
     )
 
@@ -127,7 +127,7 @@ def test_a_context_of_another_machine_is_no_reason_to_do_without_an_engine_here(
     use(home, "staging")
     monkeypatch.setattr(module, "_SOCKET", home / "none.sock")
 
-    assert "none.sock, and docker's context staging leads to another machine: install one " in refusal()
+    assert "none.sock (Docker context staging is remote): install one " in refusal()
 
 
 @pytest.mark.parametrize("api", ["1.40", "1.41"])
@@ -136,5 +136,5 @@ def test_podman_is_recognised(home: Path, api: str) -> None:
     with engine_at(home / "colima.sock", PODMAN | {"ApiVersion": api}):
         said = refusal()
 
-    assert said.startswith(f"Podman 5.4.2 answers at unix://{home}/colima.sock, and the nodes of a cluster cannot run ")
+    assert said.startswith(f"unix://{home}/colima.sock is Podman 5.4.2, which cannot run cluster nodes: ")
     assert "install Docker Engine" in said

@@ -73,7 +73,7 @@ def test_no_engine_is_installed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path)
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
 
     assert refusal() == (
-        f"no Docker Engine answers at unix://{tmp_path}/none.sock: "
+        f"cannot connect to the Docker Engine at unix://{tmp_path}/none.sock: "
         "install one (apt-get install docker.io) and start it, or set DOCKER_HOST"
     )
 
@@ -82,16 +82,17 @@ def test_the_engine_is_not_running(monkeypatch: pytest.MonkeyPatch, silent_socke
     monkeypatch.setenv("DOCKER_HOST", f"unix://{silent_socket}")
 
     assert refusal() == (
-        f"no Docker Engine answers at unix://{silent_socket}: start it (systemctl start docker), or correct DOCKER_HOST"
+        f"cannot connect to the Docker Engine at unix://{silent_socket}: "
+        "start it (systemctl start docker), or correct DOCKER_HOST"
     )
 
 
-def test_nobody_listens_at_a_port(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_port_refuses_connections(monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
     monkeypatch.setenv("DOCKER_HOST", f"tcp://127.0.0.1:{port}")
 
-    assert re.fullmatch(rf"no Docker Engine answers at http://127.0.0.1:{port}: start it .*", refusal())
+    assert re.fullmatch(rf"cannot connect to the Docker Engine at http://127.0.0.1:{port}: start it .*", refusal())
 
 
 def test_the_user_may_not_use_the_engine(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -102,8 +103,8 @@ def test_the_user_may_not_use_the_engine(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setattr(engine_client, "_probe", refuse)
 
     assert refusal() == (
-        "the Docker Engine at unix:///var/run/docker.sock refuses this user: "
-        "join the group docker and log in again, or be root"
+        "permission denied for the Docker Engine at unix:///var/run/docker.sock: "
+        "join the docker group and log in again, or use root"
     )
 
 
@@ -114,7 +115,7 @@ def test_what_listens_speaks_something_else(monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr(engine_client, "_probe", lambda path: None)
     monkeypatch.setattr(docker, "from_env", garble)
 
-    assert "check that it runs, and DOCKER_HOST: Error while fetching server API version:" in refusal()
+    assert "check DOCKER_HOST and that the engine is running: Error while fetching server API version:" in refusal()
 
 
 def test_the_address_makes_no_sense(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -127,8 +128,8 @@ def test_no_cluster_boots_by_ssh(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", "ssh://me@staging")
 
     assert refusal() == (
-        "DOCKER_HOST is ssh://me@staging, and a cluster boots on this machine only: unset it, or test the swarm that "
-        "runs there with --swarm-host=ssh://me@staging"
+        "DOCKER_HOST is ssh://me@staging, but a cluster can only boot locally: unset it, or test the existing swarm "
+        "with --swarm-host=ssh://me@staging"
     )
 
 
@@ -216,7 +217,7 @@ def test_the_reaper_of_the_user_s_own_containers_stays(monkeypatch: pytest.Monke
         (f"unix://{tempfile.gettempdir()}/swarm-0badcafe-x/n1/docker.sock", "inactive", True),
     ],
 )
-def test_whoever_names_a_swarm_is_told_that_another_one_is_tested(
+def test_a_swarm_in_docker_host_gets_a_warning(
     monkeypatch: pytest.MonkeyPatch, address: str, state: str, is_noted: bool
 ) -> None:
     monkeypatch.setenv("DOCKER_HOST", address)

@@ -1,4 +1,4 @@
-"""Whatever the engine answers, no command ends in a traceback."""
+"""No engine response makes a command end in a traceback."""
 
 from __future__ import annotations
 
@@ -10,9 +10,14 @@ import pytest
 
 from pytest_swarm.cli import main
 from pytest_swarm.cluster import cleanup, preflight
+from pytest_swarm.host.entry_point import USAGE, UsageError, run_command
+from pytest_swarm.runtime.messages import Dialect, Message
+from pytest_swarm.runtime.progress import Progress
 from tests.unit.pytest_swarm.fake_engine import DOCKER, FULL, PODMAN, FakeEngine, engine_at
 
-BROKEN = "the connection to the Docker Engine broke: Remote end closed connection without response; see whether it runs"
+BROKEN = (
+    "the connection to the Docker Engine broke: Remote end closed connection without response; check that it is running"
+)
 
 
 @pytest.fixture
@@ -30,11 +35,11 @@ def rollout(words: str) -> Callable[[], int]:
 
 
 @pytest.mark.parametrize(
-    ("version", "answer", "reason"),
+    ("version", "response", "reason"),
     [
         (DOCKER, (500, {"message": FULL}), f"{FULL}; free some disk space"),
         (DOCKER, None, BROKEN),
-        (PODMAN, (404, {"message": "Not Found"}), "the nodes of a cluster cannot run there: install Docker Engine"),
+        (PODMAN, (404, {"message": "Not Found"}), "which cannot run cluster nodes: install Docker Engine"),
     ],
     ids=["full", "gone", "podman"],
 )
@@ -55,18 +60,35 @@ def rollout(words: str) -> Callable[[], int]:
     ],
     ids=["check", "advise", "create", "ls", "env", "load", "rm", "prune", "clean", "cleanup", "images"],
 )
-def test_an_engine_in_trouble_is_one_sentence(
+def test_an_engine_error_is_one_line(
     engine: FakeEngine,
     capfd: pytest.CaptureFixture[str],
     command: Callable[[], int],
     version: dict[str, Any],
-    answer: Any,
+    response: Any,
     reason: str,
 ) -> None:
-    engine.answers = {"GET /version": version, ".*": answer}
+    engine.answers = {"GET /version": version, ".*": response}
 
     assert command() == 1
 
-    *steps, sentence = capfd.readouterr().err.splitlines()
-    assert reason in sentence
+    *steps, message = capfd.readouterr().err.splitlines()
+    assert reason in message
     assert all(step.startswith("swarm: ") for step in steps), steps
+
+
+def test_settings_are_spelled_in_the_commands_dialect(capsys: pytest.CaptureFixture[str]) -> None:
+    class Flags(Dialect):
+        def name(self, setting: str) -> str:
+            return f"--{setting}"
+
+    def run() -> int:
+        raise ExceptionGroup("two", [UsageError(Message("{name.rate} is too high")), UsageError("no URL")])
+
+    def run_one() -> int:
+        raise UsageError(Message("{name.rate} is too high"))
+
+    assert run_command(run, Progress(None), dialect=Flags()) == 1
+    assert run_command(run_one, Progress(None), dialect=Flags()) == USAGE
+    assert run_command(run_one, Progress(None)) == USAGE
+    assert capsys.readouterr().err == "--rate is too high; no URL\n--rate is too high\nrate is too high\n"

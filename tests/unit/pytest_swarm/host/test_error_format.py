@@ -1,4 +1,4 @@
-"""Every error that can be expected is one sentence, which says what to do."""
+"""Every expected error becomes one line with advice."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ CLOSED = 'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.do
 
 
 @pytest.mark.parametrize(
-    ("error", "sentence"),
+    ("error", "expected"),
     [
         (OSError(errno.ENOSPC, "No space left on device", "/tmp/x"), f"/tmp/x: No space left on device; {SPACE}"),
         (OSError(errno.EDQUOT, "Disk quota exceeded"), f"Disk quota exceeded; {SPACE}"),
@@ -41,18 +41,18 @@ CLOSED = 'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.do
         ),
         (
             APIError("404 Client Error", explanation="page not found"),
-            "page not found; what answers is no Docker ",
+            "page not found; the server is not a Docker ",
         ),
         (LoadFailed("GET https://shop/v2/orders: 401 unauthorized"), "GET https://shop/v2/orders: 401 unauthorized"),
         (DeadlineExceeded("4 nodes Ready: not within 120 s"), "4 nodes Ready: not within 120 s"),
         (PermissionError(errno.EACCES, "Permission denied", "/x"), "/x: Permission denied"),
     ],
 )
-def test_what_can_be_expected(error: Exception, sentence: str) -> None:
-    said = format_error(error)
+def test_what_can_be_expected(error: Exception, expected: str) -> None:
+    message = format_error(error)
 
     # A blank at the end: the advice goes on.
-    assert said.startswith(sentence) if sentence.endswith(" ") else said == sentence
+    assert message.startswith(expected) if expected.endswith(" ") else message == expected
 
 
 def test_a_fault_of_this_package_keeps_its_traceback() -> None:
@@ -60,7 +60,7 @@ def test_a_fault_of_this_package_keeps_its_traceback() -> None:
     assert not format_error(ExceptionGroup("two", [OSError(errno.ENOSPC, "No space left on device"), KeyError("Spec")]))
 
 
-def test_the_same_error_of_several_parts_is_told_once() -> None:
+def test_a_repeated_error_is_reported_once() -> None:
     full = [OSError(errno.ENOSPC, "No space left on device") for _ in range(3)]
 
     assert format_error(ExceptionGroup("three nodes", full)) == f"No space left on device; {SPACE}"
@@ -69,11 +69,11 @@ def test_the_same_error_of_several_parts_is_told_once() -> None:
 def test_a_long_message_keeps_its_end() -> None:
     error = APIError("", explanation=f"failed to register layer: {'x' * 5000}: {FULL}")
 
-    said = format_error(error)
+    message = format_error(error)
 
-    assert len(said) < 700
-    assert said.startswith("failed to register layer")
-    assert said.endswith(f"{FULL}; {SPACE}")
+    assert len(message) < 700
+    assert message.startswith("failed to register layer")
+    assert message.endswith(f"{FULL}; {SPACE}")
 
 
 def test_an_engine_that_breaks_off(tmp_path: Path) -> None:
@@ -84,9 +84,11 @@ def test_an_engine_that_breaks_off(tmp_path: Path) -> None:
             client.info()
         client.close()
 
-    said = format_error(broken.value)
+    message = format_error(broken.value)
 
-    assert said.startswith("the connection to the Docker Engine broke: Remote end closed connection without response; ")
+    assert message.startswith(
+        "the connection to the Docker Engine broke: Remote end closed connection without response; "
+    )
     assert advice_for(broken.value)
 
 

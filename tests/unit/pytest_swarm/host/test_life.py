@@ -10,11 +10,11 @@ import sys
 import pytest
 
 from pytest_swarm.host import ownership
-from pytest_swarm.host.ownership import Owner, OwnerState, View, judge, life_of
+from pytest_swarm.host.ownership import Owner, OwnerState, ProcessView, infer_state, life_of
 
 OWNER = Owner("0badcafe", 12, 345, "boot", "4026531836")
 OLD = dataclasses.replace(OWNER, namespace="")
-HERE = View("boot", "4026531836")
+HERE = ProcessView("boot", "4026531836")
 
 
 @pytest.mark.parametrize(
@@ -29,7 +29,10 @@ HERE = View("boot", "4026531836")
             OWNER, dataclasses.replace(HERE, namespace="4026532999"), OwnerState.UNKNOWN, id="another container's"
         ),
         pytest.param(
-            dataclasses.replace(OWNER, boot_id=""), View("", "1"), OwnerState.UNKNOWN, id="a system that is silent"
+            dataclasses.replace(OWNER, boot_id=""),
+            ProcessView("", "1"),
+            OwnerState.UNKNOWN,
+            id="a system that is silent",
         ),
         pytest.param(OLD, dataclasses.replace(HERE, started=345), OwnerState.ALIVE, id="old label, alive"),
         pytest.param(OLD, HERE, OwnerState.UNKNOWN, id="old label, not all can be seen"),
@@ -42,8 +45,8 @@ HERE = View("boot", "4026531836")
         pytest.param(OLD, dataclasses.replace(HERE, all_started=frozenset({1})), OwnerState.DEAD, id="old label, gone"),
     ],
 )
-def test_only_what_is_proved_is_dead(owner: Owner, view: View, expected: OwnerState) -> None:
-    assert judge(owner, view) is expected
+def test_only_what_is_proved_is_dead(owner: Owner, view: ProcessView, expected: OwnerState) -> None:
+    assert infer_state(owner, view) is expected
 
 
 def test_a_process_is_alive_until_it_has_ended() -> None:
