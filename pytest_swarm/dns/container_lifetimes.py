@@ -1,7 +1,7 @@
 """Records when each container of a service ran, on every node, including containers that have been removed.
 
-An engine does not list a removed container, and remembers only its last 256 events (moby/moby,
-daemon/events/events.go). So each engine is asked for its events again and again.
+An engine does not list removed containers and retains only its last 256 events (moby/moby, daemon/events/events.go), so
+the events are polled.
 """
 
 from __future__ import annotations
@@ -27,47 +27,43 @@ _JOIN_SECONDS = 10.0
 _NEVER = "0001-01-01T00:00:00Z"
 
 
-class ContainerLives:
-    """Records when the containers of one service ran, from `start` to `finish`."""
-
+class LifetimeRecorder:
     def __init__(self, nodes: Sequence[Node], service_id: str) -> None:
         self._nodes = nodes
         self._label = f"{SERVICE_LABEL}={service_id}"
-        self._lives: dict[str, tuple[Life, ...]] = {}
-        """By the container's id: one life for each of its addresses."""
+        self._lifetimes: dict[str, tuple[Life, ...]] = {}  # by container ID, one for each address
         self._lock = threading.Lock()
         self._stopped = threading.Event()
         self._threads: list[threading.Thread] = []
         self._began = 0.0
 
     def start(self) -> None:
-        """Record the containers that exist, and keep recording in the background. Raises DockerException, OSError."""
+        """Record the existing containers and start polling. Raises DockerException or OSError."""
         self._began = time.time()
         for node in self._nodes:
-            self._list(node)
+            self._record_existing(node)
         for node in self._nodes:
-            thread = threading.Thread(target=self._follow, args=(node,), name=f"lives-{node.name}", daemon=True)
+            thread = threading.Thread(target=self._poll, args=(node,), name=f"lifetimes-{node.name}", daemon=True)
             thread.start()
             self._threads.append(thread)
 
     def finish(self) -> tuple[Life, ...]:
-        """Record the containers that exist now, and return all lives. Raises DockerException, OSError."""
+        """Stop polling, record the final state and return all lifetimes. Raises DockerException or OSError."""
         self.stop()
         for node in self._nodes:
             self._read_events(node)
-            self._list(node)
+            self._record_existing(node)
         with self._lock:
-            return tuple(life for lives in self._lives.values() for life in lives)
+            return tuple(life for lifetimes in self._lifetimes.values() for life in lifetimes)
 
     def stop(self) -> None:
-        """Stop recording in the background."""
         self._stopped.set()
         for thread in self._threads:
             thread.join(timeout=_JOIN_SECONDS)
 
-    def _follow(self, node: Node) -> None:
+    def _poll(self, node: Node) -> None:
         while not self._stopped.wait(POLL_SECONDS):
-            # A node under a fault may miss a turn: the next one asks for everything that the engine remembers.
+            # A poll may fail during a fault. The next one requests all retained events again.
             with contextlib.suppress(*engine_errors()):
                 if not node.is_down:
                     self._read_events(node)
@@ -78,53 +74,42 @@ class ContainerLives:
         for event in self._events(node):
             container, moment = event["Actor"]["ID"], event["timeNano"] / 1e9
             with self._lock:
-                known = self._lives.get(container, ())
+                known = self._lifetimes.get(container, ())
             if event["Action"] == "die":
-                self._note(container, (dataclasses.replace(life, stopped=moment) for life in known))
+                self._record(container, (dataclasses.replace(life, stopped=moment) for life in known))
             elif not known:
-                # A container that came and went between two turns can no longer be inspected.
+                # A container that was created and removed between two polls cannot be inspected.
                 with contextlib.suppress(NotFound):
-                    self._note(container, _lives_of(node.client.api.inspect_container(container)))
+                    self._record(container, _lifetimes_of(node.client.api.inspect_container(container)))
 
     def _events(self, node: Node) -> list[dict[str, Any]]:
-        """The events that the engine remembers.
-
-        docker-py's own `events` takes a stream that was cut off for a complete one.
-        """
+        """Fetch the retained events. docker-py's `events` would mistake a truncated stream for a complete one."""
         api = node.client.api
         filters = {"type": ["container"], "event": ["start", "die"], "label": [self._label]}
-        answer = api.get(
+        response = api.get(
             f"{api.base_url}/v{api.api_version}/events",
             params={"since": f"{self._began:.9f}", "until": f"{time.time():.9f}", "filters": json.dumps(filters)},
             timeout=_EVENTS_SECONDS,
         )
-        answer.raise_for_status()
-        return [json.loads(line) for line in answer.text.splitlines()]
+        response.raise_for_status()
+        return [json.loads(line) for line in response.text.splitlines()]
 
-    def _list(self, node: Node) -> None:
+    def _record_existing(self, node: Node) -> None:
         listed = node.client.containers.list(all=True, filters={"label": self._label}, ignore_removed=True)
         for container in listed:
-            self._note(container.id, _lives_of(container.attrs))
+            self._record(container.id, _lifetimes_of(container.attrs))
 
-    def _note(self, container: str, lives: Iterator[Life]) -> None:
-        noted = tuple(lives)
+    def _record(self, container: str, lifetimes: Iterator[Life]) -> None:
         with self._lock:
-            self._lives[container] = noted
+            self._lifetimes[container] = tuple(lifetimes)
 
 
-def _lives_of(shown: Mapping[str, Any]) -> Iterator[Life]:
-    state = shown["State"]
+def _lifetimes_of(attrs: Mapping[str, Any]) -> Iterator[Life]:
+    state = attrs["State"]
     if state["StartedAt"] == _NEVER:
         return
     stopped = None if state["Running"] else moment_of(state["FinishedAt"])
-    for address in _addresses(shown):
-        yield Life(address, shown["Config"]["Labels"][TASK_LABEL], moment_of(state["StartedAt"]), stopped)
-
-
-def _addresses(shown: Mapping[str, Any]) -> Iterator[str]:
-    """Every address of the container. For a stopped one, only its configuration names them."""
-    for endpoint in shown["NetworkSettings"]["Networks"].values():
-        configured = (endpoint.get("IPAMConfig") or {}).get("IPv4Address")
-        address = configured or endpoint.get("IPAddress")
-        if address:
-            yield address
+    for endpoint in attrs["NetworkSettings"]["Networks"].values():
+        # A stopped container's address remains only in its configuration.
+        if address := (endpoint.get("IPAMConfig") or {}).get("IPv4Address") or endpoint.get("IPAddress"):
+            yield Life(address, attrs["Config"]["Labels"][TASK_LABEL], moment_of(state["StartedAt"]), stopped)

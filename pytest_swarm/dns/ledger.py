@@ -1,47 +1,48 @@
-"""Compares the answers of name servers with when each task's container ran. Pure.
+"""Checks DNS responses against the lifetimes of a service's containers. Pure.
 
-A client may use an answer until its TTL is over.
+A client may cache a response until its TTL expires.
 
-- An answer is *stale* from the moment that a container it names has stopped, until its TTL is over.
-- It is *wrong* if it names an address that no container on the network had, or that none had yet.
-- It is *incomplete* if it lacks an address that the same watcher was told before and after. The last answer is also
-  incomplete if it lacks a task that serves.
-- A *gap* is a time without a useful answer: the servers gave none, or the watcher did not ask.
+- A response is *stale* from the moment that one of its containers stops until its TTL expires.
+- A response is *wrong* if it contains an address that no container on the network had at that time or earlier.
+- A response is *incomplete* if it omits an address that the same watcher received both before and after. The last
+  response is also incomplete if it omits a running task.
+- A *gap* is a period without a usable response: the server returned none, or the watcher sent no queries.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import itertools
+import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-SILENT_SECONDS = 2.0
-"""A longer pause before the next question is a gap. A watcher asks twenty times a second, less on a busy machine."""
-KNOWN_SECONDS = 1.0
-"""How long a new task may take to become known on every node."""
+MAX_PAUSE_SECONDS = 2.0
+"""A longer pause between queries is a gap. A watcher sends 20 queries per second, fewer on a busy machine."""
+PROPAGATION_SECONDS = 1.0
+"""How long a new task's address may take to reach every node."""
 
 
 @dataclasses.dataclass(frozen=True)
 class Sample:
-    """One question of a watcher, and its answer. Times are seconds since the epoch; all nodes share one clock."""
+    """One DNS query and its response. Times are seconds since the epoch; all nodes share one clock."""
 
     watcher: str
     asked: float
     answered: float
     code: int
-    """0 = no error, 3 = no such name, -1 = no answer."""
+    """The DNS response code (0 = NOERROR, 3 = NXDOMAIN), or -1 if there was no response."""
     ttl: int
     addresses: tuple[str, ...]
 
     @property
     def is_useful(self) -> bool:
-        """Whether a client could connect to what the answer names."""
+        """Whether the response gives a client an address to connect to."""
         return self.code == 0 and bool(self.addresses)
 
 
 @dataclasses.dataclass(frozen=True)
 class Life:
-    """The time during which a running container had an address. `stopped` is None while it still has it."""
+    """The period in which a running container held an address. `stopped` is None while it still does."""
 
     address: str
     owner: str
@@ -51,7 +52,7 @@ class Life:
 
 @dataclasses.dataclass(frozen=True)
 class Serving:
-    """An address that the name should lead to at the end of the watch, and since when, in seconds since the epoch."""
+    """An address that the name must resolve to at the end of the watch. `since` is in seconds since the epoch."""
 
     address: str
     owner: str
@@ -60,10 +61,7 @@ class Serving:
 
 @dataclasses.dataclass(frozen=True)
 class Span:
-    """When a watch began and ended, and which watchers had to ask all that time.
-
-    Without an `ended`, the watch ends with each watcher's last answer.
-    """
+    """The period in which `watchers` had to send queries. Without `ended`, it ends with each one's last response."""
 
     watchers: tuple[str, ...] = ()
     began: float = 0.0
@@ -72,7 +70,7 @@ class Span:
 
 @dataclasses.dataclass(frozen=True)
 class BadAnswer:
-    """An answer that was stale, wrong or incomplete, and why."""
+    """A stale, wrong or incomplete response. `story` explains what is wrong with `address`."""
 
     sample: Sample
     address: str
@@ -84,76 +82,69 @@ class BadAnswer:
 
 @dataclasses.dataclass(frozen=True)
 class DnsLedger:
-    """The figures of one watch. Seconds are added up over the watchers."""
+    """The results of a DNS watch. Counts and `stale_seconds` are summed over the watchers, one per node."""
 
     samples: int
-    """How many questions were asked."""
+    """The number of queries sent."""
     stale_seconds: float
-    """For how long a client could still use an answer that named a stopped container."""
+    """How long a client that honors the TTL could have used the address of a stopped container."""
     stale_answers: int
-    """Answers that still named a stopped container before their TTL was over."""
+    """The number of responses with the address of a container that stopped before their TTL expired."""
     wrong_answers: int
-    """Answers that named an address that no container had, or that none had yet."""
+    """The number of responses with an address that no container had held up to that time."""
     incomplete_answers: int
-    """Answers that lacked an address of a running container."""
+    """The number of responses that omitted the address of a running container."""
     gaps: int
-    """How often there was no useful answer for a time."""
+    """The number of periods in which a watcher received no address."""
     longest_gap: float
-    """The longest time without a useful answer, in seconds."""
+    """The duration of the longest gap, in seconds."""
     changes: int
-    """How often the set of addresses changed, over all watchers. A watch that saw no change proves nothing."""
+    """How often a watcher saw the set of addresses change. A watch without a change proves nothing."""
     last_change: float | None
-    """When the last watcher first saw the final addresses, in seconds since the epoch."""
+    """When the final set of addresses reached the last watcher, in seconds since the epoch."""
     shortest_warning: float | None
-    """The shortest time, in seconds, from the last answer that named a container to the end of that container.
+    """The shortest time, in seconds, between the last response with a container's address and that container's exit.
 
-    Negative if an answer still named a container that had ended. None if no container that was named has ended.
+    Negative if the address was still returned after the exit. None if no container from any response exited.
     """
     faults: tuple[BadAnswer, ...]
-    """The stale, wrong and incomplete answers, in the order of their times."""
+    """The stale, wrong and incomplete responses, in chronological order."""
     by_watcher: Mapping[str, DnsLedger] = dataclasses.field(default_factory=dict)
-    """The figures of each watcher, by its node's name. Empty in those themselves."""
+    """The results of each watcher, by node name. Empty in those per-watcher ledgers."""
 
     def explain(self, most: int = 20) -> str:
-        """Return the figures of all watchers and of each, then the first `most` bad answers."""
+        """Return the overall summary, each watcher's summary, and the first `most` entries of `faults`."""
         watchers = (f"  {name}: {ledger.summary}" for name, ledger in sorted(self.by_watcher.items()))
         return "\n".join([self.summary, *watchers, *(str(fault) for fault in self.faults[:most])])
 
     @property
     def summary(self) -> str:
-        """The figures in one line."""
+        """The results in one line."""
+        lead = self.shortest_warning
+        exits = "no container exited" if lead is None else f"address last returned {lead:.3f} s before a container exit"
         return (
-            f"{self.samples} answers, {self.stale_answers} stale for {self.stale_seconds:.3f} s, "
+            f"{self.samples} queries, {self.stale_answers} stale for {self.stale_seconds:.3f} s, "
             f"{self.wrong_answers} wrong, {self.incomplete_answers} incomplete, "
-            f"{self.gaps} gaps (longest {self.longest_gap:.3f} s), {self.changes} changes, {self._warning}"
+            f"{self.gaps} gaps (longest {self.longest_gap:.3f} s), {self.changes} changes, {exits}"
         )
-
-    @property
-    def _warning(self) -> str:
-        if self.shortest_warning is None:
-            return "no container ended"
-        return f"named until {self.shortest_warning:.3f} s before a container's end"
 
 
 def read_samples(watcher: str, text: str) -> tuple[Sample, ...]:
-    """Read what a probe printed. A last line that is cut off is left out."""
+    """Parse the output of `probe.py`, ignoring a truncated last line."""
     samples = []
     for line in text.splitlines():
         fields = line.split(" ")
         if len(fields) == 5:
-            asked, answered, code, ttl, addresses = fields
+            sent, received, code, ttl, addresses = fields
             found = tuple(addresses.split(",")) if addresses else ()
-            samples.append(Sample(watcher, float(asked), float(answered), int(code), int(ttl), found))
+            samples.append(Sample(watcher, float(sent), float(received), int(code), int(ttl), found))
     return tuple(samples)
 
 
 def judge_answers(
     samples: Iterable[Sample], lives: Iterable[Life], serving: Iterable[Serving] = (), span: Span = Span()
 ) -> DnsLedger:
-    """Find the stale, wrong and incomplete answers and the gaps.
-
-    `lives` says when each container ran, and `serving` what the last answers should name.
-    """
+    """Find the bad responses and the gaps. `serving` lists the addresses that the last responses must contain."""
     by_watcher: dict[str, list[Sample]] = {watcher: [] for watcher in span.watchers}
     for sample in sorted(samples, key=lambda sample: sample.asked):
         by_watcher.setdefault(sample.watcher, []).append(sample)
@@ -161,22 +152,25 @@ def judge_answers(
     for life in lives:
         by_address.setdefault(life.address, []).append(life)
     expected = tuple(serving)
-    return _sum({watcher: _judge_watcher(group, by_address, expected, span) for watcher, group in by_watcher.items()})
+    return _sum(
+        {watcher: _evaluate_watcher(group, by_address, expected, span) for watcher, group in by_watcher.items()}
+    )
 
 
-def _judge_watcher(
+def _evaluate_watcher(
     samples: Sequence[Sample], lives: Mapping[str, Sequence[Life]], serving: Sequence[Serving], span: Span
 ) -> DnsLedger:
-    """The figures of one watcher. Its samples are in the order of their times."""
-    stale = [(sample, span, fault) for sample in samples for span, fault in _stale(sample, lives)]
+    """Evaluate one watcher's samples, which must be in chronological order."""
+    stale = [each for sample in samples for each in _stale(sample, lives)]
     wrong = [fault for sample in samples for fault in _wrong(sample, lives)]
-    incomplete = list(_incomplete(samples, lives, serving))
+    usable = [sample for sample in samples if sample.is_useful]
+    incomplete = list(_incomplete(usable, lives, serving))
     gaps = list(_gaps(samples, span))
-    changed = list(_changes(samples))
+    changed = [after.answered for before, after in itertools.pairwise(usable) if before.addresses != after.addresses]
     return DnsLedger(
         samples=len(samples),
-        stale_seconds=_covered([span for _, span, _ in stale]),
-        stale_answers=len({sample for sample, _, _ in stale}),
+        stale_seconds=_union_length([interval for interval, _ in stale]),
+        stale_answers=len({fault.sample for _, fault in stale}),
         wrong_answers=len({fault.sample for fault in wrong}),
         incomplete_answers=len({fault.sample for fault in incomplete}),
         gaps=len(gaps),
@@ -184,21 +178,20 @@ def _judge_watcher(
         changes=len(changed),
         last_change=max(changed, default=None),
         shortest_warning=min(_warnings(samples, lives), default=None),
-        faults=_in_order([*(fault for _, _, fault in stale), *wrong, *incomplete]),
+        faults=_in_order([*(fault for _, fault in stale), *wrong, *incomplete]),
     )
 
 
 def _sum(by_watcher: Mapping[str, DnsLedger]) -> DnsLedger:
-    every = by_watcher.values()
+    ledgers = by_watcher.values()
+    warnings = [ledger.shortest_warning for ledger in ledgers if ledger.shortest_warning is not None]
     added = ("samples", "stale_seconds", "stale_answers", "wrong_answers", "incomplete_answers", "gaps", "changes")
     return DnsLedger(
-        **{name: sum(getattr(ledger, name) for ledger in every) for name in added},
-        longest_gap=max((ledger.longest_gap for ledger in every), default=0.0),
-        last_change=max((each.last_change for each in every if each.last_change is not None), default=None),
-        shortest_warning=min(
-            (each.shortest_warning for each in every if each.shortest_warning is not None), default=None
-        ),
-        faults=_in_order([fault for ledger in every for fault in ledger.faults]),
+        **{name: sum(getattr(ledger, name) for ledger in ledgers) for name in added},
+        longest_gap=max((ledger.longest_gap for ledger in ledgers), default=0.0),
+        last_change=max((each.last_change for each in ledgers if each.last_change is not None), default=None),
+        shortest_warning=min(warnings, default=None),
+        faults=_in_order([fault for ledger in ledgers for fault in ledger.faults]),
         by_watcher=by_watcher,
     )
 
@@ -208,98 +201,81 @@ def _in_order(faults: Iterable[BadAnswer]) -> tuple[BadAnswer, ...]:
 
 
 def _stale(sample: Sample, lives: Mapping[str, Sequence[Life]]) -> Iterator[tuple[tuple[float, float], BadAnswer]]:
-    """The spans in which the answer may still be used, but leads to a container that has stopped."""
+    """Yield the intervals in which the response may still be cached but points to a stopped container."""
     until = sample.answered + sample.ttl
     for address in sample.addresses:
         known = sorted(lives.get(address, ()), key=lambda life: life.started)
         for life, following in itertools.zip_longest(known, known[1:]):
             if life.stopped is None:
                 continue
-            # Another container may have got the address since.
-            begun = max(life.stopped, sample.asked)
+            # The address may have been reassigned to another container.
+            start = max(life.stopped, sample.asked)
             ended = until if following is None else min(following.started, until)
-            if begun < ended:
-                story = f"usable until {until:.3f}, but {life.owner} stopped at {life.stopped:.3f}"
-                yield (begun, ended), BadAnswer(sample, address, story)
+            if start < ended:
+                story = f"cacheable until {until:.3f}, but {life.owner} stopped at {life.stopped:.3f}"
+                yield (start, ended), BadAnswer(sample, address, story)
 
 
 def _wrong(sample: Sample, lives: Mapping[str, Sequence[Life]]) -> Iterator[BadAnswer]:
     for address in sample.addresses:
         known = lives.get(address, ())
         if not any(life.started <= sample.answered for life in known):
-            yield BadAnswer(sample, address, "was nobody's yet" if known else "is nobody's")
+            yield BadAnswer(sample, address, "was not assigned yet" if known else "belongs to no container")
 
 
 def _incomplete(
-    samples: Sequence[Sample], lives: Mapping[str, Sequence[Life]], serving: Sequence[Serving]
+    usable: Sequence[Sample], lives: Mapping[str, Sequence[Life]], serving: Sequence[Serving]
 ) -> Iterator[BadAnswer]:
-    """Find addresses that one watcher was told before and after but not in between, or that are missing at the end."""
-    useful = [sample for sample in samples if sample.is_useful]
-    for address in {address for sample in useful for address in sample.addresses}:
+    """Find addresses that disappear from a watcher's responses and return, or are missing from the last one."""
+    for address in {address for sample in usable for address in sample.addresses}:
         for life in lives.get(address, ()):
-            within = [
-                s for s in useful if life.started <= s.asked and (life.stopped is None or s.answered < life.stopped)
-            ]
-            named = [position for position, sample in enumerate(within) if address in sample.addresses]
-            if named:
-                for sample in within[named[0] : named[-1]]:
-                    if address not in sample.addresses:
-                        yield BadAnswer(sample, address, f"is missing, but {life.owner} was named before and after")
-    if useful:
-        last = useful[-1]
+            stopped = math.inf if life.stopped is None else life.stopped
+            during = [sample for sample in usable if life.started <= sample.asked and sample.answered < stopped]
+            present = [index for index, sample in enumerate(during) if address in sample.addresses]
+            for sample in during[present[0] : present[-1]] if present else ():
+                if address not in sample.addresses:
+                    yield BadAnswer(sample, address, f"is missing, but {life.owner} was returned before and after")
+    for last in usable[-1:]:
         for each in serving:
-            if each.since + KNOWN_SECONDS <= last.asked and each.address not in last.addresses:
-                yield BadAnswer(last, each.address, f"is missing at the end, but {each.owner} serves")
+            if each.since + PROPAGATION_SECONDS <= last.asked and each.address not in last.addresses:
+                yield BadAnswer(last, each.address, f"is missing at the end, but {each.owner} is running")
 
 
 def _gaps(samples: Sequence[Sample], span: Span) -> Iterator[float]:
-    """Seconds from a first question without a useful answer, or from silence, to the next useful answer, or the end."""
+    """Yield the duration of each gap: from a failed query or a pause to the next usable response or the end."""
     if not samples:
         if span.ended is not None:
             yield span.ended - span.began
         return
-    begun: float | None = None
+    start: float | None = None
     for before, sample in zip((None, *samples), samples, strict=False):
-        if begun is None and before is not None and sample.asked - before.answered > SILENT_SECONDS:
-            begun = before.answered
+        if start is None and before is not None and sample.asked - before.answered > MAX_PAUSE_SECONDS:
+            start = before.answered
         if not sample.is_useful:
-            begun = sample.asked if begun is None else begun
-        elif begun is not None:
-            yield sample.answered - begun
-            begun = None
+            start = sample.asked if start is None else start
+        elif start is not None:
+            yield sample.answered - start
+            start = None
     last = samples[-1].answered
-    ended = last if span.ended is None or span.ended - last <= SILENT_SECONDS else span.ended
-    if begun is not None or ended > last:
-        yield ended - (last if begun is None else begun)
-
-
-def _changes(samples: Sequence[Sample]) -> Iterator[float]:
-    """When the set of addresses was first told to be another one."""
-    useful = [sample for sample in samples if sample.is_useful]
-    for before, after in itertools.pairwise(useful):
-        if before.addresses != after.addresses:
-            yield after.answered
+    ended = last if span.ended is None or span.ended - last <= MAX_PAUSE_SECONDS else span.ended
+    if start is not None or ended > last:
+        yield ended - (last if start is None else start)
 
 
 def _warnings(samples: Sequence[Sample], lives: Mapping[str, Sequence[Life]]) -> Iterator[float]:
-    """For each container that was named and has ended: the seconds from the last answer that named it to its end."""
-    last: dict[str, list[float]] = {}
-    for sample in samples:
-        for address in sample.addresses:
-            last.setdefault(address, []).append(sample.answered)
-    for address, named in last.items():
-        for life in lives.get(address, ()):
-            # Another container may have got the address since.
-            until = min((each.started for each in lives[address] if each.started > life.started), default=float("inf"))
-            own = [moment for moment in named if life.started <= moment < until]
-            if own and life.stopped is not None:
-                yield life.stopped - own[-1]
+    """For each container that exited, yield the seconds since the last response with its address."""
+    for address, known in lives.items():
+        returned = [sample.answered for sample in samples if address in sample.addresses]
+        for life in known:
+            reassigned = min((each.started for each in known if each.started > life.started), default=math.inf)
+            moments = [moment for moment in returned if life.started <= moment < reassigned]
+            if moments and life.stopped is not None:
+                yield life.stopped - moments[-1]
 
 
-def _covered(spans: Sequence[tuple[float, float]]) -> float:
-    """The length of the union of the spans."""
-    total, reached = 0.0, float("-inf")
-    for start, end in sorted(spans):
+def _union_length(intervals: Sequence[tuple[float, float]]) -> float:
+    total, reached = 0.0, -math.inf
+    for start, end in sorted(intervals):
         total += max(0.0, end - max(start, reached))
         reached = max(reached, end)
     return total

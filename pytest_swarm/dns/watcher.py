@@ -1,11 +1,11 @@
-"""Watches a name on every node while a test changes the service behind it.
+"""Queries a DNS name on every node while a test changes the service behind it.
 
     with swarm.dns(web, "tasks.web", network="webnet", image="docker-swarm-test:1") as watch:
         web.update(image="docker-swarm-test:2")
     assert watch.ledger.stale_seconds == 0, watch.ledger.explain()
 
-The watchers are tasks of a global service on the network, so they ask as any task does. The end of the block waits
-until the orchestrator's last answers have expired, and then compares all answers with when the containers ran.
+The watchers are tasks of a global service on the network, so they resolve names as any task does. On exit, the watch
+waits for the orchestrator's last responses to expire, then checks all responses against the containers' lifetimes.
 """
 
 from __future__ import annotations
@@ -15,14 +15,13 @@ import ipaddress
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from types import TracebackType
 from typing import Any
 
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.conditions import is_running, moment_of
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.submission import submit
-from pytest_swarm.dns.container_lifetimes import ContainerLives
+from pytest_swarm.dns.container_lifetimes import LifetimeRecorder
 from pytest_swarm.dns.ledger import DnsLedger, Life, Sample, Serving, Span, judge_answers, read_samples
 from pytest_swarm.host.engine_client import SERVICE_LABEL
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
@@ -30,12 +29,11 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 INTERVAL_SECONDS = 0.05
 START_SECONDS = 60.0
 LINGER_SECONDS = 1.5
-"""Longer than the TTL of the orchestrator's answers. Docker's is 600 s, which is too long to wait for."""
-_Filters = dict[str, str | list[str] | bool]
+"""Longer than the orchestrator's TTL. Docker's TTL is 600 s, which is too long to wait for."""
 
 
 class DnsWatch:
-    """Asks for a name on every node while its `with` block runs. Afterwards `ledger` has the figures."""
+    """Queries a DNS name on every node while its `with` block runs. The results are in `ledger` afterwards."""
 
     def __init__(self, cluster: ClusterAccess, service: Service, name: str, network: str, image: str) -> None:
         self.cluster = cluster
@@ -44,43 +42,44 @@ class DnsWatch:
         self.network = network
         self.image = image
         self.samples: tuple[Sample, ...] = ()
-        """Every question, and its answer."""
+        """Every query with its response."""
         self.lives: tuple[Life, ...] = ()
-        """When the service's containers ran, and under which addresses."""
-        self._containers = ContainerLives(cluster.nodes, service.id)
-        self._undo = contextlib.ExitStack()
+        """When each of the service's containers ran, and with which address."""
+        self._local_name = name.lower().removesuffix(f".{network.lower()}")
+        self._containers = LifetimeRecorder(cluster.nodes, service.id)
+        self._cleanup = contextlib.ExitStack()
         self._probe_id = ""
         self._began = 0.0
         self._ledger: DnsLedger | None = None
 
     @property
     def ledger(self) -> DnsLedger:
-        """The figures of the watch. Raises RuntimeError inside the `with` block."""
+        """The results of the watch. Raises RuntimeError inside the `with` block."""
         if self._ledger is None:
-            raise RuntimeError("the watch is still running: read its figures after the with block")
+            raise RuntimeError("the DNS watch is still running: read its ledger after the with block")
         return self._ledger
 
     def __enter__(self) -> DnsWatch:
-        with contextlib.ExitStack() as undo:
-            undo.callback(self._containers.stop)
+        with contextlib.ExitStack() as cleanup:
+            cleanup.callback(self._containers.stop)
             self._containers.start()
             self._probe_id = self._create_probe()
-            undo.callback(self._remove_probe)
-            wait_until(self._all_answered, what=f"answers for {self.name} on every node", timeout=START_SECONDS)
-            self._undo = undo.pop_all()
+            cleanup.callback(self._remove_probe)
+            wait_until(self._all_responded, what=f"DNS responses for {self.name} on every node", timeout=START_SECONDS)
+            self._cleanup = cleanup.pop_all()
         self._began = time.time()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        with self._undo:
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        with self._cleanup:
             if kind is None:
                 time.sleep(LINGER_SECONDS)
                 span = Span(tuple(node.name for node in self.cluster.nodes), self._began, time.time())
                 self.samples = tuple(self._read_samples())
                 network = self.cluster.api.inspect_network(self.network)
-                lives = (*self._virtual_lives(), *self._containers.finish())
+                virtual = self._virtual_addresses()
+                vips = [Life(address, f"the virtual IP on {network_id}", 0.0) for network_id, address in virtual]
+                lives = (*vips, *self._containers.finish())
                 self.lives = tuple(life for life in lives if is_within(network, life.address))
                 self._ledger = judge_answers(self.samples, self.lives, self._serving(network["Id"]), span)
 
@@ -96,71 +95,55 @@ class DnsWatch:
             "Networks": [{"Target": self.network}],
         }
         name = f"dns-watch-{time.monotonic_ns()}"
-        # Nothing connects to the watchers, so they need no virtual address.
+        # Nothing connects to the watchers, so they need no virtual IP.
         endpoint = {"Mode": "dnsrr"}
         created = self.cluster.api.create_service(template, name=name, mode={"Global": {}}, endpoint_spec=endpoint)
         return str(created["ID"])
 
     def _remove_probe(self) -> None:
-        submit(
-            lambda: self.cluster.api.remove_service(self._probe_id),
-            what="removal of the DNS watchers",
-            timeout=START_SECONDS,
-        )
-        wait_until(self._probes_gone, what="removal of the DNS watchers", timeout=START_SECONDS)
+        what = "removal of the DNS watchers"
+        submit(lambda: self.cluster.api.remove_service(self._probe_id), what=what, timeout=START_SECONDS)
+        wait_until(self._probes_gone, what=what, timeout=START_SECONDS)
 
     def _probes(self) -> Iterator[tuple[str, Any]]:
-        """Yield each watcher's container, with the name of its node."""
+        """Yield the node name and the container of each watcher."""
+        label = f"{SERVICE_LABEL}={self._probe_id}"
         for node in self.cluster.nodes:
-            filters: _Filters = {"label": f"{SERVICE_LABEL}={self._probe_id}"}
-            yield from (
-                (node.name, each)
-                for each in node.client.containers.list(all=True, filters=filters, ignore_removed=True)
-            )
+            for container in node.client.containers.list(all=True, filters={"label": label}, ignore_removed=True):
+                yield node.name, container
 
     def _probes_gone(self) -> Done[None] | NotYet:
         left = [name for name, _ in self._probes()]
         return NotYet(f"a watcher is left on {left[0]}") if left else Done(None)
 
-    def _all_answered(self) -> Done[None] | NotYet:
-        answered = {sample.watcher for sample in self._read_samples() if sample.is_useful}
-        missing = [node.name for node in self.cluster.nodes if node.name not in answered]
-        return NotYet(f"no answer yet on {', '.join(missing)}") if missing else Done(None)
+    def _all_responded(self) -> Done[None] | NotYet:
+        responded = {sample.watcher for sample in self._read_samples() if sample.is_useful}
+        missing = [node.name for node in self.cluster.nodes if node.name not in responded]
+        return NotYet(f"no response yet on {', '.join(missing)}") if missing else Done(None)
 
     def _read_samples(self) -> Iterator[Sample]:
         for node_name, container in self._probes():
             yield from read_samples(node_name, container.logs(stdout=True, stderr=False).decode())
 
-    def _virtual_lives(self) -> Iterator[Life]:
-        for network_id, address in self._virtual_addresses():
-            yield Life(address, f"the virtual address on {network_id}", 0.0)
-
     def _virtual_addresses(self) -> list[tuple[str, str]]:
-        """Each virtual address with the id of its network. Nothing if the name is not the service's own."""
-        shown = self.service.inspect()
-        if self._local_name not in self._names(shown):
+        """Return the network ID and address of each virtual IP, if the watched name is the service's name or alias."""
+        attrs = self.service.inspect()
+        if self._local_name not in self._names(attrs):
             return []
-        virtual = shown["Endpoint"].get("VirtualIPs") or []
+        virtual = attrs["Endpoint"].get("VirtualIPs") or []
         return [(each["NetworkID"], each["Addr"].partition("/")[0]) for each in virtual]
 
-    @property
-    def _local_name(self) -> str:
-        return self.name.lower().removesuffix(f".{self.network.lower()}")
-
-    def _names(self, shown: Any) -> set[str]:
-        """The service's name, and its aliases on all networks."""
-        references = shown["Spec"]["TaskTemplate"].get("Networks") or ()
+    def _names(self, attrs: Any) -> set[str]:
+        """Return the service's name and its aliases on all networks."""
+        references = attrs["Spec"]["TaskTemplate"].get("Networks") or ()
         aliases = (alias for reference in references for alias in reference.get("Aliases") or ())
         return {name.lower() for name in (self.service.name, *aliases)}
 
     def _serving(self, network_id: str) -> Iterator[Serving]:
-        """What the name should lead to now: the virtual address on the network, or else every running task.
-
-        Nothing for names that are not the service's.
-        """
+        """Yield what the name should resolve to, if it is the service's: the virtual IP, or else every running task."""
         virtual = dict(self._virtual_addresses())
         if network_id in virtual:
-            yield Serving(virtual[network_id], "the virtual address", 0.0)
+            yield Serving(virtual[network_id], "the virtual IP", 0.0)
         elif self._local_name.removeprefix("tasks.") in self._names(self.service.inspect()):
             for task in self.service.tasks():
                 if is_running(task):
@@ -170,7 +153,7 @@ class DnsWatch:
 
 
 def is_within(network: Any, address: str) -> bool:
-    """Whether an address belongs to a network, given as the API shows it."""
+    """Whether an address is in a subnet of the network, as returned by `inspect_network`."""
     subnets = (each["Subnet"] for each in (network["IPAM"].get("Config") or ()))
     return any(ipaddress.ip_address(address) in ipaddress.ip_network(subnet) for subnet in subnets)
 

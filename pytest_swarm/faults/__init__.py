@@ -1,1 +1,1 @@
-"""What can be broken in a cluster, and is healed again."""
+"""Injects faults into a cluster, and heals them."""

@@ -1,4 +1,4 @@
-"""One fault: in force from its making until it is healed, by whichever of its ends comes first."""
+"""A single fault, which is active from its injection until it is healed."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ import math
 import threading
 import time
 from collections.abc import Callable, Sequence
-from types import TracebackType
 from typing import Protocol
 
 from pytest_swarm.analysis.phases import Operation
@@ -20,7 +19,7 @@ logger = logging.getLogger(__name__)
 
 
 class Kind(enum.Enum):
-    """What a fault breaks. All of a cluster are healed in this order: what comes later needs nodes that run."""
+    """What a fault breaks. Faults are healed in this order, because the later kinds need running nodes."""
 
     NETWORK = enum.auto()
     KILLED = enum.auto()
@@ -31,33 +30,29 @@ class Kind(enum.Enum):
 
 
 class NodeIsDown(SwarmError, ValueError):
-    """Nothing can be done inside the node while another fault keeps it down."""
+    """The operation needs a running node, but an active fault keeps the node down."""
 
 
 STOPPED = frozenset([Kind.KILLED, Kind.PAUSED])
 """Nothing runs on the node."""
 OVERDUE_SECONDS = 1.0
-"""How often a fault whose limit has passed while its node is down tries to end."""
-DOWN = STOPPED | {Kind.PROCESS}
-"""Its API does not answer."""
+"""The retry interval for healing an expired fault while its node is down."""
 
 
-class Book(Protocol):
-    """Where a fault is kept while it is in force."""
+class FaultRegistry(Protocol):
+    """The part of `Faults` that a fault calls."""
 
-    def remove(self, fault: Fault) -> None:
-        """Take it as no longer in force, and note its end."""
+    def remove(self, fault: Fault) -> None: ...
 
-    def settle(self) -> None:
-        """Wait until the cluster is whole, unless another fault is in force."""
+    def settle(self) -> None: ...
 
 
 class Fault:
-    """A fault in force, until it is healed. `nodes` are those it befell."""
+    """An injected fault. As a context manager, it is healed at the end of the block. `nodes` are the affected nodes."""
 
     def __init__(
         self,
-        book: Book,
+        registry: FaultRegistry,
         kind: Kind,
         name: str,
         nodes: Sequence[Node],
@@ -71,20 +66,20 @@ class Fault:
         self.started = time.time()
         self.finished = math.inf
         self.is_ending = False
-        self._book = book
+        self._registry = registry
         self._undo = undo
         self._lock = threading.RLock()
         self._timer: threading.Timer | None = None
 
     @property
     def node(self) -> Node:
-        """The one node it befell, or the first of them."""
+        """The affected node, or the first one if there are several."""
         return self.nodes[0]
 
     @property
     def takes_down(self) -> bool:
-        """Whether it keeps the API of its nodes away."""
-        return self.kind in DOWN
+        """Whether the fault makes the Docker API of its nodes unavailable."""
+        return self.kind in STOPPED or self.kind is Kind.PROCESS
 
     @property
     def is_active(self) -> bool:
@@ -92,25 +87,25 @@ class Fault:
 
     @property
     def operation(self) -> Operation:
-        """How it stands on the timeline; it has no end while it is in force."""
+        """The fault's entry on the cluster's timeline. Its end time is infinite while the fault is active."""
         killed = tuple(node.name for node in self.nodes) if self.kind is Kind.KILLED else ()
         return Operation(self.name, self.started, self.finished, is_fault=True, killed=killed)
 
     @property
     def seconds(self) -> float:
-        """How long it was in force; infinite while it is."""
+        """How long the fault lasted; infinite while it is active."""
         return self.finished - self.started
 
     def heal(self) -> None:
-        """Undo it; the last fault to go also waits until the cluster is whole again. Once healed, nothing is done.
+        """Undo the fault and, if no other fault is active, wait for the cluster to recover. Safe to call twice.
 
-        Raises DeadlineExceeded when what it broke does not come back; then the fault stays in force.
+        Raises DeadlineExceeded if the affected component does not recover; the fault then stays active.
         """
         self.end()
-        self._book.settle()
+        self._registry.settle()
 
     def end(self) -> None:
-        """Undo it as `heal` does, without waiting for the rest of the cluster."""
+        """Undo the fault as `heal` does, but do not wait for the rest of the cluster to recover."""
         with self._lock:
             if not self.is_active:
                 return
@@ -119,10 +114,10 @@ class Fault:
             self.is_ending = True
             self._undo()
             self.finished = time.time()
-            self._book.remove(self)
+            self._registry.remove(self)
 
     def limit_to(self, seconds: float) -> None:
-        """Let it end by itself after so many seconds."""
+        """End the fault automatically after `seconds`."""
         self._timer = threading.Timer(seconds, self._expire, [seconds])
         self._timer.daemon = True
         self._timer.start()
@@ -132,16 +127,14 @@ class Fault:
             self.end()
             logger.warning("a fault reached its limit and was healed", extra={"fault": self.name, "seconds": seconds})
         except NodeIsDown:
-            # The fault that keeps it down has a limit of its own.
+            # Retry: the fault that keeps the node down has a limit too.
             self.limit_to(OVERDUE_SECONDS)
         except Exception:
-            # It stays in force: the next to heal it will meet the same error, and raise it where it is seen.
+            # The fault stays active, so the next `heal` raises the same error where the test can see it.
             logger.exception("the fault could not be healed", extra={"fault": self.name})
 
     def __enter__(self) -> Fault:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.heal()

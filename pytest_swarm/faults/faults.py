@@ -1,4 +1,4 @@
-"""The faults of a cluster: how each begins, and that all are healed. `methods.py` has what tests call."""
+"""Injects, tracks and heals the faults of a cluster. The API for tests is in `methods.py`."""
 
 from __future__ import annotations
 
@@ -29,34 +29,33 @@ Group = NodeLike | Iterable[NodeLike]
 
 
 class Faults:
-    """Those in force. A fault that cannot begin is none."""
+    """The active faults of a cluster."""
 
     def __init__(self, cluster: ClusterAccess) -> None:
         self.cluster = cluster
         self._active: list[Fault] = []
-        self._places: dict[Fault, int] = {}
+        self._timeline_index: dict[Fault, int] = {}
         self._is_settled = True
-        self._started_again: dict[str, float] = {}
+        self._restarted_at: dict[str, float] = {}
         self._lock = threading.RLock()
-        # One at a time gives a node its rules: those that were worked out last must be the last to arrive.
+        # Serializes each node's rule updates, so that the rules computed last are applied last.
         self._network = {node.name: threading.Lock() for node in cluster.nodes}
 
     @property
     def active(self) -> tuple[Fault, ...]:
-        """The faults in force, oldest first."""
+        """The active faults, oldest first."""
         with self._lock:
             return tuple(self._active)
 
     def heal(self, *, wait: bool = True) -> None:
-        """Heal all faults, and unless told not to wait until every node is Ready and every manager reachable.
+        """Heal all faults. With `wait`, also wait until every node is Ready and every manager is reachable.
 
-        Raises ExceptionGroup when all has been tried and some failed, DeadlineExceeded when the cluster stays broken.
+        Raises ExceptionGroup after trying every fault if some failed, and DeadlineExceeded if the cluster stays broken.
         """
         failures: list[BaseException] = []
         for kind in Kind:
-            faults = [fault for fault in self.active if fault.kind is kind]
-            if faults:
-                # At once, since nodes that were killed together may need one another to come back.
+            if faults := [fault for fault in self.active if fault.kind is kind]:
+                # Concurrently, because nodes that were killed together may need each other to recover.
                 with ThreadPoolExecutor(len(faults)) as pool:
                     endings = [pool.submit(fault.end) for fault in faults]
                 failures += [error for ending in endings if (error := ending.exception()) is not None]
@@ -66,7 +65,7 @@ class Faults:
             self.settle()
 
     def settle(self) -> None:
-        """Wait until the cluster is whole after its last fault; at once while another one is in force."""
+        """Wait for the cluster to recover from its last fault. Return immediately while a fault is active."""
         with self._lock:
             if self._active or self._is_settled:
                 return
@@ -74,11 +73,11 @@ class Faults:
         wait_until(self._leader_known, what="every manager to know the leader", timeout=RECOVER_SECONDS)
         wait_until(self._old_tasks_noticed, what="the tasks that ended with a node", timeout=RECOVER_SECONDS)
         with self._lock:
-            self._started_again.clear()
+            self._restarted_at.clear()
             self._is_settled = not self._active
 
     def usable_managers(self) -> list[Node]:
-        """Return the managers in the order to ask them: first those that faults leave most fellows."""
+        """Return the managers in order of preference: those that can reach the most peers first."""
         nodes = self.cluster.nodes
         with self._lock:
             cuts = [cut for fault in self._active for cut in fault.cuts]
@@ -86,22 +85,11 @@ class Faults:
         managers = [node.name for node in nodes[: self.cluster.managers]]
         return [self.cluster.node(name) for name in usable_managers(managers, down, cuts)]
 
-    # The book of faults, for the faults themselves ---------------------------------------------------------
-
-    def add(self, fault: Fault) -> None:
-        """Take a fault as in force, and put it on the timeline."""
-        with self._lock:
-            self._active.append(fault)
-            self._is_settled = False
-            self._places[fault] = len(self.cluster.operations)
-            self.cluster.operations.append(fault.operation)
-            self._mark_down()
-
     def remove(self, fault: Fault) -> None:
-        """Take a fault as no longer in force, and note its end on the timeline."""
+        """Mark a fault as healed, and record its end on the timeline."""
         with self._lock:
             self._active.remove(fault)
-            self.cluster.operations[self._places.pop(fault)] = fault.operation
+            self.cluster.operations[self._timeline_index.pop(fault)] = fault.operation
             self._mark_down()
 
     def _mark_down(self) -> None:
@@ -114,52 +102,55 @@ class Faults:
         kind: Kind,
         name: str,
         nodes: Sequence[Node],
-        inflict: Callable[[], object],
+        inject: Callable[[], object],
         undo: Callable[[], None],
         limit: float,
         cuts: Sequence[Cut] = (),
     ) -> Fault:
-        """Break something, for so many seconds at most."""
+        """Inject a fault for at most `limit` seconds, and add it to the timeline. If injecting fails, undo it."""
         if not 0.0 < limit < math.inf:
             raise ValueError(f"a fault needs a limit in seconds, not {limit}")
         fault = Fault(self, kind, name, nodes, undo, cuts)
-        self.add(fault)
+        with self._lock:
+            self._active.append(fault)
+            self._is_settled = False
+            self._timeline_index[fault] = len(self.cluster.operations)
+            self.cluster.operations.append(fault.operation)
+            self._mark_down()
         try:
-            inflict()
+            inject()
         except BaseException:
             fault.end()
             raise
         fault.limit_to(limit)
         return fault
 
-    # How it is done ----------------------------------------------------------------------------------------
-
     def kill(self, target: Node, name: str, limit: float) -> Fault:
-        """Kill a node, which is started again in the end."""
+        """Kill a node. Healing restarts it."""
         self.require_up(target)
 
-        def inflict() -> None:
+        def inject() -> None:
             target.container.kill()
             target.container.wait(timeout=_PROCESS_SECONDS)
 
-        return self.begin(Kind.KILLED, name, [target], inflict, functools.partial(self._start, target), limit)
+        return self.begin(Kind.KILLED, name, [target], inject, functools.partial(self._start, target), limit)
 
     def _start(self, target: Node) -> None:
-        self._started_again[target.name] = time.time()
+        self._restarted_at[target.name] = time.time()
         target.container.start()
-        # Before anything of it speaks to the others, which is well before its API answers.
+        # Apply the rules before the node contacts the others, which happens well before its API is up.
         self._apply_cuts(target)
         prepare_node(target, self.cluster.engine)
 
     def resume(self, target: Node) -> None:
-        """Let a paused node go on, with the rules that it has missed."""
+        """Unpause a node, and apply the network rules that it missed."""
         _thaw(target)
         self._apply_cuts(target)
 
     def kill_process(
-        self, target: Node, process: Process, limit: float, *, deed: str = "killed", signal: str = "KILL"
+        self, target: Node, process: Process, limit: float, *, action: str = "killed", signal: str = "KILL"
     ) -> Fault:
-        """Kill a process that its node starts again."""
+        """Kill a process that the node's entrypoint restarts. `action` is the verb in the fault's name."""
         self.require_up(target)
         before = process_id(target, process)
 
@@ -172,23 +163,21 @@ class Faults:
             wait_until(is_back, what=f"{process.name} of {target.name}", timeout=_PROCESS_SECONDS, interval=0.05)
             target.open_socket_to_owner()
 
-        def inflict() -> None:
-            target.run_command(["kill", f"-{signal}", before])
-
-        return self.begin(Kind.PROCESS, f"{process.name} of {target.name} {deed}", [target], inflict, undo, limit)
+        inject = functools.partial(target.run_command, ["kill", f"-{signal}", before])
+        return self.begin(Kind.PROCESS, f"{process.name} of {target.name} {action}", [target], inject, undo, limit)
 
     def on_running(self, target: Node, step: Callable[[], None]) -> None:
-        """Take a step inside a node. Raises NodeIsDown."""
+        """Run a step that needs the node to be up. Raises NodeIsDown."""
         self.require_up(target)
         step()
 
     def cut(self, name: str, cuts: Sequence[Cut], limit: float) -> Fault:
-        """Let nodes throw packets away."""
-        concerned = {node for cut in cuts for node in (*cut.sources, *cut.targets)}
-        nodes = [node for node in self.cluster.nodes if node.name in concerned]
+        """Inject a network fault."""
+        affected = {node for cut in cuts for node in (*cut.sources, *cut.targets)}
+        nodes = [node for node in self.cluster.nodes if node.name in affected]
 
         def apply() -> None:
-            # A node whose machine stands still gets its rules when it is back; its engine need not run.
+            # A stopped node gets its rules when it is back. A node whose engine is down can get them now.
             stopped = {each for fault in self.active if fault.kind in STOPPED for each in fault.nodes}
             with ThreadPoolExecutor(len(nodes)) as pool:
                 list(pool.map(self._apply_cuts, [node for node in nodes if node not in stopped]))
@@ -202,9 +191,9 @@ class Faults:
             node.run_command(["nft", rule_set(node.name, cuts, addresses)])
 
     def _leader_known(self) -> Done[None] | NotYet:
-        """The leader reaches all managers by now; the one that was cut off may not have heard its first word yet."""
-        answers = [node.knows_leader() for node in self.cluster.nodes]
-        return next((answer for answer in answers if isinstance(answer, NotYet)), Done(None))
+        """The leader reaches every manager by now, but one that was cut off may not have heard from it yet."""
+        results = [node.knows_leader() for node in self.cluster.nodes]
+        return next((result for result in results if isinstance(result, NotYet)), Done(None))
 
     def _old_tasks_noticed(self) -> Done[None] | NotYet:
         from docker.errors import DockerException
@@ -214,34 +203,32 @@ class Faults:
             ids = self.cluster.node_ids()
         except (DockerException, OSError) as error:
             return NotYet(str(error))
-        for name, started in self._started_again.items():
-            answer = old_tasks_noticed(tasks, ids[name], started)
-            if isinstance(answer, NotYet):
-                return answer
-        return Done(None)
+        results = (old_tasks_noticed(tasks, ids[name], started) for name, started in self._restarted_at.items())
+        return next((result for result in results if isinstance(result, NotYet)), Done(None))
 
     def find(self, target: Node, kind: Kind) -> Fault | None:
-        """The fault of this kind that the node is under."""
+        """Return the active fault of this kind on the node, if any."""
         return next((fault for fault in self.active if fault.kind is kind and target in fault.nodes), None)
 
-    def require_up(self, target: Node) -> None:
-        """Raise NodeIsDown while a fault keeps the node down."""
-        fault = next((fault for fault in self.active if fault.takes_down and target in fault.nodes), None)
-        if fault is not None:
-            raise NodeIsDown(f"{target.name} is down: {fault.name}")
+    def require_up(self, target: NodeLike) -> Node:
+        """Return the node, or raise NodeIsDown if a fault keeps it down."""
+        node = self.cluster.node(target)
+        for fault in self.active:
+            if fault.takes_down and node in fault.nodes:
+                raise NodeIsDown(f"{node.name} is down: {fault.name}")
+        return node
 
     def names(self, group: Group) -> list[str]:
-        """The names of the nodes that are meant."""
         members = [group] if isinstance(group, str | Node) else group
         return [self.cluster.node(member).name for member in members]
 
     def others(self, names: Sequence[str]) -> list[str]:
-        """The names of all other nodes."""
+        """Return the names of all nodes except these."""
         return [node.name for node in self.cluster.nodes if node.name not in names]
 
 
 def freeze(target: Node) -> None:
-    """Pause the node's container. The kernel may refuse while processes start in it, and agree a moment later."""
+    """Pause the node's container. Retries, because the kernel may refuse while processes are starting in it."""
     from docker.errors import APIError
 
     def is_frozen() -> Done[None] | NotYet:
@@ -257,7 +244,7 @@ def freeze(target: Node) -> None:
 
 
 def _thaw(target: Node) -> None:
-    """Let the node's container go on. One that could not be paused goes on already."""
+    """Unpause the node's container, which may still be running if pausing failed."""
     from docker.errors import APIError
 
     try:

@@ -1,4 +1,4 @@
-"""What is done inside a node to break it, other than to its container as a whole."""
+"""Commands that inject faults inside a node, as opposed to acting on its container."""
 
 from __future__ import annotations
 
@@ -7,31 +7,28 @@ import dataclasses
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.faults.network_rules import rule_set
 
-# Where the node's entrypoint mounts the disk of the swarm state, and what fills it: see node_image/entrypoint.sh.
+# The file that fills the swarm state disk, which node_image/entrypoint.sh mounts.
 _FILLER = "filler"
-# How far the daemon's clock is ahead, in the words of libfaketime; the entrypoint preloads that if the file is there.
+# The daemon's clock offset, in libfaketime's format. The entrypoint preloads the library if this file exists.
 _CLOCK_FILE = "/var/lib/swarm-clock"
 _CLOCK_LIBRARY = "libfaketime"
 
 
 @dataclasses.dataclass(frozen=True)
 class Process:
-    """One of the processes that a node's entrypoint starts, and starts again; `pattern` is pgrep's."""
+    """A process that the node's entrypoint supervises. `pattern` holds the pgrep arguments that match it."""
 
     name: str
     pattern: tuple[str, ...]
 
 
-# A module that the interpreter runs is known by its arguments.
+# swarmd runs as a Python module, so only its command line identifies it.
 SWARMD = Process("swarmd", ("-f", "^python3 -m orchestrator$"))
 DOCKERD = Process("engine", ("-x", "dockerd"))
 
 
 def forget_faults(node: Node, directory: str) -> None:
-    """Undo whatever a session that was killed may have left broken inside a node that runs.
-
-    `directory` is that of its swarm state.
-    """
+    """Undo any faults that a killed session left in a running node. `directory` holds the node's swarm state."""
     node.run_command(["nft", rule_set(node.name, (), {})])
     empty_disk(node, directory)
     if node.container.exec_run(["test", "-e", _CLOCK_FILE])[0] == 0:
@@ -39,34 +36,34 @@ def forget_faults(node: Node, directory: str) -> None:
 
 
 def process_id(node: Node, process: Process) -> str:
-    """Return the id of a process inside the node, or an empty string while it does not run."""
+    """Return the PID of a process inside the node, or an empty string if it is not running."""
     _, output = node.container.exec_run(["pgrep", "--parent", "1", *process.pattern])
     return str(output.decode().strip())
 
 
 def fill_disk(node: Node, directory: str) -> None:
-    """Leave nothing free on the disk mounted at a directory. Raises RuntimeError when none is mounted there."""
+    """Fill the disk that is mounted at `directory`. Raises RuntimeError if it is not a mount point."""
     status, _ = node.container.exec_run(["mountpoint", "--quiet", directory])
     if status != 0:
-        raise RuntimeError(f"{directory} of {node.name} has no disk of its own: the machine has no loop devices")
-    # First what is free in one piece and at once, then the rest as far as it goes.
+        raise RuntimeError(f"{directory} of {node.name} is not a separate disk: the machine has no loop devices")
+    # Allocate the reported free space at once, then append until the disk is full.
     filling = 'fallocate -l "$(df --output=avail -B1 "$1" | tail -n 1)" "$1/$2"; cat /dev/zero >>"$1/$2"; true'
     node.run_command(["bash", "-c", f"({filling}) 2>/dev/null", "bash", directory, _FILLER])
 
 
 def empty_disk(node: Node, directory: str) -> None:
-    """Take away what `fill_disk` filled the disk with."""
+    """Undo `fill_disk`."""
     node.run_command(["rm", "-f", f"{directory}/{_FILLER}"])
 
 
 def clock_is_prepared(node: Node) -> bool:
-    """Whether the running daemon reads a clock that `set_clock` moves."""
+    """Whether the running daemon has libfaketime loaded, so that `set_clock` affects it."""
     status, _ = node.container.exec_run(["grep", "-q", _CLOCK_LIBRARY, f"/proc/{process_id(node, SWARMD)}/environ"])
     return bool(status == 0)
 
 
 def set_clock(node: Node, seconds: float) -> None:
-    """Put the clock of the node's daemon so many seconds ahead of the machine's."""
-    # Renamed into place: the daemon looks at every reading of its clock.
+    """Set the daemon's clock `seconds` ahead of the machine's."""
+    # Replace the file atomically: the daemon reads it whenever it reads the clock.
     script = 'echo "$2" >"$1.new" && mv "$1.new" "$1"'
     node.run_command(["bash", "-c", script, "bash", _CLOCK_FILE, f"{seconds:+f}s"])

@@ -1,21 +1,21 @@
-"""What a network fault means: which packets each node throws away, and which managers can still be asked. Pure."""
+"""Translates network faults into nftables rules, and ranks the managers by connectivity. Pure."""
 
 from __future__ import annotations
 
 import dataclasses
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-# A table of its own: the orchestrator's rules stay as they are, and the data path with them.
+# A separate table leaves the orchestrator's rules, and therefore the data path, unchanged.
 TABLE = "inet swarm_faults"
 _RANDOM_RANGE = 1_000_000
-_LEAST_PERCENT = 100 / _RANDOM_RANGE
+_MIN_PERCENT = 100 / _RANDOM_RANGE
 
 
 @dataclasses.dataclass(frozen=True)
 class Cut:
-    """Packets from these nodes to those are thrown away, so many of a hundred; nodes are given by name.
+    """Drops `percent` of the packets from the `sources` to the `targets`, which are node names.
 
-    What a node sends to itself, its sockets in the file system and its clients outside of the cluster are not touched.
+    Loopback traffic, Unix sockets and clients outside the cluster are not affected.
     """
 
     sources: tuple[str, ...]
@@ -23,76 +23,66 @@ class Cut:
     percent: float = 100.0
 
     @property
-    def is_whole(self) -> bool:
+    def is_total(self) -> bool:
         return self.percent >= 100.0
 
 
 def partition_cuts(a: Sequence[str], b: Sequence[str], *, one_way: bool) -> tuple[Cut, ...]:
-    """Cut all from `a` to `b`, and unless it is `one_way` all from `b` to `a`.
-
-    Raises ValueError when a side is empty or a node is on both.
-    """
+    """Drop all packets from `a` to `b`, and back unless `one_way`. Raises ValueError for empty or overlapping sides."""
     _require_sides(a, b)
-    there = Cut(tuple(a), tuple(b))
-    return (there,) if one_way else (there, Cut(tuple(b), tuple(a)))
+    forward = Cut(tuple(a), tuple(b))
+    return (forward,) if one_way else (forward, Cut(tuple(b), tuple(a)))
 
 
 def drop_cuts(percent: float, a: Sequence[str], b: Sequence[str]) -> tuple[Cut, ...]:
-    """Lose so many of a hundred packets between `a` and `b`, in both directions.
-
-    Raises ValueError when the percentage is not from 0.0001 to 100, and as `partition_cuts`.
-    """
-    if not _LEAST_PERCENT <= percent <= 100.0:
-        raise ValueError(
-            f"{percent:g} percent of all packets cannot be dropped: "
-            f"it must be at least {_LEAST_PERCENT:g} and at most 100"
-        )
+    """Drop `percent` of the packets between `a` and `b`, in both directions. Raises ValueError for invalid input."""
+    if not _MIN_PERCENT <= percent <= 100.0:
+        raise ValueError(f"percent must be at least {_MIN_PERCENT:g} and at most 100, not {percent:g}")
     _require_sides(a, b)
     return Cut(tuple(a), tuple(b), percent), Cut(tuple(b), tuple(a), percent)
 
 
 def rule_set(node: str, cuts: Iterable[Cut], addresses: Mapping[str, str]) -> str:
-    """Return what `nft -f` makes of a node under these cuts, in one step; without a cut that concerns it, no table.
+    """Return the nft script that atomically replaces a node's fault rules, or removes them if no cut affects it.
 
-    Only receivers drop: a sender whose own kernel drops would be told so by an error, which no broken line does.
+    Only receivers drop packets: a drop in the sender's kernel returns an error, which a broken link never does.
     """
     rules = [
         f"ip saddr {addresses[source]} {_verdict(cut)}" for cut in cuts if node in cut.targets for source in cut.sources
     ]
-    # Deleting needs a table to be there, so it is made first.
+    # Deleting a missing table fails, so create it first.
     lines = [f"table {TABLE} {{ }}", f"delete table {TABLE}"]
     if rules:
-        # Before connection tracking, so that what is dropped leaves no trace in it.
+        # Run before connection tracking, so that dropped packets leave no entries.
         hook = "type filter hook prerouting priority raw; policy accept;"
         lines += [f"table {TABLE} {{", "chain arriving {", hook, *rules, "}", "}"]
     return "\n".join(lines)
 
 
 def usable_managers(managers: Sequence[str], down: Collection[str], cuts: Iterable[Cut]) -> list[str]:
-    """Return the managers in the order to ask them: those with most fellows first, and none that is down.
+    """Return the managers that are up, those with the most reachable peers first.
 
-    With all of them down, all are returned: an error of theirs says more than none.
+    If all are down, return them all: a connection error is more informative than an empty list.
     """
     severed = {
-        frozenset((source, target)) for cut in cuts if cut.is_whole for source in cut.sources for target in cut.targets
+        frozenset((source, target)) for cut in cuts if cut.is_total for source in cut.sources for target in cut.targets
     }
     up = [name for name in managers if name not in down]
 
-    def fellows(name: str) -> int:
+    def peers(name: str) -> int:
         return sum(frozenset((name, other)) not in severed for other in up if other != name)
 
-    return sorted(up, key=lambda name: -fellows(name)) or list(managers)
+    return sorted(up, key=lambda name: -peers(name)) or list(managers)
 
 
 def _require_sides(a: Sequence[str], b: Sequence[str]) -> None:
     if not a or not b:
         raise ValueError("each side needs a node")
-    both = [name for name in a if name in b]
-    if both:
+    if both := [name for name in a if name in b]:
         raise ValueError(f"{', '.join(both)} cannot be on both sides")
 
 
 def _verdict(cut: Cut) -> str:
-    if cut.is_whole:
+    if cut.is_total:
         return "drop"
     return f"numgen random mod {_RANDOM_RANGE} < {round(cut.percent / 100 * _RANDOM_RANGE)} drop"

@@ -1,4 +1,4 @@
-"""When containers lived, those that no listing tells of any more included."""
+"""Container lifetimes are recorded, including those of removed containers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from docker.errors import APIError, NotFound
 
 from pytest_swarm.dns import container_lifetimes
-from pytest_swarm.dns.container_lifetimes import ContainerLives, moment_of
+from pytest_swarm.dns.container_lifetimes import LifetimeRecorder, moment_of
 from pytest_swarm.dns.ledger import Life
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
@@ -81,8 +81,8 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> Engine:
     return Engine()
 
 
-def started(engine: Engine) -> ContainerLives:
-    lives = ContainerLives([engine], "service")  # type: ignore[list-item]
+def started(engine: Engine) -> LifetimeRecorder:
+    lives = LifetimeRecorder([engine], "service")  # type: ignore[list-item]
     lives.start()
     return lives
 
@@ -91,7 +91,7 @@ def wait_for(condition: Callable[[], bool], what: str) -> None:
     wait_until(lambda: Done(None) if condition() else NotYet("not yet"), what=what, timeout=10.0, interval=0.01)
 
 
-def test_what_is_there_is_told_by_the_listing(engine: Engine) -> None:
+def test_existing_containers_come_from_the_listing(engine: Engine) -> None:
     engine.present = {"old": shown("old", "10.0.1.5", died=DIED), "new": shown("new", "10.0.1.6")}
     assert set(started(engine).finish()) == {
         Life("10.0.1.5", "web.1.old", moment_of(BORN), moment_of(DIED)),
@@ -139,16 +139,16 @@ def test_the_end_of_a_watch_does_not_pass_over_an_error(engine: Engine) -> None:
         lives.finish()
 
 
-def test_a_node_that_cannot_be_listed_is_told_of(engine: Engine) -> None:
+def test_a_listing_error_is_raised(engine: Engine) -> None:
     broken = Engine()
     del broken.client.containers.list
-    lives = ContainerLives([engine, broken], "service")  # type: ignore[list-item]
+    lives = LifetimeRecorder([engine, broken], "service")  # type: ignore[list-item]
     with pytest.raises(AttributeError):
         lives.start()
     lives.stop()
 
 
-def test_a_node_that_is_down_is_asked_for_no_events(engine: Engine) -> None:
+def test_a_node_that_is_down_is_not_polled(engine: Engine) -> None:
     engine.is_killed = True
     lives = started(engine)
     wait_for(lambda: engine.looked > 1, "a look at the node")

@@ -1,4 +1,4 @@
-"""Faults begin, end and stand in the books as they should, whoever ends them."""
+"""Faults are injected, tracked and healed correctly, however they end."""
 
 from __future__ import annotations
 
@@ -261,7 +261,7 @@ def test_the_leader_is_the_one_that_leads_now(cluster: FakeCluster) -> None:
     assert cluster.operations[0].name == "leader n2 killed"
 
 
-def test_managers_are_asked_where_faults_left_a_majority(cluster: FakeCluster, faults: Faults) -> None:
+def test_managers_with_a_majority_are_preferred(cluster: FakeCluster, faults: Faults) -> None:
     cluster.isolate("n1")
     cluster.kill("n2")
 

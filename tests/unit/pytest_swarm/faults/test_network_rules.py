@@ -1,4 +1,4 @@
-"""What each node drops under a fault, and which manager is asked while one is in force."""
+"""The packets that each node drops during a fault, and the order in which managers are used."""
 
 from __future__ import annotations
 
@@ -49,23 +49,23 @@ def test_sides_that_make_no_sense_are_refused(a: list[str], b: list[str], reason
 
 @pytest.mark.parametrize("percent", [0.0, -1.0, 100.5])
 def test_an_impossible_share_is_refused(percent: float) -> None:
-    with pytest.raises(ValueError, match="cannot be dropped"):
+    with pytest.raises(ValueError, match=r"percent must be at least 0\.0001 and at most 100"):
         drop_cuts(percent, ["n1"], ["n2"])
 
 
-def test_the_majority_is_asked_first() -> None:
+def test_the_majority_is_preferred() -> None:
     cuts = partition_cuts(["n1"], ["n2", "n3", "n4"], one_way=False)
 
     assert usable_managers(MANAGERS, [], cuts) == ["n2", "n3", "n1"]
 
 
-def test_a_bridge_reaches_both_sides_and_is_asked_first() -> None:
+def test_a_bridge_reaches_both_sides_and_is_preferred() -> None:
     cuts = partition_cuts(["n1"], ["n3"], one_way=False)
 
     assert usable_managers(MANAGERS, [], cuts) == ["n2", "n1", "n3"]
 
 
-def test_what_is_down_is_not_asked() -> None:
+def test_what_is_down_is_not_used() -> None:
     assert usable_managers(MANAGERS, ["n1"], []) == ["n2", "n3"]
 
 
@@ -73,5 +73,5 @@ def test_a_lossy_line_still_is_one() -> None:
     assert usable_managers(MANAGERS, [], drop_cuts(30.0, ["n1"], ["n2", "n3"])) == MANAGERS
 
 
-def test_with_all_down_the_first_tells_why() -> None:
+def test_all_managers_are_returned_if_all_are_down() -> None:
     assert usable_managers(MANAGERS, MANAGERS, []) == MANAGERS
