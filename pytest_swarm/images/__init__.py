@@ -1,1 +1,1 @@
-"""The images that nodes run, and those of services."""
+"""Builds the node image, and delivers service images to the nodes."""

@@ -1,4 +1,4 @@
-"""Finds images that this machine's processor cannot run, before a cluster boots for them."""
+"""Rejects images that this machine's CPU cannot run, before a cluster boots for them."""
 
 from __future__ import annotations
 
@@ -14,36 +14,33 @@ if TYPE_CHECKING:
     import docker
 
 _ALSO_RUNS = {"amd64": "386", "arm64": "arm"}
-_NAMES_OF_QEMU = {"386": "i386", "amd64": "x86_64", "arm64": "aarch64", "mips64le": "mips64el"}
-_EMULATORS = "mount -t binfmt_misc none /mnt && ls /mnt"
-"""The kernel tells them only where this is mounted."""
+_QEMU_NAMES = {"386": "i386", "amd64": "x86_64", "arm64": "aarch64", "mips64le": "mips64el"}
+_LIST_EMULATORS = "mount -t binfmt_misc none /mnt && ls /mnt"
+"""The kernel lists its emulators only in a mounted binfmt_misc."""
 
 
 def require_processor(images: Mapping[str, Found], host: docker.DockerClient, node_image: str) -> None:
-    """Raise BadImage for the first image that is for another processor and that the kernel does not emulate either."""
+    """Raise BadImage for the first image whose CPU architecture is neither native nor emulated."""
     if not images:
         return
-    own = str(host.version()["Arch"])
-    wanted = {name: _processor_of(image) or own for name, image in images.items()}
-    foreign = {name: each for name, each in wanted.items() if each not in (own, _ALSO_RUNS.get(own))}
+    native = str(host.version()["Arch"])
+    required = {name: _architecture_of(image) or native for name, image in images.items()}
+    foreign = {name: each for name, each in required.items() if each not in (native, _ALSO_RUNS.get(native))}
     emulators = _emulators(host, node_image) if foreign else []
-    for name, processor in foreign.items():
-        if f"qemu-{_NAMES_OF_QEMU.get(processor, processor)}" not in emulators and "rosetta" not in emulators:
-            raise BadImage(
-                name,
-                f"the image {name} is for {processor}, and this machine is {own}: pull or build it with "
-                f"--platform linux/{own}",
-            )
+    for name, architecture in foreign.items():
+        if f"qemu-{_QEMU_NAMES.get(architecture, architecture)}" not in emulators and "rosetta" not in emulators:
+            problem = f"the image {name} is for {architecture}, but this machine is {native}"
+            raise BadImage(name, f"{problem}: pull or build it with --platform linux/{native}")
 
 
-def _processor_of(image: Found) -> str:
-    """Empty where it is not said: in a mere file system, or at the end of a compressed archive, which takes long."""
+def _architecture_of(image: Found) -> str:
+    """Empty if unknown: a plain file system has none, and searching a compressed archive takes too long."""
     if not isinstance(image, Archive):
         return str(image.attrs.get("Architecture") or "")
     try:
         with tarfile.open(image.path, "r:") as archive:
-            (described, *_) = json.loads(_content(archive, "manifest.json"))
-            return str(json.loads(_content(archive, described["Config"])).get("architecture", ""))
+            (manifest, *_) = json.loads(_content(archive, "manifest.json"))
+            return str(json.loads(_content(archive, manifest["Config"])).get("architecture", ""))
     except (tarfile.TarError, OSError, KeyError, ValueError, TypeError):
         return ""
 
@@ -58,8 +55,8 @@ def _emulators(host: docker.DockerClient, node_image: str) -> list[str]:
 
     from pytest_swarm.images.node import node_run_options
 
-    rights: dict[str, Any] = {key: node_run_options()[key] for key in ("cap_add", "cap_drop", "security_opt")}
+    privileges: dict[str, Any] = {key: node_run_options()[key] for key in ("cap_add", "cap_drop", "security_opt")}
     try:
-        return output_of(host, node_image, ["-c", _EMULATORS], entrypoint="sh", **rights).decode().split()
-    except ContainerError:  # a kernel that knows no emulators
+        return output_of(host, node_image, ["-c", _LIST_EMULATORS], entrypoint="sh", **privileges).decode().split()
+    except ContainerError:  # the kernel has no binfmt_misc
         return []

@@ -1,6 +1,6 @@
 """Builds an image from a Dockerfile with BuildKit, as `docker build` does.
 
-Without BuildKit, the engine's legacy builder gets only Dockerfiles that use nothing it is known to build differently.
+Without BuildKit, falls back to the legacy builder, unless that is known to build the Dockerfile differently.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ _UNAVAILABLE = (
     (r"buildkit not supported by daemon", "the Docker Engine does not support it: upgrade the engine"),
     (r"client version \S+ is too (new|old)", "buildx and the Docker Engine have no common API version: upgrade both"),
 )
-"""What `docker build` prints when it cannot use BuildKit at all, and the cause and remedy that we report."""
+"""What `docker build` prints when BuildKit is unavailable, and the cause and fix to report."""
 _ONLY_IN_BUILDKIT = re.compile(r"BuildKit|unknown flag", re.IGNORECASE)
 
 
 @dataclasses.dataclass(frozen=True)
 class Build:
-    """A folder that an image is built from, and what the build is told; `dockerfile` is a path in the folder."""
+    """A build context and its options. `dockerfile` is relative to `folder`."""
 
     folder: Path
     dockerfile: str = "Dockerfile"
@@ -45,20 +45,19 @@ class Build:
 
     @property
     def file(self) -> Path:
-        """The Dockerfile."""
         return self.folder / self.dockerfile
 
 
 class BuildFailed(Exception):
-    """No image was built; the message is one line."""
+    """The image could not be built. The message is one line."""
 
 
 class _NoBuildKit(Exception):
-    """BuildKit is not available; the message has the cause and the remedy."""
+    """BuildKit is unavailable. The message gives the cause and the fix."""
 
 
 def build_image(name: str, build: Build, host: docker.DockerClient, progress: Callable[[str], None]) -> Image:
-    """Build an unnamed image, which `docker image prune` may remove later. Raises BuildFailed."""
+    """Build an untagged image, which `docker image prune` may remove later. Raises BuildFailed."""
     if not build.file.is_file():
         raise BuildFailed(f"there is no {build.dockerfile} in {build.folder.absolute()}")
     progress(f"building {name} from {build.file}")
@@ -70,13 +69,13 @@ def build_image(name: str, build: Build, host: docker.DockerClient, progress: Ca
 
 
 def _with_buildkit(build: Build) -> str:
-    """Returns the image's id. Only the docker command has a client for BuildKit."""
+    """Return the image ID. Uses the Docker CLI, because docker-py has no BuildKit client."""
     environment = engine_environment() | {"DOCKER_BUILDKIT": "1"}
-    # Another builder than the engine's own would neither see local images nor store the result in the engine.
+    # Any builder but the engine's default would neither see local images nor store the result in the engine.
     environment.pop("BUILDX_BUILDER", None)
     with tempfile.TemporaryDirectory() as directory:
-        identifier = Path(directory) / "image"
-        options = ["--label", f"{LABEL}={_KIND}", "--iidfile", str(identifier), "--file", str(build.file.absolute())]
+        id_file = Path(directory) / "image"
+        options = ["--label", f"{LABEL}={_KIND}", "--iidfile", str(id_file), "--file", str(build.file.absolute())]
         options += [word for key, value in build.args.items() for word in ("--build-arg", f"{key}={value}")]
         options += ["--target", build.target] if build.target else []
         command = ["docker", "build", "--progress=plain", *options, str(build.folder.absolute())]
@@ -85,12 +84,12 @@ def _with_buildkit(build: Build) -> str:
         except FileNotFoundError:
             raise _NoBuildKit("there is no docker command: install it with its buildx plugin") from None
         except subprocess.TimeoutExpired:
-            raise BuildFailed(f"building {build.file} did not end within {BUILD_SECONDS} s") from None
+            raise BuildFailed(f"building {build.file} timed out after {BUILD_SECONDS} s") from None
         if result.returncode == 0:
-            return identifier.read_text().strip()
-    printed = result.stderr.decode(errors="replace")
-    # A step's own output begins with its number.
-    lines = [line for line in printed.splitlines() if line.strip() and not line.startswith("#")]
+            return id_file.read_text().strip()
+    output = result.stderr.decode(errors="replace")
+    # Skip the output of the build steps, which starts with "#<step number>".
+    lines = [line for line in output.splitlines() if line.strip() and not line.startswith("#")]
     reason = next((line for line in reversed(lines) if line.startswith("ERROR")), "".join(lines[-1:]))
     for pattern, cause in _UNAVAILABLE:
         if re.search(pattern, reason):
@@ -101,14 +100,14 @@ def _with_buildkit(build: Build) -> str:
 def _with_legacy_builder(build: Build, host: docker.DockerClient, cause: str) -> Image:
     from docker.errors import APIError, BuildError
 
-    def refusal(feature: str) -> BuildFailed:
+    def needs_buildkit(feature: str) -> BuildFailed:
         return BuildFailed(f"{build.file} needs BuildKit ({feature}), and {cause}, or build the image yourself")
 
-    own_ignore_file = build.file.with_name(f"{build.file.name}.dockerignore")
-    if own_ignore_file.exists():
-        raise refusal(own_ignore_file.name)
+    ignore_file = build.file.with_name(f"{build.file.name}.dockerignore")
+    if ignore_file.exists():
+        raise needs_buildkit(ignore_file.name)
     if feature := first_difference(build.file.read_text(encoding="utf-8", errors="replace"), build.args):
-        raise refusal(feature)
+        raise needs_buildkit(feature)
     try:
         image, _ = host.images.build(
             path=str(build.folder),
@@ -122,6 +121,6 @@ def _with_legacy_builder(build: Build, host: docker.DockerClient, cause: str) ->
         )
     except (APIError, BuildError, TypeError) as error:
         if _ONLY_IN_BUILDKIT.search(reason := one_line(error)):
-            raise refusal(reason.partition(". ")[0]) from None
+            raise needs_buildkit(reason.partition(". ")[0]) from None
         raise BuildFailed(f"building {build.file} failed: {reason}") from error
     return image

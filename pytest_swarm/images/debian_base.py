@@ -1,6 +1,6 @@
-"""A Debian root file system made on this machine, for hosts that can reach packages but no registry.
+"""Bootstraps a Debian root file system locally, for hosts that can reach a package mirror but no registry.
 
-It holds exactly what `node_image/Dockerfile` installs, so a node behaves the same whichever way it was made.
+The result has the same packages as `node_image/Dockerfile`, so nodes behave the same with either base.
 """
 
 from __future__ import annotations
@@ -20,32 +20,20 @@ BOOTSTRAP_SECONDS = 900.0
 INSTALL_SECONDS = 300.0
 CHUNK_BYTES = 1 << 20
 
-# What the slim image of a registry leaves out, left out here too.
-EXCLUDED_PATHS = (
-    "/usr/share/doc/*",
-    "/usr/share/info/*",
-    "/usr/share/locale/*",
-    "/usr/share/man/*",
-)
+# Debian's slim image omits these too.
+EXCLUDED_PATHS = ("/usr/share/doc/*", "/usr/share/info/*", "/usr/share/locale/*", "/usr/share/man/*")
 
 
 class BootstrapError(Exception):
-    """The root file system could not be made; the message is one line."""
+    """The root file system could not be built. The message is one line."""
 
 
 def stream_root_file_system(packages: Sequence[str], progress: Callable[[str], None]) -> Iterator[bytes]:
-    """Yield the tar archive of a minimal Debian with these packages while mmdebstrap writes it."""
+    """Stream the tar archive of a minimal Debian with these packages as mmdebstrap writes it."""
     _require_mmdebstrap(progress)
-    command = [
-        "mmdebstrap",
-        "--variant=minbase",
-        f"--include={','.join(packages)}",
-        *(f"--dpkgopt=path-exclude={path}" for path in EXCLUDED_PATHS),
-        SUITE,
-        "-",
-        *host_mirrors(),
-    ]
-    # Its messages go to a file: a pipe that nobody reads would stop it once full.
+    options = [f"--include={','.join(packages)}", *(f"--dpkgopt=path-exclude={path}" for path in EXCLUDED_PATHS)]
+    command = ["mmdebstrap", "--variant=minbase", *options, SUITE, "-", *host_mirrors()]
+    # stderr goes to a file: an unread pipe would block mmdebstrap once it is full.
     with tempfile.TemporaryFile() as messages:
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=messages)
         watchdog = threading.Timer(BOOTSTRAP_SECONDS, process.kill)
@@ -67,9 +55,7 @@ def _require_mmdebstrap(progress: Callable[[str], None]) -> None:
     if shutil.which("mmdebstrap"):
         return
     if shutil.which("apt-get") is None or os.geteuid() != 0:
-        raise BootstrapError(
-            "no registry can be reached and mmdebstrap is missing: install it (apt-get install mmdebstrap)"
-        )
+        raise BootstrapError("no registry is reachable and mmdebstrap is missing: run apt-get install mmdebstrap")
     progress("installing mmdebstrap")
     environment = os.environ | {"DEBIAN_FRONTEND": "noninteractive"}
     install = ["apt-get", "install", "--yes", "--no-install-recommends", "mmdebstrap", "debian-archive-keyring"]
@@ -77,16 +63,16 @@ def _require_mmdebstrap(progress: Callable[[str], None]) -> None:
         try:
             result = run_program(command, INSTALL_SECONDS, environment)
         except subprocess.TimeoutExpired:
-            raise BootstrapError(f"{' '.join(command[:2])} took longer than {INSTALL_SECONDS:.0f} s") from None
+            raise BootstrapError(f"{' '.join(command[:2])} timed out after {INSTALL_SECONDS:.0f} s") from None
         if result.returncode != 0:
             raise BootstrapError(f"{' '.join(command)} failed: {cause_in(result.stderr)}")
 
 
 def host_mirrors() -> list[str]:
-    """The host's own Debian mirror, since it is known to be reachable; none leaves it to mmdebstrap."""
+    """Return the host's Debian mirror, which is known to be reachable. If the list is empty, mmdebstrap chooses."""
     if shutil.which("apt-get") is None:
         return []
-    # apt itself reads its sources in every format they may be written in.
+    # Query apt instead of parsing its sources, which have several formats.
     command = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Created-By: Packages"]
     mirrors = map(str.strip, run_program(command, INSTALL_SECONDS).stdout.decode().splitlines())
     return [mirror for mirror in mirrors if mirror.rstrip("/").endswith("/debian")][:1]

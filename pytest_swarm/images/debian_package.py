@@ -1,13 +1,12 @@
-"""Builds `swarmd` as a Debian package, for machines of one's own: `python3 -m pytest_swarm.images.debian_package`.
+"""Builds the `swarmd` Debian package for real hosts: `python3 -m pytest_swarm.images.debian_package`.
 
-It brings its Python packages along, in the versions that this release was tested with, and nothing of the plugin.
+The package bundles its Python dependencies in the versions that this release was tested with, but not the plugin.
 """
 
 from __future__ import annotations
 
 import os
 import shutil
-import subprocess
 import sys
 import tempfile
 import time
@@ -15,6 +14,8 @@ from pathlib import Path
 
 from pytest_swarm.images.node import node_requirements
 from pytest_swarm.images.packages import NODE_PYTHON, DownloadError, download
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.program import run_program
 from pytest_swarm.sources import ROOT
 
 HOME = "usr/lib/swarmd"
@@ -31,12 +32,12 @@ Priority: optional
 Depends: python3 (>= {NODE_PYTHON}), python3 (<< {_NEXT_PYTHON}), nftables, iproute2, docker.io | docker-ce
 Recommends: haproxy
 Description: Swarm mode for the Docker Engine whose updates lose no requests
- Installing it changes nothing yet: "swarmd install" puts it before the engine, "swarmd uninstall" takes it away.
+ The package is inactive until "swarmd install" puts it in front of the engine. "swarmd uninstall" reverts that.
 """
 
 COMMAND = f"""\
 #!/bin/sh
-# The settings are the same for the daemon and for its commands.
+# The daemon and its subcommands share these settings.
 set -a
 [ ! -r /etc/default/swarmd ] || . /etc/default/swarmd
 PYTHONPATH=/{HOME}
@@ -49,7 +50,7 @@ SCRIPTS = {
 set -e
 [ "$1" = configure ] || exit 0
 py3compile --quiet /{HOME} 2>/dev/null || python3 -m compileall -q /{HOME} || true
-# An upgrade: the containers and their connections go on while swarmd starts again.
+# On an upgrade, containers and their connections keep running while swarmd restarts.
 [ ! -e /etc/systemd/system/swarmd.service ] || swarmd install
 """,
     "prerm": f"""\
@@ -67,20 +68,20 @@ set -e
 
 
 def build(folder: Path, source: Path = ROOT / "orchestrator", version: str = "") -> Path:
-    """Write the package into the folder, and return its path. Raises `DownloadError` and `OSError`."""
+    """Write the package to the folder and return its path. Raises DownloadError or OSError."""
     if shutil.which("dpkg-deb") is None:
         raise OSError("dpkg-deb is missing: build the package on Debian or Ubuntu")
     architecture = _run("dpkg", "--print-architecture").strip()
-    # apt does nothing if it has the version already, so each build is a newer one.
-    version = version or f"{_release(source)}+{time.strftime('%Y%m%d%H%M%S', time.gmtime())}"
+    release = (source / "__init__.py").read_text().rpartition("__version__ = ")[2].strip().strip('"')
+    # apt skips a version that is already installed, so every build gets a newer one.
+    version = version or f"{release}+{time.strftime('%Y%m%d%H%M%S', time.gmtime())}"
     target = folder / f"swarmd_{version}_{architecture}.deb"
     with tempfile.TemporaryDirectory() as draft:
         root = Path(draft)
-        root.chmod(0o755)
+        root.chmod(0o755)  # a temporary directory is private, but the installed files must be readable by all
         download(node_requirements(), architecture, root / HOME)
         shutil.rmtree(root / HOME / "bin", ignore_errors=True)
-        ignored = shutil.ignore_patterns("__pycache__")
-        shutil.copytree(source, root / HOME / "orchestrator", ignore=ignored)
+        shutil.copytree(source, root / HOME / "orchestrator", ignore=shutil.ignore_patterns("__pycache__"))
         _write(root / "usr/bin/swarmd", COMMAND, 0o755)
         _write(root / "DEBIAN/control", CONTROL.format(version=version, architecture=architecture), 0o644)
         for name, text in SCRIPTS.items():
@@ -90,11 +91,6 @@ def build(folder: Path, source: Path = ROOT / "orchestrator", version: str = "")
     return target
 
 
-def _release(source: Path) -> str:
-    text = (source / "__init__.py").read_text()
-    return text.rpartition("__version__ = ")[2].strip().strip('"')
-
-
 def _write(path: Path, text: str, mode: int) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text)
@@ -102,17 +98,14 @@ def _write(path: Path, text: str, mode: int) -> None:
 
 
 def _run(*command: str) -> str:
-    # What others may read on the machine must not depend on who builds the package.
-    result = subprocess.run(
-        command, capture_output=True, text=True, check=False, timeout=BUILD_SECONDS, env=os.environ | {"LC_ALL": "C"}
-    )
+    # The output must not depend on the locale of the user who builds the package.
+    result = run_program(command, BUILD_SECONDS, os.environ | {"LC_ALL": "C"})
     if result.returncode != 0:
-        raise OSError(f"{' '.join(command[:2])} failed: {' '.join(result.stderr.split())}")
-    return result.stdout
+        raise OSError(f"{' '.join(command[:2])} failed: {one_line(result.stderr.decode(errors='replace'))}")
+    return result.stdout.decode()
 
 
 def main() -> int:
-    """Run the command; returns the exit code."""
     try:
         sys.stdout.write(f"{build(Path(*sys.argv[1:2] or ['dist']))}\n")
     except (DownloadError, OSError) as error:

@@ -1,9 +1,10 @@
-"""Makes images known to an engine that has not loaded them: their layers stay where another engine has unpacked them.
+"""Registers images with an engine without loading them, by linking to the layers that another engine unpacked.
 
     python3 layer_links.py ROOT SEEN_AT ARCHIVE IMAGE_ID...
 
-It runs in a container, which sees that engine's data at ROOT. The archive is for the data of an engine that was never
-started, and sees the same volume at SEEN_AT. Only the folders `diff` are links: an engine writes beside them.
+Runs in a container that mounts the other engine's data at ROOT. ARCHIVE is to be extracted into the data of an engine
+that has never started and mounts the same volume at SEEN_AT. Only the `diff` folders are links, because an engine
+writes next to them.
 """
 
 from __future__ import annotations
@@ -21,25 +22,25 @@ _FILES = ("link", "lower", "committed", "work")
 
 
 def write_archive(root: Path, seen_at: str, archive: Path, image_ids: Sequence[str]) -> None:
-    """Write it as a whole. Raises OSError for an image that the engine does not have."""
+    """Write the archive atomically. Raises OSError if the engine lacks one of the images."""
     archive.parent.mkdir(exist_ok=True)
     partial = archive.with_suffix(f".{os.getpid()}")
     with tarfile.open(partial, "w") as target:
         layers: dict[str, None] = {}
         for image_id in image_ids:
             digest = image_id.removeprefix("sha256:")
-            content = f"{_IMAGES}/content/sha256/{digest}"
+            content, metadata = f"{_IMAGES}/content/sha256/{digest}", f"{_IMAGES}/metadata/sha256/{digest}"
             target.add(root / content, content)
-            if (root / _IMAGES / "metadata/sha256" / digest).exists():
-                target.add(root / _IMAGES / "metadata/sha256" / digest, f"{_IMAGES}/metadata/sha256/{digest}")
-            layers |= dict.fromkeys(chain_of(json.loads((root / content).read_bytes())["rootfs"]["diff_ids"]))
+            if (root / metadata).exists():
+                target.add(root / metadata, metadata)
+            layers |= dict.fromkeys(chain_ids(json.loads((root / content).read_bytes())["rootfs"]["diff_ids"]))
         for layer in layers:
             _add_layer(target, root, seen_at, layer)
     partial.rename(archive)
 
 
-def chain_of(diff_ids: Sequence[str]) -> Iterator[str]:
-    """The names under which an engine keeps the layers of an image: each depends on all below."""
+def chain_ids(diff_ids: Sequence[str]) -> Iterator[str]:
+    """Yield the chain IDs under which an engine stores an image's layers. Each depends on all layers below it."""
     chain = ""
     for each in diff_ids:
         chain = f"sha256:{hashlib.sha256(f'{chain} {each}'.encode()).hexdigest()}" if chain else each

@@ -1,6 +1,6 @@
 """Finds the parts of a Dockerfile that the legacy builder would build differently from BuildKit. Pure.
 
-Options that it does not know, such as `RUN --mount`, need no rule here: it rejects them itself.
+Options that the legacy builder does not know, such as `RUN --mount`, need no rule here because it rejects them.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _ROOT = ("root", "0")
 
 
 def first_difference(dockerfile: str, arguments: Collection[str]) -> str:
-    """The first thing that needs BuildKit, with its line; empty if there is none. `arguments` are the build's own."""
+    """Describe the first feature that needs BuildKit, or return "". `arguments` are the build arguments passed."""
     lines = dockerfile.removeprefix("\ufeff").splitlines()
     directives = dict(_directives(lines))
     if "syntax" in directives and not _STANDARD_FRONTEND.match(directives["syntax"]):
@@ -36,7 +36,7 @@ def first_difference(dockerfile: str, arguments: Collection[str]) -> str:
             return f"{automatic[0]} in line {number}"
         if keyword == "ADD" and _GIT_SOURCE.search(rest):
             return f"the Git repository in line {number}"
-        # The legacy builder discards what is written to a volume, and gives a new working directory to root.
+        # The legacy builder discards writes to a volume, and makes root the owner of a new working directory.
         if keyword == "RUN" and has_volume:
             return f"RUN after VOLUME in line {number}"
         if keyword == "WORKDIR" and has_user:
@@ -53,7 +53,7 @@ def _directives(lines: list[str]) -> Iterator[tuple[str, str]]:
 
 
 def _instructions(lines: list[str], escape: str) -> Iterator[tuple[int, str, str]]:
-    """Each instruction's first line number, keyword and arguments, with continuation lines joined."""
+    """Yield each instruction's first line number, keyword and arguments, with continuation lines joined."""
     first, text = 0, ""
     for number, line in enumerate(lines, 1):
         if not line.strip() or line.lstrip().startswith("#"):

@@ -1,7 +1,7 @@
-"""Locust for the load container: fetched once for the node image's Python, and mounted read-only.
+"""Provides Locust for the load container: downloaded once for the node image's Python, and mounted read-only.
 
-The container runs the node image, which is there anyway. Locust has the locked version, whatever is installed beside
-pytest, so a run reports the same whoever starts it. It is never imported here: it would patch the pytest process.
+The container reuses the node image. Locust is pinned, whatever is installed next to pytest, so that results are
+reproducible. Never import it here: it would monkey-patch the pytest process.
 """
 
 from __future__ import annotations
@@ -22,17 +22,12 @@ LOCUST_MOUNT = "/opt/locust"
 
 
 def ensure_locust(client: docker.DockerClient, image: str, owner: Owner, *, progress: Callable[[str], None]) -> Path:
-    """Return the folder with Locust and all it needs, fetching it when its version has changed."""
+    """Return the folder with Locust and its dependencies, downloading them if a locked version has changed."""
 
-    def compile_it(packages: Path) -> None:
-        progress("compiling it")
-        output_of(
-            client,
-            image,
-            ["-m", "compileall", "-q", "-j0", LOCUST_MOUNT],
-            entrypoint="python3",
-            volumes={str(packages): {"bind": LOCUST_MOUNT, "mode": "rw"}},
-            labels=owner.labels,
-        )
+    def compile_packages(packages: Path) -> None:
+        progress("compiling Locust")
+        arguments = ["-m", "compileall", "-q", "-j0", LOCUST_MOUNT]
+        volumes = {str(packages): {"bind": LOCUST_MOUNT, "mode": "rw"}}
+        output_of(client, image, arguments, entrypoint="python3", volumes=volumes, labels=owner.labels)
 
-    return kept_package("locust", progress, "Locust for the load container", compile_it)
+    return kept_package("locust", progress, "Locust for the load container", compile_packages)

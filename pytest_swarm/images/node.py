@@ -1,8 +1,7 @@
-"""The image every node of a cluster runs: Debian with an engine, and `swarmd` on top.
+"""Builds the image that every cluster node runs: Debian with the Docker Engine and `swarmd`.
 
-Three layers, each cached under a hash of what goes into it: the Debian packages (half a minute), the Python
-dependencies, the orchestrator's own source. So a change of the source costs a second or two, and no change
-costs the hashing alone. Nothing but the engine's API is used: the machine needs no `docker` command.
+Each of its three layers is cached under a hash of its inputs: the Debian packages (half a minute to build), the Python
+dependencies, and the orchestrator's source (a second or two). Only the engine's API is used, not the Docker CLI.
 """
 
 from __future__ import annotations
@@ -10,13 +9,14 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import importlib.metadata
+import itertools
 import os
 import tarfile
 import tempfile
 import time
 import tomllib
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, NamedTuple
 
@@ -28,16 +28,16 @@ from packaging.requirements import Requirement
 from pytest_swarm.host.folders import cache_directory, draft_folder
 from pytest_swarm.host.ownership import LABEL, Owner
 from pytest_swarm.host.short_lived import short_lived_container
+from pytest_swarm.images.building import BUILD_SECONDS
 from pytest_swarm.images.debian_base import EXCLUDED_PATHS, BootstrapError, stream_root_file_system
 from pytest_swarm.images.packages import LOCKED_VERSIONS, NODE_PYTHON, DownloadError, download
 from pytest_swarm.images.sample_service import ServiceImageError, build_archives
-from pytest_swarm.images.services import has_image, refusal_in
+from pytest_swarm.images.services import Progress, has_image, import_error
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import cause_in, one_line
 from pytest_swarm.sources import ROOT
 
 DISTRIBUTION = "pytest-swarm-rollout"
-
 BASE_REPOSITORY = "swarm-rollout-base"
 DEPENDENCIES_REPOSITORY = "swarm-rollout-dependencies"
 NODE_REPOSITORY = "swarm-rollout-node"
@@ -45,32 +45,25 @@ REGISTRY_BASE = "debian:trixie-slim"
 
 SITE_PACKAGES = f"usr/local/lib/python{NODE_PYTHON}/dist-packages"
 ENTRYPOINT = "usr/local/bin/node-entrypoint"
+_SET_LABEL = f"LABEL {LABEL}=node-image"
 
-# Several checkouts may share an engine: the images of their latest sources stay.
-IMAGES_KEPT = 8
-
-BUILD_SECONDS = 900
+IMAGES_KEPT = 8  # several checkouts may share an engine, and each needs its latest images
 LOCK_SECONDS = 1200.0
-
 DATA = Path(__file__).parent / "node_image"
-
-Progress = Callable[[str], None]
 
 
 class ImageError(ExpectedError):
-    """An image could not be made; the message is one line."""
+    """An image could not be built. The message is one line."""
 
 
 class _Tags(NamedTuple):
-    """The three layers as they must be for the present source."""
-
     base: str
     dependencies: str
     node: str
 
 
 def ensure_node_image(client: docker.DockerClient, *, progress: Progress) -> str:
-    """Return the tag of the node image for the present source, building only what has changed."""
+    """Return the tag of the node image for the current source, building only the layers that have changed."""
     with build_lock(progress), _as_image_error("cannot build the node image"):
         tags = layer_tags(client)
         if not has_image(client, tags.node):
@@ -83,7 +76,7 @@ def ensure_node_image(client: docker.DockerClient, *, progress: Progress) -> str
 
 
 def ensure_service_images(client: docker.DockerClient, *, progress: Progress) -> dict[str, Path]:
-    """Return the archive of each version of the sample service, by the name it is imported under."""
+    """Return the archive of each version of the sample service, by image name."""
     with build_lock(progress), _as_image_error("cannot build the sample service's image"):
         tags = layer_tags(client)
         ensure_base(client, tags, progress)
@@ -91,15 +84,15 @@ def ensure_service_images(client: docker.DockerClient, *, progress: Progress) ->
 
 
 def node_run_options() -> dict[str, object]:
-    """What `containers.run` needs for an engine inside a container, asking for less than --privileged does.
+    """Return the `containers.run` options for Docker in Docker, with fewer privileges than --privileged.
 
-    The `systempaths=unconfined` of the docker command is its own invention and not in the API; the entrypoint
-    uncovers those paths instead. Remove the container with `v=True`: its volumes have no name and go with it.
+    `systempaths=unconfined` exists only in the Docker CLI, so the entrypoint unmasks those paths instead. Remove the
+    container with `v=True`, which also removes its anonymous volumes.
     """
     return {
         "detach": True,
         "cap_add": ["ALL"],
-        # Some hosts lack this one themselves and so refuse --privileged; the engine does without it.
+        # Some hosts lack this capability and therefore reject --privileged. The engine works without it.
         "cap_drop": ["SYS_RESOURCE"],
         "security_opt": ["seccomp=unconfined", "apparmor=unconfined"],
         "device_cgroup_rules": ["a *:* rwm"],
@@ -107,9 +100,9 @@ def node_run_options() -> dict[str, object]:
         "tmpfs": {"/run": ""},
         # A cluster may be kept for weeks.
         "log_config": LogConfig(type=LogConfig.types.JSON, config={"max-size": "20m", "max-file": "2"}),
-        # The cluster's network leads nowhere, so a look-up of an outside name gets no answer: give up early.
+        # The cluster network is isolated, so DNS queries for external names get no response: fail fast.
         "dns_opt": ["timeout:1", "attempts:1"],
-        # An overlay file system cannot lie on another one, so the engine's storage needs real volumes.
+        # overlayfs cannot be stacked on overlayfs, so the engine's storage needs volumes.
         "mounts": [
             Mount(target=target, source=None, type="volume", labels={LABEL: "node-storage"})
             for target in ("/var/lib/docker", "/var/lib/containerd")
@@ -119,37 +112,29 @@ def node_run_options() -> dict[str, object]:
 
 
 def layer_tags(client: docker.DockerClient) -> _Tags:
-    """The three layers as they must be for the present source, built or not."""
+    """Return the tags of the three layers for the current source, whether or not they have been built."""
     architecture = client.version()["Arch"]
     source = sorted(_source_files().items())
     base = _digest(architecture, _packages(), (DATA / "Dockerfile").read_bytes(), EXCLUDED_PATHS)
     dependencies = _digest(base, node_requirements(), LOCKED_VERSIONS.read_bytes())
     node = _digest(dependencies, *((name, path.read_bytes()) for name, path in source))
-    return _Tags(
-        base=f"{BASE_REPOSITORY}:{base}",
-        dependencies=f"{DEPENDENCIES_REPOSITORY}:{dependencies}",
-        node=f"{NODE_REPOSITORY}:{node}",
-    )
+    return _Tags(f"{BASE_REPOSITORY}:{base}", f"{DEPENDENCIES_REPOSITORY}:{dependencies}", f"{NODE_REPOSITORY}:{node}")
 
 
 def ensure_base(client: docker.DockerClient, tags: _Tags, progress: Progress) -> None:
-    """Make the lowest layer where it is missing."""
+    """Build the base layer if it is missing."""
     if has_image(client, tags.base):
         return
-    if _registry_answers(client):
-        progress(f"building the node's base from {REGISTRY_BASE}")
+    if _registry_is_reachable(client):
+        progress(f"building the node's base image from {REGISTRY_BASE}")
         _build_from_registry(client, tags.base)
         return
-    progress("no registry answers: bootstrapping the node's base from Debian packages, about half a minute")
+    progress("no registry is reachable: bootstrapping the node's base image from Debian packages (about 30 s)")
     repository, _, version = tags.base.partition(":")
-    answer = client.api.import_image_from_data(
-        stream_root_file_system(_packages(), progress),
-        repository=repository,
-        tag=version,
-        changes=[f"LABEL {LABEL}=node-image"],
-    )
-    if refusal := refusal_in(answer):
-        raise ImageError(f"the engine did not import {tags.base}: {refusal}")
+    archive = stream_root_file_system(_packages(), progress)
+    response = client.api.import_image_from_data(archive, repository=repository, tag=version, changes=[_SET_LABEL])
+    if reason := import_error(response):
+        raise ImageError(f"importing {tags.base} failed: {reason}")
 
 
 def _ensure_dependencies(client: docker.DockerClient, tags: _Tags, progress: Progress) -> None:
@@ -160,14 +145,14 @@ def _ensure_dependencies(client: docker.DockerClient, tags: _Tags, progress: Pro
         packages = draft / "packages"
         progress("downloading the node's Python dependencies")
         download(node_requirements(), client.version()["Arch"], packages)
-        progress("adding them to the node image")
+        progress("adding the Python dependencies to the node image")
         paths = (path for path in packages.rglob("*") if path.is_file())
         files = {f"{SITE_PACKAGES}/{path.relative_to(packages)}": path for path in paths}
         _add_layer(client, tags.dependencies, tags.base, files, SITE_PACKAGES)
 
 
-def _registry_answers(client: docker.DockerClient) -> bool:
-    """Ask the engine, since it is the one that would pull; the client's own timeout bounds the wait."""
+def _registry_is_reachable(client: docker.DockerClient) -> bool:
+    """Check through the engine, which would do the pull. The client's timeout bounds the wait."""
     try:
         client.api.inspect_distribution(REGISTRY_BASE)
     except (DockerException, OSError):
@@ -194,10 +179,10 @@ def _build_from_registry(client: docker.DockerClient, tag: str) -> None:
 def _add_layer(
     client: docker.DockerClient, tag: str, base: str, files: dict[str, Path], compiled_path: str, then: str = ""
 ) -> None:
-    """Copy files onto an image and compile those below a path. `then`: a Python module that runs in it afterwards.
+    """Copy files into an image, compile those under `compiled_path`, then run the Python module `then`, if any.
 
-    A container that is committed, not a Dockerfile: some storage drivers need seconds for each step of a build,
-    and this takes one step. Compiled here once, the source need not be compiled by every node at every boot.
+    Committing a container takes one step, whereas some storage drivers need seconds for each step of a Dockerfile.
+    Compiling here saves every node from compiling at every boot.
     """
     command = f"python3 -m compileall -q -j0 --invalidation-mode=unchecked-hash /{compiled_path}"
     entrypoint = ["sh", "-c", f"{command} && python3 -m {then}" if then else command]
@@ -210,11 +195,7 @@ def _add_layer(
         if container.wait(timeout=BUILD_SECONDS)["StatusCode"] != 0:
             raise ImageError(f"compiling for {tag} failed: {cause_in(container.logs())}")
         repository, _, version = tag.partition(":")
-        container.commit(
-            repository,
-            version,
-            changes=[f'ENTRYPOINT ["/{ENTRYPOINT}"]', f"LABEL {LABEL}=node-image"],
-        )
+        container.commit(repository, version, changes=[f'ENTRYPOINT ["/{ENTRYPOINT}"]', _SET_LABEL])
 
 
 def _write_archive(target: IO[bytes], files: dict[str, Path]) -> None:
@@ -233,9 +214,9 @@ def _packages() -> list[str]:
 
 
 def node_requirements() -> list[str]:
-    """The extra `node` of this distribution, written alike wherever it was read."""
+    """Return the requirements of the `node` extra, normalized so that a checkout and a wheel give the same list."""
     checkout = Path(__file__).parents[2] / "pyproject.toml"
-    if checkout.exists():  # then it is newer than what was recorded at the installation
+    if checkout.exists():  # more recent than the metadata recorded at installation
         project = tomllib.loads(checkout.read_text())["project"]
         declared = [Requirement(line) for line in project["optional-dependencies"]["node"]]
     else:
@@ -245,7 +226,7 @@ def node_requirements() -> list[str]:
 
 
 def _source_files() -> dict[str, Path]:
-    """Path in the node -> file here, of all that `swarmd` consists of."""
+    """Map each path inside the node to its local source file."""
     root = ROOT / "orchestrator"
     source = {f"{SITE_PACKAGES}/orchestrator/{path.relative_to(root)}": path for path in sorted(root.rglob("*.py"))}
     return source | {ENTRYPOINT: DATA / "entrypoint.sh"}
@@ -257,10 +238,8 @@ def _remove_old_images(client: docker.DockerClient) -> None:
         images.sort(key=lambda image: str(image.attrs["Created"]), reverse=True)
         for image in images[IMAGES_KEPT:]:
             for tag in image.tags:
-                try:
+                with suppress(APIError):  # a running cluster uses it; a later build removes it
                     client.images.remove(tag)
-                except APIError:  # in use by a running cluster: its turn comes later
-                    continue
 
 
 def _digest(*parts: object) -> str:
@@ -274,21 +253,18 @@ def _digest(*parts: object) -> str:
 
 @contextmanager
 def build_lock(progress: Progress) -> Iterator[None]:
-    """One build at a time on this machine: the second process then finds what the first one made."""
+    """Allow one build at a time on this machine, so that a second process reuses the first one's result."""
     with (cache_directory() / "build.lock").open("w") as lock:
         deadline = time.monotonic() + LOCK_SECONDS
-        waiting = False
-        while True:
-            try:
+        for attempt in itertools.count():
+            with suppress(BlockingIOError):
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 break
-            except BlockingIOError:
-                if not waiting:
-                    progress("waiting for another process that builds the images")
-                waiting = True
-                if time.monotonic() > deadline:
-                    raise ImageError(f"another process has been building for {LOCK_SECONDS:.0f} s") from None
-                time.sleep(0.1)
+            if attempt == 0:
+                progress("waiting for another process that is building the images")
+            if time.monotonic() > deadline:
+                raise ImageError(f"another process has been building for {LOCK_SECONDS:.0f} s")
+            time.sleep(0.1)
         yield
 
 

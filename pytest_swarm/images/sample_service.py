@@ -1,7 +1,7 @@
-"""The sample service's image: one small archive for each version, brought in with `docker import`.
+"""Builds the sample service's image as one small `docker import` archive per version.
 
-No registry is needed: the Python inside is taken from an image that is there already. Kept under a hash of its
-content, so it is built once. Both versions hold the same service and differ in the file /version alone.
+No registry is needed, because Python is copied from an existing image. The archives are cached under a hash of their
+inputs. The versions differ only in the file /version.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from pytest_swarm.sources import ROOT
 NAME = "docker-swarm-test"
 VERSIONS = ("1", "2")
 COMMAND = "/docker-swarm-test"
-# `docker import` keeps files only; this makes the image run without naming the command.
+# `docker import` keeps only files, so the default command must be set again.
 IMPORT_CHANGES = (f'CMD ["{COMMAND}"]',)
 
 BUILD_SECONDS = 240
@@ -34,13 +34,13 @@ SOURCES = tuple(ROOT / "workloads" / "blocking" / name for name in ("server.py",
 
 
 class ServiceImageError(Exception):
-    """The archives could not be made; the message is one line."""
+    """The archives could not be built. The message is one line."""
 
 
 def build_archives(
     client: docker.DockerClient, python_image: str, cache: Path, labels: dict[str, str], progress: Callable[[str], None]
 ) -> dict[str, Path]:
-    """Image name -> its archive in the cache, made with the Python of `python_image` where missing."""
+    """Return the cached archive of each image by name, building them with the Python of `python_image` if missing."""
     digest = hashlib.sha256(python_image.encode())
     for source in (*SOURCES, Path(__file__)):
         digest.update(source.read_bytes())
@@ -54,24 +54,20 @@ def build_archives(
     root_file_system = pack(client, python_image, command, files, labels)
     directory.mkdir(parents=True, exist_ok=True)
     for version, archive in zip(VERSIONS, archives.values(), strict=True):
+        content = io.BytesIO(root_file_system)
+        with tarfile.open(fileobj=content, mode="a") as target:
+            add_file(target, "version", f"{version}\n".encode())
         partial = archive.with_suffix(".partial")
-        partial.write_bytes(gzip.compress(_with_version(root_file_system, version), mtime=0))
+        partial.write_bytes(gzip.compress(content.getvalue(), mtime=0))
         partial.rename(archive)
     remove_old_builds(cache, NAME)
     return archives
 
 
 def import_archive(client: docker.DockerClient, name: str, archive: Path) -> None:
-    """Bring one version into an engine, ready to run."""
+    """Import one version into an engine, ready to run."""
     repository, _, version = name.partition(":")
     client.api.import_image(str(archive), repository=repository, tag=version, changes=list(IMPORT_CHANGES))
-
-
-def _with_version(root_file_system: bytes, version: str) -> bytes:
-    archive = io.BytesIO(root_file_system)
-    with tarfile.open(fileobj=archive, mode="a") as target:
-        add_file(target, "version", f"{version}\n".encode())
-    return archive.getvalue()
 
 
 def pack(
@@ -83,10 +79,7 @@ def pack(
     *,
     network_mode: str = "none",
 ) -> bytes:
-    """Run a command in a container with these files below /tmp; what it leaves at `PACKED`.
-
-    Raises ServiceImageError when the command fails.
-    """
+    """Run a command in a container with `files` in /tmp, and return the file at `PACKED`. Raises ServiceImageError."""
     with short_lived_container(
         client, image, entrypoint=list(command), network_mode=network_mode, working_dir="/tmp", labels=labels
     ) as container:
@@ -102,7 +95,6 @@ def pack(
 
 
 def archive_of(files: Mapping[str, bytes]) -> bytes:
-    """A tar archive of these files."""
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as target:
         for name, content in files.items():
@@ -111,7 +103,7 @@ def archive_of(files: Mapping[str, bytes]) -> bytes:
 
 
 def add_file(target: tarfile.TarFile, name: str, content: bytes) -> None:
-    """Add a file without an owner or a time."""
+    """Add a file without an owner or a timestamp."""
     member = tarfile.TarInfo(name)
     member.size = len(content)
     member.mode = 0o644
@@ -119,7 +111,7 @@ def add_file(target: tarfile.TarFile, name: str, content: bytes) -> None:
 
 
 def remove_old_builds(cache: Path, name: str) -> None:
-    """Several checkouts may share a cache, so the latest few stay."""
+    """Remove all but the latest few builds: several checkouts may share the cache."""
     builds = sorted(cache.glob(f"{name}-*"), key=lambda directory: directory.stat().st_mtime)
     for directory in builds[:-BUILDS_KEPT]:
         shutil.rmtree(directory, ignore_errors=True)

@@ -1,11 +1,11 @@
-"""The images a test's services need, from wherever they come, as archives that every node can load.
+"""Turns the sources of service images into archives that every node can load.
 
-    {"shop:1": Path("shop-1.tar.gz")}   an archive, as `docker export` or `docker save` writes it
-    {"shop:1": Path("shop")}            a folder with a Dockerfile, built by the host's engine
-    {"shop:1": "shop:latest"}           an image that the host's engine has
-    {"shop:1": Build(Path("shop"), target="small")}     the same as a folder, with what its build is told
+    {"shop:1": Path("shop-1.tar.gz")}                an archive from `docker export` or `docker save`
+    {"shop:1": Path("shop")}                         a folder with a Dockerfile, built by the host's engine
+    {"shop:1": Build(Path("shop"), target="small")}  a folder with build options
+    {"shop:1": "shop:latest"}                        an image in the host's engine
 
-What comes out of the host's engine is saved once for each image id, and loaded from that file ever after.
+An image from the host's engine is saved once per image ID, and loaded from that file afterwards.
 """
 
 from __future__ import annotations
@@ -32,21 +32,20 @@ if TYPE_CHECKING:
     import docker
     from docker.models.images import Image
 
-
 Source = Path | str | Build
 Progress = Callable[[str], None]
 
 LOAD_ATTEMPTS = 3
-"""An engine that is busy, or was started a moment ago, can break off in the middle."""
+"""An engine that is busy or has just started can drop the connection during a load."""
 SAVED_KEPT = 8
-"""Files of saved images that stay in the cache, those used last."""
+"""How many of the most recently used archives stay in the cache."""
 _SAVED_PREFIX = "saved-images-"
-_PIECE_BYTES = 1 << 20
-_MARKS_OF_A_SAVED_IMAGE = ("manifest.json", "oci-layout")
+_CHUNK_BYTES = 1 << 20
+_SAVED_MARKERS = ("manifest.json", "oci-layout")
 
 
 class BadImage(ExpectedError):
-    """An image cannot be had from where `swarm_images` says; the message is one line, and so is its `reason` alone."""
+    """An image in `swarm_images` cannot be found, built or loaded. `reason` is the message without the image's key."""
 
     def __init__(self, name: str, reason: str) -> None:
         super().__init__(f"swarm_images[{name!r}]: {reason}")
@@ -55,34 +54,34 @@ class BadImage(ExpectedError):
 
 @dataclasses.dataclass(frozen=True)
 class Archive:
-    """A file that brings an image into an engine. `is_saved`: whole images, by `docker save`; else a file system."""
+    """An image archive: complete images from `docker save` if `is_saved`, otherwise a plain file system."""
 
     path: Path
     is_saved: bool
     image_id: str = ""
-    """Which of several images in the file it is."""
+    """Selects the image if the file contains several."""
 
 
 Found: TypeAlias = "Archive | Image"
-"""An archive that is there already, or an image of the host's engine."""
+"""An existing archive, or an image in the host's engine."""
 
 
 def as_archives(
     images: Mapping[str, Source], host: docker.DockerClient, cache: Path, progress: Progress
 ) -> dict[str, Archive]:
-    """Image name -> its archive. Raises BadImage for the first that cannot be had."""
+    """Return the archive of each image by name. Raises BadImage for the first unavailable one."""
     return saved(find_images(images, host, progress), host, cache, progress)
 
 
 def find_images(images: Mapping[str, Source], host: docker.DockerClient, progress: Progress) -> dict[str, Found]:
-    """Image name -> where it is; what is to be built is built. Raises BadImage for the first that cannot be had."""
+    """Locate or build each image. Raises BadImage for the first unavailable one."""
     return {name: _find(name, source, host, progress) for name, source in images.items()}
 
 
 def saved(
     images: Mapping[str, Found], host: docker.DockerClient, cache: Path, progress: Progress
 ) -> dict[str, Archive]:
-    """Each image and its archive. What the cache lacks is saved together: layers that images share are written once."""
+    """Return the archive of each image. Uncached images are saved together, so shared layers are written once."""
     in_engine = {str(image.id): image for image in images.values() if not isinstance(image, Archive)}
     archives = {image_id: _cached(cache, image_id) for image_id in in_engine}
     missing = [image_id for image_id, archive in archives.items() if not archive.path.exists()]
@@ -100,10 +99,7 @@ def saved(
 
 
 def load_archive(engine: docker.DockerClient, name: str, archive: Archive) -> None:
-    """Bring an image into an engine under its name; a connection that breaks is tried again.
-
-    Raises BadImage for an archive of something else, and when no attempt came to its end.
-    """
+    """Load an image into an engine under `name`, retrying if the connection breaks. Raises BadImage."""
     from requests import ConnectionError as BrokenConnection
 
     for attempt in range(1, LOAD_ATTEMPTS + 1):
@@ -112,34 +108,34 @@ def load_archive(engine: docker.DockerClient, name: str, archive: Archive) -> No
             return
         except (BrokenConnection, ConnectionError) as error:
             if attempt == LOAD_ATTEMPTS:
-                text = f"the engine broke off {attempt} times while {archive.path} was loaded: {one_line(error)}"
+                text = f"the connection broke {attempt} times while loading {archive.path}: {one_line(error)}"
                 raise BadImage(name, text) from None
 
 
 def _load_once(engine: docker.DockerClient, name: str, archive: Archive) -> None:
     from docker.errors import APIError, ImageLoadError, ImageNotFound
 
-    repository, version = _split(name)
+    repository, version = _split_tag(name)
     try:
         if archive.is_saved:
-            (_known(engine, archive) or _loaded(engine, name, archive)).tag(repository, version)
+            (_find_loaded(engine, archive) or _load_saved(engine, name, archive)).tag(repository, version)
         else:
-            answer = engine.api.import_image_from_file(str(archive.path), repository=repository, tag=version)
-            if refusal := refusal_in(answer):
-                raise ImageLoadError(refusal)
+            response = engine.api.import_image_from_file(str(archive.path), repository=repository, tag=version)
+            if reason := import_error(response):
+                raise ImageLoadError(reason)
         engine.api.inspect_image(name)
     except (APIError, ImageLoadError, ImageNotFound) as error:
-        raise BadImage(name, f"{archive.path} brought no image: {one_line(error)}") from error
+        raise BadImage(name, f"cannot load an image from {archive.path}: {one_line(error)}") from error
 
 
-def refusal_in(answer: str) -> str:
-    """Why an import has failed: the engine says so inside an answer of status 200. Empty if it has not."""
-    messages = [json.loads(line) for line in answer.splitlines() if line.strip()]
+def import_error(response: str) -> str:
+    """Return why an import failed, or "". The engine reports the error in the body of a 200 response."""
+    messages = [json.loads(line) for line in response.splitlines() if line.strip()]
     return next((str(message["error"]) for message in messages if "error" in message), "")
 
 
 def has_image(engine: docker.DockerClient, name: str) -> bool:
-    """Whether an engine has it; a name that cannot be one is that of none."""
+    """Whether the engine has the image. False for an invalid name."""
     from docker.errors import APIError, ImageNotFound
 
     try:
@@ -154,34 +150,34 @@ def has_image(engine: docker.DockerClient, name: str) -> bool:
 
 
 def name_image(engine: docker.DockerClient, name: str, image_id: str) -> bool:
-    """Give an image that an engine has a name; whether it has it."""
+    """Tag an image by its ID. Return False if the engine does not have it."""
     from docker.errors import APIError
 
     try:
-        return bool(image_id) and engine.api.tag(image_id, *_split(name))
+        return bool(image_id) and engine.api.tag(image_id, *_split_tag(name))
     except APIError:
         return False
 
 
 def load_into_all(engines: Sequence[docker.DockerClient], archives: Mapping[str, Archive]) -> None:
-    """Bring archives into every engine, in parallel. Raises BadImage for one that holds no image."""
-    is_over = threading.Event()
+    """Load archives into all engines in parallel. Raises BadImage for an archive without an image."""
+    cancelled = threading.Event()
 
     def load(engine: docker.DockerClient) -> None:
         for name, archive in archives.items():
-            if not is_over.is_set():
+            if not cancelled.is_set():
                 load_archive(engine, name, archive)
 
     with ThreadPoolExecutor(len(engines)) as pool:
         try:
             list(pool.map(load, engines))
         finally:
-            # After an error or Ctrl-C, nobody wants to wait for all the others.
-            is_over.set()
+            # After an error or Ctrl-C, skip the remaining archives.
+            cancelled.set()
 
 
-def _known(engine: docker.DockerClient, archive: Archive) -> Image | None:
-    """The image, if another one of the same file has brought it."""
+def _find_loaded(engine: docker.DockerClient, archive: Archive) -> Image | None:
+    """Return the image if the engine already has it, because it shares its archive with one loaded earlier."""
     from docker.errors import ImageNotFound
 
     try:
@@ -190,19 +186,19 @@ def _known(engine: docker.DockerClient, archive: Archive) -> Image | None:
         return None
 
 
-def _loaded(engine: docker.DockerClient, name: str, archive: Archive) -> Image:
+def _load_saved(engine: docker.DockerClient, name: str, archive: Archive) -> Image:
     with archive.path.open("rb") as file:
         images = {image.id: image for image in engine.images.load(file)}
-    # Of several images without a name, docker-py finds none in the engine's answer.
-    if known := _known(engine, archive):
+    # docker-py finds no images in the response if the archive has several untagged ones.
+    if known := _find_loaded(engine, archive):
         return known
     if len(images) != 1:
-        raise BadImage(name, f"{archive.path} holds {len(images)} images, not one")
+        raise BadImage(name, f"{archive.path} contains {len(images)} images, not one")
     return next(iter(images.values()))
 
 
 def _find(name: str, source: Source, host: docker.DockerClient, progress: Progress) -> Found:
-    _split(name)
+    _split_tag(name)
     if isinstance(source, str):
         return _local_image(name, source, host)
     if isinstance(source, Build) or source.is_dir():
@@ -211,46 +207,33 @@ def _find(name: str, source: Source, host: docker.DockerClient, progress: Progre
         except BuildFailed as error:
             raise BadImage(name, str(error)) from None
     if not source.is_file():
-        raise BadImage(
-            name,
-            f"there is no {source.absolute()}: expected an archive or a folder with a Dockerfile as a "
-            "Path, or the name of an image of the local engine as a string",
-        )
+        expected = "an archive or a folder with a Dockerfile as a Path, or the name of a local image as a string"
+        raise BadImage(name, f"there is no {source.absolute()}: expected {expected}")
     try:
-        return Archive(source, _is_saved_image(source))
+        with tarfile.open(source) as files:
+            return Archive(source, is_saved=any(file.name.removeprefix("./") in _SAVED_MARKERS for file in files))
     except (tarfile.TarError, EOFError, OSError) as error:
-        raise BadImage(
-            name, f"{source} is no archive as docker export or docker save writes it: {one_line(error)}"
-        ) from None
+        raise BadImage(name, f"{source} is not a docker export or docker save archive: {one_line(error)}") from None
 
 
-def _split(name: str) -> tuple[str, str]:
+def _split_tag(name: str) -> tuple[str, str]:
     repository, colon, version = name.rpartition(":")
     if not colon or not repository or "/" in version:
-        raise BadImage(name, "an image is given under a name with a tag, such as shop:1")
+        raise BadImage(name, "the image name needs a tag, such as shop:1")
     return repository, version
 
 
-def _is_saved_image(path: Path) -> bool:
-    with tarfile.open(path) as archive:
-        return any(member.name.removeprefix("./") in _MARKS_OF_A_SAVED_IMAGE for member in archive)
-
-
 def tag_in(archive: Path) -> str:
-    """The name that an archive gives its image: the first of `docker save`, or the file's for a mere file system.
-
-    Raises BadImage for what is no archive.
-    """
+    """Return the first tag in a `docker save` archive, or else the file's base name. Raises BadImage."""
     try:
         with tarfile.open(archive) as files:
             for member in files:
-                content = files.extractfile(member) if member.name == _MARKS_OF_A_SAVED_IMAGE[0] else None
-                if content is not None:
-                    tags = [tag for image in json.load(content) for tag in image.get("RepoTags") or []]
-                    if tags:
-                        return str(tags[0])
+                content = files.extractfile(member) if member.name == "manifest.json" else None
+                images = json.load(content) if content is not None else []
+                if tags := [tag for image in images for tag in image.get("RepoTags") or []]:
+                    return str(tags[0])
     except (tarfile.TarError, EOFError, OSError, ValueError, AttributeError):
-        raise BadImage(archive.name, f"{archive} is no archive as docker export or docker save writes it") from None
+        raise BadImage(archive.name, f"{archive} is not a docker export or docker save archive") from None
     return archive.name.partition(".tar")[0].lower()
 
 
@@ -261,38 +244,38 @@ def _local_image(name: str, reference: str, host: docker.DockerClient) -> Image:
         return host.images.get(reference)
     except ImageNotFound:
         raise BadImage(
-            name, f"the local engine has no image {reference!r}: build or pull it first, or give an archive as a Path"
+            name, f"the local engine has no image {reference!r}: build or pull it first, or pass an archive as a Path"
         ) from None
     except (APIError, ValueError) as error:
-        raise BadImage(name, f"{reference!r} is no image of the local engine: {one_line(error)}") from None
+        raise BadImage(name, f"cannot look up the local image {reference!r}: {one_line(error)}") from None
 
 
 def _cached(cache: Path, image_id: str) -> Archive:
-    """Where the cache has an image, or is to have it."""
+    """Return the image's place in the cache. The file may not exist yet."""
     return Archive(cache / f"{_SAVED_PREFIX}{image_id.rpartition(':')[2][:24]}.tar", is_saved=True, image_id=image_id)
 
 
 def keeps_ids(host: docker.DockerClient) -> bool:
-    """Whether the nodes' engines give its images the same ids: those of containerd's image store are others."""
+    """Whether the host's image IDs are valid on the nodes. The containerd image store uses different IDs."""
     return not any("containerd.snapshotter" in str(entry) for entry in host.info().get("DriverStatus") or ())
 
 
 def stream_images(host: docker.DockerClient, image_ids: Sequence[str]) -> Iterator[bytes]:
-    """What `docker save` writes of several images; docker-py asks for one only."""
+    """Stream the `docker save` archive of several images. docker-py can save only one at a time."""
     api = host.api
     url = f"{api.base_url}/v{api.api_version}/images/get"
-    with api.get(url, params={"names": image_ids}, stream=True, timeout=api.timeout) as answer:
-        answer.raise_for_status()
-        yield from answer.iter_content(_PIECE_BYTES)
+    with api.get(url, params={"names": image_ids}, stream=True, timeout=api.timeout) as response:
+        response.raise_for_status()
+        yield from response.iter_content(_CHUNK_BYTES)
 
 
-def _save(pieces: Iterable[bytes], targets: Sequence[Path], cache: Path) -> None:
-    """Write one file under all these names."""
-    # Filled under another name and renamed at the end: a half-filled file is never taken for a good one.
+def _save(chunks: Iterable[bytes], targets: Sequence[Path], cache: Path) -> None:
+    """Write one file, hard-linked at every target."""
+    # Stage and rename, so that an incomplete file is never mistaken for a complete one.
     with draft_folder(Owner.current(), cache) as draft:
         partial = draft / "images.tar"
         with partial.open("wb") as file:
-            file.writelines(pieces)
+            file.writelines(chunks)
         for number, target in enumerate(targets):
             name = draft / str(number)
             os.link(partial, name)
@@ -300,9 +283,9 @@ def _save(pieces: Iterable[bytes], targets: Sequence[Path], cache: Path) -> None
 
 
 def _remove_old(cache: Path, in_use: set[Path]) -> None:
-    """The files used last stay: another run may be about to read one of them."""
-    # Other versions of this package say `saved-image-`.
-    saved = sorted(cache.glob("saved-image*.tar"), key=lambda path: path.stat().st_mtime)
-    for path in saved[:-SAVED_KEPT]:
+    """Keep the most recently used files: another run may be about to read one."""
+    # Other versions of this package use the prefix `saved-image-`.
+    files = sorted(cache.glob("saved-image*.tar"), key=lambda path: path.stat().st_mtime)
+    for path in files[:-SAVED_KEPT]:
         if path not in in_use:
             path.unlink(missing_ok=True)

@@ -1,9 +1,7 @@
-"""Images that are unpacked once for all nodes of all clusters, in a volume that every node mounts.
+"""Unpacks images once for all nodes of all clusters, into a volume that every node mounts.
 
-Unpacking is most of the work of `docker load`. Here an engine in a container of its own does it, when an image is met
-for the first time. A node's engine then finds the images at its start, with links to the layers in the volume.
-
-Nothing depends on it: where it fails, each node loads the images itself.
+Unpacking is most of the work of `docker load`. Here a helper engine does it when an image is first used, and each
+node's engine starts with links to the layers in the volume. If this optimization fails, each node loads the images.
 """
 
 from __future__ import annotations
@@ -17,21 +15,13 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.host.engine_client import connect_node
+from pytest_swarm.host.engine_client import API_MOUNT, connect_node
 from pytest_swarm.host.folders import draft_folder
 from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, PREFIX, Owner
 from pytest_swarm.host.short_lived import output_of, short_lived_container
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.images import layer_links
-from pytest_swarm.images.services import (
-    Archive,
-    BadImage,
-    Found,
-    keeps_ids,
-    load_archive,
-    saved,
-    stream_images,
-)
+from pytest_swarm.images.services import Archive, BadImage, Found, keeps_ids, load_archive, saved, stream_images
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -40,11 +30,11 @@ if TYPE_CHECKING:
     import docker
 
 SEEN_AT = "/var/lib/swarm-images"
-"""Where a node sees the volume."""
+"""Where nodes mount the volume."""
 VOLUME_KIND = "unpacked-images"
-"""What the volume's label says."""
+"""The value of the volume's label."""
 IMAGES_KEPT = 24
-"""With more, a new volume is begun. One that is not used any more goes when the next is begun."""
+"""Beyond this number, a new volume is created, and earlier ones are removed unless they are in use."""
 _INDEX = "unpacked-images.json"
 _ROOT = "/var/lib/docker"
 _SOCKET = "docker.sock"
@@ -60,18 +50,18 @@ exec dockerd --host unix:///run/swarm-api/{_SOCKET} --group "$1" --containerd /r
 
 @dataclasses.dataclass(frozen=True)
 class Unpacked:
-    """What a node's engine finds at its start."""
+    """The images that a node's engine has when it starts."""
 
     volume: str
     archive: str
-    """The path in a node of what tells its engine of the images."""
+    """The path, inside a node, of the archive that registers the images with its engine."""
     ids: Mapping[str, str]
-    """The images' names, and the ids under which the engine knows them."""
+    """The image IDs in the node's engine, by image name."""
 
 
 @dataclasses.dataclass
 class _Index:
-    """What is in the volume: an image for each source, and an archive for each set of images."""
+    """The volume's contents: an image ID for each fingerprint, and an archive for each set of images."""
 
     volume: str
     images: dict[str, str] = dataclasses.field(default_factory=dict)
@@ -81,7 +71,7 @@ class _Index:
 def unpack(
     images: Mapping[str, Found], host: docker.DockerClient, node_image: str, cache: Path, progress: Progress
 ) -> Unpacked | None:
-    """Unpack what has not been yet; None where that cannot be done."""
+    """Unpack the images that the volume lacks. Return None if there are no images or unpacking fails."""
     from docker.errors import DockerException
 
     from pytest_swarm.images.node import ImageError, build_lock
@@ -92,7 +82,7 @@ def unpack(
         with build_lock(progress), progress.durations.of("images: unpacking"):
             return _unpack(images, host, node_image, cache, progress)
     except (BadImage, DeadlineExceeded, ImageError, DockerException, OSError) as error:
-        # What is wrong with an image is told as an error when a node loads it.
+        # A bad image raises an error later, when a node loads it.
         progress(f"each node has to unpack the images itself: {one_line(error)}")
         return None
 
@@ -100,17 +90,17 @@ def unpack(
 def _unpack(
     images: Mapping[str, Found], host: docker.DockerClient, node_image: str, cache: Path, progress: Progress
 ) -> Unpacked:
-    sources = {name: _source(image) for name, image in images.items()}
-    index = _read(cache, host)
-    missing = {sources[name]: image for name, image in images.items() if sources[name] not in index.images}
+    fingerprints = {name: _fingerprint(image) for name, image in images.items()}
+    index = _read_index(cache, host)
+    missing = {fingerprints[name]: image for name, image in images.items() if fingerprints[name] not in index.images}
     if missing and len(index.images) + len(missing) > IMAGES_KEPT:
         index = _new_volume(cache, host)
-        missing = {sources[name]: image for name, image in images.items()}
+        missing = {fingerprints[name]: image for name, image in images.items()}
     if missing:
         progress(f"unpacking {len(missing)} of the images for the nodes")
         with _engine(host, node_image, index.volume) as engine:
             index.images |= _load(engine, missing, host, cache, progress)
-    ids = {name: index.images[source] for name, source in sources.items()}
+    ids = {name: index.images[key] for name, key in fingerprints.items()}
     archive = f"archives/{hashlib.sha256(' '.join(sorted(ids.values())).encode()).hexdigest()[:24]}.tar"
     if archive not in index.archives:
         _write_archive(host, node_image, index.volume, archive, sorted(set(ids.values())))
@@ -119,16 +109,15 @@ def _unpack(
     return Unpacked(index.volume, f"{SEEN_AT}/{archive}", ids)
 
 
-def _source(image: Found) -> str:
-    """What tells an image from all others."""
+def _fingerprint(image: Found) -> str:
     if not isinstance(image, Archive):
         return str(image.id)
     status = image.path.stat()
     return f"{image.path.absolute()} {status.st_size} {status.st_mtime_ns}"
 
 
-def _read(cache: Path, host: docker.DockerClient) -> _Index:
-    """The index, or that of a new volume when the old one is gone: `docker volume prune` may take it."""
+def _read_index(cache: Path, host: docker.DockerClient) -> _Index:
+    """Read the index, or create a new volume if the indexed one is gone, as after `docker volume prune`."""
     from docker.errors import NotFound
 
     try:
@@ -140,13 +129,13 @@ def _read(cache: Path, host: docker.DockerClient) -> _Index:
 
 
 def _new_volume(cache: Path, host: docker.DockerClient) -> _Index:
-    """Begin a volume, and remove those that this cache has had, or one that is gone."""
+    """Create a volume, and remove those that belong to this cache or to a deleted cache."""
     from docker.errors import APIError
 
     for volume in host.api.volumes(filters={"label": f"{LABEL}={VOLUME_KIND}"})["Volumes"] or []:
         folder = volume["Labels"].get(DIRECTORY_LABEL, "")
         if folder == str(cache) or not os.path.isdir(folder):
-            with contextlib.suppress(APIError):  # the engine keeps what a container uses
+            with contextlib.suppress(APIError):  # a container still uses it
                 host.api.remove_volume(volume["Name"])
     name = Owner.current().name_of("images")
     host.api.create_volume(name, labels={LABEL: VOLUME_KIND, DIRECTORY_LABEL: str(cache)})
@@ -155,8 +144,7 @@ def _new_volume(cache: Path, host: docker.DockerClient) -> _Index:
 
 @contextlib.contextmanager
 def _engine(host: docker.DockerClient, node_image: str, volume: str) -> Iterator[docker.DockerClient]:
-    """An engine that does nothing but unpack images into the volume."""
-    from pytest_swarm.host.engine_client import API_MOUNT
+    """Run a helper engine that stores its images in the volume."""
     from pytest_swarm.images.node import node_run_options
 
     owner = Owner.current()
@@ -172,49 +160,40 @@ def _engine(host: docker.DockerClient, node_image: str, volume: str) -> Iterator
             **options,
         ) as container:
             container.start()
-            with contextlib.closing(_answering(folder / _SOCKET)) as engine:
+            with contextlib.closing(_wait_for_engine(folder / _SOCKET)) as engine:
                 yield engine
 
 
-def _answering(socket: Path) -> docker.DockerClient:
+def _wait_for_engine(socket: Path) -> docker.DockerClient:
     from docker.errors import DockerException
 
-    def answers() -> Done[docker.DockerClient] | NotYet:
+    def connect() -> Done[docker.DockerClient] | NotYet:
         try:
             return Done(connect_node(socket))
         except (DockerException, OSError) as error:
             return NotYet(str(error))
 
-    return wait_until(answers, what="the engine that unpacks images", timeout=_ENGINE_SECONDS, interval=0.05)
+    return wait_until(connect, what="the engine that unpacks images", timeout=_ENGINE_SECONDS, interval=0.05)
 
 
 def _load(
-    engine: docker.DockerClient,
-    images: Mapping[str, Found],
-    host: docker.DockerClient,
-    cache: Path,
-    progress: Progress,
+    engine: docker.DockerClient, images: Mapping[str, Found], host: docker.DockerClient, cache: Path, progress: Progress
 ) -> dict[str, str]:
-    """Source -> the image's id in this engine. Layers that images share come once."""
-    in_host = {source: image for source, image in images.items() if not isinstance(image, Archive)}
+    """Load the images, transferring shared layers once. Return their IDs in `engine` by fingerprint."""
+    in_host = {key: image for key, image in images.items() if not isinstance(image, Archive)}
     ids = {}
     if in_host and keeps_ids(host):
         engine.api.load_image(stream_images(host, list(in_host)))
-        ids = {source: str(engine.api.inspect_image(source)["Id"]) for source in in_host}
-    rest = {source: image for source, image in images.items() if source not in ids}
-    for number, (source, archive) in enumerate(saved(rest, host, cache, progress).items() if rest else ()):
+        ids = {key: str(engine.api.inspect_image(key)["Id"]) for key in in_host}
+    rest = {key: image for key, image in images.items() if key not in ids}
+    for number, (key, archive) in enumerate(saved(rest, host, cache, progress).items() if rest else ()):
         name = f"{PREFIX}unpacked:{number}"
         load_archive(engine, name, archive)
-        ids[source] = str(engine.api.inspect_image(name)["Id"])
+        ids[key] = str(engine.api.inspect_image(name)["Id"])
     return ids
 
 
 def _write_archive(host: docker.DockerClient, node_image: str, volume: str, archive: str, image_ids: list[str]) -> None:
     program = Path(layer_links.__file__).read_text(encoding="utf-8")
-    output_of(
-        host,
-        node_image,
-        ["-c", program, _ROOT, SEEN_AT, f"{_ROOT}/{archive}", *image_ids],
-        entrypoint="python3",
-        volumes={volume: {"bind": _ROOT}},
-    )
+    arguments = ["-c", program, _ROOT, SEEN_AT, f"{_ROOT}/{archive}", *image_ids]
+    output_of(host, node_image, arguments, entrypoint="python3", volumes={volume: {"bind": _ROOT}})

@@ -1,5 +1,5 @@
-# The base of a node, where a registry can be reached. Where none can, pytest_swarm/images/debian_base.py bootstraps
-# the same packages with mmdebstrap and imports the result: keep the two alike.
+# The node's base image, if a registry is reachable. Otherwise pytest_swarm/images/debian_base.py bootstraps the same
+# packages with mmdebstrap: keep the two in sync.
 ARG BASE=debian:trixie-slim
 FROM ${BASE}
 COPY packages.txt /tmp/packages.txt

@@ -52,7 +52,7 @@ def test_an_image_for_another_processor(
     with pytest.raises(BadImage) as refused:
         require_processor(images, host, "node:1")
     assert refused.value.reason == (
-        f"the image shop:2 is for {wanted}, and this machine is {own}: pull or build it with --platform linux/{own}"
+        f"the image shop:2 is for {wanted}, but this machine is {own}: pull or build it with --platform linux/{own}"
     )
 
 
@@ -66,4 +66,4 @@ def test_a_saved_image_says_its_processor(tmp_path: Path, mode: Any, processor: 
         for name, content in files.items():
             add_file(archive, name, json.dumps(content).encode())
 
-    assert module._processor_of(Archive(tmp_path / "shop.tar", is_saved=True)) == processor
+    assert module._architecture_of(Archive(tmp_path / "shop.tar", is_saved=True)) == processor
