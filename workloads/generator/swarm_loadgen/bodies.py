@@ -3,46 +3,43 @@
 from __future__ import annotations
 
 MOST_BODY_BYTES = 8 * 1024 * 1024
-"""A larger body is still received to its end, but only its beginning is kept."""
-_BEGINNING_BYTES = 512 * 1024
-"""Far less than the limit, because hundreds of large responses may be in flight."""
-_END_BYTES = 64 * 1024
+"""A larger body is still received completely, but only a prefix and a suffix are retained."""
+_PREFIX_BYTES = 512 * 1024  # far below the limit, because hundreds of large responses may be in flight
+_SUFFIX_BYTES = 64 * 1024
 
 
-class Body:
-    """The body of one response. `wanted` is searched for in all of it, also in what is not kept."""
+class BodyBuffer:
+    """Buffers one response body, and searches all of it for `expected`, including the parts that it discards."""
 
-    def __init__(self, wanted: bytes = b"") -> None:
-        self._wanted = wanted
-        self._kept = bytearray()
-        self._end = b""
+    def __init__(self, expected: bytes = b"") -> None:
+        self._expected = expected
+        self._data = bytearray()
+        self._suffix = b""
         self.size = 0
-        self.has_wanted = not wanted
+        self.has_expected = not expected
 
-    def add(self, piece: bytes) -> None:
-        """Take the next piece."""
-        if not self.has_wanted:
-            # It may span two pieces.
-            before = self._end if self.is_cut else self._kept
-            self.has_wanted = self._wanted in bytes(before[-len(self._wanted) :]) + piece
-        if self.is_cut:
-            self._end = (self._end + piece[-_END_BYTES:])[-_END_BYTES:]
+    def add(self, chunk: bytes) -> None:
+        if not self.has_expected:
+            # The text may span two chunks.
+            before = self._suffix if self.is_partial else self._data
+            self.has_expected = self._expected in bytes(before[-len(self._expected) :]) + chunk
+        if self.is_partial:
+            self._suffix = (self._suffix + chunk[-_SUFFIX_BYTES:])[-_SUFFIX_BYTES:]
         else:
-            self._kept += piece
-            if len(self._kept) > MOST_BODY_BYTES:
-                self._kept, self._end = self._kept[:_BEGINNING_BYTES], bytes(self._kept[-_END_BYTES:])
-        self.size += len(piece)
+            self._data += chunk
+            if len(self._data) > MOST_BODY_BYTES:
+                self._data, self._suffix = self._data[:_PREFIX_BYTES], bytes(self._data[-_SUFFIX_BYTES:])
+        self.size += len(chunk)
 
     @property
-    def is_cut(self) -> bool:
-        """Whether only the beginning is kept."""
+    def is_partial(self) -> bool:
         return self.size > MOST_BODY_BYTES
 
     @property
-    def kept(self) -> bytes:
-        """The whole body, or its beginning."""
-        return bytes(self._kept)
+    def data(self) -> bytes:
+        """The whole body, or its prefix if `is_partial`."""
+        return bytes(self._data)
 
     def ends_with(self, text: bytes) -> bool:
         """Whether the body ends with this text, ignoring trailing whitespace."""
-        return (self._end if self.is_cut else self._kept).rstrip().endswith(text.rstrip())
+        return (self._suffix if self.is_partial else self._data).rstrip().endswith(text.rstrip())

@@ -1,26 +1,27 @@
-"""Says why a browser would reject a response with a good status, by the Fetch, HTML and SRI standards. Pure.
+"""Explains why a browser would reject a response with a good status, per the Fetch, HTML and SRI standards. Pure.
 
-A reason completes "it ...", and never quotes the server. The ledger decides whether a rejection is new, and so a loss.
+Each check returns a phrase that completes "the response ...", or an empty string. The phrase never quotes the server.
+The ledger decides whether a rejection is new, and therefore a loss.
 """
 
 from __future__ import annotations
 
 import base64
 import hashlib
-import http.client
 import ipaddress
 import re
 import urllib.parse
 from collections.abc import Mapping
+from email.message import Message
 
 SCRIPT, MODULE, STYLE, FRAME = "script", "module", "stylesheet", "frame"
-"""How a page uses an asset. Browsers are lenient with all others, such as images."""
+"""How a page uses an asset. Browsers are lenient about all other uses, such as images."""
 
-_PORTS = {"http": 80, "https": 443}
+_DEFAULT_PORTS = {"http": 80, "https": 443}
 _REDIRECTS = (301, 302, 303, 307, 308)
-_KEEP_METHOD = (307, 308)
+_METHOD_PRESERVING_REDIRECTS = (307, 308)
 _UNSAFE_SCHEMES = ("about", "blob", "data", "file", "javascript")
-"""A redirect of a page to any other scheme may open an application."""
+"""Any other scheme is allowed in a page's redirect, because it may open an application."""
 _FORBIDDEN_IN_HOST = re.compile(r"[\x00-\x20#%/<>?@\\^|\x7f]")
 _NO_HOST = re.compile(r"(?:https?:)?//+(?:[?#]|$)", re.IGNORECASE)
 _SIMPLE_METHODS = ("GET", "HEAD", "POST")
@@ -30,14 +31,12 @@ _JAVASCRIPT = re.compile(
 _NEVER_SCRIPT = ("audio/", "image/", "video/", "text/csv")
 _INTEGRITY = re.compile(r"(?<!\S)(sha256|sha384|sha512)-([\w+/=-]*)", re.IGNORECASE)
 
-Origin = tuple[str, str, int | None]
 
-
-def origin_of(url: str) -> Origin | None:
+def origin_of(url: str) -> tuple[str, str, int | None] | None:
     """Return the scheme, host and port of a URL; None if it is invalid."""
     try:
         parts = urllib.parse.urlsplit(url)
-        return parts.scheme, parts.hostname or "", parts.port or _PORTS.get(parts.scheme)
+        return parts.scheme, parts.hostname or "", parts.port or _DEFAULT_PORTS.get(parts.scheme)
     except ValueError:
         return None
 
@@ -47,7 +46,7 @@ def is_javascript(media_type: str) -> bool:
 
 
 def is_insecure(url: str) -> bool:
-    """Whether the URL is mixed content in a page that came over TLS. Browsers trust the loopback interface."""
+    """Whether the URL is mixed content in an HTTPS page. Browsers trust the loopback interface."""
     scheme, host, _ = origin_of(url) or ("", "", None)
     if scheme != "http" or host == "localhost" or host.endswith(".localhost"):
         return False
@@ -57,57 +56,54 @@ def is_insecure(url: str) -> bool:
         return True
 
 
-def redirect_fault(
-    url: str, method: str, status: int, headers: http.client.HTTPMessage, cookie: str, *, use: str | None = None
-) -> str:
+def redirect_fault(url: str, method: str, status: int, headers: Message, cookie: str, *, use: str | None = None) -> str:
     """Check a redirect. `cookie` is the request's Cookie header; `use` is None for a page."""
     locations = {each.strip() for each in headers.get_all("Location", [])} if status in _REDIRECTS else set()
     if len(locations) > 1:
         return "redirects to several locations"
     if not any(locations):
         return ""
-    target = _resolved(url, locations.pop())
+    target = _resolve(url, locations.pop())
     if target is None:
         return "redirects to an invalid URL"
     scheme = target.partition(":")[0].lower()
-    if scheme in _UNSAFE_SCHEMES or (use is not None and scheme not in _PORTS):
+    if scheme in _UNSAFE_SCHEMES or (use is not None and scheme not in _DEFAULT_PORTS):
         return "redirects to a URL that is not HTTP"
     if use and url.startswith("https:") and is_insecure(target):
         return "redirects to http://, which is mixed content"
-    is_repeated = method in ("GET", "HEAD") or status in _KEEP_METHOD
+    is_repeated = method in ("GET", "HEAD") or status in _METHOD_PRESERVING_REDIRECTS
     # With a new cookie, the next request differs and may get another response.
     sent = {each.partition("=")[0].strip() for each in cookie.split(";")}
     has_new_cookie = any(each.partition("=")[0].strip() not in sent for each in headers.get_all("Set-Cookie", []))
-    return "redirects to itself" if is_repeated and not has_new_cookie and _is_same(url, target) else ""
+    return "redirects to itself" if is_repeated and not has_new_cookie and _is_same_resource(url, target) else ""
 
 
-def cors_fault(url: str, method: str, sent: Mapping[str, str], status: int, headers: http.client.HTTPMessage) -> str:
-    """Apply the CORS check if the request has a cross-origin Origin. `sent` are its headers, with lowercase names."""
+def cors_rejection(url: str, method: str, sent: Mapping[str, str], status: int, headers: Message) -> str:
+    """Apply the CORS check to a cross-origin request. `sent` holds the request headers, with lowercase names."""
     origin = sent.get("origin")
     if origin is None or origin_of(origin) == origin_of(url):
         return ""
-    allowed = _joined(headers, "Access-Control-Allow-Origin")
+    allowed = _header(headers, "Access-Control-Allow-Origin")
     if allowed not in ("*", origin):
         return "fails the CORS check: Access-Control-Allow-Origin does not allow the origin"
-    if "cookie" in sent and (allowed == "*" or _joined(headers, "Access-Control-Allow-Credentials") != "true"):
+    if "cookie" in sent and (allowed == "*" or _header(headers, "Access-Control-Allow-Credentials") != "true"):
         return "fails the CORS check: credentials are not allowed"
-    wanted = sent.get("access-control-request-method")
-    if method != "OPTIONS" or wanted is None:
+    requested = sent.get("access-control-request-method")
+    if method != "OPTIONS" or requested is None:
         return ""
     if not 200 <= status < 300:
         return "fails the CORS preflight: its status is not 2xx"
-    if not {wanted, "*"} & {*_SIMPLE_METHODS, *_items(_joined(headers, "Access-Control-Allow-Methods"))}:
+    if not {requested, "*"} & {*_SIMPLE_METHODS, *_split_list(_header(headers, "Access-Control-Allow-Methods"))}:
         return "fails the CORS preflight: the method is not allowed"
-    names = _items(_joined(headers, "Access-Control-Allow-Headers").lower())
-    missing = set(_items(sent.get("access-control-request-headers", "").lower())) - set(names)
+    names = _split_list(_header(headers, "Access-Control-Allow-Headers").lower())
+    missing = set(_split_list(sent.get("access-control-request-headers", "").lower())) - set(names)
     return "fails the CORS preflight: a header is not allowed" if missing and "*" not in names else ""
 
 
-def media_type_fault(use: str, headers: http.client.HTTPMessage, *, is_quirks_mode: bool) -> str:
-    """Check the media type of a script or a stylesheet."""
-    types = [each.partition(";")[0].strip() for each in _items(_joined(headers, "Content-Type").lower())]
+def media_type_fault(use: str, headers: Message, *, is_quirks_mode: bool) -> str:
+    types = [each.partition(";")[0].strip() for each in _split_list(_header(headers, "Content-Type").lower())]
     media_type = next((each for each in reversed(types) if "/" in each and each != "*/*"), "")
-    is_strict = _items(_joined(headers, "X-Content-Type-Options").lower())[:1] == ["nosniff"]
+    is_strict = _split_list(_header(headers, "X-Content-Type-Options").lower())[:1] == ["nosniff"]
     if use == STYLE and media_type != "text/css" and (is_strict or (media_type and not is_quirks_mode)):
         return "is a stylesheet, but its media type is not text/css"
     is_checked = use == MODULE or (use == SCRIPT and (is_strict or media_type.startswith(_NEVER_SCRIPT)))
@@ -125,7 +121,7 @@ def integrity_fault(integrity: str, content: bytes) -> str:
     return "" if actual in expected else "does not match the integrity hash in the page"
 
 
-def _resolved(url: str, location: str) -> str | None:
+def _resolve(url: str, location: str) -> str | None:
     location = location.replace("\\", "/")
     try:
         target = urllib.parse.urljoin(url, location)
@@ -137,19 +133,19 @@ def _resolved(url: str, location: str) -> str | None:
     scheme, host, _ = origin
     has_empty_host = not host and bool(urllib.parse.urlsplit(target).netloc)
     is_invalid = has_empty_host or _FORBIDDEN_IN_HOST.search(urllib.parse.unquote(host))
-    return None if scheme in _PORTS and is_invalid else target
+    return None if scheme in _DEFAULT_PORTS and is_invalid else target
 
 
-def _is_same(url: str, other: str) -> bool:
+def _is_same_resource(url: str, other: str) -> bool:
     if origin_of(url) != origin_of(other):
         return False
     one, two = urllib.parse.urlsplit(url), urllib.parse.urlsplit(other)
     return (one.path or "/", one.query) == (two.path or "/", two.query)
 
 
-def _joined(headers: http.client.HTTPMessage, name: str) -> str:
+def _header(headers: Message, name: str) -> str:
     return ", ".join(each.strip() for each in headers.get_all(name, []))
 
 
-def _items(header: str) -> list[str]:
+def _split_list(header: str) -> list[str]:
     return [each.strip() for each in header.split(",") if each.strip()]

@@ -9,7 +9,9 @@ _PRESCAN_BYTES = 4096
 _BOMS = {codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16"}
 _CHARSET = re.compile(r"""charset\s*=\s*["']?\s*([\w:.-]{1,40})""", re.IGNORECASE)
 _META = re.compile(r"<!--.*?(?:-->|\Z)|<meta[\s/]([^>]*)", re.IGNORECASE | re.DOTALL)
-_DECLARES = re.compile(r"""http-equiv\s*=\s*["']?content-type|^[\s/]*charset|["'\s]\s*charset\s*=""", re.IGNORECASE)
+_DECLARES_CHARSET = re.compile(
+    r"""http-equiv\s*=\s*["']?content-type|^[\s/]*charset|["'\s]\s*charset\s*=""", re.IGNORECASE
+)
 _XML = re.compile(r"""<\?xml[^>]*\sencoding\s*=\s*["']([\w:.-]{1,40})""")
 _ALIASES = {
     "utf-8": "unicode-1-1-utf-8 unicode11utf8 unicode20utf8 x-unicode20utf8",
@@ -31,7 +33,7 @@ _ALIASES = {
     "mac-roman": "csmacintosh mac x-mac-roman",
     "mac-cyrillic": "x-mac-cyrillic x-mac-ukrainian",
 }
-"""The labels of the WHATWG Encoding Standard that Python does not know, by Python's codec."""
+"""Maps a Python codec to its labels in the WHATWG Encoding Standard that Python does not know."""
 _LABELS = {label: codec for codec, labels in _ALIASES.items() for label in labels.split()}
 _SUPERSETS = {
     **dict.fromkeys(("ascii", "iso8859-1"), "cp1252"),
@@ -44,22 +46,22 @@ _SUPERSETS = {
     "utf-16": "utf-16-le",
 }
 """Browsers decode these with a larger character set."""
-_CHARACTER_SETS = ("utf-8", "utf-16", "utf-32", "cp", "iso", "gb", "big5", "euc", "shift", "koi8", "mac")
-"""Python has other codecs, too, such as `zlib`. A server must not select those."""
+_ALLOWED_CODEC_PREFIXES = ("utf-8", "utf-16", "utf-32", "cp", "iso", "gb", "big5", "euc", "shift", "koi8", "mac")
+"""A server must not be able to select Python's other codecs, such as `zlib`."""
 
 
 def charset_of(content_type: str, content: bytes) -> str:
-    """Return the name of the Python codec for a decompressed body; UTF-8 if nothing declares another."""
+    """Return the Python codec for a decompressed body; UTF-8 by default."""
     for mark, codec in _BOMS.items():
         if content.startswith(mark):
             return codec
     if codec := _codec(_CHARSET.search(content_type)):
         return codec
-    plain_type = content_type.partition(";")[0].lower()
-    if plain_type and "html" not in plain_type and "xml" not in plain_type:
+    media_type = content_type.partition(";")[0].lower()
+    if media_type and "html" not in media_type and "xml" not in media_type:
         return "utf-8"
     start = content[:_PRESCAN_BYTES].decode("latin-1")
-    metas = (_CHARSET.search(each) for each in _META.findall(start) if _DECLARES.search(each))
+    metas = (_CHARSET.search(each) for each in _META.findall(start) if _DECLARES_CHARSET.search(each))
     codec = next(filter(None, map(_codec, metas)), "") or _codec(_XML.match(start))
     # A declaration that was readable as ASCII cannot be in UTF-16.
     return codec if codec and not codec.startswith("utf") else "utf-8"
@@ -69,11 +71,10 @@ def _codec(declaration: re.Match[str] | None) -> str:
     if declaration is None:
         return ""
     label = declaration[1].lower()
+    normalized = re.sub("^iso8859(?=[0-9])", "iso8859-", label.removeprefix("x-"))
     try:
-        name = (
-            _LABELS.get(label) or codecs.lookup(re.sub("^iso8859(?=[0-9])", "iso8859-", label.removeprefix("x-"))).name
-        )
+        name = _LABELS.get(label) or codecs.lookup(normalized).name
     except LookupError:
         return ""
     name = _SUPERSETS.get(name, name)
-    return name if name.startswith(_CHARACTER_SETS) else ""
+    return name if name.startswith(_ALLOWED_CODEC_PREFIXES) else ""

@@ -1,4 +1,4 @@
-"""Decompresses response bodies, within limits: all requests share one thread, so long work on one delays the others."""
+"""Decompresses response bodies within limits: all requests share one thread, so slow work on one delays the others."""
 
 from __future__ import annotations
 
@@ -10,61 +10,55 @@ from collections.abc import Hashable
 from typing import Generic, TypeVar
 
 from swarm_loadgen.charsets import charset_of
-from swarm_loadgen.reading_limits import ALWAYS_READ_BYTES, MOST_DECODED_BYTES, SAMPLED, TOO_LARGE
+from swarm_loadgen.reading_limits import ALWAYS_READ_BYTES, MAX_DECODED_BYTES, SAMPLED, TOO_LARGE
 
-_BYTES_PER_SECOND = 16_000_000
-"""Reading so much of large bodies takes about a tenth of a CPU."""
-_MOST_ENCODINGS = 5
+_BYTES_PER_SECOND = 16_000_000  # reading large bodies at this rate takes about a tenth of a CPU
+_MAX_ENCODINGS = 5
 _WINDOW_BITS = {
     "gzip": (zlib.MAX_WBITS | 16,),
     "x-gzip": (zlib.MAX_WBITS | 16,),
-    # Browsers accept it without its zlib header, too.
-    "deflate": (zlib.MAX_WBITS, -zlib.MAX_WBITS),
+    "deflate": (zlib.MAX_WBITS, -zlib.MAX_WBITS),  # browsers also accept it without the zlib header
 }
 _ZSTD_MAGIC = (b"\x28\xb5\x2f\xfd", *(bytes([first]) + b"\x2a\x4d\x18" for first in range(0x50, 0x60)))
-_OLD_BROTLI_PIECE = 32
-_CACHED = 256
+_OLD_BROTLI_CHUNK_BYTES = 32
+_CACHE_SIZE = 256
 
 T = TypeVar("T")
 
 
 @dataclasses.dataclass(frozen=True)
 class Content:
-    """A body without its content encoding."""
+    """A decompressed body."""
 
     data: bytes
-    is_whole: bool = True
-    """False if `data` is only the start."""
-    limit: str = ""
-    """The reading limit that applied, if any."""
-    is_corrupt: bool = False
-    """Whether the body is not in the encoding that its header names."""
+    is_whole: bool = True  # False if `data` is only a prefix
+    limit: str = ""  # the reading limit that applied, if any
+    is_corrupt: bool = False  # the body does not match its Content-Encoding
 
 
-class Allowance:
-    """A token bucket for the bytes of large bodies that are read."""
+class ReadQuota:
+    """A token bucket that limits how many bytes of large bodies are read."""
 
     def __init__(self) -> None:
-        self._left = float(_BYTES_PER_SECOND)
+        self._tokens = float(_BYTES_PER_SECOND)
         self._updated = time.monotonic()
-        self.was_too_large = False
-        """Whether the last large body exceeded the decompression limit."""
+        self.was_too_large = False  # the last large body exceeded the decompression limit
 
-    def is_left(self) -> bool:
+    def has_tokens(self) -> bool:
         now = time.monotonic()
-        self._left = min(self._left + (now - self._updated) * _BYTES_PER_SECOND, _BYTES_PER_SECOND)
+        self._tokens = min(self._tokens + (now - self._updated) * _BYTES_PER_SECOND, _BYTES_PER_SECOND)
         self._updated = now
-        return self._left > 0
+        return self._tokens > 0
 
     def spend(self, size: int) -> None:
-        self._left = max(self._left - size, -MOST_DECODED_BYTES)
+        self._tokens = max(self._tokens - size, -MAX_DECODED_BYTES)
 
 
-ALLOWANCE = Allowance()
+READ_QUOTA = ReadQuota()
 
 
 class Body:
-    """A body as it was received. It is decompressed when it is first needed, and at most once."""
+    """A received body, which is decompressed lazily and at most once."""
 
     def __init__(self, raw: bytes, content_type: str = "", encoding: str = "", *, is_complete: bool = True) -> None:
         self.raw = raw
@@ -75,7 +69,7 @@ class Body:
 
     @functools.cached_property
     def key(self) -> Hashable:
-        """Identifies the body in a cache, without keeping it in memory."""
+        """A cache key that does not keep the body in memory."""
         return len(self.raw), hash(self.raw), self.content_type, self.encoding, self._is_complete
 
     @functools.cached_property
@@ -84,94 +78,93 @@ class Body:
 
     @functools.cached_property
     def start(self) -> Content:
-        """The part that is cheap enough to decompress for every response."""
+        """The prefix that is cheap enough to decompress for every response."""
         return decompress(self.raw, self.encoding, ALWAYS_READ_BYTES, is_complete=self._is_complete)
 
     def content(self, *, is_required: bool = False) -> Content:
-        """Return all of it, but of a large body only `start` if too many were read lately.
+        """Return the whole content, or only `start` if the body is large and the read quota is used up.
 
-        `is_required`: the user asked for a check of every body. Only bodies beyond the limit are sampled then.
+        With `is_required` (the user configured a check of every body), only bodies over the size limit are sampled.
         """
         if self._content is not None:
             return self._content
         content = self.start
         if content.is_whole and len(content.data) <= ALWAYS_READ_BYTES:
             return content
-        if not ALLOWANCE.is_left() and (ALLOWANCE.was_too_large or not is_required):
+        if not READ_QUOTA.has_tokens() and (READ_QUOTA.was_too_large or not is_required):
             return dataclasses.replace(content, limit=SAMPLED)
         if not content.is_whole:
-            content = decompress(self.raw, self.encoding, MOST_DECODED_BYTES, is_complete=self._is_complete)
-        ALLOWANCE.spend(len(content.data))
-        ALLOWANCE.was_too_large = not content.is_whole
+            content = decompress(self.raw, self.encoding, MAX_DECODED_BYTES, is_complete=self._is_complete)
+        READ_QUOTA.spend(len(content.data))
+        READ_QUOTA.was_too_large = not content.is_whole
         self._content = content if content.is_whole else dataclasses.replace(content, limit=TOO_LARGE)
         return self._content
 
     def text(self, data: bytes) -> str:
-        """Decode the content, or a part of it."""
         return data.decode(self.charset, errors="replace")
 
 
 class Recent(Generic[T]):
-    """A cache of what was found in the last bodies. Most responses to the same request are identical."""
+    """A small FIFO cache for results per body. Most responses to the same request are identical."""
 
     def __init__(self) -> None:
-        self._found: dict[Hashable, T] = {}
+        self._entries: dict[Hashable, T] = {}
 
     def get(self, key: Hashable) -> T | None:
-        return self._found.get(key)
+        return self._entries.get(key)
 
     def keep(self, key: Hashable, value: T) -> T:
-        if len(self._found) >= _CACHED:
-            del self._found[next(iter(self._found))]
-        self._found[key] = value
+        if len(self._entries) >= _CACHE_SIZE:
+            del self._entries[next(iter(self._entries))]
+        self._entries[key] = value
         return value
 
 
-def decompress(raw: bytes, encoding: str, most: int, *, is_complete: bool = True) -> Content:
-    """Undo a Content-Encoding, up to `most` bytes. Like browsers, leave a body in an unknown encoding as it is."""
+def decompress(raw: bytes, encoding: str, max_bytes: int, *, is_complete: bool = True) -> Content:
+    """Decompress up to `max_bytes`. As in browsers, a body with an unknown Content-Encoding stays unchanged."""
     data, is_whole = raw, True
-    for name in reversed(encoding.lower().split(",")[-_MOST_ENCODINGS:]):
+    for name in reversed(encoding.lower().split(",")[-_MAX_ENCODINGS:]):
         name = name.strip()
         if name == "zstd" and data:
-            # Python has no decoder for it.
+            # Python has no zstd decoder, so only the magic number is checked.
             return Content(data, is_corrupt=is_complete and not data.startswith(_ZSTD_MAGIC))
         if not data or (name != "br" and name not in _WINDOW_BITS):
             continue
-        result = _unbrotli(data, most + 1) if name == "br" else _inflate(data, _WINDOW_BITS[name], most + 1)
+        result = _unbrotli(data, max_bytes + 1) if name == "br" else _inflate(data, _WINDOW_BITS[name], max_bytes + 1)
         if result is None:
             return Content(data, is_corrupt=True)
         data, has_ended = result
-        if len(data) > most:
-            data, is_whole = data[:most], False
+        if len(data) > max_bytes:
+            data, is_whole = data[:max_bytes], False
         elif is_whole and is_complete and not has_ended:
             return Content(data, is_corrupt=True)
     return Content(data, is_whole)
 
 
-def _inflate(data: bytes, formats: tuple[int, ...], most: int) -> tuple[bytes, bool] | None:
+def _inflate(data: bytes, formats: tuple[int, ...], max_bytes: int) -> tuple[bytes, bool] | None:
     """Return the output and whether the stream has ended; None if it is invalid."""
     for bits in formats:
         decoder = zlib.decompressobj(bits)
         try:
-            return decoder.decompress(data, most), decoder.eof
+            return decoder.decompress(data, max_bytes), decoder.eof
         except zlib.error:
             continue
     return None
 
 
-def _unbrotli(data: bytes, most: int) -> tuple[bytes, bool] | None:
-    # It comes with Locust, and few responses need it.
+def _unbrotli(data: bytes, max_bytes: int) -> tuple[bytes, bool] | None:
+    # Imported lazily because few responses need it. Locust depends on brotli.
     import brotli  # type: ignore[import-untyped]
 
     decoder = brotli.Decompressor()
     try:
         if hasattr(decoder, "can_accept_more_data"):
-            return decoder.process(data, output_buffer_limit=most), decoder.is_finished()
-        # Before version 1.2, only small inputs limit the output.
+            return decoder.process(data, output_buffer_limit=max_bytes), decoder.is_finished()
+        # Before brotli 1.2, the output can be limited only by feeding small inputs.
         output = bytearray()
-        for start in range(0, len(data), _OLD_BROTLI_PIECE):
-            output += decoder.process(data[start : start + _OLD_BROTLI_PIECE])
-            if len(output) >= most:
+        for start in range(0, len(data), _OLD_BROTLI_CHUNK_BYTES):
+            output += decoder.process(data[start : start + _OLD_BROTLI_CHUNK_BYTES])
+            if len(output) >= max_bytes:
                 break
         return bytes(output), decoder.is_finished()
     except brotli.error:

@@ -1,14 +1,14 @@
-"""Limits the time of a whole request. Socket timeouts do not end one whose server sends a byte now and then."""
+"""Limits the total time of a request. Socket timeouts never fire while the server keeps trickling bytes."""
 
 from __future__ import annotations
 
 import gevent
 
-from swarm_loadgen.stalls import CLOCK, DeadlinePassed
+from swarm_loadgen.stalls import CLOCK, RequestTimeout
 
 
 class Deadline:
-    """Raises DeadlinePassed in its `with` block after so many seconds. Unlike gevent's, it does not count stalls."""
+    """Raises RequestTimeout in its `with` block after `seconds`. Unlike `gevent.Timeout`, it excludes stalls."""
 
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
@@ -30,4 +30,4 @@ class Deadline:
             self._timer.close()
             self._start(left)
         else:
-            self._greenlet.throw(DeadlinePassed(f"no complete answer within {self._seconds:g} s"))
+            self._greenlet.throw(RequestTimeout(f"no complete response within {self._seconds:g} s"))

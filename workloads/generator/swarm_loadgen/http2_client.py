@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import itertools
 import re
 import time
 from collections.abc import Mapping
@@ -12,96 +11,84 @@ from typing import Any
 from gevent.lock import RLock
 
 from swarm_loadgen.assessment import Response
-from swarm_loadgen.bodies import Body
+from swarm_loadgen.bodies import BodyBuffer
 from swarm_loadgen.config import is_grpc
 from swarm_loadgen.failures import NotProcessed
-from swarm_loadgen.http2 import PROTOCOL, Exchange, Http2Connection
-from swarm_loadgen.http_client import Moment, Settings, SingleShotClient
+from swarm_loadgen.http2 import ALPN_PROTOCOL, Exchange, Http2Connection
+from swarm_loadgen.http_client import Moment, Settings, SingleShotClient, connection_names
 from swarm_loadgen.record import ANSWERED, GRPC_STATUS, HTTP_ERROR, ClientRecord
-from swarm_loadgen.request import Request
 
 _GRPC_CODE = re.compile(r"[0-9]{1,2}|none")
-_RESEND_PAUSES = (0.0, 0.01, 0.05)
-"""Seconds before each further attempt. A server that processes none of them has lost the request."""
+_RETRY_DELAYS = (0.0, 0.01, 0.05)  # seconds; the request is lost if the server processes none of the retries
 
 
 class SharedConnections:
-    """The connection to each target that some clients share, one after another. They are named after their owner."""
+    """The current connection to each target, shared by several clients. Connections are named after `owner`."""
 
     def __init__(self, owner: str) -> None:
-        self._owner = owner
-        self._serial = itertools.count(1)
+        self.names = connection_names(owner)
         self.lock = RLock()
         self.open: dict[tuple[str, int], Http2Connection] = {}
 
-    def next_name(self) -> str:
-        """Return the name of the next one."""
-        return f"{self._owner}-{next(self._serial)}"
-
 
 class Http2Client(SingleShotClient):
-    """One request at a time, each as a stream of its own: on a connection that is `shared`, or on a new one."""
+    """Sends one request at a time, each as a stream on a `shared` connection or on a new one."""
 
     def __init__(self, name: str, settings: Settings, authority: str, shared: SharedConnections | None = None) -> None:
-        # What has no end is looked for in HTTP/1.1 alone.
-        super().__init__(
-            name, dataclasses.replace(settings, protocols=(PROTOCOL,), finds_streams=False, begins_only=False)
-        )
+        # Endless responses are detected only in HTTP/1.1.
+        settings = dataclasses.replace(settings, protocols=(ALPN_PROTOCOL,), finds_streams=False, begins_only=False)
+        super().__init__(name, settings)
         self._authority = authority
         self._shared = shared
 
-    def send(self, *where: Any, headers: Mapping[str, str] | None = None, **what: Any) -> ClientRecord:
-        """Send a request, and send it again if the server guarantees that it has not processed it.
-
-        In a gRPC call, the body is the message.
-        """
+    def send(self, *args: Any, headers: Mapping[str, str] | None = None, **kwargs: Any) -> ClientRecord:
+        """Send a request, and retry it only if the server guarantees that it did not process it."""
         if is_grpc(headers or {}):
-            message = what.get("body") or b""
-            what["body"] = b"\0" + len(message).to_bytes(4, "big") + message
+            # The body is the message, which gRPC prefixes with a compression flag and its length.
+            message = kwargs.get("body") or b""
+            kwargs["body"] = b"\0" + len(message).to_bytes(4, "big") + message
             headers = {**(headers or {}), "TE": "trailers"}
-        first = record = super().send(*where, headers=headers, **what)
-        what["due"] = Moment(first.scheduled, first.started_monotonic)
-        for pause in _RESEND_PAUSES:
+        first = record = super().send(*args, headers=headers, **kwargs)
+        kwargs["due"] = Moment(first.scheduled, first.started_monotonic)
+        for delay in _RETRY_DELAYS:
             if record.error != NotProcessed.__name__:
                 break
-            time.sleep(pause)
-            record = super().send(*where, headers=headers, **what)
+            time.sleep(delay)
+            record = super().send(*args, headers=headers, **kwargs)
             record.sent_again, record.lateness = True, first.lateness
+        if record.request_class == ANSWERED and self.response is not None:
+            _check_grpc_status(record, self.response)
         return record
 
     def _new_connection(self, host: str, port: int, record: ClientRecord) -> Any:
         timeout = self._settings.read_timeout
         if self._shared is not None:
-            # Requests that come meanwhile wait for the same connection.
+            # Concurrent requests wait for the same connection.
             with self._shared.lock:
                 connection = self._shared.open.get((host, port))
                 if connection is None or not connection.is_open:
-                    connection = self._shared.open[host, port] = self._open_one(host, port, record)
-            if connection.takes_more:
-                return Exchange(connection, timeout, self._new_body, is_last=False)
-        return Exchange(self._open_one(host, port, record), timeout, self._new_body, is_last=True)
+                    connection = self._shared.open[host, port] = self._open_connection(host, port, record)
+            if connection.accepts_streams:
+                return Exchange(connection, timeout, self._new_body, closes_connection=False)
+        return Exchange(self._open_connection(host, port, record), timeout, self._new_body, closes_connection=True)
 
-    def _read(self, response: Any) -> tuple[Body, bool]:
+    def _read(self, response: Any) -> tuple[BodyBuffer, bool]:
         return response.read(), True
 
-    def _open_one(self, host: str, port: int, record: ClientRecord) -> Http2Connection:
+    def _open_connection(self, host: str, port: int, record: ClientRecord) -> Http2Connection:
         sock = self._connect(host, port, record)
-        record.connected = time.time()
-        name = self._shared.next_name() if self._shared else self._next_name()
+        name = next(self._shared.names if self._shared else self._connection_names)
         return Http2Connection(name, sock, record.target, self._settings.scheme, self._authority or record.target)
 
-    def _settle(self, connection: Any, key: tuple[str, int]) -> None:
-        # The exchange is over, its connection may go on.
+    def _finish(self, connection: Any, key: tuple[str, int]) -> None:
+        # This releases only the exchange; a shared connection stays open.
         self._drop(key)
 
-    def _assess(self, record: ClientRecord, response: Response, request: Request) -> None:
-        super()._assess(record, response, request)
-        # A proxy may respond to a call with a page of its own.
-        is_call = is_grpc(response.request_headers) or is_grpc(dict(response.headers.items()))
-        if record.request_class == ANSWERED and is_call:
-            code = response.headers.get("grpc-status", "none")
-            if code != "0":
-                # Any other text, and the header grpc-message, may contain a secret.
-                code = code if _GRPC_CODE.fullmatch(code) else "invalid"
-                record.request_class, record.error = HTTP_ERROR, f"{GRPC_STATUS}{code}"
-                record.detail = f"gRPC's status {code}"
+
+def _check_grpc_status(record: ClientRecord, response: Response) -> None:
+    # Check the request too: a proxy may respond to a gRPC call with an ordinary page.
+    is_grpc_call = is_grpc(response.request_headers) or is_grpc(dict(response.headers.items()))
+    if is_grpc_call and (code := response.headers.get("grpc-status", "none")) != "0":
+        # Any other text, and the header grpc-message, may contain a secret.
+        code = code if _GRPC_CODE.fullmatch(code) else "invalid"
+        record.request_class, record.error, record.detail = HTTP_ERROR, f"{GRPC_STATUS}{code}", f"gRPC status {code}"

@@ -1,8 +1,7 @@
 """An HTTP client that sends each request exactly once, and records precisely how it ended.
 
-The clients that come with Locust hide losses: FastHttpUser sends a request again if its connection was reset, and
-HttpUser waits for ever. This one never retries, never tries another server, and always times out. It needs neither
-Locust nor gevent, so it can be read and tested on its own.
+Locust's clients hide losses: FastHttpUser retries a request after a connection reset, and HttpUser waits forever. This
+client never retries, never tries another server, and always times out. It needs neither Locust nor gevent.
 """
 
 from __future__ import annotations
@@ -16,26 +15,27 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple, cast
 
-from swarm_loadgen.assessment import Response, assess, assess_head, encoded
-from swarm_loadgen.bodies import Body
+from swarm_loadgen.assessment import Response, assess, assess_head, encode_like_body
+from swarm_loadgen.bodies import BodyBuffer
 from swarm_loadgen.config import OR_ADDRESS
 from swarm_loadgen.connection import Connection, StrictResponse
-from swarm_loadgen.cookies import Cookies, cookies_in, replaced
-from swarm_loadgen.failures import record_failure, record_own_failure, reportable
+from swarm_loadgen.cookies import CookieJar, parse_cookies, replaced_cookies
+from swarm_loadgen.failures import record_failure, record_own_failure
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.request import Request
-from swarm_loadgen.sockets import begin_tls, open_socket, tls_context
+from swarm_loadgen.server_text import safe_detail
+from swarm_loadgen.sockets import open_socket, start_tls, tls_context
 from swarm_loadgen.stalls import CLOCK
 
 _SERVER_CLOSE_SECONDS = 1.0
-_EVENTS_SECONDS = 2.0
-"""A stream of events that goes on for longer has no end. Any other answer may take as long as the client waits."""
-_BODY_PIECES = 10
-"""A slow body has at least so many pieces, and so many a second."""
+_EVENT_STREAM_SECONDS = 2.0
+"""An event stream that lasts longer counts as endless. Any other response may take until the read timeout."""
+_MIN_BODY_CHUNKS = 10  # of a throttled request body, both in total and per second
+_RequestBody = bytes | Iterator[bytes] | None
 
 
 class Moment(NamedTuple):
-    """The same moment on two clocks: in seconds since the epoch, and on the monotonic clock, which never jumps."""
+    """One point in time on two clocks: seconds since the epoch, and the monotonic clock."""
 
     epoch: float
     monotonic: float
@@ -50,42 +50,30 @@ class Moment(NamedTuple):
 
 @dataclasses.dataclass(frozen=True)
 class Settings(Request):
-    """What to send, and how. Times are seconds."""
+    """The request to send, and the client's options. Timeouts are in seconds."""
 
     connect_timeout: float = 5.0
     read_timeout: float = 30.0
     keep_alive: bool = False
-    source_port: int | None = None
-    """The local port that every connection uses."""
+    source_port: int | None = None  # the local port of every connection
     protocols: tuple[str, ...] = ("http/1.1",)
-    """What the client offers in TLS. A server that speaks none of it would close the connection without a word."""
+    """The protocols offered in ALPN. A server that supports none of them would otherwise just close the connection."""
     keeps_cookies: bool = False
-    """Whether the client sends back the cookies that it got."""
-    finds_streams: bool = False
-    """Whether an answer is good that goes on without an end. Its record stays in the stage `body`."""
-    begins_only: bool = False
-    """Whether an answer is good as soon as it has begun. The rest is not waited for."""
+    finds_streams: bool = False  # an endless response is good; its record stays in the stage `body`
+    begins_only: bool = False  # a response is good as soon as it starts; the client does not wait for the rest
 
 
 class SingleShotClient:
     """Sends requests one at a time, each exactly once. Each user needs its own client."""
 
     def __init__(self, name: str, settings: Settings) -> None:
-        self._name = name
         self._settings = settings
-        self._serial = itertools.count(1)
+        self._connection_names = connection_names(name)
         self._open: dict[tuple[str, int], Connection] = {}
-        self._cookies: Cookies | None = None
-        self.answer = b""
-        """The body of the last response; of a very large one, the beginning."""
-        self.content_type = ""
-        self.content_encoding = ""
-        self.response: Response | None = None
-        """The last response."""
-        self.is_listening = False
-        """Whether an answer has begun that may have no end."""
-        self.is_kept = False
-        """Whether it keeps its connections, where others do not."""
+        self._cookies: CookieJar | None = None
+        self.response: Response | None = None  # the most recent one
+        self.is_listening = False  # a response has started that may be endless
+        self.is_kept = False  # this client uses keep-alive although others in the load do not
 
     def close(self) -> None:
         for key in list(self._open):
@@ -105,30 +93,28 @@ class SingleShotClient:
         due: Moment | None = None,
         name: str = "",
     ) -> ClientRecord:
-        """Send one request and wait for its end. Never raises: whatever goes wrong is in the record.
+        """Send one request and wait until it ends. Never raises: any error is in the record.
 
-        `due` is when it should have been sent, now unless said otherwise; its time counts from there. The body goes out
-        in pieces over `body_seconds`. The record has the `name` as its path, by default the path without its query,
-        which may have a secret.
+        Latency counts from `due`, the scheduled time (default: now). The body is sent in chunks over `body_seconds`.
+        `name` is the path to record (default: the path without its query, which may contain a secret).
         """
-        begun = Moment.now()
-        due = due or begun
-        record = ClientRecord(
-            request_id, f"{host.partition(OR_ADDRESS)[0]}:{port}", due.epoch, due.monotonic, method=method
-        )
+        started = Moment.now()
+        due = due or started
+        target = f"{host.partition(OR_ADDRESS)[0]}:{port}"
+        record = ClientRecord(request_id, target, due.epoch, due.monotonic, method=method)
         record.path = name or path.partition("?")[0]
-        record.lateness = begun.monotonic - due.monotonic
+        record.lateness = started.monotonic - due.monotonic
         record.keeps = self.is_kept or None
         try:
             connection = self._connection_for(host, port, record)
             all_headers = {**(headers or {}), "X-Request-Id": request_id}
+            content: _RequestBody = body
             if body is not None and body_seconds:
-                # Without a length, http.client would send the pieces as chunks, which some servers refuse.
+                # Without a length, http.client would use chunked encoding, which some servers refuse.
                 all_headers["Content-Length"] = str(len(body))
-                self._exchange(connection, record, path, _in_pieces(body, body_seconds), all_headers)
-            else:
-                self._exchange(connection, record, path, body, all_headers)
-            self._settle(connection, (host, port))
+                content = _throttle(body, body_seconds)
+            self._exchange(connection, record, path, content, all_headers)
+            self._finish(connection, (host, port))
         except Exception as error:  # noqa: BLE001 - every request needs a record
             record_failure(record, error, self._settings.mask)
             self._drop((host, port))
@@ -137,7 +123,7 @@ class SingleShotClient:
         return record
 
     def connect(self, host: str, port: int) -> socket.socket:
-        """Open a connection for another protocol, with the timeouts and the TLS of the requests."""
+        """Open a socket for another protocol, with this client's timeouts and TLS settings."""
         return self._connect(host, port, ClientRecord("", f"{host}:{port}", 0.0, 0.0))
 
     def _connection_for(self, host: str, port: int, record: ClientRecord) -> Connection:
@@ -158,38 +144,31 @@ class SingleShotClient:
 
     def _new_connection(self, host: str, port: int, record: ClientRecord) -> Connection:
         sock = self._connect(host, port, record)
-        record.connected = time.time()
         host = record.target.rpartition(":")[0]
-        return Connection(self._next_name(), host, port, sock, outlive=self._settings.source_port is not None)
-
-    def _next_name(self) -> str:
-        return f"{self._name}-{next(self._serial)}"
+        name = next(self._connection_names)
+        return Connection(name, host, port, sock, outlive=self._settings.source_port is not None)
 
     def _connect(self, host: str, port: int, record: ClientRecord) -> socket.socket:
         settings = self._settings
         sock = open_socket(host, port, record, settings.connect_timeout, settings.source_port)
         if settings.scheme == "https":
             context = tls_context(settings.is_verified, settings.cacert, settings.protocols)
-            sock = begin_tls(sock, context, settings.server_name)
+            sock = start_tls(sock, context, settings.server_name)
         sock.settimeout(settings.read_timeout)
+        record.connected = time.time()
         return sock
 
     def _exchange(
-        self,
-        connection: Connection,
-        record: ClientRecord,
-        path: str,
-        body: bytes | Iterator[bytes] | None,
-        headers: dict[str, str],
+        self, connection: Connection, record: ClientRecord, path: str, body: _RequestBody, headers: dict[str, str]
     ) -> None:
         record.stage = "send"
         if not self._settings.keep_alive:
             headers["Connection"] = "close"
-        cookie_header = _name_in(headers, "Cookie")
-        own_cookies = headers.get(cookie_header, "")
+        cookie_header = _header_name(headers, "Cookie")
+        configured_cookies = headers.get(cookie_header, "")
         if self._settings.keeps_cookies:
             self._add_cookies(headers, cookie_header, path, record.target)
-        sent_cookies = cookies_in(headers.get(cookie_header, ""))
+        sent_cookies = parse_cookies(headers.get(cookie_header, ""))
         connection.request(record.method, path, body=body, headers=headers)
         record.sent = time.time()
         record.stage = "head"
@@ -197,29 +176,25 @@ class SingleShotClient:
         record.status = response.status
         assess_head(record, response.headers, self._settings.mask)
         record.stage = "body"
-        self.content_type = response.headers.get("Content-Type", "")
         set_cookies = response.headers.get_all("Set-Cookie", [])
         if self._cookies is not None:
-            self._cookies.store(path, own_cookies, set_cookies)
+            self._cookies.store(path, configured_cookies, set_cookies)
         received, has_ended = self._read(response)
-        self.answer = received.kept
-        self.content_encoding = response.headers.get("Content-Encoding", "")
+        replaced = replaced_cookies(sent_cookies, path, set_cookies)
         self.response = Response(
             method=record.method,
             path=path,
             request_headers=headers,
             status=response.status,
             headers=response.headers,
-            body=self.answer,
-            is_complete=has_ended and not received.is_cut,
-            replaced_cookies=tuple(
-                reportable(name, self._settings.mask) for name in replaced(sent_cookies, path, set_cookies)
-            ),
+            body=received.data,
+            is_complete=has_ended and not received.is_partial,
+            replaced_cookies=tuple(safe_detail(name, self._settings.mask) for name in replaced),
             had_cookies=bool(sent_cookies),
         )
         try:
-            self._assess(record, self.response, self._left_to_check(received, response.headers))
-        except Exception as error:  # noqa: BLE001 - the record names it
+            assess(record, self.response, self._remaining_checks(received, response.headers))
+        except Exception as error:  # noqa: BLE001 - the record reports it
             record_own_failure(record, error, self._settings.mask)
         record.body_bytes = received.size
         if not has_ended:
@@ -227,46 +202,43 @@ class SingleShotClient:
             response.close()
             connection.close()
 
-    def _new_body(self, headers: http.client.HTTPMessage) -> Body:
-        return Body(encoded(self._settings.contains, headers) if self._settings.contains else b"")
+    def _new_body(self, headers: http.client.HTTPMessage) -> BodyBuffer:
+        return BodyBuffer(encode_like_body(self._settings.contains, headers) if self._settings.contains else b"")
 
-    def _read(self, response: StrictResponse) -> tuple[Body, bool]:
-        """Read the body as far as it matters. Return it, and whether it has ended."""
+    def _read(self, response: StrictResponse) -> tuple[BodyBuffer, bool]:
+        """Read as much of the body as the settings require. Return it, and whether it ended."""
         settings = self._settings
         body = self._new_body(response.headers)
         if settings.begins_only:
-            return body, response.read_begun(body, settings.read_timeout, until_wanted=True)
+            return body, response.read_for(body, settings.read_timeout, until_expected=True)
         if settings.finds_streams and response.length is None and response.status in settings.expect:
             self.is_listening = True
-            are_events = self.content_type.lower().startswith("text/event-stream")
-            seconds = _EVENTS_SECONDS if are_events else settings.read_timeout
-            return body, response.read_begun(body, seconds, until_wanted=False)
+            is_event_stream = response.headers.get("Content-Type", "").lower().startswith("text/event-stream")
+            seconds = _EVENT_STREAM_SECONDS if is_event_stream else settings.read_timeout
+            return body, response.read_for(body, seconds, until_expected=False)
         response.read_into(body)
         return body, True
 
-    def _left_to_check(self, body: Body, headers: http.client.HTTPMessage) -> Settings:
-        """Return the settings without the expected texts that were seen in a body of which only a part is kept."""
+    def _remaining_checks(self, body: BodyBuffer, headers: http.client.HTTPMessage) -> Settings:
+        """Return the settings without the text checks that a partially retained body passed while it was read."""
         settings = self._settings
-        if not body.is_cut:
+        if not body.is_partial:
             return settings
-        until = "" if body.ends_with(encoded(settings.until, headers)) else settings.until
-        return dataclasses.replace(settings, contains="" if body.has_wanted else settings.contains, until=until)
-
-    def _assess(self, record: ClientRecord, response: Response, request: Request) -> None:
-        assess(record, response, request)
+        until = "" if body.ends_with(encode_like_body(settings.until, headers)) else settings.until
+        return dataclasses.replace(settings, contains="" if body.has_expected else settings.contains, until=until)
 
     def _add_cookies(self, headers: dict[str, str], name: str, path: str, target: str) -> None:
         if self._cookies is None:
             # One jar for all targets: they are the nodes of one site.
-            self._cookies = Cookies(self._settings.scheme, headers.get(_name_in(headers, "Host"), target))
+            self._cookies = CookieJar(self._settings.scheme, headers.get(_header_name(headers, "Host"), target))
         if cookies := self._cookies.header(path, headers.pop(name, "")):
             headers[name] = cookies
 
-    def _settle(self, connection: Connection, key: tuple[str, int]) -> None:
+    def _finish(self, connection: Connection, key: tuple[str, int]) -> None:
         if self._settings.keep_alive and connection.sock is not None:
             return
         if connection.handle is not None:
-            _let_peer_close(connection.handle)
+            _wait_for_peer_close(connection.handle)
         self._drop(key)
 
     def _drop(self, key: tuple[str, int]) -> None:
@@ -275,24 +247,28 @@ class SingleShotClient:
             connection.release()
 
 
-def _name_in(headers: Mapping[str, str], name: str) -> str:
-    """Return the name of a header as it is spelled among these."""
+def connection_names(owner: str) -> Iterator[str]:
+    return (f"{owner}-{number}" for number in itertools.count(1))
+
+
+def _header_name(headers: Mapping[str, str], name: str) -> str:
+    """Return the name of a header with the capitalisation that it has in `headers`."""
     return next((each for each in headers if each.lower() == name.lower()), name)
 
 
-def _in_pieces(body: bytes, seconds: float) -> Iterator[bytes]:
-    """Yield the body in pieces: the first at once, the last after so many seconds."""
-    size = max(1, len(body) // int(_BODY_PIECES * max(1.0, seconds)))
+def _throttle(body: bytes, seconds: float) -> Iterator[bytes]:
+    """Yield the body in chunks: the first immediately, the last after `seconds`."""
+    size = max(1, len(body) // int(_MIN_BODY_CHUNKS * max(1.0, seconds)))
     starts = range(0, len(body), size)
-    began = time.monotonic()
+    started = time.monotonic()
     for number, start in enumerate(starts):
         if number:
-            time.sleep(max(0.0, began + seconds * number / (len(starts) - 1) - time.monotonic()))
+            time.sleep(max(0.0, started + seconds * number / (len(starts) - 1) - time.monotonic()))
         yield body[start : start + size]
 
 
-def _let_peer_close(sock: socket.socket) -> None:
-    """Let the peer close first, so that TIME_WAIT stays with it and the source port is free again at once."""
+def _wait_for_peer_close(sock: socket.socket) -> None:
+    """Let the peer close first, so that TIME_WAIT is on its side and the source port is reusable immediately."""
     sock.settimeout(_SERVER_CLOSE_SECONDS)
     try:
         closed = sock.recv(1) == b""

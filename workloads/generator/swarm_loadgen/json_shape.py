@@ -12,22 +12,31 @@ from typing import Any
 
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.patterns import ERROR_MEMBERS, FAILURE_WORDS
+from swarm_loadgen.record import Shape
 from swarm_loadgen.server_text import keyed_hash, safe_name
 
-_MOST_KEYS = 200
-_MOST_MEMBERS = 5000
-_ITEMS_READ = 5
-"""The items of a list are mostly alike."""
-_ROWS_READ = 50
-_DEPTH = 4
-_ALIKE_MEMBERS = 4
-"""So many members with the same names in them are a table, and their own names are data."""
-_KEY = re.compile(r"[@$]?[^\W\d][\w$:-]*")
-"""A name that a program would use. Dates, numbers and addresses are data."""
-_KEY_DIGITS = 3
+_MAX_KEYS = 200
+_MAX_MEMBERS = 5000
+_MAX_ITEMS = 5  # the items of a list are usually alike
+_MAX_ROWS = 50
+_MAX_DEPTH = 4
+_MIN_TABLE_ROWS = 4
+"""An object with this many members of identical structure is a table, whose member names are data."""
+_IDENTIFIER = re.compile(r"[@$]?[^\W\d][\w$:-]*")  # other member names, such as dates, numbers and addresses, are data
+_MAX_IDENTIFIER_DIGITS = 3
 _TYPES = {int: "n", float: "n", str: "s", list: "l", dict: "o"}
-_SAYS_ERROR = ("message", "error", "errors", "detail", "title", "msg", "reason", "description", "error_description")
-"""The members that say what went wrong. Others may have personal data."""
+_MESSAGE_MEMBERS = (
+    "message",
+    "error",
+    "errors",
+    "detail",
+    "title",
+    "msg",
+    "reason",
+    "description",
+    "error_description",
+)
+"""The members that hold an error message. Others may contain personal data."""
 _SUCCESS_MEMBERS = ("success", "ok", "healthy")
 _STATUS_MEMBERS = ("status", "health", "state", "result")
 _SESSION_MEMBER = re.compile(r"(?:is_?)?(?:authenticated|logged_?in|signed_?in)")
@@ -39,7 +48,7 @@ _STATE_WORDS = FAILURE_WORDS | {
 """The only strings that a record shows. Any other may be personal or secret."""
 _WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 _VOLATILE_WORDS = re.compile(
-    # What identifies a release or an instance, and so changes with every deploy.
+    # Identifiers of a release or an instance, which change with every deploy.
     "v|ver|version|versions|build|release|revision|rev|commit|sha|git|hash|digest|checksum|etag|image|tag|branch|"
     "deploy|deployment|deployed|generation|color|colour|slot|host|hostname|pod|node|instance|container|task|server|"
     "worker|replica|machine|pid|ip|addr|address|port|boot|by|"
@@ -55,56 +64,44 @@ _VOLATILE_TEXT = re.compile(
     r"\d:\d\d|\d{4}-\d\d-\d\d|\d\.\d+\.\d|^v\d|^[\d.]+ ?[a-z]{1,7}(?: ago)?$|^1\d{9}|^[0-9a-f-]{12,}$"
 )
 """A time, a date, a version, a duration, or the id of a commit or a container."""
-_NAMES_RELEASE = re.compile(r"(?:colou?r|slot|deploy(?:ment)?)$|^(?:build|git)\.", re.IGNORECASE)
-"""Here, `green` is no state."""
-_VALUE_READ = 200
+_RELEASE_MEMBER = re.compile(r"(?:colou?r|slot|deploy(?:ment)?)$|^(?:build|git)\.", re.IGNORECASE)
+"""In these members, `green` names a release, not a state."""
+_MAX_VALUE_LENGTH = 200
 _EPOCH_SECONDS = (1e9, 4e9)
 
 
-@dataclasses.dataclass(frozen=True)
-class JsonShape:
-    """The fields of `Shape` and `ClientRecord` with the same names."""
-
-    keys: tuple[str, ...] | None = None
-    types: str = ""
-    values: str = ""
-    failure: str = ""
-    signed_in: bool | None = None
-    """What a member such as `authenticated` says."""
-
-
-def json_shape(document: Any, mask: Mask) -> JsonShape:
-    """Describe a parsed body. It has no keys if they are so many that they must be data."""
-    top = itertools.islice(document.items(), _MOST_KEYS) if isinstance(document, dict) else ()
-    named = {name.lower(): value for name, value in top}
-    session = (value for name, value in named.items() if isinstance(value, bool) and _SESSION_MEMBER.fullmatch(name))
-    shape = JsonShape(failure=_failure_in(named), signed_in=next(session, None))
+def json_shape(document: Any, mask: Mask) -> tuple[Shape, str]:
+    """Return the shape of a parsed body, and its `ClientRecord.values`. Too many keys are data, and are omitted."""
+    top = itertools.islice(document.items(), _MAX_KEYS) if isinstance(document, dict) else ()
+    top_level = {name.lower(): value for name, value in top}
+    flags = (value for name, value in top_level.items() if isinstance(value, bool) and _SESSION_MEMBER.fullmatch(name))
+    session = next(flags, None)
+    shape = Shape(failure=_reported_failure(top_level), signed_in=session is True, signed_out=session is False)
     members: dict[str, list[Any]] = defaultdict(list)
-    for count, (path, member) in enumerate(_members(document, "", _DEPTH, mask)):
+    for count, (path, member) in enumerate(_members(document, "", _MAX_DEPTH, mask)):
         members[path].append(member)
-        if len(members) > _MOST_KEYS or count > _MOST_MEMBERS:
-            return shape
+        if len(members) > _MAX_KEYS or count > _MAX_MEMBERS:
+            return shape, ""
     keys = tuple(sorted(members))
     types = "".join(_type_of(members[key]) for key in keys)
     values = ",".join(_value_of(key, members[key]) for key in keys)
-    return dataclasses.replace(shape, keys=keys, types=types, values=values if values.strip(",") else "")
+    return dataclasses.replace(shape, keys=keys, types=types), values if values.strip(",") else ""
 
 
-def error_in(value: Any) -> str:
-    """Return the error message of a parsed body."""
+def error_message(value: Any) -> str:
     if isinstance(value, str):
         return value
     if isinstance(value, list):
-        return error_in(value[0]) if value else ""
-    members = (value[name] for name in _SAYS_ERROR if name in value) if isinstance(value, dict) else ()
-    return next(filter(None, map(error_in, members)), "")
+        return error_message(value[0]) if value else ""
+    members = (value[name] for name in _MESSAGE_MEMBERS if name in value) if isinstance(value, dict) else ()
+    return next(filter(None, map(error_message, members)), "")
 
 
-def _failure_in(named: dict[str, Any]) -> str:
-    said = [f'"{name}": false' for name in _SUCCESS_MEMBERS if named.get(name) is False]
-    states = ((name, named[name].lower()) for name in _STATUS_MEMBERS if isinstance(named.get(name), str))
-    said += [f'"{name}": "{state}"' for name, state in states if state in FAILURE_WORDS]
-    return next(iter(said), "")
+def _reported_failure(top_level: dict[str, Any]) -> str:
+    failures = [f'"{name}": false' for name in _SUCCESS_MEMBERS if top_level.get(name) is False]
+    states = ((name, top_level[name].lower()) for name in _STATUS_MEMBERS if isinstance(top_level.get(name), str))
+    failures += [f'"{name}": "{state}"' for name, state in states if state in FAILURE_WORDS]
+    return next(iter(failures), "")
 
 
 def _type_of(members: Sequence[Any]) -> str:
@@ -114,23 +111,23 @@ def _type_of(members: Sequence[Any]) -> str:
 
 
 def _value_of(path: str, members: Sequence[Any]) -> str:
-    """One entry of `ClientRecord.values`."""
+    """Return one entry of `ClientRecord.values`."""
     first = members[0]
     if isinstance(first, (dict, list)) and not (isinstance(first, list) and first and _is_scalar(first[0])):
         return ""
-    if len(members) == 1 and not _NAMES_RELEASE.search(path):
+    if len(members) == 1 and not _RELEASE_MEMBER.search(path):
         if isinstance(first, bool):
             return "=true" if first else "=false"
-        if isinstance(first, str) and len(first) < _VALUE_READ and first.lower() in _STATE_WORDS:
+        if isinstance(first, str) and len(first) < _MAX_VALUE_LENGTH and first.lower() in _STATE_WORDS:
             return f'="{first}"'
     if _has_volatile_name(path):
         return ""
     if len(members) == 1 and first is None:
         return "=null"
-    scalars = [item for each in members for item in (each[:_ITEMS_READ] if isinstance(each, list) else [each])]
+    scalars = [item for each in members for item in (each[:_MAX_ITEMS] if isinstance(each, list) else [each])]
     if not all(map(_is_scalar, scalars)) or any(map(_is_volatile, scalars)):
         return ""
-    # Sorted, because a query without an order may return another one after a restart.
+    # Sorted, because an unordered database query may return its rows in another order after a restart.
     return keyed_hash("\n".join(sorted(map(ascii, scalars))).encode(), 2)
 
 
@@ -140,15 +137,15 @@ def _is_scalar(value: Any) -> bool:
 
 @functools.lru_cache(maxsize=1024)
 def _has_volatile_name(path: str) -> bool:
-    *outer, own = path.split(".")
-    # The members of `build` or `memory` are volatile, too; not those of `server` or `last_order`.
-    words = [*map(str.lower, _WORD.findall(own)), *({*outer} & {"version", "build", "git", "memory", "uptime"})]
+    *outer, leaf = path.split(".")
+    # The members of `build` or `memory` are volatile too, but not those of `server` or `last_order`.
+    words = [*map(str.lower, _WORD.findall(leaf)), *({*outer} & {"version", "build", "git", "memory", "uptime"})]
     return any(map(_VOLATILE_WORDS.fullmatch, words))
 
 
 def _is_volatile(value: Any) -> bool:
     if isinstance(value, str):
-        return _VOLATILE_TEXT.search(value[:_VALUE_READ]) is not None
+        return _VOLATILE_TEXT.search(value[:_MAX_VALUE_LENGTH]) is not None
     low, high = _EPOCH_SECONDS
     return isinstance(value, (int, float)) and (low < value < high or low * 1000 < value < high * 1000)
 
@@ -159,25 +156,24 @@ def _members(value: Any, prefix: str, depth: int, mask: Mask) -> Iterator[tuple[
         return
     if isinstance(value, dict):
         is_table = _is_table(value)
-        for name, member in itertools.islice(value.items(), _ROWS_READ if is_table else _MOST_MEMBERS // 2):
+        for name, member in itertools.islice(value.items(), _MAX_ROWS if is_table else _MAX_MEMBERS // 2):
             is_error = name.lower() in ERROR_MEMBERS
             if is_error and not member:
-                # It says that there was no error.
-                continue
+                continue  # an empty error member reports that there was no error
             shown = "*" if is_table or _is_data(name) else name if is_error else safe_name(name, mask)
             path = f"{prefix}.{shown}" if prefix else shown
             yield path, member
             yield from _members(member, path, depth - 1, mask)
     elif isinstance(value, list):
-        for each in value[:_ITEMS_READ]:
+        for each in value[:_MAX_ITEMS]:
             yield from _members(each, f"{prefix}[]", depth, mask)
 
 
 def _is_table(value: dict[str, Any]) -> bool:
-    """Whether the members are things of one kind, such as an order for each number."""
-    rows = list(itertools.islice(value.values(), _MOST_KEYS))
-    return len(rows) >= _ALIKE_MEMBERS and all(isinstance(row, dict) and row.keys() == rows[0].keys() for row in rows)
+    """Whether the members are rows of one kind, such as orders keyed by their number."""
+    rows = list(itertools.islice(value.values(), _MAX_KEYS))
+    return len(rows) >= _MIN_TABLE_ROWS and all(isinstance(row, dict) and row.keys() == rows[0].keys() for row in rows)
 
 
 def _is_data(name: str) -> bool:
-    return not _KEY.fullmatch(name) or sum(map(str.isdigit, name)) > _KEY_DIGITS
+    return not _IDENTIFIER.fullmatch(name) or sum(map(str.isdigit, name)) > _MAX_IDENTIFIER_DIGITS

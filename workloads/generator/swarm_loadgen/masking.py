@@ -1,7 +1,4 @@
-"""Makes text from a server safe to report: without the user's own values, and without control characters. Pure.
-
-The load generator has a copy of this file, so it imports only the standard library.
-"""
+"""Makes text from a server safe to report: masks the user's values and removes control characters. Pure."""
 
 from __future__ import annotations
 
@@ -15,14 +12,11 @@ import re
 import urllib.parse
 from collections.abc import Iterable, Iterator, Mapping
 
-_SHORTEST = 4
-"""Shorter values, such as `1` or `en`, occur in every text."""
-_DISTINCT = 8
-"""A shorter value is masked only as a whole word."""
-_PREFIX = 12
-"""Servers shorten a long token, so its first characters are enough to recognise it."""
-_MOST_VALUES = 2000
-_BODY_READ = 256 * 1024
+_MIN_LENGTH = 4  # shorter values, such as `1` or `en`, occur in every text
+_MIN_SUBSTRING_LENGTH = 8  # a shorter value is masked only as a whole word
+_PREFIX_LENGTH = 12  # servers truncate long tokens, so a prefix must be enough to recognise one
+_MAX_VALUES = 2000
+_MAX_BODY_BYTES = 256 * 1024
 _PUBLIC_HEADER = re.compile(
     r"accept.*|content-(?:type|length|encoding|language)|host|origin|user-agent|cache-control|connection|te|sec-.*"
     r"|x-forwarded-(?:proto|host|port)|x-requested-with|access-control-request-.*",
@@ -31,17 +25,17 @@ _PUBLIC_HEADER = re.compile(
 """These headers describe the request. Any other may carry a credential."""
 _JSON_VALUE = re.compile(r'("(?:[^"\\]|\\.)*")(\s*:)?|(\d+)')
 _FORM = re.compile(r"[^\s=&<>]+=[^\r\n]*")
-_BETWEEN_VALUES = re.compile(r"""[\r\n<>"']+""")
+_VALUE_SEPARATOR = re.compile(r"""[\r\n<>"']+""")
 _ESCAPE_SEQUENCE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]{0,200}(?:\x07|\x1b\\))")
 _RUNNER_COMMAND = re.compile(r"##(?=\w*\[)")
 _UNPRINTABLE = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufffe\uffff]")
-"""Control characters, line separators, overrides of the text direction, and what XML or UTF-8 cannot hold."""
+"""Control characters, line separators, bidirectional overrides, and code points that XML or UTF-8 cannot encode."""
 
 
 def printable(text: str) -> str:
-    """Remove terminal escape sequences, and replace other control characters than tab and newline with U+FFFD."""
+    """Remove terminal escape sequences, and replace control characters except tab and newline with U+FFFD."""
     plain = _UNPRINTABLE.sub("\ufffd", _ESCAPE_SEQUENCE.sub("", text.replace("\r\n", "\n")))
-    # CI runners execute `##[...]` and `##vso[...]` anywhere in a line of a log.
+    # CI runners execute `##[...]` and `##vso[...]` anywhere in a log line.
     return _RUNNER_COMMAND.sub("## ", plain)
 
 
@@ -50,24 +44,23 @@ class Mask:
     """Replaces known values with `*`. Apply it before a text is shortened or changed in any other way."""
 
     values: tuple[str, ...] = dataclasses.field(default=(), repr=False)
-    """The longest first, so that no part of one is left."""
+    """Sorted longest first, so that masking a short value cannot leave part of a longer one."""
 
     @classmethod
     def of(cls, values: Iterable[str]) -> Mask:
-        """Mask these values, also as they appear in a URL, in JSON and in HTML."""
-        known = dict.fromkeys(each.strip() for each in values if len(each.strip()) >= _SHORTEST)
-        spellings = {spelling for each in itertools.islice(known, _MOST_VALUES) for spelling in _spellings(each)}
-        return cls(tuple(sorted(spellings, key=lambda each: (-len(each), each))))
+        """Return a mask for these values, including their URL, JSON and HTML encodings."""
+        known = dict.fromkeys(each.strip() for each in values if len(each.strip()) >= _MIN_LENGTH)
+        encodings = {encoding for each in itertools.islice(known, _MAX_VALUES) for encoding in _encodings(each)}
+        return cls(tuple(sorted(encodings, key=lambda each: (-len(each), each))))
 
     @classmethod
     def of_request(cls, headers: Mapping[str, str], body: bytes | None, path: str) -> Mask:
-        """Mask the values in the headers, the query and the body of a request."""
         return cls.of(request_values(headers, body, path))
 
     def __call__(self, text: str) -> str:
         for value in self.values:
-            if value[:_PREFIX] in text:
-                text = _without(text, value)
+            if value[:_PREFIX_LENGTH] in text:
+                text = _mask_value(text, value)
         return text
 
 
@@ -77,7 +70,7 @@ def request_values(headers: Mapping[str, str], body: bytes | None, path: str) ->
         if not _PUBLIC_HEADER.fullmatch(name):
             yield from _header_values(name.lower(), value)
     yield from _form_values(path.partition("?")[2])
-    yield from _body_values((body or b"")[:_BODY_READ].decode(errors="replace").strip())
+    yield from _body_values((body or b"")[:_MAX_BODY_BYTES].decode(errors="replace").strip())
 
 
 def _header_values(name: str, value: str) -> Iterator[str]:
@@ -108,25 +101,25 @@ def _body_values(text: str) -> Iterator[str]:
     elif _FORM.fullmatch(text):
         yield from _form_values(text)
     else:
-        yield from _BETWEEN_VALUES.split(text)
+        yield from _VALUE_SEPARATOR.split(text)
 
 
-def _spellings(value: str) -> set[str]:
+def _encodings(value: str) -> set[str]:
     raw = value.encode(errors="replace")
     in_urls = {urllib.parse.quote(raw, safe=""), urllib.parse.quote(raw), urllib.parse.quote_plus(raw)}
-    # A header is decoded as Latin-1, whatever the server wrote into it.
+    # Headers are decoded as Latin-1, whatever encoding the server used.
     return {value, raw.decode("latin-1"), *in_urls, json.dumps(value)[1:-1], repr(value)[1:-1], html.escape(value)}
 
 
-def _without(text: str, value: str) -> str:
-    if len(value) < _DISTINCT:
+def _mask_value(text: str, value: str) -> str:
+    if len(value) < _MIN_SUBSTRING_LENGTH:
         return re.sub(rf"(?<![^\W_]){re.escape(value)}(?![^\W_])", "*", text)
-    if len(value) <= _PREFIX or " " in value or "://" in value:
-        return text.replace(value, "*")
     text = text.replace(value, "*")
-    first, *rests = text.split(value[:_PREFIX])
-    return "*".join([first, *(rest[_common_length(rest, value[_PREFIX:]) :] for rest in rests)])
+    if len(value) <= _PREFIX_LENGTH or " " in value or "://" in value:
+        return text
+    first, *rests = text.split(value[:_PREFIX_LENGTH])
+    return "*".join([first, *(rest[_common_prefix_length(rest, value[_PREFIX_LENGTH:]) :] for rest in rests)])
 
 
-def _common_length(one: str, other: str) -> int:
+def _common_prefix_length(one: str, other: str) -> int:
     return sum(1 for _ in itertools.takewhile(bool, map(str.__eq__, one, other)))

@@ -1,7 +1,6 @@
-"""The client's record of one request: the load container writes it, one JSON line each, and the ledger reads it.
+"""The record of one request: the load generator writes it as a JSON line, and the ledger reads it. Pure.
 
-A plain dataclass and nothing but the standard library, because the load container has neither this package nor
-msgspec: `load/launcher.py` copies this file there.
+These are plain dataclasses because the load generator uses only the standard library and Locust's dependencies.
 """
 
 from __future__ import annotations
@@ -18,38 +17,26 @@ RESET = "reset"
 CLOSED_EARLY = "closed-early"
 TRUNCATED = "truncated"
 TIMED_OUT = "timed-out"
-DUPLICATE = "duplicate"
-"""The service finished the request more than once. Only its log shows that, so no client uses this class."""
+DUPLICATE = "duplicate"  # the service finished the request more than once; only its log shows that, never a client
 UNSENT = "unsent"
 
 LOST_CLASSES = (HTTP_ERROR, REFUSED, RESET, CLOSED_EARLY, TRUNCATED, TIMED_OUT)
 CLASSES = (ANSWERED, *LOST_CLASSES, DUPLICATE, UNSENT)
-"""Each request is in exactly one of them."""
+"""Each request has exactly one of these classes."""
 
-WITHOUT_TEXT = "without-text"
-"""The `error` of an answer that lacks the text which a good one has."""
-WITHOUT_END = "without-end"
-"""The `error` of an answer that does not end as a good one does."""
-ONLY_HTTP2 = "only-http2"
-"""The `error` of a request in HTTP/1.1 to a server that does not speak it."""
-ENDED_STREAM = "ended-stream"
-"""The `error` of a request in HTTP/2 to which a server says only that it is over, as gRPC does to what is no call."""
-HEADERS_TOO_LARGE = "headers-too-large"
-"""The `error` of a response with more header bytes than browsers accept."""
-GRPC_STATUS = "grpc-"
-"""The `error` of an answer of gRPC whose status is not 0 begins with this, and ends with that status."""
-MISSING_FILE = "missing-file"
-"""The `error` of a request for a file that a page names, where there is none."""
-MISSING_OLD_FILE = "missing-old-file"
-"""The same where only a page names it that was loaded when the load began, as in a tab that was left open."""
-SIGNED_OUT = "signed-out"
-"""The `error` of an answer that asks for a login, or begins another session, where earlier ones did not."""
-BAD_CERTIFICATE = "SSLCertVerificationError"
-"""The `error` of a request whose client did not accept the server's certificate."""
-ERROR_PAGE = "error-page"
-"""The `error` of an answer that has a good status and shows an error, where earlier ones did not."""
-REJECTED = "rejected"
-"""The `error` of a response that has a good status and that browsers reject, where they accepted earlier ones."""
+# Values of `ClientRecord.error`.
+WITHOUT_TEXT = "without-text"  # the response lacks the expected text
+WITHOUT_END = "without-end"  # the response does not end with the expected text
+ONLY_HTTP2 = "only-http2"  # an HTTP/1.1 request reached a server that supports only HTTP/2
+ENDED_STREAM = "ended-stream"  # an HTTP/2 server reset the stream, as gRPC servers do for other requests
+HEADERS_TOO_LARGE = "headers-too-large"  # the response headers exceed the size that browsers accept
+GRPC_STATUS = "grpc-"  # a prefix, followed by a gRPC status other than 0
+MISSING_FILE = "missing-file"  # an asset that the page references does not exist
+MISSING_OLD_FILE = "missing-old-file"  # an asset of the first page no longer exists, which breaks a tab left open
+SIGNED_OUT = "signed-out"  # unlike earlier responses, this one requires a login or starts a new session
+BAD_CERTIFICATE = "SSLCertVerificationError"  # the client rejected the server's certificate
+ERROR_PAGE = "error-page"  # unlike earlier responses, this one shows an error despite its good status
+REJECTED = "rejected"  # unlike earlier responses, this one is rejected by browsers despite its good status
 
 _OPTIONAL_FIELDS = (
     *("held_seconds", "server", "shape", "keeps", "sent_again", "imprint", "cached", "stalled"),
@@ -58,38 +45,33 @@ _OPTIONAL_FIELDS = (
 
 
 class Instant(NamedTuple):
-    """A moment in seconds since the epoch, and for how long the load generator had been blocked until then."""
+    """A time in seconds since the epoch, with the load generator's total stall time up to then."""
 
     time: float
     stalled: float = 0.0
 
     def since(self, earlier: Instant) -> float:
-        """The seconds between them in which the load generator ran: its own stall is no downtime of the service."""
+        """Return the elapsed seconds without the load generator's stalls, which are not downtime of the service."""
         return max(self.time - earlier.time - max(self.stalled - earlier.stalled, 0.0), 0.0)
 
 
 @dataclasses.dataclass
 class ClientRecord:
-    """What became of one request. The client fills it in step by step.
+    """The outcome of one request, which the client fills in stage by stage.
 
-    Moments are seconds since the epoch; those called monotonic are of a clock that never jumps, and only their
-    differences mean anything. None stands for a step that the request never reached.
+    Timestamps are seconds since the epoch, except the monotonic ones, of which only differences are meaningful. A field
+    is None if the request never reached its stage.
     """
 
     request_id: str
-    target: str
-    """HOST:PORT."""
-    scheduled: float
-    """When the request was due. Its time counts from here."""
-    started_monotonic: float
-    """The same moment on the monotonic clock."""
-    lateness: float = 0.0
-    """How many seconds after it was due the client began with it."""
+    target: str  # HOST:PORT
+    scheduled: float  # when the request was due; latency counts from here
+    started_monotonic: float  # `scheduled` on the monotonic clock
+    lateness: float = 0.0  # seconds from `scheduled` until the client started the request
     method: str = "GET"
     path: str = "/"
     request_class: str = UNSENT
-    stage: str = "connect"
-    """How far it got: connect, send, head, body or done."""
+    stage: str = "connect"  # the last stage reached: connect, send, head, body or done
     connected: float | None = None
     sent: float | None = None
     finished: float = 0.0
@@ -98,124 +80,95 @@ class ClientRecord:
     body_bytes: int = 0
     connection: str | None = None
     nth_on_connection: int = 0
-    reused: bool | None = False
-    """Whether the connection had served another request before. None if the client does not say."""
+    reused: bool | None = False  # the connection had served an earlier request; None if the client does not report it
     connection_age: float = 0.0
     local_port: int | None = None
     version: str | None = None
     task: str | None = None
     error: str | None = None
     detail: str | None = None
-    timed: bool = True
-    """Whether `seconds` means anything: a user's own Locust file may report a request without its time."""
-    held_seconds: float | None = None
-    """How long the HTTP ingress held the request until there was a task for it. None if it did not."""
-    server: str | None = None
-    """What the headers Server and Via of the answer say."""
-    shape: Shape | None = None
-    """What the answer looks like. None if there is none, or if the client does not say."""
-    keeps: bool | None = None
-    """Whether its client keeps its connections, where others of the same load do not."""
-    sent_again: bool | None = None
-    """Whether it had met a connection that was just being closed, and was sent once more, as browsers do."""
+    timed: bool = True  # False if `seconds` is meaningless: a custom locustfile may report no response time
+    held_seconds: float | None = None  # how long the HTTP ingress held the request until a task was available
+    server: str | None = None  # the Via and Server response headers
+    shape: Shape | None = None  # None without a response, or if the client does not report it
+    keeps: bool | None = None  # the client uses keep-alive although others in the same load do not
+    sent_again: bool | None = None  # the request met a closing connection and was retried, as browsers do
     imprint: str | None = None
-    """Hashes of a good answer, of its headers and its text, without what changes by itself. Not each has one."""
-    cached: bool | None = None
-    """True if the headers of the response say that a cache served it."""
+    """The fingerprint of a good response: dot-separated hashes of its stable parts. Only a sample has one."""
+    cached: bool | None = None  # True if the response headers indicate a cache hit
     values: str | None = None
-    """An entry for each of the shape's `keys`, joined by commas: a keyed hash of the value, or `=` and a value that is
-    safe to show, such as `=true`. It is empty where the value is expected to change. Not part of the shape, which many
-    records share."""
-    reading_limit: str | None = None
-    """The limit because of which a part of the response was not checked: see `reading_limits.py`."""
+    """One comma-separated entry per key of the shape: a keyed hash of the value, `=` and a value that is safe to show
+    (`=true`), or nothing if the value is expected to change. Separate from the shape, which many records share."""
+    reading_limit: str | None = None  # the limit that left part of the response unchecked; see `reading_limits.py`
     is_baseline: bool | None = None
     """True for the first request for an asset of the first page, if it may have been sent after the change began."""
-    stalled: float | None = None
-    """For how many seconds the load generator had been blocked, in total, when this request ended. None for 0."""
+    stalled: float | None = None  # the load generator's total stall seconds when this request ended; None for 0
 
     @classmethod
     def from_json(cls, line: Mapping[str, Any]) -> ClientRecord:
-        """Read one decoded line of `requests.jsonl`. A field that this version does not know is left out."""
+        """Build a record from a decoded line of `requests.jsonl`, ignoring unknown fields."""
         record = cls(**{name: value for name, value in line.items() if name in cls.__dataclass_fields__})
         if record.shape is not None:
             record.shape = Shape.from_json(line["shape"])
         return record
 
     def to_json(self) -> Mapping[str, Any]:
-        """Return what is written as one line of `requests.jsonl`."""
-        # Not dataclasses.asdict: its deep copy takes three times as long as the writing, and slows the load.
+        # The deep copy in dataclasses.asdict takes three times as long as writing the line, and would slow the load.
         fields = vars(self).copy()
-        for added in _OPTIONAL_FIELDS:
-            if fields[added] is None:
-                # Not every version reads a record with a field that it does not know.
-                del fields[added]
+        for name in _OPTIONAL_FIELDS:
+            if fields[name] is None:
+                # Some older versions reject a record with an unknown field.
+                del fields[name]
         if self.shape is not None:
             fields["shape"] = self.shape.to_json()
         return fields
 
     @property
     def end(self) -> Instant:
-        """When the request ended."""
         return Instant(self.finished, self.stalled or 0.0)
 
     @property
     def seconds(self) -> float:
-        """How long the request took, from the moment it was due."""
+        """The latency, measured from the scheduled time."""
         return self.finished_monotonic - self.started_monotonic
 
 
 TYPES = {"n": "a number", "s": "a string", "l": "a list", "o": "an object"}
-"""Not whether it is true: some languages say false where there is nothing."""
+"""Booleans are omitted, because some languages return false for a missing value."""
 OPENED, CUT, NOT_OPENED = "opened", "cut", "not-opened"
 
 
 @dataclasses.dataclass(frozen=True)
 class WebSocketEvent:
-    """Something that happened to the WebSocket of a client, one line of `websockets.jsonl`."""
+    """An event on one client's WebSocket: one line of `websockets.jsonl`."""
 
     client: int
-    moment: float
-    """In seconds since the epoch."""
-    event: str
-    """OPENED, CUT, or NOT_OPENED for the first try in a row that failed."""
-    how: str = ""
-    """How it was cut, such as `closed-1001` or `reset`; or why it was not opened."""
+    moment: float  # seconds since the epoch
+    event: str  # OPENED, CUT, or NOT_OPENED for the first of consecutive failed attempts
+    how: str = ""  # how the connection ended, such as `closed-1001` or `reset`, or why it did not open
 
 
 @dataclasses.dataclass(frozen=True)
 class Shape:
-    """The shape of one answer. Its status and its size are in the client's record."""
+    """The comparable features of one response. Its status and its size are in the `ClientRecord`."""
 
     media_type: str = ""
-    """Such as `application/json`."""
-    location: str = ""
-    """Where a redirect leads, without what may be a secret."""
+    location: str = ""  # the redirect target, without possible secrets
     title: str = ""
-    """Of a page."""
-    asks_to_log_in: bool = False
-    """Whether the page has a field for a password."""
+    asks_to_log_in: bool = False  # the page has a password field
     keys: tuple[str, ...] | None = None
-    """The names in its JSON, in order: `name`, `owner.name`, `items[].id`. None if it has no JSON, or too much."""
-    replaced_cookies: tuple[str, ...] = ()
-    """The names of cookies that the client sent, and to which the service has given another value."""
-    had_cookies: bool = False
-    """Whether the client sent any: else none could be replaced."""
-    first_words: str = ""
-    """What an answer that was not good says first."""
-    types: str = ""
-    """What each of `keys` is: a letter of `TYPES`, or `-` where that is unknown or varies."""
-    failure: str = ""
-    """How the body says that the request failed, such as `"success": false`."""
-    rejected: str = ""
-    """Why a browser would reject it, such as `redirects to itself`."""
-    is_cut_off: bool = False
-    """Whether the page lacks its `</html>`."""
-    signed_in: bool = False
-    """Whether the page offers to sign out, or the JSON says that the user is authenticated."""
-    signed_out: bool = False
-    """Whether the page offers to sign in, or the JSON says that the user is not authenticated."""
+    """The sorted JSON paths, such as `owner.name` and `items[].id`. None without JSON, or with too many keys."""
+    replaced_cookies: tuple[str, ...] = ()  # request cookies to which the response assigns a new value
+    had_cookies: bool = False  # the request had cookies; otherwise none could be replaced
+    first_words: str = ""  # an excerpt of the body of a failed response
+    types: str = ""  # for each of `keys`, a letter of `TYPES`, or `-` if the type is unknown or varies
+    failure: str = ""  # how the body reports a failure, such as `"success": false`
+    rejected: str = ""  # why a browser would reject the response, such as `redirects to itself`
+    is_cut_off: bool = False  # the page lacks `</html>`
+    signed_in: bool = False  # the page offers to sign out, or the JSON reports that the user is authenticated
+    signed_out: bool = False  # the page offers to sign in, or the JSON reports that the user is not authenticated
     masked_signs: tuple[str, ...] = ()
-    """What `signs.py` recognised in the title, the location or a cookie's name only before they were masked."""
+    """What `patterns.py` recognised in the title, the location or a cookie name before masking, but not after."""
 
     @property
     def types_by_key(self) -> Mapping[str, str]:
@@ -223,16 +176,18 @@ class Shape:
         return dict(zip(self.keys or (), self.types, strict=False))
 
     def to_json(self) -> Mapping[str, Any]:
-        """Return what differs from an empty shape."""
+        """Return the fields that differ from their defaults."""
         return {name: value for name, value in vars(self).items() if value != getattr(Shape, name, None)}
 
     @classmethod
     def from_json(cls, fields: Mapping[str, Any]) -> Shape:
-        """Read what `to_json` returned. Many answers have the same shape, which is kept once."""
+        """Build a shape from the result of `to_json`. Equal shapes share one instance, to save memory."""
         known = {name: value for name, value in fields.items() if name in cls.__dataclass_fields__}
-        return _shared(tuple((name, tuple(each) if isinstance(each, list) else each) for name, each in known.items()))
+        return _interned_shape(
+            tuple((name, tuple(each) if isinstance(each, list) else each) for name, each in known.items())
+        )
 
 
 @functools.lru_cache(maxsize=1024)
-def _shared(fields: tuple[tuple[str, Any], ...]) -> Shape:
+def _interned_shape(fields: tuple[tuple[str, Any], ...]) -> Shape:
     return Shape(**dict(fields))

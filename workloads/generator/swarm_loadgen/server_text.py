@@ -1,4 +1,4 @@
-"""Prepares text from a server for a record: masked and printable first, and only then shortened. Pure."""
+"""Prepares text from a server for a record: masks it and makes it printable first, and only then shortens it."""
 
 from __future__ import annotations
 
@@ -10,19 +10,18 @@ import re
 from swarm_loadgen.masking import Mask, printable
 from swarm_loadgen.placeholders import location_without_secrets, text_without_secrets, without_secrets
 
-_TEXT_SHOWN = 100
-_NAME_SHOWN = 80
-_URL_SHOWN = 200
-_MASKED = 16_000
-_LINE_READ = 1000
-"""The search for secrets by their form is slow."""
-_PLAIN_TYPE = re.compile(
+_MAX_TEXT_LENGTH = 100
+_MAX_DETAIL_LENGTH = 200
+_MAX_NAME_LENGTH = 80
+_MAX_URL_LENGTH = 200
+_MAX_MASK_LENGTH = 16_000
+_MAX_SCAN_LENGTH = 1000  # searching long texts for secrets is slow
+_COMMON_MEDIA_TYPE = re.compile(
     r"text/(?:html|plain|css|xml|javascript)|application/(?:(?:problem\+|ld\+)?json|xml|javascript)"
 )
-"""These reveal nothing, and `?format=json` must not hide them."""
+"""These are never masked: they reveal nothing, and a query such as `?format=json` must not hide them."""
 _PATH_PARAMETER = re.compile(r";[^/]*")
-_HASH_KEY = os.urandom(16)
-"""Without the key, a hash cannot be reversed by trying values."""
+_HASH_KEY = os.urandom(16)  # without the key, a hash cannot be reversed by brute force
 
 
 def keyed_hash(content: bytes, size: int = 4) -> str:
@@ -32,40 +31,56 @@ def keyed_hash(content: bytes, size: int = 4) -> str:
 
 def safe_text(text: str, mask: Mask, *, is_html: bool = False) -> str:
     """Return a title or an error message as one short line."""
-    text = _masked(html.unescape(_masked(text, mask)) if is_html else text, mask)
-    plain = " ".join(text_without_secrets(without_secrets(text[:_LINE_READ])).split())
-    return plain if len(plain) <= _TEXT_SHOWN else f"{plain[:_TEXT_SHOWN]}..."
+    text = _sanitize(html.unescape(_sanitize(text, mask)) if is_html else text, mask)
+    return shorten(_redacted_line(text[:_MAX_SCAN_LENGTH]), _MAX_TEXT_LENGTH)
+
+
+def safe_detail(text: str, mask: Mask) -> str:
+    """Return the text of an exception, which may quote a server, as one short line."""
+    # Mask twice, because an escape sequence may split a value.
+    text = mask(printable(mask(text)))
+    if len(text) > _MAX_SCAN_LENGTH:
+        # Cut between words: the filters would not recognise half of a secret.
+        text = f"{text[:_MAX_SCAN_LENGTH].rpartition(' ')[0]}..."
+    return shorten(_redacted_line(text), _MAX_DETAIL_LENGTH)
 
 
 def safe_name(name: str, mask: Mask) -> str:
-    """Return the name of a JSON member or a cookie. A hash replaces one that cannot be shown: it is still compared."""
-    if len(name) <= _NAME_SHOWN and name.isprintable() and mask(name) == name:
+    """Return the name of a JSON member or a cookie, or a comparable hash if the name is not safe to show."""
+    if len(name) <= _MAX_NAME_LENGTH and name.isprintable() and mask(name) == name:
         return name
     return f"#{keyed_hash(name.encode(errors='replace'), 2)}"
 
 
 def safe_location(location: str, mask: Mask) -> str:
-    """Return the target of a redirect without its query, ids and tokens."""
-    return _one_line(location_without_secrets(_masked(location, mask)))[:_URL_SHOWN]
+    return _one_line(location_without_secrets(_sanitize(location, mask)))[:_MAX_URL_LENGTH]
 
 
 def safe_path(path: str, mask: Mask) -> str:
-    """Return the path of an asset. It keeps its ids, because they tell the assets of two versions apart."""
-    shown = _PATH_PARAMETER.sub("", _masked(path, mask))
-    return shown if len(shown) <= _URL_SHOWN else f"{shown[:_URL_SHOWN]}...{keyed_hash(shown.encode())}"
+    """Return the path of an asset. Its ids are kept, because they distinguish the assets of two versions."""
+    shown = _PATH_PARAMETER.sub("", _sanitize(path, mask))
+    return shown if len(shown) <= _MAX_URL_LENGTH else f"{shown[:_MAX_URL_LENGTH]}...{keyed_hash(shown.encode())}"
 
 
 def safe_media_type(content_type: str, mask: Mask) -> str:
     """Return the media type of a Content-Type header, without its parameters."""
     plain = content_type.partition(";")[0].strip().lower()
-    if _PLAIN_TYPE.fullmatch(plain):
+    if _COMMON_MEDIA_TYPE.fullmatch(plain):
         return plain
-    shown = _one_line(_masked(content_type, mask).partition(";")[0]).lower()[:_NAME_SHOWN]
+    shown = _one_line(_sanitize(content_type, mask).partition(";")[0]).lower()[:_MAX_NAME_LENGTH]
     return f"{shown}+json" if plain.endswith("json") and not shown.endswith("json") else shown
 
 
-def _masked(text: str, mask: Mask) -> str:
-    text = mask(text[:_MASKED])
+def shorten(text: str, length: int) -> str:
+    return text if len(text) <= length else f"{text[:length]}..."
+
+
+def _redacted_line(text: str) -> str:
+    return _one_line(text_without_secrets(without_secrets(text)))
+
+
+def _sanitize(text: str, mask: Mask) -> str:
+    text = mask(text[:_MAX_MASK_LENGTH])
     shown = printable(text)
     # Removing an escape sequence may join the parts of a value.
     return shown if shown == text else mask(shown)

@@ -11,26 +11,24 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 _TICK_SECONDS = 0.05
-_STALL_SECONDS = 0.2
-"""A shorter delay is ordinary scheduling."""
+_STALL_SECONDS = 0.2  # a shorter delay is ordinary scheduling
 _NEGLIGIBLE_SECONDS = 0.005
 
 Result = TypeVar("Result")
 
 
-class DeadlinePassed(TimeoutError):
-    """The time for a whole request is over, as opposed to the timeout of one socket operation."""
+class RequestTimeout(TimeoutError):
+    """The total time for a request has expired, as opposed to the timeout of one socket operation."""
 
 
-class RunningClock:
-    """The monotonic clock minus the stalls. It detects them only while `tick_forever` runs."""
+class StallFreeClock:
+    """The monotonic clock minus the stalls. Stalls are detected only while a greenlet runs `tick_forever`."""
 
     def __init__(self) -> None:
         self._stalled = 0.0
         self._last_tick: float | None = None
 
     def tick_forever(self) -> None:
-        """Run this on a greenlet of its own."""
         self._last_tick = time.monotonic()
         while True:
             time.sleep(_TICK_SECONDS)
@@ -46,31 +44,31 @@ class RunningClock:
         return now - self._stalled
 
     def stalled(self) -> float:
-        """Return for how many seconds the process has been blocked so far."""
+        """Return the total number of seconds for which the process has been blocked."""
         self.now()
         return self._stalled
 
     def left_until(self, deadline: float) -> float:
-        """Return the seconds until a moment on this clock, 0 once it has come."""
+        """Return the seconds until a deadline on this clock; 0 once it has passed."""
         left = deadline - self.now()
         return left if left > _NEGLIGIBLE_SECONDS else 0.0
 
 
-CLOCK = RunningClock()
+CLOCK = StallFreeClock()
 
 
-def outlasting_stalls(sock: socket.socket, operation: Callable[..., Result], *arguments: Any) -> Result:
-    """Run a socket operation that can be resumed, and extend its timeout by the stalls that occur meanwhile."""
-    timeout, began = sock.gettimeout(), CLOCK.now()
+def call_ignoring_stalls(sock: socket.socket, operation: Callable[..., Result], *arguments: Any) -> Result:
+    """Run a resumable socket operation, and extend its timeout by the stalls that occur meanwhile."""
+    timeout, started = sock.gettimeout(), CLOCK.now()
     is_extended = False
     try:
         while True:
             try:
                 return operation(*arguments)
             except TimeoutError as error:
-                left = CLOCK.left_until(began + (timeout or 0.0))
-                # With an errno, the kernel has given up the connection.
-                if not left or error.errno or isinstance(error, DeadlinePassed):
+                left = CLOCK.left_until(started + (timeout or 0.0))
+                # An errno means that the kernel has dropped the connection.
+                if not left or error.errno or isinstance(error, RequestTimeout):
                     raise
                 sock.settimeout(left)
                 is_extended = True
@@ -80,5 +78,5 @@ def outlasting_stalls(sock: socket.socket, operation: Callable[..., Result], *ar
 
 
 def let_others_run() -> None:
-    """Yield to other greenlets. A read never does while a fast server keeps its socket full."""
+    """Yield to other greenlets. A read never yields while a fast server keeps the socket buffer full."""
     time.sleep(0)

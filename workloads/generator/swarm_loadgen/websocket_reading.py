@@ -1,4 +1,4 @@
-"""Opens a WebSocket whose memory is bounded. The library by itself holds any handshake and any message whole."""
+"""Opens a WebSocket with bounded memory use. By default, websocket-client buffers whole handshakes and messages."""
 
 from __future__ import annotations
 
@@ -7,25 +7,24 @@ from typing import Any
 
 from websocket import WebSocket, WebSocketBadStatusException, frame_buffer
 
-from swarm_loadgen.failures import MOST_HEADER_BYTES, HeadersTooLarge
-from swarm_loadgen.stalls import let_others_run, outlasting_stalls
+from swarm_loadgen.failures import MAX_HEADER_BYTES, HeadersTooLarge
+from swarm_loadgen.stalls import call_ignoring_stalls, let_others_run
 
-_MOST_FRAME_BYTES = 65536
-"""The payload of a larger frame is discarded as it arrives."""
+_MAX_FRAME_BYTES = 65536  # the payload of a larger frame is discarded as it arrives
 
 
 def open_bounded(url: str, sock: socket.socket, **options: Any) -> WebSocket:
-    """Do the handshake on a connected socket. Each fragment of a message is then received by itself."""
+    """Perform the handshake on a connected socket. Each message fragment is then received separately."""
     # The library validates UTF-8 in Python, which would block the load.
     websocket = WebSocket(fire_cont_frame=True, skip_utf8_validation=True)
-    websocket.frame_buffer = _Frames(websocket.frame_buffer.recv, skip_utf8_validation=True)
-    websocket.connect(url, socket=_Handshake(sock), **options)  # type: ignore[no-untyped-call]
+    websocket.frame_buffer = _BoundedFrameBuffer(websocket.frame_buffer.recv, skip_utf8_validation=True)
+    websocket.connect(url, socket=_HandshakeSocket(sock), **options)  # type: ignore[no-untyped-call]
     websocket.sock = sock
     return websocket
 
 
-class _Handshake:
-    """The socket during the handshake: it limits the headers, and does not read the body of a refusal."""
+class _HandshakeSocket:
+    """Wraps the socket during the handshake, to limit the headers and to skip the body of a rejection."""
 
     def __init__(self, sock: socket.socket) -> None:
         self._socket = sock
@@ -34,9 +33,9 @@ class _Handshake:
     def recv(self, size: int) -> bytes:
         if self._head.endswith((b"\n\r\n", b"\n\n")):
             raise WebSocketBadStatusException("no upgrade", int(self._head.split()[1]))
-        if len(self._head) >= MOST_HEADER_BYTES:
+        if len(self._head) >= MAX_HEADER_BYTES:
             raise HeadersTooLarge
-        data = outlasting_stalls(self._socket, self._socket.recv, size)
+        data = call_ignoring_stalls(self._socket, self._socket.recv, size)
         self._head += data
         return data
 
@@ -44,15 +43,14 @@ class _Handshake:
         return getattr(self._socket, name)
 
 
-class _Frames(frame_buffer):
-    _discarded = 0
-    """Of the current payload. A timeout may interrupt it."""
+class _BoundedFrameBuffer(frame_buffer):
+    _discarded = 0  # bytes of the current payload; kept between calls, because a timeout may interrupt one
 
     def recv_strict(self, bufsize: int) -> bytes:
-        if bufsize <= _MOST_FRAME_BYTES:
+        if bufsize <= _MAX_FRAME_BYTES:
             return super().recv_strict(bufsize)
         while self._discarded < bufsize:
-            self._discarded += len(self.recv(min(_MOST_FRAME_BYTES, bufsize - self._discarded)))
+            self._discarded += len(self.recv(min(_MAX_FRAME_BYTES, bufsize - self._discarded)))
             let_others_run()
         self._discarded = 0
         return b""

@@ -12,7 +12,7 @@ import pytest
 from swarm_loadgen.assets import assets_of
 from swarm_loadgen.config import READABLE_ENCODINGS
 from swarm_loadgen.content import decompress
-from swarm_loadgen.reading_limits import MOST_ASSETS
+from swarm_loadgen.reading_limits import MAX_ASSETS
 
 PAGE = """
 <!doctype html><html><head>
@@ -46,7 +46,7 @@ def test_a_base_says_where_files_are() -> None:
 def test_a_long_page_is_not_a_load_test() -> None:
     found = assets_of("".join(f"<img src={n}.png>" for n in range(50_000)), "http://shop.example/")
 
-    assert (len(found.assets), found.has_more) == (MOST_ASSETS, True)
+    assert (len(found.assets), found.has_more) == (MAX_ASSETS, True)
 
 
 def test_a_long_page_is_parsed_with_pauses() -> None:

@@ -86,7 +86,7 @@ def test_a_reset_while_the_body_is_sent() -> None:
 
 
 @pytest.mark.parametrize("interim", ["102 ", "103 Early Hints\r\nLink: </a.css>; rel=preload"])
-def test_interim_answers_are_not_the_answer(interim: str) -> None:
+def test_interim_responses_are_skipped(interim: str) -> None:
     def serve(connection: socket.socket) -> None:
         for body in (b"one", b"two"):
             read_until(connection, b"\r\n\r\n")
@@ -95,13 +95,13 @@ def test_interim_answers_are_not_the_answer(interim: str) -> None:
 
     client = SingleShotClient("u", Settings(keep_alive=True))
     with raw_server(serve) as port:
-        answers = [(client.send(name, "127.0.0.1", port).status, client.answer) for name in ("r1", "r2")]
+        responses = [(client.send(name, "127.0.0.1", port).status, client.response.body) for name in ("r1", "r2")]
         client.close()
 
-    assert answers == [(200, b"one"), (200, b"two")]
+    assert responses == [(200, b"one"), (200, b"two")]
 
 
-def test_a_protocol_that_nobody_asked_for_is_an_answer() -> None:
+def test_an_unrequested_protocol_switch_is_a_response() -> None:
     def serve(connection: socket.socket) -> None:
         read_until(connection, b"\r\n\r\n")
         connection.sendall(b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: shop\r\n\r\n")
@@ -122,7 +122,7 @@ def test_the_time_of_a_request_counts_from_when_it_was_due() -> None:
     assert (outcome.scheduled, outcome.started_monotonic) == due
 
 
-def test_a_name_that_does_not_exist_is_told_from_a_port_nobody_listens_at() -> None:
+def test_a_dns_failure_differs_from_a_refused_connection() -> None:
     client = SingleShotClient("u", Settings())
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
@@ -133,7 +133,7 @@ def test_a_name_that_does_not_exist_is_told_from_a_port_nobody_listens_at() -> N
     assert (nameless.request_class, nameless.error) == ("refused", "gaierror")
 
 
-def test_an_answer_says_how_long_its_request_was_held() -> None:
+def test_a_response_reports_how_long_its_request_was_held() -> None:
     with scripted_server(lambda identity: identity) as server:
         client = SingleShotClient("u", Settings())
         records = [client.send(action, "127.0.0.1", server.port) for action in ("held", "ok")]
@@ -158,7 +158,7 @@ def test_how_long_a_request_was_held_is_read_from_the_header(header: str, second
     assert held_seconds([header]) == seconds
 
 
-def test_a_client_keeps_its_cookies_and_tells_which_were_replaced() -> None:
+def test_a_client_keeps_its_cookies_and_reports_replaced_ones() -> None:
     """A service that does not know a session any more begins another one."""
     asked: list[bytes] = []
     given = iter([b"session=1; Path=/", b"theme=dark", b"session=2", b"theme=; Max-Age=0", b""])

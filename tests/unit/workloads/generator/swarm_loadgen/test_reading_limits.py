@@ -9,17 +9,17 @@ import tracemalloc
 import brotli
 import pytest
 
-from swarm_loadgen.content import Allowance, decompress
-from swarm_loadgen.reading_limits import MOST_DECODED_BYTES, MOST_JSON_BYTES, MOST_PAGE_BYTES
+from swarm_loadgen.content import ReadQuota, decompress
+from swarm_loadgen.reading_limits import MAX_DECODED_BYTES, MAX_JSON_BYTES, MOST_PAGE_BYTES
 from swarm_loadgen.record import ANSWERED
 from tests.unit.workloads.generator.swarm_loadgen.deploys import Reply, deploy, document, page, record_of
 
 
 @pytest.fixture(autouse=True)
-def unlimited_allowance(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The allowance depends on the clock, and on what other tests have read."""
-    monkeypatch.setattr(Allowance, "spend", lambda *_: None)
-    monkeypatch.setattr(Allowance, "is_left", lambda _: True)
+def unlimited_quota(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The read quota depends on the clock, and on what other tests have read."""
+    monkeypatch.setattr(ReadQuota, "spend", lambda *_: None)
+    monkeypatch.setattr(ReadQuota, "has_tokens", lambda _: True)
 
 
 @pytest.mark.parametrize("encoding", ["gzip", "br"])
@@ -38,7 +38,7 @@ def test_decompression_stops_at_the_limit(encoding: str) -> None:
 
 
 def test_a_body_beyond_the_limit_is_no_loss() -> None:
-    body = gzip.compress(b"<html><title>Shop</title>" + bytes(MOST_DECODED_BYTES) + b"end</html>", 1)
+    body = gzip.compress(b"<html><title>Shop</title>" + bytes(MAX_DECODED_BYTES) + b"end</html>", 1)
     bomb = Reply(body, ["Content-Type: text/html", "Content-Encoding: gzip"])
 
     ledger = deploy(bomb, bomb)
@@ -49,7 +49,7 @@ def test_a_body_beyond_the_limit_is_no_loss() -> None:
 
 
 def test_json_beyond_the_limit_is_not_compared() -> None:
-    ledger = deploy(document({"text": "x"}), document({"text": "x" * MOST_JSON_BYTES}))
+    ledger = deploy(document({"text": "x"}), document({"text": "x" * MAX_JSON_BYTES}))
 
     assert (ledger.lost, ledger.changed) == (0, 0)
     assert "the limit of 4 MiB for JSON" in ledger.caveats[0]
@@ -63,7 +63,7 @@ def test_only_the_start_and_the_end_of_a_huge_page_are_read() -> None:
 
 
 def test_the_end_of_a_page_is_read_when_large_pages_are_sampled(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Allowance, "is_left", lambda _: False)
+    monkeypatch.setattr(ReadQuota, "has_tokens", lambda _: False)
     long = "<p>Sampled</p>" * 50_000
 
     ledger = deploy(page(long), page(f"{long}<b>Fatal error</b>: x"))

@@ -48,7 +48,7 @@ def test_the_names_in_json_are_read_without_their_values() -> None:
         ([False], ""),
     ],
 )
-def test_json_may_say_that_the_request_failed(answer: object, failure: str) -> None:
+def test_json_may_report_a_failure(answer: object, failure: str) -> None:
     assert shape_of("application/json", "", "", json.dumps(answer).encode()).failure == failure
 
 
@@ -81,7 +81,7 @@ def test_data_and_what_is_no_json_have_no_names(body: bytes) -> None:
         (b"", ""),
     ],
 )
-def test_a_bad_answer_is_quoted(body: bytes, words: str) -> None:
+def test_a_failed_response_is_quoted(body: bytes, words: str) -> None:
     assert shape_of("text/plain", "", "", body, is_good=False).first_words == words
 
 
@@ -110,7 +110,7 @@ def test_names_that_are_data_are_not_kept(answer: object, keys: tuple[str, ...])
     assert shape_of("application/json", "", "", json.dumps(answer).encode()).keys == keys
 
 
-def test_a_redirect_is_told_without_its_query_and_its_ids() -> None:
+def test_a_redirect_is_recorded_without_its_query_and_its_ids() -> None:
     assert shape_of("", "", "/login/17?next=secret", b"").location == "/login/*"
 
 
@@ -125,7 +125,7 @@ def test_a_record_keeps_the_shape() -> None:
 
 
 @pytest.mark.parametrize("part", ["x", "-", "<script", "<title", "<input type"])
-def test_a_long_answer_in_one_line_does_not_stop_the_load(part: str) -> None:
+def test_a_long_single_line_response_does_not_block_the_load(part: str) -> None:
     began = time.process_time()
 
     shape_of("text/html", "", "", (part * 65536)[:65536].encode(), is_good=False)
