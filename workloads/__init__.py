@@ -1,1 +1,1 @@
-"""What the tests run: sample services and the load that is driven at them; knows nothing of plugin or orchestrator."""
+"""The sample services and the load generator. They import nothing from the plugin or the orchestrator."""

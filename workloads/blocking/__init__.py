@@ -1,1 +1,1 @@
-"""The article's service, and how its image is packed; `server.py` and `root_file_system.py` also run on their own."""
+"""The sample service and the script that packs its image. Both modules also run as standalone programs."""

@@ -1,10 +1,10 @@
-"""Packs the sample service's whole image: an interpreter, the few modules the service imports, and its code.
+"""Packs the sample service's image: an interpreter, the few modules that the service imports, and its code.
 
-Run with root's rights inside a Debian whose Python shall be taken (`image.py` does so), never imported:
+Run it as root in the Debian system whose Python the image should contain, as `pytest_swarm.images.sample_service` does:
 
     python3 -I root_file_system.py server.py image.tar
 
-The same Debian and the same server give the same bytes: sorted, without times or owners.
+The output is reproducible: entries are sorted, and have no timestamps or owners.
 """
 
 from __future__ import annotations
@@ -20,22 +20,24 @@ from pathlib import Path
 
 LIBRARY = Path(f"/usr/lib/python{sys.version_info.major}.{sys.version_info.minor}")
 INTERPRETER = Path("/usr/bin/python3")
-# A shell, because `--health-cmd` runs its command in one; and the `sleep` of the article's own "shell" service.
+# `--health-cmd` needs a shell, and the article's "shell" service runs `sleep`.
 TOOLS = {"bin/sh": Path("/bin/dash"), "bin/sleep": Path("/bin/sleep")}
 
-# Without the second one as a landmark the interpreter would complain that it cannot find its own installation.
+# Without `lib-dynload` as a landmark, the interpreter warns that it cannot find its installation.
 EMPTY_DIRECTORIES = {"tmp": 0o1777, f"{LIBRARY}/lib-dynload".lstrip("/"): 0o755}
 
-# Looked up by name at run time, so importing the server does not show them.
+# These are looked up by name at run time, so importing the server does not load them.
 ENCODINGS = "import encodings.ascii, encodings.latin_1\n"
 
 SERVER_MODULE = "blocking_server"
-# Isolated, without `site` and without writing bytecode: nothing is looked for that the image does not hold.
+# -ISB: isolated, without `site`, and without writing bytecode, so Python looks for nothing that the image lacks.
 LAUNCHER = f"#!{INTERPRETER} -ISB\nfrom {SERVER_MODULE} import main\n\nmain()\n"
+
+Contents = dict[str, tuple[bytes, int]]  # path in the image -> content and mode
 
 
 def loaded_files(server: Path) -> list[Path]:
-    """The files of every module that importing the server loads, found by importing it."""
+    """Import the server in a subprocess, and return the files of all modules that it loads."""
     program = (
         f"import importlib.util, sys\n{ENCODINGS}"
         f"specification = importlib.util.spec_from_file_location('server', {str(server)!r})\n"
@@ -45,45 +47,46 @@ def loaded_files(server: Path) -> list[Path]:
         "    if getattr(module, '__file__', None) and name != 'server':\n"
         "        print(module.__file__)\n"
     )
-    # Frozen modules come from inside the interpreter; their files are taken all the same, as landmarks.
+    # Frozen modules are built into the interpreter, but their files are still included as landmarks.
     command = [str(INTERPRETER), "-ISB", "-c", program]
     result = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True, timeout=60)
     return sorted({Path(line) for line in result.stdout.splitlines()})
 
 
 def shared_libraries(executable: Path) -> list[Path]:
-    """What the dynamic linker would load for this file, the linker itself included."""
+    """Return the libraries that the dynamic linker loads for this file, including the linker itself."""
     command = ["ldd", str(executable)]
     result = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True, timeout=60)
     return [Path(match) for match in re.findall(r"(/\S+) \(0x", result.stdout)]
 
 
-def collect(server: Path) -> dict[str, tuple[bytes, int]]:
-    """Path in the image -> content and mode."""
-    contents: dict[str, tuple[bytes, int]] = {"docker-swarm-test": (LAUNCHER.encode(), 0o755)}
+def with_libraries(executables: dict[str, Path]) -> Contents:
+    """Return the image entries for these executables, keyed by their path in the image, and for their libraries."""
+    libraries = {str(each).lstrip("/"): each for source in executables.values() for each in shared_libraries(source)}
+    return {name: (source.read_bytes(), 0o755) for name, source in (executables | libraries).items()}
+
+
+def collect(server: Path) -> Contents:
+    contents = {"docker-swarm-test": (LAUNCHER.encode(), 0o755)}
     executables = {str(INTERPRETER).lstrip("/"): INTERPRETER, **TOOLS}
     for source in loaded_files(server):
         if source.suffix == ".py":
-            # Beside no source a module is found under its plain name: only the bytecode is shipped.
+            # Only bytecode is shipped. Without a source file, Python looks for it under the plain module name.
             target = source.with_suffix(".pyc")
             contents[str(target).lstrip("/")] = (compiled(source, str(source)), 0o644)
         else:
             executables[str(source).lstrip("/")] = source
     contents[f"{LIBRARY}/{SERVER_MODULE}.pyc".lstrip("/")] = (compiled(server, server.name), 0o644)
-    for name, source in list(executables.items()):
-        contents[name] = (source.read_bytes(), 0o755)
-        for library in shared_libraries(source):
-            contents[str(library).lstrip("/")] = (library.read_bytes(), 0o755)
-    return contents
+    return contents | with_libraries(executables)
 
 
-def compiled(source: Path, shown_as: str) -> bytes:
-    """The bytecode of one module, without the time of its source."""
+def compiled(source: Path, display_name: str) -> bytes:
+    """Return the bytecode of a module, without the timestamp of its source."""
     target = Path("/tmp") / f"{source.stem}.pyc"
     py_compile.compile(
         str(source),
         str(target),
-        dfile=shown_as,
+        dfile=display_name,
         doraise=True,
         optimize=2,  # without docstrings
         invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH,
@@ -91,8 +94,8 @@ def compiled(source: Path, shown_as: str) -> bytes:
     return target.read_bytes()
 
 
-def write_archive(target: Path, contents: dict[str, tuple[bytes, int]], empty: dict[str, int]) -> None:
-    """One sorted tar archive; `empty` are the directories with nothing in them, and their modes."""
+def write_archive(target: Path, contents: Contents, empty: dict[str, int]) -> None:
+    """Write a sorted tar archive. `empty` maps the empty directories to their modes."""
     directories = dict(empty)
     for name in contents:
         directories |= {str(parent): 0o755 for parent in Path(name).parents if str(parent) != "."}

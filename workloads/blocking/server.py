@@ -1,10 +1,10 @@
-"""The article's service: it blocks for a second and answers when it started and stopped waiting.
+"""The article's sample service: each request blocks for a second, and the response holds the start and end times.
 
-It is the worst case on purpose. On SIGTERM it dies at once with whatever it holds, unless GRACEFUL=1; and it
-takes one connection per thread, so several hundred requests can be blocked at the same time.
+The service is deliberately the worst case. On SIGTERM it exits immediately and drops its in-flight requests, unless
+GRACEFUL=1. It uses one thread per connection, so several hundred requests can block at the same time.
 
-It runs in an image that holds little more than this file and a Python, and every millisecond before it
-listens delays an update, so it imports few modules and speaks just enough HTTP/1.1 itself.
+Its image holds little more than this file and Python, and every millisecond of startup delays an update. It therefore
+imports few modules, and implements a minimal subset of HTTP/1.1 itself.
 
 Settings (environment): BLOCK_SECONDS, BOOT_SECONDS, GRACEFUL, PORT, VERSION, TASK, NODE.
 """
@@ -18,31 +18,31 @@ import socket
 import sys
 import threading
 import time
-from typing import NamedTuple  # the module dataclasses would double the start-up time
+from typing import NamedTuple  # importing dataclasses would double the startup time
 
 BACKLOG = 1024
-STACK_BYTES = 256 * 1024  # of a thread: hundreds of them must fit into a small memory limit
+STACK_BYTES = 256 * 1024  # per thread: hundreds of threads must fit into a small memory limit
 RECEIVE_BYTES = 64 * 1024
-LONGEST_HEAD = 64 * 1024
-LONGEST_BODY = 64 * 1024 * 1024
-IDLE_SECONDS = 120.0  # a kept-alive connection without a request is closed then
-DRAIN_SECONDS = 5.0  # while stopping, how long a connection that never sent anything is waited for
-IDLE_DRAIN_SECONDS = 1.0  # and one between two requests: the next may be on its way, and the answer says it is the last
+MAX_HEAD_BYTES = 64 * 1024
+MAX_BODY_BYTES = 64 * 1024 * 1024
+IDLE_SECONDS = 120.0  # keep-alive timeout
+DRAIN_SECONDS = 5.0  # during shutdown, how long to wait for the first request on a connection
+IDLE_DRAIN_SECONDS = 1.0  # and for a further one, which may be in transit; its response closes the connection
 HEALTH_PATH = "/health"
 HEALTH_SECONDS = 5.0
-STREAM_PATH = "/stream"  # answered in pieces, from the first moment to the last
-STREAM_PIECES = 10
+STREAM_PATH = "/stream"  # responds in chunks, spread over the blocking time
+STREAM_CHUNKS = 10
 TERMINATED = 128 + signal.SIGTERM
 
 STATUS_TEXTS = {200: "OK", 400: "Bad Request", 411: "Length Required", 413: "Content Too Large"}
 
 
 class ConnectionClosed(Exception):
-    """The client is gone, or has nothing more to say."""
+    """The client disconnected, or sent no further request."""
 
 
 class BadRequest(Exception):
-    """What was received is no request this server understands."""
+    """The server cannot parse or does not support the request."""
 
     def __init__(self, status: int) -> None:
         super().__init__(STATUS_TEXTS[status])
@@ -50,8 +50,6 @@ class BadRequest(Exception):
 
 
 class Settings(NamedTuple):
-    """How this process was told to behave."""
-
     port: int
     block_seconds: float
     boot_seconds: float
@@ -62,8 +60,6 @@ class Settings(NamedTuple):
 
 
 class Request(NamedTuple):
-    """The parts of a request that an answer depends on."""
-
     method: str
     path: str
     id: str
@@ -71,42 +67,40 @@ class Request(NamedTuple):
 
 
 def read_settings() -> Settings:
-    """Read the environment; the version is baked into the image, unless VERSION says otherwise."""
-    environment = os.environ
     return Settings(
-        port=int(environment.get("PORT", "8080")),
-        block_seconds=float(environment.get("BLOCK_SECONDS", "1")),
-        boot_seconds=float(environment.get("BOOT_SECONDS", "0")),
-        graceful=environment.get("GRACEFUL", "") == "1",
-        version=environment.get("VERSION") or _baked_version(),
-        task=environment.get("TASK") or socket.gethostname(),
-        node=environment.get("NODE", ""),
+        port=int(os.environ.get("PORT", "8080")),
+        block_seconds=float(os.environ.get("BLOCK_SECONDS", "1")),
+        boot_seconds=float(os.environ.get("BOOT_SECONDS", "0")),
+        graceful=os.environ.get("GRACEFUL", "") == "1",
+        version=os.environ.get("VERSION") or _baked_version(),
+        task=os.environ.get("TASK") or socket.gethostname(),
+        node=os.environ.get("NODE", ""),
     )
 
 
 class Server:
-    """Accepts connections on one thread and serves each on its own."""
+    """Accepts connections on one thread, and serves each connection on a separate thread."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._listener = socket.create_server(("", settings.port), backlog=BACKLOG, reuse_port=False)
         self._threads: set[threading.Thread] = set()
-        # Closing the write end wakes every thread that waits for a request, with no signal to lose.
+        # Closing the write end wakes every thread that waits for a request, and no wakeup can be missed.
         self._stopping, self._stop = os.pipe()
         self._stop_requested = False
 
     def request_stop(self) -> None:
-        """Begin a graceful stop; from any thread."""
+        """Start a graceful shutdown. May be called from any thread."""
         if not self._stop_requested:
             self._stop_requested = True
             os.close(self._stop)
 
     def run(self) -> None:
-        """Serve until a graceful stop is requested, then finish what has been accepted."""
+        """Serve until a graceful shutdown is requested, then finish the accepted connections."""
         while not self._stop_requested:
             if self._listener in wait_readable(self._listener, self._stopping, None):
                 self._accept()
-        # Connections the kernel has completed but nobody has taken yet are promises too.
+        # Clients in the accept queue already consider themselves connected, so serve them too.
         self._listener.setblocking(False)
         try:
             while True:
@@ -119,7 +113,7 @@ class Server:
     def _accept(self) -> None:
         try:
             connection, _ = self._listener.accept()
-        except ConnectionAbortedError:  # the client was gone before its turn came
+        except ConnectionAbortedError:  # the client disconnected while in the accept queue
             return
         connection.setblocking(True)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -134,20 +128,20 @@ class Server:
                 while self._serve_one(connection, reader):
                     pass
         except (ConnectionClosed, OSError):
-            pass  # the client's business: its own record says what became of the request
+            pass  # the client records the outcome of the request
         finally:
             self._threads.discard(threading.current_thread())
 
     def _serve_one(self, connection: socket.socket, reader: Reader) -> bool:
-        """Answer the next request; whether another may follow on this connection."""
+        """Serve the next request, and return whether the connection stays open."""
         try:
             request = reader.read_request()
         except BadRequest as error:
-            connection.sendall(self._answer(error.status, str(error), "", keep_alive=False))
+            connection.sendall(self._response(error.status, str(error), "", keep_alive=False))
             return False
         if request.path == HEALTH_PATH:
-            keep_alive = self._may_keep(request)
-            connection.sendall(self._answer(200, "ok", request.id, keep_alive=keep_alive))
+            keep_alive = self._may_keep_alive(request)
+            connection.sendall(self._response(200, "ok", request.id, keep_alive=keep_alive))
             return keep_alive
         self._log("received", request)
         if request.path == STREAM_PATH:
@@ -155,46 +149,46 @@ class Server:
         received = time.time_ns()
         time.sleep(self._settings.block_seconds)
         body = f"{format_time(received)},{format_time(time.time_ns())}"
-        keep_alive = self._may_keep(request)
-        answer = self._answer(200, body, request.id, keep_alive=keep_alive, head=request.method == "HEAD")
-        # Before the answer: a process that is killed between the two would leave an answered request out of its log.
+        keep_alive = self._may_keep_alive(request)
+        response = self._response(200, body, request.id, keep_alive=keep_alive, head=request.method == "HEAD")
+        # Log first, so that every response is in the log even if the process is killed between the two steps.
         self._log("finished", request)
-        connection.sendall(answer)
+        connection.sendall(response)
         return keep_alive
 
     def _stream(self, connection: socket.socket, request: Request) -> bool:
-        """Send the time in pieces for as long as another request would block."""
-        keep_alive = self._may_keep(request)
-        connection.sendall(self._head(200, ("Transfer-Encoding", "chunked"), request.id, keep_alive))
-        for _ in range(STREAM_PIECES):
-            time.sleep(self._settings.block_seconds / STREAM_PIECES)
-            piece = f"{format_time(time.time_ns())}\n"
-            connection.sendall(f"{len(piece):x}\r\n{piece}\r\n".encode())
+        """Stream timestamps for as long as an ordinary request would block."""
+        keep_alive = self._may_keep_alive(request)
+        connection.sendall(self._head(200, "Transfer-Encoding: chunked", request.id, keep_alive))
+        for _ in range(STREAM_CHUNKS):
+            time.sleep(self._settings.block_seconds / STREAM_CHUNKS)
+            chunk = f"{format_time(time.time_ns())}\n"
+            connection.sendall(f"{len(chunk):x}\r\n{chunk}\r\n".encode())
         self._log("finished", request)
         connection.sendall(b"0\r\n\r\n")
         return keep_alive
 
-    def _may_keep(self, request: Request) -> bool:
+    def _may_keep_alive(self, request: Request) -> bool:
         return request.keep_alive and not self._stop_requested
 
-    def _answer(self, status: int, body: str, request_id: str, *, keep_alive: bool, head: bool = False) -> bytes:
+    def _response(self, status: int, body: str, request_id: str, *, keep_alive: bool, head: bool = False) -> bytes:
         content = body.encode()
-        start = self._head(status, ("Content-Length", str(len(content))), request_id, keep_alive)
+        start = self._head(status, f"Content-Length: {len(content)}", request_id, keep_alive)
         return start if head else start + content
 
-    def _head(self, status: int, framing: tuple[str, str], request_id: str, keep_alive: bool) -> bytes:
-        headers = {
-            "Content-Type": "text/plain; charset=utf-8",
-            framing[0]: framing[1],
-            "Connection": "keep-alive" if keep_alive else "close",
-            "X-Version": self._settings.version,
-            "X-Task": self._settings.task,
-        }
+    def _head(self, status: int, framing: str, request_id: str, keep_alive: bool) -> bytes:
+        lines = [
+            f"HTTP/1.1 {status} {STATUS_TEXTS[status]}",
+            "Content-Type: text/plain; charset=utf-8",
+            framing,
+            f"Connection: {'keep-alive' if keep_alive else 'close'}",
+            f"X-Version: {self._settings.version}",
+            f"X-Task: {self._settings.task}",
+        ]
         if self._settings.node:
-            headers["X-Node"] = self._settings.node
+            lines.append(f"X-Node: {self._settings.node}")
         if request_id:
-            headers["X-Request-Id"] = request_id
-        lines = [f"HTTP/1.1 {status} {STATUS_TEXTS[status]}", *(f"{name}: {value}" for name, value in headers.items())]
+            lines.append(f"X-Request-Id: {request_id}")
         return ("\r\n".join(lines) + "\r\n\r\n").encode()
 
     def _log(self, event: str, request: Request) -> None:
@@ -202,12 +196,12 @@ class Server:
         fields = {"event": event, "id": request.id, "version": settings.version, "task": settings.task}
         text = ", ".join(f'"{name}": {json_string(value)}' for name, value in fields.items())
         line = f'{{{text}, "time": {time.time():.6f}, "path": {json_string(request.path)}}}\n'
-        # One write to an unbuffered descriptor: lines of different threads never mix, and none waits in a buffer.
+        # A single unbuffered write: lines from different threads never interleave, and none waits in a buffer.
         os.write(sys.stdout.fileno(), line.encode())
 
 
 class Reader:
-    """Turns the bytes of one connection into requests."""
+    """Parses the requests on one connection."""
 
     def __init__(self, connection: socket.socket, stopping: int) -> None:
         self._connection = connection
@@ -216,11 +210,11 @@ class Reader:
         self._is_first = True
 
     def read_request(self) -> Request:
-        """Wait for the next request and read it whole, body included."""
+        """Wait for the next request, and read it including its body."""
         self._await_first_byte()
         self._is_first = False
         while b"\r\n\r\n" not in self._buffer:
-            if len(self._buffer) > LONGEST_HEAD:
+            if len(self._buffer) > MAX_HEAD_BYTES:
                 raise BadRequest(413)
             self._receive()
         head, _, self._buffer = self._buffer.partition(b"\r\n\r\n")
@@ -231,13 +225,11 @@ class Reader:
         return Request(method, path, headers.get("x-request-id", ""), wants_keep_alive(protocol, headers))
 
     def _await_first_byte(self) -> None:
-        """A stop shortens the patience. To close at once would lose the request that is on its way just then."""
+        """Wait for data. A shutdown only shortens the timeout: closing at once would lose a request in transit."""
         if self._buffer:
             return
         readable = wait_readable(self._connection, self._stopping, IDLE_SECONDS)
-        if self._connection in readable:
-            return
-        if self._stopping in readable:
+        if readable == [self._stopping]:
             readable = wait_readable(self._connection, None, DRAIN_SECONDS if self._is_first else IDLE_DRAIN_SECONDS)
         if self._connection not in readable:
             raise ConnectionClosed
@@ -249,7 +241,7 @@ class Reader:
             length = int(headers.get("content-length", "0"))
         except ValueError:
             raise BadRequest(400) from None
-        if not 0 <= length <= LONGEST_BODY:
+        if not 0 <= length <= MAX_BODY_BYTES:
             raise BadRequest(413)
         while len(self._buffer) < length:
             length -= len(self._buffer)
@@ -265,7 +257,7 @@ class Reader:
 
 
 def parse_head(head: bytes) -> tuple[str, str, str, dict[str, str]]:
-    """Method, path, protocol and headers (names in lower case) of a request."""
+    """Return the method, the path, the protocol and the headers (with lowercase names) of a request."""
     first, *lines = head.decode("latin-1").split("\r\n")
     parts = first.split(" ")
     if len(parts) != 3 or not parts[2].startswith("HTTP/1."):
@@ -280,17 +272,17 @@ def parse_head(head: bytes) -> tuple[str, str, str, dict[str, str]]:
 
 
 def wants_keep_alive(protocol: str, headers: dict[str, str]) -> bool:
-    """HTTP/1.1 keeps a connection unless told otherwise, HTTP/1.0 only when told so."""
-    wish = headers.get("connection", "").lower()
-    return wish != "close" if protocol == "HTTP/1.1" else wish == "keep-alive"
+    """Keep-alive is the default in HTTP/1.1, and opt-in in HTTP/1.0."""
+    option = headers.get("connection", "").lower()
+    return option != "close" if protocol == "HTTP/1.1" else option == "keep-alive"
 
 
 def wait_readable(connection: socket.socket, stopping: int | None, seconds: float | None) -> list[socket.socket | int]:
-    """Which of the two have something to say (for `stopping`: its other end was closed) within this time."""
+    """Return the sources that become readable within the timeout. `stopping` does when its write end is closed."""
     sources: dict[int, socket.socket | int] = {connection.fileno(): connection}
     if stopping is not None:
         sources[stopping] = stopping
-    poll = select.poll()  # unlike select it has no limit on the number of a descriptor
+    poll = select.poll()  # unlike select, poll supports any descriptor number
     for descriptor in sources:
         poll.register(descriptor, select.POLLIN)
     ready = poll.poll(None if seconds is None else seconds * 1000)
@@ -298,13 +290,13 @@ def wait_readable(connection: socket.socket, stopping: int | None, seconds: floa
 
 
 def format_time(nanoseconds: int) -> str:
-    """RFC 3339 in UTC with nanoseconds."""
+    """Format a timestamp as RFC 3339, in UTC and with nanoseconds."""
     seconds, fraction = divmod(nanoseconds, 1_000_000_000)
     return f"{time.strftime('%Y-%m-%dT%H:%M:%S', time.gmtime(seconds))}.{fraction:09d}Z"
 
 
 def json_string(text: str) -> str:
-    """A JSON string, without the module json: importing it costs more than the rest of this program."""
+    """Encode a JSON string. Importing the json module would take longer than the rest of the startup."""
     escaped = "".join(
         character if " " <= character <= "~" and character not in '"\\' else f"\\u{ord(character):04x}"
         for character in text
@@ -313,7 +305,7 @@ def json_string(text: str) -> str:
 
 
 def check_health(port: int) -> int:
-    """Exit status of a health check from inside the image, which has no curl."""
+    """Run a health check from inside the image, which has no curl, and return its exit status."""
     try:
         with socket.socket() as connection:
             connection.settimeout(HEALTH_SECONDS)
@@ -325,24 +317,23 @@ def check_health(port: int) -> int:
 
 
 def main() -> None:
-    """Serve, or with `--check` ask the running server whether it answers."""
+    """Run the server or, with `--check`, a health check against the running server."""
     settings = read_settings()
     if "--check" in sys.argv[1:]:
         sys.exit(check_health(settings.port))
     server: Server | None = None
 
-    def end_when_told() -> None:
+    def handle_sigterm() -> None:
         signal.sigwait({signal.SIGTERM})
         if server is None or not settings.graceful:
             os._exit(TERMINATED)
         server.request_stop()
 
-    # Process 1 of a container ignores SIGTERM unless it asks for it, so even dying at once takes some doing. A handler
-    # would run in the main thread, when that wakes up: a signal that came just before it fell asleep would wait for the
-    # next client.
+    # PID 1 of a container ignores SIGTERM by default. A signal handler would run only when the main thread wakes up,
+    # so a signal that arrived just before that thread blocked would wait for the next client. Hence sigwait.
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
     threading.stack_size(STACK_BYTES)
-    threading.Thread(target=end_when_told, daemon=True).start()
+    threading.Thread(target=handle_sigterm, daemon=True).start()
     time.sleep(settings.boot_seconds)
     server = Server(settings)
     server.run()

@@ -1,1 +1,1 @@
-"""nginx in front of the sample service, finding its tasks by name; `root_file_system.py` also runs on its own."""
+"""An nginx reverse proxy that finds the sample service's tasks through DNS, and the script that packs its image."""

@@ -1,10 +1,10 @@
-"""Packs the edge's whole image: nginx out of its Debian package, the libraries it needs, and its configuration.
+"""Packs the edge image: nginx from its Debian package, its libraries, and its configuration.
 
-Run with root's rights inside a Debian that can reach its mirror (`image.py` does so), never imported:
+Run it as root in a Debian system that can reach its mirror, as `tests/cluster/proxies/edge.py` does:
 
     python3 -m workloads.edge.root_file_system image.tar
 
-The package is taken apart, not installed: its scripts would start a server.
+The package is extracted, not installed, because its install scripts would start a server.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from workloads.blocking.root_file_system import shared_libraries, write_archive
+from workloads.blocking.root_file_system import Contents, with_libraries, write_archive
 
 PACKAGE = "nginx"
 PROGRAM = "usr/sbin/nginx"
@@ -28,7 +28,7 @@ DIRECTORIES = {"tmp": 0o1777}
 
 
 def unpacked(directory: Path) -> Path:
-    """The folder that holds what the package would install."""
+    """Download and extract the package, and return the directory with its files."""
     _run(["apt-get", "--quiet", "update"])
     _run(["apt-get", "--quiet", "download", PACKAGE], directory)
     (package,) = directory.glob(f"{PACKAGE}_*.deb")
@@ -36,19 +36,14 @@ def unpacked(directory: Path) -> Path:
     return directory / "files"
 
 
-def collect(files: Path, sources: Path) -> dict[str, tuple[bytes, int]]:
-    """Path in the image -> content and mode."""
-    contents: dict[str, tuple[bytes, int]] = {
+def collect(files: Path, sources: Path) -> Contents:
+    return {
         "edge": ((sources / "start").read_bytes(), 0o755),
         "etc/nginx.conf": ((sources / "nginx.conf").read_bytes(), 0o644),
         "etc/passwd": (USERS.encode(), 0o644),
         "etc/group": (GROUPS.encode(), 0o644),
+        **with_libraries({PROGRAM: files / PROGRAM, "bin/sh": SHELL}),
     }
-    for name, source in {PROGRAM: files / PROGRAM, "bin/sh": SHELL}.items():
-        contents[name] = (source.read_bytes(), 0o755)
-        for library in shared_libraries(source):
-            contents[str(library).lstrip("/")] = (library.read_bytes(), 0o755)
-    return contents
 
 
 def _run(command: list[str], directory: Path | None = None) -> None:

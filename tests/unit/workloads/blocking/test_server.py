@@ -114,7 +114,7 @@ def read_answer(connection: socket.socket) -> str:
         received += chunk
 
 
-def test_answers_when_it_received_and_when_it_answered(start: Start) -> None:
+def test_responds_with_the_start_and_end_times(start: Start) -> None:
     answer = start().request()
     timestamp = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z"
     head, _, body = answer.partition("\r\n\r\n")
@@ -124,7 +124,7 @@ def test_answers_when_it_received_and_when_it_answered(start: Start) -> None:
     assert 0.2 <= (answered - received).total_seconds() < SECONDS
 
 
-def test_headers_say_who_answered_what(start: Start) -> None:
+def test_headers_identify_the_task_and_the_request(start: Start) -> None:
     answer = start(VERSION="2", TASK="web.1", NODE="n3").request(X_Request_Id="abc-7")
     for header in ("X-Version: 2", "X-Task: web.1", "X-Node: n3", "X-Request-Id: abc-7"):
         assert f"\r\n{header}\r\n" in answer
@@ -151,7 +151,7 @@ def test_logs_one_line_for_each_request_received_and_finished(start: Start) -> N
         assert before <= line["time"] <= time.time()
 
 
-def test_no_answer_leaves_before_it_is_logged(start: Start) -> None:
+def test_logs_a_response_before_sending_it(start: Start) -> None:
     """Killed between the two, the service would leave an answered request out of its log."""
     service = start(BLOCK_SECONDS="0")
     with service.connect() as connection:
@@ -174,7 +174,7 @@ def test_keeps_a_connection_for_several_requests(start: Start) -> None:
     assert [line["id"] for line in service.logged() if line["event"] == "finished"] == ["0", "1", "2"]
 
 
-def test_pipelined_requests_are_answered_in_order(start: Start) -> None:
+def test_serves_pipelined_requests_in_order(start: Start) -> None:
     service = start(BLOCK_SECONDS="0")
     with service.connect() as connection:
         connection.sendall(request_bytes(X_Request_Id="1") + request_bytes(X_Request_Id="2", Connection="close"))
@@ -196,7 +196,7 @@ def test_reads_the_body_of_a_post(start: Start) -> None:
         (b"nonsense\r\n\r\n", "400"),
         (b"GET / HTTP/1.1\r\nContent-Length: many\r\n\r\n", "400"),
         (b"POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", "411"),
-        (b"GET / HTTP/1.1\r\nX: " + b"y" * blocking.LONGEST_HEAD * 2, "413"),
+        (b"GET / HTTP/1.1\r\nX: " + b"y" * blocking.MAX_HEAD_BYTES * 2, "413"),
     ],
 )
 def test_refuses_what_it_does_not_understand(start: Start, sent: bytes, status: str) -> None:
@@ -223,7 +223,7 @@ def test_waits_before_it_listens(start: Start) -> None:
     assert time.monotonic() - began >= 0.5
 
 
-def test_dies_at_once_with_what_it_holds(start: Start) -> None:
+def test_sigterm_drops_in_flight_requests(start: Start) -> None:
     service = start(BLOCK_SECONDS=str(2 * SECONDS))
     with service.connect() as connection:
         connection.sendall(request_bytes())
@@ -287,7 +287,7 @@ def test_graceful_stop_closes_an_idle_connection(start: Start) -> None:
         assert connection.recv(1) == b""
 
 
-def test_graceful_stop_answers_what_is_on_its_way_on_a_kept_connection(start: Start) -> None:
+def test_graceful_stop_serves_a_request_in_transit_on_a_keep_alive_connection(start: Start) -> None:
     service = start(GRACEFUL="1", BLOCK_SECONDS="0")
     with service.connect() as connection:
         connection.sendall(request_bytes())
@@ -301,7 +301,7 @@ def test_graceful_stop_answers_what_is_on_its_way_on_a_kept_connection(start: St
     assert service.process.wait(timeout=SECONDS) == 0
 
 
-def test_health_check_asks_the_running_server(start: Start) -> None:
+def test_health_check_probes_the_running_server(start: Start) -> None:
     service = start()
     check = [sys.executable, "-I", "-S", str(Path(blocking.__file__)), "--check"]
     with held_port() as unused:
