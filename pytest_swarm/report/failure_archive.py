@@ -1,7 +1,7 @@
-"""Writes an archive of a cluster whose test has failed: each node's logs, firewall rules and view of the cluster.
+"""Archives the state of a cluster after a test failure: each node's logs, firewall rules and view of the swarm.
 
-The archive is written before the cluster is reset or removed, and is limited in time and size. What cannot be read is
-listed in it, with the reason. It is made to be passed on, so it has no values of variables: see `redaction`.
+The archive is written before the cluster is reset or removed, within time and size limits. It lists what could not be
+collected, with the reason. It is meant to be shared, so `redaction` removes the values that may be secrets.
 """
 
 from __future__ import annotations
@@ -14,59 +14,57 @@ import tarfile
 import time
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor, wait
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.scenario_names import folder_name
-from pytest_swarm.report.redaction import without_values
+from pytest_swarm.report.redaction import redact
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.node import Node
     from pytest_swarm.providers.local import Cluster
 
 DEADLINE_SECONDS = 20.0
-COMMAND_SECONDS = 10
-FILE_BYTES_MAX = 1024 * 1024
-ARCHIVES_MAX = 10
-"""Of a session. Tests that fail more often than that mostly fail for the same reason."""
-LAST_LINES = 8
+COMMAND_TIMEOUT_SECONDS = 10
+MAX_FILE_BYTES = 1024 * 1024
+ARCHIVES_MAX = 10  # per session; further failures usually have the same cause
+DIGEST_LOG_LINES = 8
 
 COMMANDS: Mapping[str, str] = {
-    "dockerd.log": f"cat /var/log/dockerd.log.1 /var/log/dockerd.log 2>/dev/null | tail -c {FILE_BYTES_MAX}",
+    "dockerd.log": f"cat /var/log/dockerd.log.1 /var/log/dockerd.log 2>/dev/null | tail -c {MAX_FILE_BYTES}",
     "nftables.txt": "nft list ruleset",
     "addresses.txt": "ip -details address; ip route; bridge fdb show",
-    "connections.txt": f"conntrack -C; conntrack -L 2>/dev/null | head -c {FILE_BYTES_MAX}",
+    "connections.txt": f"conntrack -C; conntrack -L 2>/dev/null | head -c {MAX_FILE_BYTES}",
     "sockets.txt": "ss -tunap 2>/dev/null || cat /proc/net/tcp /proc/net/udp",
-    # Without arguments: a task's may have a password.
+    # Process arguments are omitted, because a task's may contain a password.
     "processes.txt": "ps -eo pid,ppid,stat,pcpu,rss,etime,comm",
     "disk.txt": "df -h; ls -laR /var/lib/swarm 2>/dev/null",
 }
-"""The commands that are run in each node, by the file for their output."""
+"""Maps a file in the archive to the command that produces it on each node."""
 
 Source = Callable[[], str]
 
 
 @dataclasses.dataclass(frozen=True)
 class FailureArchive:
-    """An archive that was written. Its `digest` is what to read first: each manager's view and the ends of the logs."""
+    """A written archive. `digest` summarises it: each manager's Raft status, and the end of each node's log."""
 
     test: str
     path: Path
     digest: str
-    missing: tuple[str, ...]
-    """What could not be read, each with the reason."""
+    missing: tuple[str, ...]  # the files that could not be collected, each with the reason
 
 
 def take(cluster: Cluster, test: str, directory: Path, *, deadline: float = DEADLINE_SECONDS) -> FailureArchive:
-    """Read all nodes at once, for at most `deadline` seconds, and write an archive that is named after the test.
+    """Collect from all nodes concurrently for at most `deadline` seconds, and write an archive named after the test.
 
-    Raises OSError when the archive cannot be written.
+    Raises OSError if the archive cannot be written.
     """
-    sources = dict(_sources(cluster))
-    collected, missing = _collect(sources, deadline)
+    collected, missing = _collect(dict(_sources(cluster)), deadline)
     if missing:
         collected["missing.txt"] = "\n".join(missing) + "\n"
-    collected = without_values(collected, cluster.confidential)
+    collected = redact(collected, cluster.confidential)
     directory.mkdir(parents=True, exist_ok=True)
     path = directory / f"{folder_name(test)}.tar.gz"
     _write(path, collected)
@@ -75,50 +73,41 @@ def take(cluster: Cluster, test: str, directory: Path, *, deadline: float = DEAD
 
 def _sources(cluster: Cluster) -> Iterable[tuple[str, Source]]:
     for node in cluster.nodes:
-        yield f"{node.name}/node.log", _log_of(node)
+        yield f"{node.name}/node.log", partial(_read_log, node)
         for name, command in COMMANDS.items():
-            yield f"{node.name}/{name}", _command_in(node, command)
-        yield f"{node.name}/info.json", _answer_of(node, "/info")
-        yield f"{node.name}/containers.json", _answer_of(node, "/containers/json?all=1")
+            yield f"{node.name}/{name}", partial(_run_command, node, command)
+        yield f"{node.name}/info.json", partial(_get_from_node, node, "/info")
+        yield f"{node.name}/containers.json", partial(_get_from_node, node, "/containers/json?all=1")
         if cluster.engine.name == "orchestrator":
-            yield f"{node.name}/swarm.json", _answer_of(node, "/debug/swarm")
+            yield f"{node.name}/swarm.json", partial(_get_from_node, node, "/debug/swarm")
     for kind in ("nodes", "services", "tasks", "networks"):
-        yield f"swarm/{kind}.json", _answer_of_swarm(cluster, f"/{kind}")
+        yield f"swarm/{kind}.json", partial(_get_from_swarm, cluster, f"/{kind}")
     since, now = int(cluster.booted_at), int(time.time())
-    yield "swarm/events.jsonl", _answer_of_swarm(cluster, f"/events?since={since}&until={now}")
-    yield "swarm/timeline.json", lambda: _timeline(cluster)
+    yield "swarm/events.jsonl", partial(_get_from_swarm, cluster, f"/events?since={since}&until={now}")
+    yield "swarm/timeline.json", partial(_timeline, cluster)
 
 
-def _log_of(node: Node) -> Source:
-    def read() -> str:
-        return str(node.container.logs(timestamps=True, tail=20_000).decode(errors="replace"))
-
-    return read
+def _read_log(node: Node) -> str:
+    return str(node.container.logs(timestamps=True, tail=20_000).decode(errors="replace"))
 
 
-def _command_in(node: Node, command: str) -> Source:
-    def run() -> str:
-        _, output = node.container.exec_run(["timeout", str(COMMAND_SECONDS), "sh", "-c", command])
-        return str(output.decode(errors="replace"))
-
-    return run
+def _run_command(node: Node, command: str) -> str:
+    _, output = node.container.exec_run(["timeout", str(COMMAND_TIMEOUT_SECONDS), "sh", "-c", command])
+    return str(output.decode(errors="replace"))
 
 
-def _answer_of(node: Node, path: str) -> Source:
-    def ask() -> str:
-        if node.is_down:
-            raise OSError("a fault keeps its API away")
-        return _get(node.client.api, path)
-
-    return ask
+def _get_from_node(node: Node, path: str) -> str:
+    if node.is_down:
+        raise OSError("the node's API is unreachable because of an injected fault")
+    return _get(node.client.api, path)
 
 
-def _answer_of_swarm(cluster: Cluster, path: str) -> Source:
-    return lambda: _get(cluster.api, path)
+def _get_from_swarm(cluster: Cluster, path: str) -> str:
+    return _get(cluster.api, path)
 
 
 def _get(api: Any, path: str) -> str:
-    response = api.get(api.base_url + path, timeout=COMMAND_SECONDS)
+    response = api.get(api.base_url + path, timeout=COMMAND_TIMEOUT_SECONDS)
     text = str(response.text)
     return text if response.ok else f"HTTP {response.status_code}: {text}"
 
@@ -137,17 +126,17 @@ def _timeline(cluster: Cluster) -> str:
 
 
 def _collect(sources: Mapping[str, Source], deadline: float) -> tuple[dict[str, str], list[str]]:
-    """Read all sources at once. Return their texts, and a line for each that failed or took too long."""
+    """Read all sources concurrently. Return their texts, and a line for each source that failed or timed out."""
     collected: dict[str, str] = {}
     missing: list[str] = []
     pool = ThreadPoolExecutor(min(len(sources), 16), thread_name_prefix="failure-archive")
     futures = {name: pool.submit(source) for name, source in sources.items()}
     wait(futures.values(), timeout=deadline)
-    # Those that still wait for an answer have their own deadlines.
+    # Sources that are still running have their own timeouts.
     pool.shutdown(wait=False, cancel_futures=True)
     for name, future in futures.items():
         if not future.done() or future.cancelled():
-            missing.append(f"{name}: not within {deadline:g} s")
+            missing.append(f"{name}: timed out after {deadline:g} s")
         elif (error := future.exception()) is not None:
             missing.append(f"{name}: {' '.join(str(error).split())}")
         else:
@@ -164,40 +153,41 @@ def _write(path: Path, files: Mapping[str, str]) -> None:
             archive.addfile(entry, io.BytesIO(content))
 
 
-def cut_to_size(content: bytes, limit: int = FILE_BYTES_MAX) -> bytes:
-    """Keep only the end of a text that is too long: logs end with what went wrong. A first line says what was cut."""
+def cut_to_size(content: bytes, limit: int = MAX_FILE_BYTES) -> bytes:
+    """Truncate oversized content to its end, where logs show the failure. A first line reports the truncation."""
     if len(content) <= limit:
         return content
-    return f"[the first {len(content) - limit} of {len(content)} bytes are cut off]\n".encode() + content[-limit:]
+    return f"[truncated: the first {len(content) - limit} of {len(content)} bytes]\n".encode() + content[-limit:]
 
 
 def digest(files: Mapping[str, str]) -> str:
-    """What to read first: each manager's state in the consensus, and the last lines of each node's log."""
-    lines: list[str] = []
+    """Summarise an archive: each manager's Raft status, then the last lines of each node's log."""
+    statuses: list[str] = []
+    logs: list[str] = []
     for name, text in files.items():
         node, _, kind = name.partition("/")
-        if kind == "swarm.json" and (standing := _standing(text)):
-            lines.append(f"{node}: {standing}")
-    for name, text in files.items():
-        node, _, kind = name.partition("/")
-        if kind == "node.log":
-            lines.append(f"{node}: its log ends")
-            lines += [f"  {line}" for line in text.splitlines()[-LAST_LINES:]]
-    return "\n".join(lines)
+        if kind == "swarm.json" and (status := _raft_status(text)):
+            statuses.append(f"{node}: {status}")
+        elif kind == "node.log":
+            logs += [f"{node}: last log lines", *(f"  {line}" for line in text.splitlines()[-DIGEST_LOG_LINES:])]
+    return "\n".join(statuses + logs)
 
 
-def _standing(text: str) -> str:
+def _raft_status(text: str) -> str:
     try:
         status = json.loads(text)["consensus"]
     except (ValueError, KeyError, TypeError):
-        return "its answer about the consensus cannot be read"
+        return "cannot parse the Raft status"
     if status is None:
         return ""
-    role = "leads" if status["leads"] else f"follows {status['leader'] or 'nobody'}"
-    peers = ", ".join(
-        f"{peer['address']} {'connected' if peer['connected'] else 'not connected'}"
-        + (f" and {'answers' if peer['answered'] else 'silent'}, has {peer['match_index']}" if status["leads"] else "")
-        for peer in status["peers"]
-    )
+    role = "leads" if status["leads"] else f"follows {status['leader'] or 'no leader'}"
+    peers = ", ".join(_peer_status(peer, is_leader=status["leads"]) for peer in status["peers"])
     log = f"log {status['first_index']}-{status['last_index']}, applied {status['applied_index']}"
     return f"{role} in term {status['term']}, {log}; peers: {peers or 'none'}"
+
+
+def _peer_status(peer: Mapping[str, Any], *, is_leader: bool) -> str:
+    text = f"{peer['address']} {'connected' if peer['connected'] else 'not connected'}"
+    if not is_leader:
+        return text
+    return f"{text} ({'responding' if peer['answered'] else 'not responding'}, match index {peer['match_index']})"

@@ -1,7 +1,7 @@
-"""Takes the values out of what an archive tells of services, for passwords are among them. Names stay. Pure.
+"""Redacts the values in a failure archive that may be secrets, and keeps the names. Pure.
 
-Services are given secrets in variables, arguments, labels and options of drivers. Logs repeat them: the values of all
-variables are looked for in every other text too.
+Services receive secrets through environment variables, arguments, labels and driver options. Logs may repeat them, so
+the values of all environment variables are also redacted in every other text.
 """
 
 from __future__ import annotations
@@ -14,46 +14,44 @@ from typing import Any
 from pytest_swarm.host.ownership import LABEL
 from swarm_loadgen.masking import Mask, printable
 
-HIDDEN = "***"
+REDACTED = "***"
 
-_SHORTEST = 6
-"""Shorter values are words and numbers that a log is full of."""
-_ENVIRONMENT = ("env",)
-_MAPS = ("labels", "options", "driveropts", "attributes")
-_COMMANDS = ("command", "cmd", "entrypoint", "test")
-_ARGUMENTS = ("args",)
-_WHOLE = ("jointokens", "data", "unlockkey")
-_OPEN_PREFIXES = ("com.docker.", "swarm.", LABEL)
-"""What the names of labels begin with whose values an engine or this project has set."""
-_OPEN_ATTRIBUTES = re.compile(r"name|image|container|driver|type|signal|exitCode|execID|scope|\w+\.(new|old|id)")
-"""Of events. An event of a container has the container's labels between them."""
+_MIN_LENGTH = 6  # shorter values are words and numbers that occur throughout a log
+_MAP_KEYS = ("labels", "options", "driveropts", "attributes")
+_COMMAND_KEYS = ("command", "cmd", "entrypoint", "test")
+_SECRET_KEYS = ("jointokens", "data", "unlockkey")
+_PUBLIC_PREFIXES = ("com.docker.", "swarm.", LABEL)  # labels that an engine or this project sets
+_PUBLIC_ATTRIBUTES = re.compile(r"name|image|container|driver|type|signal|exitCode|execID|scope|\w+\.(new|old|id)")
+"""Event attributes that are safe to show. A container event mixes them with the container's labels."""
 _PROGRAM = re.compile(r"[\w./-]+")
-_LOGIN = re.compile(r"(?<=://)[^\s/@\"']+(?=@)")
+_USERINFO = re.compile(r"(?<=://)[^\s/@\"']+(?=@)")
 _PASSWORD = re.compile(r"://[^\s/@:]*:([^\s/@]+)@")
 
 
-def without_values(files: Mapping[str, str], supplied: Collection[str] = ()) -> dict[str, str]:
-    """Return the texts without values, by the same names; those that are JSON, or a line of it each, stay so.
+def redact(files: Mapping[str, str], supplied: Collection[str] = ()) -> dict[str, str]:
+    """Return the redacted files under the same names. JSON and JSON Lines files remain valid.
 
-    `supplied` are values that no specification shows, such as the contents of secrets and the headers of a load.
+    `supplied` lists values that appear in no spec, such as the contents of secrets and the headers of a load.
     """
     parsed = {name: _parse(text) for name, text in files.items()}
     values, names = set[str](), set[str]()
-    for documents in parsed.values():
-        for document in documents or ():
-            values.update(_values_in(document))
-            names.update(_names_in(document))
-    hide = _hider(values - names, Mask.of(each for each in supplied if each not in names))
+    for key, value in _members(list(parsed.values())):
+        if key in ("Name", "Hostname") and isinstance(value, str):
+            # The archive would be unreadable without the names of services, nodes and networks.
+            names.add(value)
+        elif key.lower() == "env" and isinstance(value, list):
+            values.update(each.partition("=")[2] for each in value if isinstance(each, str))
+    hide = _text_redactor(values - names, Mask.of(each for each in supplied if each not in names))
     return {
         name: hide(files[name])
         if documents is None
-        else "\n".join(json.dumps(_cleaned("", document, hide)) for document in documents)
+        else "\n".join(json.dumps(_redact_item("", document, hide)) for document in documents)
         for name, documents in parsed.items()
     }
 
 
 def _parse(text: str) -> list[Any] | None:
-    """The documents of a text, or None if it is something else. Lists are what an API answers, lines are events."""
+    """Parse an API response (JSON) or a list of events (JSON Lines). Return None for any other text."""
     for parts in ([text], text.splitlines()):
         try:
             documents = [json.loads(part) for part in parts]
@@ -63,86 +61,77 @@ def _parse(text: str) -> list[Any] | None:
     return None
 
 
-def _hider(values: Iterable[str], mask: Mask) -> Callable[[str], str]:
-    """Hides these values in a text, and the logins in its URLs."""
+def _text_redactor(values: Iterable[str], mask: Mask) -> Callable[[str], str]:
+    """Return a function that redacts these values, and the credentials in URLs, from a text."""
     parts = {line.strip() for value in values for line in (*value.splitlines(), *_PASSWORD.findall(value))}
-    words = sorted((part for part in parts if len(part) >= _SHORTEST), key=len, reverse=True)
+    words = sorted((part for part in parts if len(part) >= _MIN_LENGTH), key=len, reverse=True)
     known = re.compile("|".join(rf"(?<!\w){re.escape(word)}(?!\w)" for word in words)) if words else None
 
     def hide(text: str) -> str:
         text = printable(text)
-        return _LOGIN.sub(HIDDEN, mask(known.sub(HIDDEN, text) if known is not None else text))
+        return _USERINFO.sub(REDACTED, mask(known.sub(REDACTED, text) if known is not None else text))
 
     return hide
 
 
-def _values_in(item: Any, key: str = "") -> Iterator[str]:
-    """The values of all variables."""
+def _members(item: Any) -> Iterator[tuple[str, Any]]:
+    """Yield the key and the value of every object member, at any depth."""
     if isinstance(item, dict):
-        for name, value in item.items():
-            yield from _values_in(value, name.lower())
+        for key, value in item.items():
+            yield key, value
+            yield from _members(value)
     elif isinstance(item, list):
         for each in item:
-            if key in _ENVIRONMENT and isinstance(each, str):
-                yield each.partition("=")[2]
-            else:
-                yield from _values_in(each)
+            yield from _members(each)
 
 
-def _names_in(item: Any) -> Iterator[str]:
-    """What services, nodes and networks are called: without it, nobody could read the rest."""
-    if isinstance(item, list):
-        for each in item:
-            yield from _names_in(each)
-    elif isinstance(item, dict):
-        for name, value in item.items():
-            if name in ("Name", "Hostname") and isinstance(value, str):
-                yield value
-            else:
-                yield from _names_in(value)
-
-
-def _cleaned(key: str, item: Any, hide: Callable[[str], str]) -> Any:
-    """An item of a document without values, by the key that it stands under."""
+def _redact_item(key: str, item: Any, hide: Callable[[str], str]) -> Any:
+    """Redact a JSON value according to the key that it is stored under."""
     key = key.lower()
-    if key in _WHOLE and item:
-        return HIDDEN
+    if key in _SECRET_KEYS and item:
+        return REDACTED
     if isinstance(item, str):
-        if key in _COMMANDS:
-            return " ".join(_words(item.split(" ", 1), has_program=True))
+        if key in _COMMAND_KEYS:
+            return " ".join(_redact_command(item.split(" ", 1), has_program=True))
         # The action of an event, such as `exec_create: /bin/sh -c ...`.
-        return f"{item.partition(': ')[0]}: {HIDDEN}" if item.startswith("exec_") and ": " in item else hide(item)
+        return f"{item.partition(': ')[0]}: {REDACTED}" if item.startswith("exec_") and ": " in item else hide(item)
     if isinstance(item, list):
         texts = [each for each in item if isinstance(each, str)]
-        if key in (*_COMMANDS, *_ARGUMENTS):
-            return _words(texts, has_program=key in _COMMANDS)
-        if key in (*_ENVIRONMENT, "labels"):
-            return [f"{name}={HIDDEN}" if sign else name for name, sign, _ in (each.partition("=") for each in texts)]
-        return [_cleaned("", each, hide) for each in item]
+        if key in (*_COMMAND_KEYS, "args"):
+            return _redact_command(texts, has_program=key in _COMMAND_KEYS)
+        if key in ("env", "labels"):
+            return [f"{name}={REDACTED}" if sign else name for name, sign, _ in (each.partition("=") for each in texts)]
+        return [_redact_item("", each, hide) for each in item]
     if isinstance(item, dict):
-        if key in _MAPS:
-            return {name: _cleaned("", value, hide) if _is_open(key, name) else HIDDEN for name, value in item.items()}
-        return {name: _cleaned(name, value, hide) for name, value in item.items()}
+        if key in _MAP_KEYS:
+            return {
+                name: _redact_item("", value, hide) if _is_public(key, name) else REDACTED
+                for name, value in item.items()
+            }
+        return {name: _redact_item(name, value, hide) for name, value in item.items()}
     return item
 
 
-def _is_open(key: str, name: str) -> bool:
-    """Whether the value of a label, an option or an attribute was set by no user."""
-    is_attribute = key == "attributes" and _OPEN_ATTRIBUTES.fullmatch(name) is not None
-    return is_attribute or name.startswith(_OPEN_PREFIXES)
+def _is_public(key: str, name: str) -> bool:
+    """Whether a label, an option or an attribute was set by the engine or this project rather than by a user."""
+    is_attribute = key == "attributes" and _PUBLIC_ATTRIBUTES.fullmatch(name) is not None
+    return is_attribute or name.startswith(_PUBLIC_PREFIXES)
 
 
-def _words(words: list[str], *, has_program: bool) -> list[str]:
-    """A command without its values: the program and the names of its options stay."""
+def _redact_command(words: list[str], *, has_program: bool) -> list[str]:
+    """Redact a command, except for the program and the option names."""
     kept = 0
     if has_program:
         kept = 2 if words[:1] == ["CMD"] else 1
-    return [word if number < kept and _PROGRAM.fullmatch(word) else _option(word) for number, word in enumerate(words)]
+    return [
+        word if number < kept and _PROGRAM.fullmatch(word) else _redact_argument(word)
+        for number, word in enumerate(words)
+    ]
 
 
-def _option(word: str) -> str:
+def _redact_argument(word: str) -> str:
     name, sign, _ = word.partition("=")
     if re.fullmatch(r"--[\w-]+", name):
-        return f"{name}={HIDDEN}" if sign else name
-    # A value may follow the letter of a short option: mysql -psecret.
-    return word if re.fullmatch(r"-\w", word) else HIDDEN
+        return f"{name}={REDACTED}" if sign else name
+    # A short option may have its value attached: mysql -psecret.
+    return word if re.fullmatch(r"-\w", word) else REDACTED

@@ -1,4 +1,4 @@
-"""What is collected when a test has failed, and what is said of what cannot be had."""
+"""The contents of a failure archive, and how it reports what could not be collected."""
 
 from __future__ import annotations
 
@@ -86,25 +86,26 @@ def test_an_archive_has_each_node_s_logs_rules_and_view_and_the_swarm_s(tmp_path
     ]
 
 
-def test_what_a_fault_keeps_away_is_named_and_the_rest_is_there(tmp_path: Path) -> None:
+def test_an_unreachable_api_is_listed_as_missing(tmp_path: Path) -> None:
     archive = take(fake_cluster(down=True), "test_it", tmp_path)
 
     assert archive.missing == tuple(
-        f"n1/{name}: a fault keeps its API away" for name in ("info.json", "containers.json", "swarm.json")
+        f"n1/{name}: the node's API is unreachable because of an injected fault"
+        for name in ("info.json", "containers.json", "swarm.json")
     )
     files = contents(archive.path)
     assert files["missing.txt"].splitlines() == list(archive.missing)
     assert "n1/node.log" in files
 
 
-def test_docker_s_engine_is_not_asked_for_what_only_ours_has(tmp_path: Path) -> None:
+def test_the_debug_endpoint_is_not_requested_from_docker(tmp_path: Path) -> None:
     archive = take(fake_cluster(engine="docker"), "test_it", tmp_path)
 
     assert "n1/swarm.json" not in contents(archive.path)
     assert archive.missing == ()
 
 
-def test_who_does_not_answer_in_time_holds_up_nothing(tmp_path: Path) -> None:
+def test_a_slow_source_does_not_delay_the_archive(tmp_path: Path) -> None:
     cluster = fake_cluster()
     answer = threading.Event()
     cluster.nodes[0].container.logs = lambda **_: b"late" if answer.wait(10) else b""
@@ -113,16 +114,16 @@ def test_who_does_not_answer_in_time_holds_up_nothing(tmp_path: Path) -> None:
     finally:
         answer.set()
 
-    assert "n1/node.log: not within 0.1 s" in archive.missing
+    assert "n1/node.log: timed out after 0.1 s" in archive.missing
     assert "n1/node.log" not in contents(archive.path)
 
 
-def test_of_what_is_too_long_the_end_stays() -> None:
+def test_oversized_content_keeps_its_end() -> None:
     assert cut_to_size(b"0123456789", 10) == b"0123456789"
-    assert cut_to_size(b"0123456789", 4) == b"[the first 6 of 10 bytes are cut off]\n6789"
+    assert cut_to_size(b"0123456789", 4) == b"[truncated: the first 6 of 10 bytes]\n6789"
 
 
-def test_the_digest_says_who_leads_and_who_is_silent_and_how_the_logs_end() -> None:
+def test_the_digest_has_the_raft_status_and_the_last_log_lines() -> None:
     follower = {**LEADING, "leads": False, "leader": ""}
     text = digest(
         {
@@ -136,9 +137,11 @@ def test_the_digest_says_who_leads_and_who_is_silent_and_how_the_logs_end() -> N
 
     assert text.splitlines() == [
         "n1: leads in term 4, log 2-90, applied 88; "
-        "peers: 10.0.0.2:2378 connected and answers, has 90, 10.0.0.3:2378 connected and silent, has 17",
-        "n2: follows nobody in term 4, log 2-90, applied 88; peers: 10.0.0.2:2378 connected, 10.0.0.3:2378 connected",
-        "n3: its answer about the consensus cannot be read",
-        "n1: its log ends",
+        "peers: 10.0.0.2:2378 connected (responding, match index 90), "
+        "10.0.0.3:2378 connected (not responding, match index 17)",
+        "n2: follows no leader in term 4, log 2-90, applied 88; "
+        "peers: 10.0.0.2:2378 connected, 10.0.0.3:2378 connected",
+        "n3: cannot parse the Raft status",
+        "n1: last log lines",
         *(f"  {number}" for number in range(12, 20)),
     ]
