@@ -1,1 +1,1 @@
-"""Turns the records of a run into a result: classes, changes, causes and budgets. All of it is pure."""
+"""Turns the records of a run into a result: request classes, changes, causes and budgets. Pure."""

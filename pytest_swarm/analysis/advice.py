@@ -1,165 +1,301 @@
-"""What a loss can be put down to, and what prevents it: advice that changes something, by what was measured. Pure."""
+"""The causes of lost requests, and the advice for each. Pure.
+
+To add a cause, add one member to `Cause`, a rule to `causes.py` or `version_skew.py`, and a test.
+"""
 
 from __future__ import annotations
 
 import math
-from enum import Enum
+from collections.abc import Callable
+from enum import Enum, Flag, auto
+from typing import NamedTuple
 
-from pytest_swarm.analysis.healthchecks import lines_of, untried_check
-from pytest_swarm.analysis.proxies import NGINX, NGINX_FASTCGI, Proxy, traefik_label
+from pytest_swarm.analysis.healthchecks import compose_lines, default_check
+from pytest_swarm.analysis.proxies import NGINX, NGINX_FASTCGI, traefik_label
 from pytest_swarm.analysis.service_facts import ServiceFacts
 
-
-class Cause(Enum):
-    """What a loss is put down to."""
-
-    NODE_DIED = "a node died"
-    TASK_KILLED = "the test killed a task"
-    FAULT = "the test had a fault in force"
-    ONE_REPLICA = "the only replica was stopped before the next one served"
-    ALL_REPLICAS = "all replicas were stopped before the next ones served"
-    NO_TASK_LEFT = "the service had no task left"
-    PROXY = "the proxy in front asked a task that was gone"
-    STOPPED_BUSY = "a task was stopped with requests in hand"
-    CLOSED_IDLE = "a kept connection was closed just when a request was sent on it"
-    NOT_LISTENING = "a new task got requests before it listened"
-    BACKLOG_FULL = "a running task did not accept connections in time"
-    HEALTHY_TOO_EARLY = "a new task got requests before it could serve, though its healthcheck had passed"
-    OLD_VERSION_BROKEN = "the old version failed once the new one had begun"
-    NEW_VERSION_TOO_EARLY = "the new version failed as long as the old one still ran"
-    VERSIONS_CLASH = "the old and the new version did not go together while both ran"
-    NEW_VERSION_BROKEN = "the new version answers with errors"
-    BOTH_VERSIONS_BROKEN = "both versions failed once the new one had begun"
-    NO_WAY_BACK = "the old version failed on what the new version had left"
-    SESSION_UNKNOWN = "one version did not know the sessions of the other"
-    SESSION_GONE = "another task did not know the session"
-    LOGIN_ASKED = "the new version asks for a login"
-    FILE_UNKNOWN = "a page named a file that the version which was asked does not have"
-    OVERLOADED = "the service had too much to do while its tasks were replaced"
-    OWN_FAILURE = "the service failed by itself"
-    UNEXPLAINED = "the cause is not known"
+Advice = tuple[str, str]
+"""What to do, and the configuration lines for the compose file or the proxy."""
 
 
-ABOUT_VERSIONS = {
-    Cause.OLD_VERSION_BROKEN: "Add first, remove one release later: let the new version keep what the old one reads.",
-    Cause.NEW_VERSION_TOO_EARLY: "Let the new version do without what only it brings until the old one is gone.",
-    Cause.VERSIONS_CLASH: "Let each read what the other writes, or give what is stored a name with its version in it.",
-    Cause.NEW_VERSION_BROKEN: "Its own log says more: `docker service logs`.",
-    Cause.BOTH_VERSIONS_BROKEN: "What it changed as it began suits neither: see what it did to the data they share.",
-    Cause.NO_WAY_BACK: "Add first, remove one release later: until then the old version can still come back.",
-    Cause.SESSION_UNKNOWN: "Sign sessions with a key that both versions read from a secret, or keep them in a store.",
-    Cause.SESSION_GONE: "Sign sessions with a key that all tasks read from a secret, or keep them in a store.",
-    Cause.LOGIN_ASKED: "If that is meant, ask for a page without one, or send a session with --header 'Cookie: ...'.",
-    Cause.FILE_UNKNOWN: "Keep the files of the last release beside the new ones, or in a place that both use.",
-}
-"""What helps against two versions that do not go together."""
+class _Context(NamedTuple):
+    facts: ServiceFacts
+    max_latency: float
+    stale_seconds: float
 
 
-def advice_on(cause: Cause, facts: ServiceFacts, slowest: float, late: float = 0.0) -> tuple[str, str]:
-    """Return what to do about it, and the lines for the compose file, or for that of the proxy.
-
-    `slowest` is the longest time that a request is known to need, in seconds; `late` for how long the proxy went on.
-    """
-    if cause is Cause.PROXY:
-        return _on_proxy(facts, late)
-    if cause is Cause.STOPPED_BUSY:
-        return _on_stopping(facts, slowest)
-    if cause in (Cause.ONE_REPLICA, Cause.ALL_REPLICAS):
-        return _on_replacing(cause, facts)
-    if cause in (Cause.NOT_LISTENING, Cause.HEALTHY_TOO_EARLY):
-        return _on_starting(cause, facts)
-    if cause in ABOUT_VERSIONS:
-        return ABOUT_VERSIONS[cause], ""
-    return {
-        Cause.CLOSED_IDLE: ("The service never got it: let clients send it again, as browsers do.", ""),
-        Cause.BACKLOG_FULL: (
-            "Connection attempts are dropped when a server stalls and its listen backlog is full. Raise the backlog"
-            " (Python's http.server has 5), and check whether the task was paused, blocked or short of CPU.",
-            "",
-        ),
-        Cause.NO_TASK_LEFT: ("It was removed, or scaled to zero, while clients still asked for it.", ""),
-        Cause.NODE_DIED: ("Requests in hand die with their node; more replicas on other nodes keep the rest.", ""),
-        Cause.TASK_KILLED: ("Requests in hand die with their task; more replicas keep the rest.", ""),
-        Cause.FAULT: ("The same change without the fault shows what the service loses by itself.", ""),
-        Cause.OVERLOADED: (
-            "Let more tasks serve meanwhile, with `order: start-first` or a smaller `parallelism`. If connections to a"
-            " database ran out, leave some for the tasks that come in addition.",
-            "",
-        ),
-        Cause.OWN_FAILURE: ("Its own log says more: `docker service logs`.", ""),
-        Cause.UNEXPLAINED: ("The stories of the requests say what was seen.", ""),
-    }[cause]
-
-
-def _on_proxy(facts: ServiceFacts, late: float) -> tuple[str, str]:
-    """What this proxy has to be told, after what it did."""
-    title = facts.proxy.title if facts.proxy else "The proxy"
-    went_on = f"{title} went on for {late:.1f} s after a task had been told to stop. " if late else ""
-    if facts.proxy is None:
-        return (
-            f"{went_on}Let the proxy ask for the service's name again and again, and try another task when one refuses."
-            " nginx does so where the name is in a variable:",
-            _lines_for(NGINX, facts),
+def _for_proxy(context: _Context) -> Advice:
+    facts, proxy = context.facts, context.facts.proxy or NGINX
+    if facts.proxy:
+        title, advice = proxy.title, proxy.advice
+    else:
+        title = "The proxy"
+        advice = (
+            "Configure the proxy to re-resolve the service name and to retry on another task."
+            " nginx re-resolves a name that is in a variable:"
         )
-    return f"{went_on}{facts.proxy.advice}", _lines_for(facts.proxy, facts)
-
-
-def _lines_for(proxy: Proxy, facts: ServiceFacts) -> str:
-    if proxy is NGINX and not facts.speaks_http:
-        proxy = NGINX_FASTCGI
-    return proxy.lines.format(
+    if context.stale_seconds:
+        advice = f"{title} kept using a task for {context.stale_seconds:.1f} s after its shutdown began. {advice}"
+    template = NGINX_FASTCGI.lines if proxy is NGINX and not facts.speaks_http else proxy.lines
+    return advice, template.format(
         name=facts.name,
         port=facts.target_port,
         label=traefik_label(facts.proxy_version, facts.labels),
-        # With its label, Traefik drops a service that has no address of its own.
+        # With this label, Traefik drops a service that has no virtual IP.
         endpoint="  endpoint_mode: vip\n" if facts.is_dnsrr else "",
     )
 
 
-def _on_stopping(facts: ServiceFacts, slowest: float) -> tuple[str, str]:
-    """More time helps only who has too little of it; the others end although they have time."""
-    needed = math.ceil(2 * slowest)
+def _for_shutdown(context: _Context) -> Advice:
+    """Advise a longer grace period only if it is too short: most services exit before it ends."""
+    facts, server = context.facts, context.facts.server
+    needed = math.ceil(2 * context.max_latency)
     lines = [f"stop_grace_period: {needed}s"] if needed > facts.grace_seconds else []
-    server = facts.server
     if server is not None and (server.signal != facts.stop_signal or server.setting):
-        advice = f"{server.title} finishes its requests only when it gets {server.signal}"
+        advice = f"{server.title} shuts down gracefully only on {server.signal}"
         if server.setting:
             advice += f", with {server.setting.format(seconds=needed)}"
         if server.signal != facts.stop_signal:
             lines.insert(0, f"stop_signal: {server.signal}")
         return f"{advice}{':' if lines else '.'}", "\n".join(lines)
-    finish = f"Let the service finish its requests when it gets {facts.stop_signal}"
+    advice = f"Make the service shut down gracefully on {facts.stop_signal}"
     if facts.is_behind_shell:
-        finish = f"A shell starts the service and does not pass {facts.stop_signal} on: use `exec` there. {finish}"
+        advice = f"A shell starts the service and does not forward {facts.stop_signal}: use `exec` there. {advice}"
     if lines:
-        return f"{finish}, and give it the time:", lines[0]
-    return f"{finish}: the {facts.grace_seconds:g} s that it has (stop_grace_period) are enough.", ""
+        return f"{advice}, and raise its grace period:", lines[0]
+    return f"{advice}; its stop_grace_period of {facts.grace_seconds:g} s is long enough.", ""
 
 
-def _on_replacing(cause: Cause, facts: ServiceFacts) -> tuple[str, str]:
-    """An orchestrator that does not wait until the new task listens ends the old one too early all the same."""
-    if cause is Cause.ONE_REPLICA:
-        advice, lines = "Start the new task first", "deploy:\n  update_config:\n    order: start-first"
-        if facts.has_host_ports:
-            advice += ", with ports of `mode: ingress`: two tasks cannot have the same port of a node"
-        if facts.shares_data:
-            advice += ", if two of them may use its volumes at once"
-    else:
-        advice, lines = "Replace one at a time", "deploy:\n  update_config:\n    parallelism: 1"
-    if facts.has_healthcheck or facts.awaits_listening:
+def _for_one_replica(context: _Context) -> Advice:
+    advice = "Start the new task first"
+    if context.facts.has_host_ports:
+        advice += ", with ports of `mode: ingress`: two tasks cannot bind the same host port"
+    if context.facts.shares_data:
+        advice += ", if two tasks can safely share its volumes"
+    return _update_config(context, advice, "order: start-first")
+
+
+def _update_config(context: _Context, advice: str, setting: str) -> Advice:
+    """Add a healthcheck if the orchestrator would otherwise stop the old task before the new one listens."""
+    lines = f"deploy:\n  update_config:\n    {setting}"
+    if context.facts.has_healthcheck or context.facts.awaits_listening:
         return f"{advice}:", lines
-    say_when, healthcheck = _on_starting(Cause.NOT_LISTENING, facts)
-    return f"{advice}. {say_when}", f"{lines}\n{healthcheck}".strip()
+    healthcheck_advice, healthcheck = _healthcheck(context)
+    return f"{advice}. {healthcheck_advice}", f"{lines}\n{healthcheck}".strip()
 
 
-def _on_starting(cause: Cause, facts: ServiceFacts) -> tuple[str, str]:
-    advice = "Say when a task can serve"
-    if cause is Cause.HEALTHY_TOO_EARLY:
-        advice = "Let the healthcheck ask for what clients ask for, so that it fails until the task can serve"
+def _healthcheck(context: _Context, advice: str = "Add a healthcheck") -> Advice:
+    facts = context.facts
     if facts.check is None:
-        check = untried_check(facts.target_port, speaks_http=facts.speaks_http)
-        return f"{advice} (its image needs {check[0]}):", lines_of(check)
+        check = default_check(facts.target_port, speaks_http=facts.speaks_http)
+        return f"{advice} (the image needs {check[0]}):", compose_lines(check)
     if not facts.check:
-        missing = f"No program in its image gets an answer from 127.0.0.1:{facts.target_port}"
-        return f"{advice}, with a healthcheck. {missing}: add curl, or let the service listen there.", ""
-    return f"{advice}:", lines_of(facts.check)
+        problem = f"No program in the image can reach 127.0.0.1:{facts.target_port}"
+        return f"{advice}. {problem}: install curl, or make the service listen on that address.", ""
+    return f"{advice}:", compose_lines(facts.check)
+
+
+class Trait(Flag):
+    NONE = 0
+    QUOTES_RESPONSE = auto()
+    """The first failed response explains the others, so the finding quotes it."""
+    _SKEW = auto()
+    VERSION_SKEW = _SKEW | QUOTES_RESPONSE
+
+
+_SEE_LOGS = "Check `docker service logs`."
+
+
+class Cause(Enum):
+    """Why a request was lost. Each member is (value, code, message, advice[, traits]).
+
+    Programs match on the value and the code, so neither may change. Users read the message, after "N lost because".
+    """
+
+    code: str
+    message: str
+    advice: str | Callable[[_Context], Advice]
+    traits: Trait
+
+    def __new__(
+        cls, value: str, code: str, message: str, advice: str | Callable[[_Context], Advice], traits: Trait = Trait.NONE
+    ) -> Cause:
+        cause = object.__new__(cls)
+        cause._value_, cause.code, cause.message, cause.advice, cause.traits = value, code, message, advice, traits
+        return cause
+
+    NODE_DIED = (
+        "a node died",
+        "node-failure",
+        "a node failed",
+        "In-flight requests are lost with their node. Replicas on other nodes can serve the rest.",
+    )
+    TASK_KILLED = (
+        "the test killed a task",
+        "task-killed",
+        "the test killed a task",
+        "In-flight requests are lost with their task. More replicas can serve the rest.",
+    )
+    FAULT = (
+        "the test had a fault in force",
+        "injected-fault",
+        "the test injected a fault",
+        "Repeat the change without the fault to see what the service alone loses.",
+    )
+    ONE_REPLICA = (
+        "the only replica was stopped before the next one served",
+        "only-replica-stopped",
+        "the only replica was stopped before its replacement was ready",
+        _for_one_replica,
+    )
+    ALL_REPLICAS = (
+        "all replicas were stopped before the next ones served",
+        "all-replicas-stopped",
+        "all replicas were stopped before their replacements were ready",
+        lambda context: _update_config(context, "Replace one task at a time", "parallelism: 1"),
+    )
+    NO_TASK_LEFT = (
+        "the service had no task left",
+        "no-tasks",
+        "the service had no running tasks",
+        "The service was removed or scaled to zero while clients were still sending requests.",
+    )
+    PROXY = (
+        "the proxy in front asked a task that was gone",
+        "stale-upstream",
+        "the proxy sent requests to a stopped task",
+        _for_proxy,
+    )
+    STOPPED_BUSY = (
+        "a task was stopped with requests in hand",
+        "stopped-in-flight",
+        "a task was stopped with in-flight requests",
+        _for_shutdown,
+    )
+    CLOSED_IDLE = (
+        "a kept connection was closed just when a request was sent on it",
+        "keep-alive-race",
+        "a keep-alive connection was closed just as a request was sent on it",
+        "The service never received the request: make clients retry it, as browsers do.",
+    )
+    NOT_LISTENING = (
+        "a new task got requests before it listened",
+        "not-listening",
+        "a new task received traffic before it was listening",
+        _healthcheck,
+    )
+    BACKLOG_FULL = (
+        "a running task did not accept connections in time",
+        "backlog-full",
+        "a running task did not accept connections in time",
+        "Connection attempts are dropped when a server stalls and its listen backlog is full. Raise the backlog"
+        " (Python's http.server has 5), and check whether the task was paused, blocked or short of CPU.",
+    )
+    HEALTHY_TOO_EARLY = (
+        "a new task got requests before it could serve, though its healthcheck had passed",
+        "healthy-too-early",
+        "a new task passed its healthcheck before it was ready",
+        lambda context: _healthcheck(context, "Make the healthcheck request what clients request"),
+    )
+    OLD_VERSION_BROKEN = (
+        "the old version failed once the new one had begun",
+        "old-version-failed",
+        "the old version failed after the new one started",
+        "Expand and contract: keep what the old version reads, and remove it one release later.",
+        Trait.VERSION_SKEW,
+    )
+    NEW_VERSION_TOO_EARLY = (
+        "the new version failed as long as the old one still ran",
+        "new-version-too-early",
+        "the new version failed while the old one was still running",
+        "Make the new version work without the data that only it writes, until the old version is gone.",
+        Trait.VERSION_SKEW,
+    )
+    VERSIONS_CLASH = (
+        "the old and the new version did not go together while both ran",
+        "incompatible-versions",
+        "the old and new versions were incompatible while both were running",
+        "Make each version read what the other writes, or include the version in the keys of stored data.",
+        Trait.VERSION_SKEW,
+    )
+    NEW_VERSION_BROKEN = (
+        "the new version answers with errors",
+        "new-version-failed",
+        "the new version returns errors",
+        _SEE_LOGS,
+        Trait.VERSION_SKEW,
+    )
+    BOTH_VERSIONS_BROKEN = (
+        "both versions failed once the new one had begun",
+        "both-versions-failed",
+        "both versions failed after the new one started",
+        "Check what the new version changes in the shared data at startup: neither version can use the result.",
+        Trait.VERSION_SKEW,
+    )
+    NO_WAY_BACK = (
+        "the old version failed on what the new version had left",
+        "rollback-failed",
+        "after the rollback, the old version could not use data that the new one changed",
+        "Expand and contract: remove what the old version reads one release later, so that a rollback still works.",
+        Trait.VERSION_SKEW,
+    )
+    SESSION_UNKNOWN = (
+        "one version did not know the sessions of the other",
+        "incompatible-sessions",
+        "one version rejected the sessions of the other",
+        "Sign sessions with a key that both versions read from a secret, or keep them in a shared store.",
+        Trait.VERSION_SKEW,
+    )
+    SESSION_GONE = (
+        "another task did not know the session",
+        "session-not-shared",
+        "sessions are not shared between tasks",
+        "Sign sessions with a key that all tasks read from a secret, or keep them in a shared store.",
+        Trait.VERSION_SKEW,
+    )
+    LOGIN_ASKED = (
+        "the new version asks for a login",
+        "login-required",
+        "the new version requires a login",
+        "If that is intended, request a public page, or send a session with --header 'Cookie: ...'.",
+        Trait.VERSION_SKEW,
+    )
+    FILE_UNKNOWN = (
+        "a page named a file that the version which was asked does not have",
+        "missing-asset",
+        "a page referenced an asset that the other version does not have",
+        "Keep the assets of the previous release next to the new ones, or serve them from shared storage.",
+        Trait.VERSION_SKEW,
+    )
+    OVERLOADED = (
+        "the service had too much to do while its tasks were replaced",
+        "overloaded",
+        "the service was overloaded while its tasks were replaced",
+        "Keep more tasks serving, with `order: start-first` or a lower `parallelism`. If database connections ran out,"
+        " reserve some for the additional tasks.",
+        Trait.QUOTES_RESPONSE,
+    )
+    OWN_FAILURE = (
+        "the service failed by itself",
+        "service-failure",
+        "the service itself failed",
+        _SEE_LOGS,
+        Trait.QUOTES_RESPONSE,
+    )
+    UNEXPLAINED = (
+        "the cause is not known",
+        "unknown",
+        "an unidentified failure occurred",
+        "See the request details.",
+        Trait.QUOTES_RESPONSE,
+    )
+
+
+ABOUT_VERSIONS = frozenset(cause for cause in Cause if Trait.VERSION_SKEW in cause.traits)
+
+
+def advice_on(cause: Cause, facts: ServiceFacts, max_latency: float, stale_seconds: float = 0.0) -> Advice:
+    """`stale_seconds` is how long a proxy kept using a task after its shutdown began."""
+    if isinstance(cause.advice, str):
+        return cause.advice, ""
+    return cause.advice(_Context(facts, max_latency, stale_seconds))

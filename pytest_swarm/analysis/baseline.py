@@ -1,8 +1,6 @@
-"""Compares the figures of a session with those of an earlier one, the baseline, and finds what got worse. Pure.
+"""Compares the metrics of a session with a saved baseline, and finds regressions. Pure.
 
-    --swarm-compare-fail=lost:0,p99:10%
-
-A tolerance is how much higher than the baseline a figure may be: in its own unit, or in percent of the baseline.
+A tolerance, as in `--swarm-compare-fail=lost:0,p99:10%`, is an allowed increase: absolute, or relative to the baseline.
 """
 
 from __future__ import annotations
@@ -12,32 +10,29 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
-from pytest_swarm.analysis.budget import BadBudget, format_figure, is_figure, read_limit, require_kept, unit_of
+from pytest_swarm.analysis.budget import BadBudget, format_figure, is_figure, read_limit, require_in_baselines, unit_of
 from pytest_swarm.analysis.scenario_names import name_of_format_1
 
 Figures = Mapping[str, float | None]
-"""The figures of one run, by the keys of a budget. None stands for what the run could not show."""
+"""The metrics of one run by budget key; None if the run did not measure one."""
 
-# These figures are always listed. A class of loss is listed only if it changed.
+# Other counts are listed only if they changed.
 _ALWAYS_LISTED = ("lost", "duplicates", "longest_gap", "p50", "p99", "update")
 _PERCENT = re.compile(r"([0-9]+(?:\.[0-9]+)?)%")
 
 
 @dataclasses.dataclass(frozen=True)
 class Tolerance:
-    """How much a figure may rise: `amount` in its own unit, or in percent."""
-
     amount: float
     is_percent: bool = False
 
     def ceiling(self, baseline: float) -> float:
-        """Return the highest value that is no regression."""
         return baseline * (1 + self.amount / 100) if self.is_percent else baseline + self.amount
 
 
 @dataclasses.dataclass(frozen=True)
 class Row:
-    """One figure of one run, in the baseline and now."""
+    """One metric of one run, in the baseline and now."""
 
     run: str
     key: str
@@ -47,7 +42,7 @@ class Row:
 
     @property
     def is_regression(self) -> bool:
-        """Whether the figure rose too much. A figure with a tolerance that cannot be compared is a regression, too."""
+        """Whether the metric exceeds its tolerance, or has one and cannot be compared."""
         if self.tolerance is None:
             return False
         if self.baseline is None or self.now is None:
@@ -55,19 +50,18 @@ class Row:
         return self.now > self.tolerance.ceiling(self.baseline)
 
     def cells(self) -> dict[str, str]:
-        """Return the cells of its row in a table."""
         return {
             "scenario": self.run,
             "figure": self.key,
-            "baseline": self._shown(self.baseline),
-            "now": self._shown(self.now),
+            "baseline": self._format(self.baseline),
+            "now": self._format(self.now),
             "change": self._change(),
             "may rise by": self._allowed(),
             "": "REGRESSION" if self.is_regression else "",
         }
 
     def __str__(self) -> str:
-        return f"{self.run}: {self.key} was {self._shown(self.baseline)}, is {self._shown(self.now)}"
+        return f"{self.run}: {self.key} was {self._format(self.baseline)}, is {self._format(self.now)}"
 
     def _change(self) -> str:
         if self.baseline is None or self.now is None:
@@ -84,54 +78,51 @@ class Row:
             return f"{self.tolerance.amount:g} %"
         return format_figure(self.tolerance.amount, unit_of(self.key))
 
-    def _shown(self, value: float | None) -> str:
+    def _format(self, value: float | None) -> str:
         return "-" if value is None else format_figure(value, unit_of(self.key))
 
 
 @dataclasses.dataclass(frozen=True)
 class Comparison:
-    """The result of a comparison with a baseline."""
+    """`only_now` and `only_then` are the runs that only this session, or only the baseline, contains."""
 
     rows: tuple[Row, ...]
     only_now: tuple[str, ...]
-    """Runs of this session that the baseline does not have."""
     only_then: tuple[str, ...]
-    """Runs of the baseline that this session does not have."""
     is_gate: bool
     """Whether a regression fails the session."""
     ambiguous: tuple[str, ...] = ()
-    """Runs of the baseline whose short name fits several tests of this session."""
+    """Baseline runs whose short name matches several tests of this session."""
 
     @property
     def regressions(self) -> list[str]:
-        """One sentence for each figure that rose too much, and for each run that a gate could not compare."""
-        unclear = [
+        """One message for each regression, and for each run that a gate could not compare."""
+        ambiguous = [
             f"{run}: several tests of this session have this name in the baseline: save it again with --swarm-save"
             for run in self.ambiguous
             if self.is_gate
         ]
-        if self.is_gate and not self.rows and not unclear:
+        if self.is_gate and not self.rows and not ambiguous:
             return ["no run of this session has a counterpart in the baseline: nothing was compared"]
-        return [str(row) for row in self.rows if row.is_regression] + unclear
+        return [str(row) for row in self.rows if row.is_regression] + ambiguous
 
 
 def parse_tolerances(text: str) -> Mapping[str, Tolerance]:
-    """Read `lost:0,p99:10%`. Raises BadBudget for an unknown figure or a tolerance of the wrong kind."""
+    """Parse `lost:0,p99:10%`. Raises BadBudget for an unknown metric or an invalid tolerance."""
     tolerances: dict[str, Tolerance] = {}
     for part in text.split(","):
         key, colon, amount = (each.strip() for each in part.partition(":"))
         if not colon:
             raise BadBudget(f"expected FIGURE:RISE[,FIGURE:RISE...] such as lost:0,p99:10%, not {part.strip()!r}")
         unit_of(key)
-        require_kept(key)
+        require_in_baselines(key)
         percent = _PERCENT.fullmatch(amount)
-        rise = Tolerance(float(percent[1]), is_percent=True) if percent else Tolerance(read_limit(key, amount))
-        tolerances[key.replace("-", "_")] = rise
+        tolerance = Tolerance(float(percent[1]), is_percent=True) if percent else Tolerance(read_limit(key, amount))
+        tolerances[key.replace("-", "_")] = tolerance
     return tolerances
 
 
 def compare(then: Mapping[str, Figures], now: Mapping[str, Figures], tolerances: Mapping[str, Tolerance]) -> Comparison:
-    """Compare the runs that both sessions have."""
     rows = [row for run in now if run in then for row in _rows(run, then[run], now[run], tolerances)]
     return Comparison(
         rows=tuple(rows),
@@ -144,17 +135,14 @@ def compare(then: Mapping[str, Figures], now: Mapping[str, Figures], tolerances:
 def with_whole_names(
     then: Mapping[str, Figures], tests: Iterable[str]
 ) -> tuple[Mapping[str, Figures], tuple[str, ...]]:
-    """Give the runs of a baseline of format 1 the whole names of these tests.
-
-    Returns also the runs whose short name fits several tests.
-    """
-    meant = defaultdict(list)
+    """Rename the runs of a format 1 baseline to the full ids of these tests. Also return the ambiguous runs."""
+    by_short_name = defaultdict(list)
     for test in sorted(set(tests)):
-        meant[name_of_format_1(test)].append(test)
+        by_short_name[name_of_format_1(test)].append(test)
     named, ambiguous = {}, []
     for run, figures in then.items():
         short, _, load = run.rpartition(" ")
-        candidates = meant.get(short, [short])
+        candidates = by_short_name.get(short, [short])
         if len(candidates) == 1:
             named[f"{candidates[0]} {load}"] = figures
         else:
@@ -163,9 +151,9 @@ def with_whole_names(
 
 
 def _rows(run: str, then: Figures, now: Figures, tolerances: Mapping[str, Tolerance]) -> Iterable[Row]:
-    keys = dict.fromkeys([*_ALWAYS_LISTED, *tolerances, *(key for key in now if _class_changed(key, then, now))])
+    keys = dict.fromkeys([*_ALWAYS_LISTED, *tolerances, *(key for key in now if _count_changed(key, then, now))])
     return [Row(run, key, then.get(key), now.get(key), tolerances.get(key)) for key in keys]
 
 
-def _class_changed(key: str, then: Figures, now: Figures) -> bool:
+def _count_changed(key: str, then: Figures, now: Figures) -> bool:
     return is_figure(key) and unit_of(key) == "count" and then.get(key) != now.get(key)

@@ -1,186 +1,144 @@
-"""What is new for clients since a change: answers that look as none did before it. Pure.
-
-What varies by itself is learned from the answers to the same question before the change. A difference that none of them
-had is new only if chance would hardly have kept it out of them: see `_is_new`.
-"""
+"""Finds what changed for clients: significant differences from the responses before the change. Pure."""
 
 from __future__ import annotations
 
 import dataclasses
-import math
 import statistics
 from collections import defaultdict
-from collections.abc import Iterable, Sequence, Set
+from collections.abc import Iterator, Sequence, Set
 
-from pytest_swarm.analysis.differences import Difference, ResponseBaseline, difference
+from pytest_swarm.analysis.differences import FACTOR, Code, Difference, ResponseBaseline, difference
 from pytest_swarm.analysis.json_values import changed_values
+from pytest_swarm.analysis.kinds import MISSING_ASSET
 from pytest_swarm.analysis.rejections import with_rejections
+from pytest_swarm.analysis.significance import is_significant
 from swarm_loadgen.placeholders import path_without_ids
-from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_FILE, MISSING_OLD_FILE, ClientRecord
+from swarm_loadgen.record import ANSWERED, HTTP_ERROR, ClientRecord
 
-_MISSING = (MISSING_FILE, MISSING_OLD_FILE)
-_FILES_SHOWN = 3
-_LEAST = 3
-_CHANCE = 0.001
-"""A run may ask a hundred questions, and no difference in them is to be told by mistake."""
+_PATHS_SHOWN = 3
+_MIN_COUNT = 3
+_MIN_LATENCY_SAMPLES = 20
+_NOTICEABLE_SECONDS = 0.2
 
-_LEAST_TIMED = 20
-_MUCH_SLOWER = 3
-_NOTICED_SECONDS = 0.2
-_SLOW = f"takes more than {_MUCH_SLOWER} times as long as before"
-
-Question = tuple[str, str]
-"""The method and the path of a request, without ids."""
+Records = Sequence[ClientRecord]
 
 
 @dataclasses.dataclass(frozen=True)
 class Change:
-    """Something that is different for clients since the change, though they were answered."""
+    """A difference in `count` successful responses, the `first` of which was requested at that time."""
 
     path: str
-    what: str
-    """Such as `lacks "total" in its JSON`."""
+    difference: Difference
     count: int
-    """How many answers have it."""
     first: float
-    """When the first of them was asked for, in seconds since the epoch."""
     is_lasting: bool
-    """Whether it is in every answer since the last operation."""
+    """Whether every response since the last operation has the difference."""
     others: int = 0
-    """How many other paths have it, too."""
-    is_of_data: bool = False
-    """Whether only a value in the JSON differs. Data also changes without a deploy, so this is no evidence of one."""
+    """The number of other paths with the same difference."""
+
+    @property
+    def what(self) -> str:
+        return str(self.difference)
+
+    @property
+    def is_of_data(self) -> bool:
+        """Whether only a JSON value differs. Data also changes without a deploy, so this is no evidence of one."""
+        return self.difference.code in (Code.VALUE, Code.HASHED_VALUE)
 
     def __str__(self) -> str:
         path = f"{self.path} (and {self.others} more)" if self.others else self.path
-        return f"{path} {self.what}{', for good' if self.is_lasting else ''}: {_answers(self.count)}"
+        responses = "1 response" if self.count == 1 else f"{self.count} responses"
+        return f"{path} {self.what}{', persistently' if self.is_lasting else ''}: {responses}"
 
 
-def compare(
-    records: Sequence[ClientRecord], began: float, ended: float
-) -> tuple[Sequence[ClientRecord], tuple[Change, ...]]:
-    """Find what is new since a change that began and ended at these moments.
-
-    Returns the records, with sign-outs, error pages and what browsers reject as losses, and what else has changed.
-    """
+def compare(records: Records, began: float, ended: float) -> tuple[Records, tuple[Change, ...]]:
+    """Return the records with new sign-outs, error pages and browser rejections as losses, and the other changes."""
     records = with_rejections(records, began)
-    asked: dict[Question, list[ClientRecord]] = defaultdict(list)
+    by_endpoint = defaultdict(list)
     for record in records:
-        if record.shape is not None and record.error not in _MISSING:
-            asked[record.method, path_without_ids(record.path)].append(record)
-    judged: dict[str, ClientRecord] = {}
-    changes: dict[str, list[Change]] = defaultdict(list)
-    for answers in asked.values():
-        before = [each for each in answers if each.request_class == ANSWERED and each.finished < began]
-        after = [each for each in answers if each.finished >= began]
+        if record.shape is not None and record.error not in MISSING_ASSET:
+            by_endpoint[record.method, path_without_ids(record.path)].append(record)
+    lost: dict[str, ClientRecord] = {}
+    changes: dict[Difference, list[Change]] = defaultdict(list)
+    for responses in by_endpoint.values():
+        before = [each for each in responses if each.request_class == ANSWERED and each.finished < began]
+        after = [each for each in responses if each.finished >= began]
         if not before or not after:
             continue
-        news = list(_news(before, after))
-        for new, found in news:
-            if new.error:
-                judged |= {each.request_id: _as_loss(each, new) for each in found}
-        last = max(each.scheduled for each in after)
-        in_the_end = {each.request_id for each in after if each.scheduled >= min(ended, last)} - judged.keys()
-        for new, found in news:
-            if not new.error and (good := [each for each in found if each.request_class == ANSWERED]):
-                change = _change(new.what, good, in_the_end)
-                changes[new.what].append(dataclasses.replace(change, is_of_data=new.is_of_data))
-        if slow := _slow(before, [each for each in after if each.request_id in in_the_end]):
-            changes[_SLOW].append(_change(_SLOW, slow, in_the_end))
-    told = sorted(map(_together, changes.values()), key=lambda each: each.first)
-    return [judged.get(each.request_id, each) for each in records] if judged else records, tuple(told)
+        found = dict(_significant_differences(before, after))
+        lost |= {each.request_id: _as_loss(each, new) for new in found if new.error for each in found[new]}
+        settled = min(ended, max(each.scheduled for each in after))
+        final = [each for each in after if each.scheduled >= settled and each.request_id not in lost]
+        found[Difference(Code.SLOWER)] = _if_slower(before, final)
+        for new, affected in found.items():
+            if not new.error and (good := [each for each in affected if each.request_class == ANSWERED]):
+                changes[new].append(_change(new, good, {each.request_id for each in final}))
+    merged = sorted(map(_merge_paths, changes.values()), key=lambda each: each.first)
+    return [lost.get(each.request_id, each) for each in records] if lost else records, tuple(merged)
 
 
-def _news(
-    before: Sequence[ClientRecord], after: Sequence[ClientRecord]
-) -> Iterable[tuple[Difference, Sequence[ClientRecord]]]:
-    """The differences that cannot be chance, each with the answers that have it."""
+def _significant_differences(before: Records, after: Records) -> Iterator[tuple[Difference, Records]]:
     found: dict[Difference, dict[int, ClientRecord]] = defaultdict(dict)
-    usual, of_values = ResponseBaseline(before), changed_values(before, after)
-    for place, record in enumerate(sorted(after, key=lambda each: each.scheduled)):
-        if new := difference(record, usual) or of_values.get(record.request_id):
-            found[new][place] = record
-    for new, those in found.items():
-        places, known = list(those), usual.with_cookies if new.is_of_cookies else usual.count
-        # A loss that was certain once stays one: a live budget may have acted on it.
-        counts = range(1, len(places) + 1) if new.error else [len(places)]
-        if any(_is_new(count, places[count - 1] - places[0] + 1, known) for count in counts):
-            yield new, list(those.values())
+    baseline, by_value = ResponseBaseline(before), changed_values(before, after)
+    for position, record in enumerate(sorted(after, key=lambda each: each.scheduled)):
+        if new := difference(record, baseline) or by_value.get(record.request_id):
+            found[new][position] = record
+    for new, affected in found.items():
+        positions = list(affected)
+        # Only a request that sent cookies can have one replaced.
+        comparable = baseline.with_cookies if new.code is Code.COOKIE else baseline.count
+        # A loss that was significant at any time remains a loss: a live budget may have acted on it.
+        counts = range(1, len(positions) + 1) if new.error else [len(positions)]
+        if any(n >= _MIN_COUNT and is_significant(n, positions[n - 1] - positions[0] + 1, comparable) for n in counts):
+            yield new, list(affected.values())
 
 
-def _is_new(count: int, meanwhile: int, before: int) -> bool:
-    """Whether something is new that `count` of `meanwhile` consecutive responses have, and none of `before` had.
-
-    It is not if it may come and go by itself, and only chance have kept it out of them. That is Fisher's exact test:
-    the share of all ways to mix the answers in which none of these comes before.
-    """
-    if count < _LEAST:
-        return False
-    return _log_choices(meanwhile, count) - _log_choices(meanwhile + before, count) <= math.log(_CHANCE)
-
-
-def _log_choices(total: int, chosen: int) -> float:
-    return math.lgamma(total + 1) - math.lgamma(chosen + 1) - math.lgamma(total - chosen + 1)
-
-
-def _slow(before: Sequence[ClientRecord], in_the_end: Sequence[ClientRecord]) -> Sequence[ClientRecord]:
-    """The answers of the end, if they take so much longer that users notice, and not only a few of them."""
-    good = [each for each in in_the_end if each.request_class == ANSWERED]
-    if min(len(before), len(good)) < _LEAST_TIMED or not all(each.timed for each in (*before, *good)):
+def _if_slower(before: Records, final: Records) -> Records:
+    """Return the final successful responses if their median latency rose enough for users to notice."""
+    good = [each for each in final if each.request_class == ANSWERED]
+    if min(len(before), len(good)) < _MIN_LATENCY_SAMPLES or not all(each.timed for each in (*before, *good)):
         return ()
-    was, now = (statistics.median(each.seconds for each in those) for those in (before, good))
-    return good if now > max(_MUCH_SLOWER * was, was + _NOTICED_SECONDS) else ()
+    old, new = (statistics.median(each.seconds for each in sample) for sample in (before, good))
+    return good if new > max(FACTOR * old, old + _NOTICEABLE_SECONDS) else ()
 
 
 def _as_loss(record: ClientRecord, new: Difference) -> ClientRecord:
-    return dataclasses.replace(record, request_class=HTTP_ERROR, error=new.error, detail=f"it {new.what}")
+    return dataclasses.replace(record, request_class=HTTP_ERROR, error=new.error, detail=f"the response {new}")
 
 
-def _change(what: str, found: Sequence[ClientRecord], in_the_end: Set[str]) -> Change:
-    paths = {each.path for each in found}
-    return Change(
-        path=paths.pop() if len(paths) == 1 else path_without_ids(found[0].path),
-        what=what,
-        count=len(found),
-        first=min(each.scheduled for each in found),
-        is_lasting=bool(in_the_end) and in_the_end <= {each.request_id for each in found},
-    )
+def _change(new: Difference, affected: Records, final_ids: Set[str]) -> Change:
+    is_lasting = bool(final_ids) and final_ids <= {each.request_id for each in affected}
+    return Change(common_path(affected), new, len(affected), min(each.scheduled for each in affected), is_lasting)
 
 
-def _together(alike: Sequence[Change]) -> Change:
-    """One line for all paths that have changed in the same way."""
-    first = min(alike, key=lambda each: each.first)
-    is_lasting = all(each.is_lasting for each in alike)
-    count = sum(each.count for each in alike)
-    return dataclasses.replace(first, count=count, is_lasting=is_lasting, others=len(alike) - 1)
+def common_path(records: Records) -> str:
+    """Return the path of requests to one endpoint, with ids masked if they differ."""
+    return records[0].path if len({each.path for each in records}) == 1 else path_without_ids(records[0].path)
 
 
-def _answers(count: int) -> str:
-    return "1 answer" if count == 1 else f"{count} answers"
+def _merge_paths(changes: Sequence[Change]) -> Change:
+    first = min(changes, key=lambda each: each.first)
+    count, is_lasting = sum(each.count for each in changes), all(each.is_lasting for each in changes)
+    return dataclasses.replace(first, count=count, is_lasting=is_lasting, others=len(changes) - 1)
 
 
-def without_broken_links(records: Sequence[ClientRecord], began: float) -> tuple[Sequence[ClientRecord], list[str]]:
-    """Leave out the requests for files that were missing already before a change, and say which these are."""
-    broken = dict.fromkeys(each.path for each in records if each.error in _MISSING and each.finished < began)
+def without_broken_links(records: Records, began: float) -> tuple[Records, list[str]]:
+    """Drop the requests for assets that were already missing before the change, and return notes that list them."""
+    broken = dict.fromkeys(each.path for each in records if each.error in MISSING_ASSET and each.finished < began)
     # A page with many assets is not checked completely before the change begins.
-    unknown = {
+    unavailable = {
         each.path: each.status
         for each in records
-        if each.is_baseline and each.path not in broken and (each.error in _MISSING or _is_client_error(each))
+        if each.is_baseline and each.path not in broken and (each.error in MISSING_ASSET or _is_client_error(each))
     }
-    if not broken and not unknown:
-        return records, []
-    left = [
+    counted = [
         each
         for each in records
-        if not (each.error in _MISSING and each.path in broken)
-        and not (each.request_class == HTTP_ERROR and unknown.get(each.path, 0) == each.status)
+        if not (each.error in MISSING_ASSET and each.path in broken)
+        and not (each.request_class == HTTP_ERROR and unavailable.get(each.path, 0) == each.status)
     ]
-    notes = {
-        "missing already before the change began, and not counted": list(broken),
-        "unavailable since they were first requested, and not counted": list(unknown),
-    }
-    return left, [f"{what}: {some_of(paths)}" for what, paths in notes.items() if paths]
+    notes = [("already missing before the change", broken), ("unavailable since the first request", unavailable)]
+    return counted, [f"{label}, and not counted: {some_of(list(paths))}" for label, paths in notes if paths]
 
 
 def _is_client_error(record: ClientRecord) -> bool:
@@ -188,6 +146,6 @@ def _is_client_error(record: ClientRecord) -> bool:
 
 
 def some_of(paths: Sequence[str]) -> str:
-    """Name the first of these files, without their queries."""
-    shown = ", ".join(path.partition("?")[0] for path in paths[:_FILES_SHOWN])
-    return shown + (f" and {len(paths) - _FILES_SHOWN} more" if len(paths) > _FILES_SHOWN else "")
+    """List the first paths, without their query strings."""
+    shown = ", ".join(path.partition("?")[0] for path in paths[:_PATHS_SHOWN])
+    return shown + (f" and {len(paths) - _PATHS_SHOWN} more" if len(paths) > _PATHS_SHOWN else "")

@@ -1,7 +1,7 @@
-"""Which task each request went to, by what the nodes know of its connection: for services that keep no log. Pure.
+"""Finds the task that handled each request from conntrack data, for services that do not log requests. Pure.
 
-A connection is found by the client's port, the node that it asked and the moment at which it was opened. The node's
-connection tracking knows where it was led to. A port that a task has on its own node leads to no other task.
+A connection is identified by its client port, its node and the time when it was opened. A port that is published in
+host mode can only lead to a task on that node.
 """
 
 from __future__ import annotations
@@ -20,31 +20,27 @@ _LINE = re.compile(
     r"\bsrc=(?P<client>\S+) dst=(?P<asked>\S+) sport=(?P<port>\d+) dport=(?P<asked_port>\d+).*?"
     r"\bsrc=(?P<endpoint>\S+) dst="
 )
-NEAR_SECONDS = 2.0
-"""How far the node's and the client's moments of the same connection may lie apart on a busy machine."""
-_SEEN_WITHIN_SECONDS = 1.0
-"""How late the beginning and the end of a task are seen."""
+_MAX_SKEW_SECONDS = 2.0  # between the times that a node and a client record for one connection, on a busy machine
+_POLL_LAG_SECONDS = 1.0  # until the start or exit of a task is observed
 
 
 @dataclasses.dataclass(frozen=True)
 class Track:
-    """A TCP connection as a node's connection tracking has it."""
+    """One conntrack entry. `asked` is the original destination, and `endpoint` the destination after NAT."""
 
     client: str
     client_port: int
     asked: str
     asked_port: int
     endpoint: str
-    """Who answers: another one than was asked where the node leads the connection elsewhere."""
     seconds: int
-    """For how long it is remembered if nothing more is sent."""
+    """The time until the entry expires if the connection stays idle."""
     time: float | None = None
-    """When it was noted, if the line says so."""
 
 
 @dataclasses.dataclass(frozen=True)
 class Flow:
-    """A connection as the node saw it that the client asked: from this port of the client, to this endpoint."""
+    """A new connection, as observed by the node that the client connected to."""
 
     time: float
     node: str
@@ -54,10 +50,10 @@ class Flow:
 
 @dataclasses.dataclass(frozen=True)
 class TaskPlace:
-    """A task as the managers know it. The moments are when it was first and last seen to run."""
+    """A task as the managers report it, with the times when it was first and last seen running."""
 
     task: str
-    """Its name, as in `docker service ps --no-trunc`."""
+    """The task name, as in `docker service ps --no-trunc`."""
     node: str
     image: str
     addresses: frozenset[str]
@@ -66,7 +62,7 @@ class TaskPlace:
 
 
 def parse_track(line: str) -> Track | None:
-    """Read a line of `conntrack -L`, or of `conntrack -E -o timestamp`."""
+    """Parse a line of `conntrack -L` or `conntrack -E -o timestamp`."""
     found = _LINE.search(line)
     return found and Track(
         client=found["client"],
@@ -80,11 +76,9 @@ def parse_track(line: str) -> Track | None:
 
 
 def parse_flow(line: str, node: str) -> Flow | None:
-    """Read a line of `conntrack -E -o timestamp`."""
+    """Parse a line of `conntrack -E -o timestamp`."""
     track = parse_track(line)
-    if track is None or track.time is None:
-        return None
-    return Flow(track.time, node, track.client_port, track.endpoint)
+    return Flow(track.time, node, track.client_port, track.endpoint) if track and track.time is not None else None
 
 
 def trace(
@@ -95,9 +89,9 @@ def trace(
     *,
     is_on_node: bool,
 ) -> dict[str, TaskPlace]:
-    """Find the task of each request, by the request's id. Those that nothing tells of are left out.
+    """Map request ids to tasks, omitting requests whose task is unknown.
 
-    `nodes` are the names of the nodes by their addresses; `is_on_node` says that the port leads to a task on the node.
+    `nodes` maps addresses to node names. `is_on_node` is true for a port that is published in host mode.
     """
     by_client: dict[tuple[str, int], list[Flow]] = defaultdict(list)
     for flow in sorted(flows, key=lambda each: each.time):
@@ -112,25 +106,24 @@ def trace(
         if record.connection is not None:
             moment = opened.setdefault(record.connection, moment)
         if is_on_node:
-            # Between two tasks nobody has the port.
-            here = (task for task in tasks if task.node == node)
-            reached = [task for task in here if task.finished + _SEEN_WITHIN_SECONDS >= moment]
+            # Between two tasks, nothing listens on the port.
+            reached = [task for task in tasks if task.node == node and task.finished + _POLL_LAG_SECONDS >= moment]
         else:
             nearest = _nearest(moment, by_client.get((node, record.local_port or 0), ()))
             reached = [task for task in tasks if nearest is not None and nearest.endpoint in task.addresses]
-        if (place := _at(moment, reached)) is not None:
+        if (place := _running_at(moment, reached)) is not None:
             found[record.request_id] = place
     return found
 
 
 def _nearest(moment: float, flows: Sequence[Flow]) -> Flow | None:
-    """Clients use their ports again."""
+    """Clients reuse their ports, so a port alone does not identify a flow."""
     at = bisect_left(flows, moment, key=lambda each: each.time)
-    near = [flow for flow in flows[max(0, at - 1) : at + 1] if abs(flow.time - moment) <= NEAR_SECONDS]
+    near = [flow for flow in flows[max(0, at - 1) : at + 1] if abs(flow.time - moment) <= _MAX_SKEW_SECONDS]
     return min(near, key=lambda each: abs(each.time - moment), default=None)
 
 
-def _at(moment: float, tasks: Iterable[TaskPlace]) -> TaskPlace | None:
-    """The one of these that ran at the moment, or the last one before it: addresses are used again."""
-    begun = [task for task in tasks if task.started - _SEEN_WITHIN_SECONDS <= moment]
-    return max(begun, key=lambda each: (each.finished >= moment, each.started), default=None)
+def _running_at(moment: float, tasks: Iterable[TaskPlace]) -> TaskPlace | None:
+    """Return the task that was running at the time, or else the last one before it: addresses are reused."""
+    started = [task for task in tasks if task.started - _POLL_LAG_SECONDS <= moment]
+    return max(started, key=lambda each: (each.finished >= moment, each.started), default=None)

@@ -1,301 +1,246 @@
-"""How one answer differs from all that came to the same question before a change. Pure."""
+"""Finds how one response differs from the baseline: the responses of the same endpoint before a change. Pure."""
 
 from __future__ import annotations
 
-import dataclasses
 import functools
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from functools import cached_property
+from collections.abc import Collection, Sequence
+from enum import Enum
+from typing import NamedTuple
 
 from swarm_loadgen import patterns
 from swarm_loadgen.record import ANSWERED, ERROR_PAGE, SIGNED_OUT, TYPES, ClientRecord, Shape
 
+FACTOR = 3
+"""The factor by which size or latency must change to be reported."""
+_MIN_BYTES = 200
 _SIGNED_OUT_STATUSES = frozenset({401, 419})
 _NUMBER = re.compile(r"\d+")
 _LIST = re.compile(r"\[\]")
-_MUCH = 3
-"""How many times as large, or as small, an answer has to be."""
-_MUCH_BYTES = 200
-_NAMES_SHOWN = 3
+_KEYS_SHOWN = 3
 
 
-@dataclasses.dataclass(frozen=True)
-class Difference:
-    """Such as `lacks "total" in its JSON`."""
+class Code(Enum):
+    """The types of differences. Each value is a message template whose subject is the response."""
 
-    what: str
+    STATUS_OR_TYPE = "returns {} instead of {}"
+    EMPTY = "is empty"
+    COOKIE = 'replaces the cookie "{}"'
+    PASSWORD = "prompts for a password"
+    ERROR_TITLE = 'shows "{}"'
+    FAILURE = "reports {}"
+    NO_SIGN_OUT = "no longer offers to sign out"
+    ANONYMOUS = "shows an anonymous user instead of a signed-in one"
+    ERROR_WITHOUT_DATA = "has {} in its JSON, and lacks data"
+    ERROR_KEYS = "has {} in its JSON"
+    MISSING_KEYS = "lacks {} in its JSON"
+    EMPTY_LIST = "has nothing in {}"
+    VALUE_TYPE = 'has {} instead of {} in "{}"'
+    VALUE = 'has {} in "{}"{}'
+    HASHED_VALUE = "has another value in {}"
+    TITLE = 'has the title "{}" instead of "{}"'
+    NO_END_TAG = "ends without </html>"
+    LARGER = f"is more than {FACTOR} times as large as before"
+    SMALLER = "is less than a third as large as before"
+    SLOWER = f"takes more than {FACTOR} times as long as before"
+
+
+class Difference(NamedTuple):
+    code: Code
+    arguments: tuple[str, ...] = ()
     error: str = ""
-    """Set if it is no good answer, whatever its status says."""
-    is_of_cookies: bool = False
-    """Whether only answers to requests with cookies could have it."""
-    is_of_data: bool = False
-    """Whether it is another value in the same JSON."""
+    """Set if the response counts as lost, whatever its status."""
+
+    def __str__(self) -> str:
+        return self.code.value.format(*self.arguments)
 
 
 class ResponseBaseline:
-    """What the answers to one question looked like before the change."""
+    """What the responses of one endpoint looked like before the change."""
 
     def __init__(self, records: Sequence[ClientRecord]) -> None:
+        shapes = {each.shape for each in records if each.shape}
         self.count = len(records)
         self.with_cookies = sum(each.shape is not None and each.shape.had_cookies for each in records)
-        self.statuses = frozenset(each.status or 0 for each in records)
+        self.statuses = {each.status or 0 for each in records}
         self.smallest = min(each.body_bytes for each in records)
         self.largest = max(each.body_bytes for each in records)
-        self._shapes = frozenset(each.shape for each in records if each.shape)
-        self._read = frozenset(each.shape for each in records if each.shape and not each.reading_limit)
-        """The shapes of the responses that were read completely."""
-        self.was_signed_out = not _SIGNED_OUT_STATUSES.isdisjoint(self.statuses) or any(
-            each.asks_to_log_in or _leads_to(each, patterns.LOGIN) for each in self._shapes
-        )
+        self.location = _only({each.location for each in shapes})
+        self.titles = {_title_of(each) for each in shapes}
+        self.media_types = {each.media_type for each in shapes}
+        self.failures = {each.failure for each in shapes}
+        self.replaced_cookies = {name for each in shapes for name in each.replaced_cookies}
+        self.masked_signs = {sign for each in shapes for sign in each.masked_signs}
+        self.had_error_title = any(patterns.is_error_title(each.title) for each in shapes)
+        self.was_cut_off = any(each.is_cut_off for each in shapes)
 
-    @cached_property
-    def location(self) -> str | None:
-        """Where all answers led; None if that varies by itself."""
-        return _only({each.location for each in self._shapes})
+        self.had_password = any(each.asks_to_log_in for each in shapes)
+        self.offered_sign_in = any(each.signed_out for each in shapes)
+        self.was_signed_in = all(each.signed_in for each in shapes)
+        led_to_login = any(_redirects_to(each, patterns.LOGIN) for each in shapes)
+        self.was_signed_out = self.had_password or led_to_login or bool(_SIGNED_OUT_STATUSES & self.statuses)
 
-    @cached_property
-    def titles(self) -> frozenset[str]:
-        """Without their numbers, which may be clocks and counts."""
-        return frozenset(_title_of(each) for each in self._shapes)
-
-    @cached_property
-    def media_types(self) -> frozenset[str]:
-        return frozenset(each.media_type for each in self._shapes)
-
-    @cached_property
-    def replaced_cookies(self) -> frozenset[str]:
-        return frozenset(name for each in self._shapes for name in each.replaced_cookies)
-
-    @cached_property
-    def had_password(self) -> bool:
-        return any(each.asks_to_log_in for each in self._shapes)
-
-    @cached_property
-    def had_error_title(self) -> bool:
-        return any(patterns.is_error_title(each.title) for each in self._shapes)
-
-    @cached_property
-    def masked_signs(self) -> frozenset[str]:
-        return frozenset(sign for each in self._shapes for sign in each.masked_signs)
-
-    @cached_property
-    def was_signed_in(self) -> bool:
-        """Whether every response showed a signed-in user."""
-        return all(each.signed_in for each in self._shapes)
-
-    @cached_property
-    def offered_sign_in(self) -> bool:
-        return any(each.signed_out for each in self._shapes)
-
-    @cached_property
-    def was_cut_off(self) -> bool:
-        return any(each.is_cut_off for each in self._shapes)
-
-    @cached_property
-    def error_members(self) -> frozenset[str]:
-        return frozenset(name for each in self._shapes for name in _error_members(each.keys or ()))
-
-    @cached_property
-    def names(self) -> frozenset[str]:
-        """The names that were in the JSON of every answer."""
-        found = [frozenset(shape.keys or ()) for shape in self._read]
-        return frozenset.intersection(*found) if found else frozenset()
-
-    @cached_property
-    def types(self) -> Mapping[str, str]:
-        """What each name in the JSON stood for, without those that varied."""
-        found: dict[str, set[str]] = defaultdict(set)
-        for shape in self._shapes:
-            for name, kind in shape.types_by_key.items():
-                found[name].add(kind)
-        return {name: min(kinds) for name, kinds in found.items() if len(kinds) == 1}
-
-    @cached_property
-    def failures(self) -> frozenset[str]:
-        return frozenset(each.failure for each in self._shapes)
+        fully_read = {each.shape for each in records if each.shape and not each.reading_limit}
+        key_sets = [frozenset(each.keys or ()) for each in fully_read]
+        self.common_keys = frozenset.intersection(*key_sets) if key_sets else frozenset[str]()
+        self.error_keys = {key for each in shapes for key in _error_keys(each.keys or ())}
+        types = defaultdict(set)
+        for shape in shapes:
+            for key, kind in shape.types_by_key.items():
+                types[key].add(kind)
+        self.constant_types = {key: min(kinds) for key, kinds in types.items() if len(kinds) == 1}
 
 
-def difference(record: ClientRecord, usual: ResponseBaseline) -> Difference | None:
-    """The most telling difference. What follows from it is not told as well."""
+def difference(record: ClientRecord, baseline: ResponseBaseline) -> Difference | None:
+    """Return only the most important difference, because the others usually follow from it."""
     shape, status = record.shape, record.status or 0
     assert shape is not None
-    is_out = not usual.was_signed_out and (status in _SIGNED_OUT_STATUSES or _leads_to(shape, patterns.LOGIN))
-    if is_out or status not in usual.statuses or usual.location not in (None, shape.location):
-        leads = f" to {shape.location}" if shape.location else ""
-        was = " or ".join(map(str, sorted(usual.statuses))) + (f" to {usual.location}" if usual.location else "")
-        is_error = record.request_class == ANSWERED and _leads_to(shape, patterns.ERROR_PLACE)
-        error = SIGNED_OUT if is_out else ERROR_PAGE if is_error else ""
-        return Difference(f"answers {status}{leads} instead of {was}", error)
+    is_out = not baseline.was_signed_out and (status in _SIGNED_OUT_STATUSES or _redirects_to(shape, patterns.LOGIN))
+    if is_out or status not in baseline.statuses or baseline.location not in (None, shape.location):
+        now, before = _format_status([status], shape.location), _format_status(baseline.statuses, baseline.location)
+        is_error = record.request_class == ANSWERED and _redirects_to(shape, patterns.ERROR_PLACE)
+        return Difference(Code.STATUS_OR_TYPE, (now, before), SIGNED_OUT if is_out else ERROR_PAGE if is_error else "")
     if record.request_class != ANSWERED:
         return None
-    if usual.smallest and not record.body_bytes:
-        return Difference("is empty", ERROR_PAGE)
-    return (
-        _of_cookies(shape, usual)
-        or _of_page(shape, usual)
-        or _of_type(shape, usual)
-        or _of_failure(shape, usual)
-        or _of_session(shape, usual)
-        or _of_names(shape, usual)
-        or _of_title(shape, usual)
-        or _of_end(shape, usual)
-        or _of_size(record.body_bytes, shape, usual)
-    )
+    if baseline.smallest and not record.body_bytes:
+        return Difference(Code.EMPTY, error=ERROR_PAGE)
+    for check in (_cookies, _page, _media_type, _failure, _session, _json_keys, _title, _end_tag):
+        if found := check(shape, baseline):
+            return found
+    return _size(record.body_bytes, shape, baseline)
 
 
-def _leads_to(shape: Shape, sign: str) -> bool:
+def _format_status(statuses: Collection[int], location: str | None) -> str:
+    return " or ".join(map(str, sorted(statuses))) + (f" to {location}" if location else "")
+
+
+def _redirects_to(shape: Shape, sign: str) -> bool:
     return bool(shape.location) and (sign in shape.masked_signs or sign in patterns.signs_of_location(shape.location))
 
 
-def _of_cookies(shape: Shape, usual: ResponseBaseline) -> Difference | None:
+def _has_new_sign(shape: Shape, baseline: ResponseBaseline, sign: str) -> bool:
+    return sign in shape.masked_signs and sign not in baseline.masked_signs
+
+
+def _cookies(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
     replaced = {name for name in shape.replaced_cookies if not patterns.is_balancer_cookie(name)}
-    replaced -= usual.replaced_cookies
+    replaced -= baseline.replaced_cookies
     if not replaced:
         return None
     session = min(filter(patterns.is_session_cookie, replaced), default="")
-    if not session and _has_new_sign(shape, usual, patterns.SESSION_COOKIE):
-        session = min(replaced)
-    what = f'replaces the cookie "{session or min(replaced)}"'
-    return Difference(what, SIGNED_OUT if session else "", is_of_cookies=True)
+    is_session = session or _has_new_sign(shape, baseline, patterns.SESSION_COOKIE)
+    return Difference(Code.COOKIE, (session or min(replaced),), SIGNED_OUT if is_session else "")
 
 
-def _of_page(shape: Shape, usual: ResponseBaseline) -> Difference | None:
-    if shape.asks_to_log_in and not usual.had_password:
-        # A page that is still there may have got a corner for the login.
-        is_same_page = bool(shape.title) and _title_of(shape) in usual.titles
-        return Difference("asks for a password", "" if is_same_page else SIGNED_OUT)
-    is_error = patterns.is_error_title(shape.title) or _has_new_sign(shape, usual, patterns.ERROR_TITLE)
-    if is_error and not usual.had_error_title:
-        return Difference(f'shows "{shape.title}"', ERROR_PAGE)
-    return None
+def _page(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
+    if shape.asks_to_log_in and not baseline.had_password:
+        # The same page may only have gained a login form.
+        is_same_page = bool(shape.title) and _title_of(shape) in baseline.titles
+        return Difference(Code.PASSWORD, error="" if is_same_page else SIGNED_OUT)
+    is_error = patterns.is_error_title(shape.title) or _has_new_sign(shape, baseline, patterns.ERROR_TITLE)
+    return (
+        Difference(Code.ERROR_TITLE, (shape.title,), ERROR_PAGE) if is_error and not baseline.had_error_title else None
+    )
 
 
-def _has_new_sign(shape: Shape, usual: ResponseBaseline, sign: str) -> bool:
-    return sign in shape.masked_signs and sign not in usual.masked_signs
-
-
-def _of_session(shape: Shape, usual: ResponseBaseline) -> Difference | None:
-    """An application may forget a session, keep its cookie, and show the page for anonymous users."""
-    if shape.signed_in or not shape.signed_out or not usual.was_signed_in:
+def _media_type(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
+    if shape.media_type in baseline.media_types:
         return None
-    if usual.offered_sign_in:
-        # A redesign may have moved the control into a script.
-        return Difference("no longer offers to sign out")
-    return Difference("shows an anonymous user instead of a signed-in one", SIGNED_OUT)
+    before = " or ".join(sorted(each or "no type" for each in baseline.media_types))
+    # A JSON client cannot use HTML: some page has taken the place of the service.
+    is_page = shape.media_type == "text/html" and all(each.endswith("json") for each in baseline.media_types)
+    return Difference(Code.STATUS_OR_TYPE, (shape.media_type or "no type", before), ERROR_PAGE if is_page else "")
 
 
-def _of_end(shape: Shape, usual: ResponseBaseline) -> Difference | None:
-    """It is no loss by itself, because minifiers omit the end tag, too."""
-    return Difference("ends without </html>") if shape.is_cut_off and not usual.was_cut_off else None
+def _failure(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
+    is_new = shape.failure and shape.failure not in baseline.failures
+    return Difference(Code.FAILURE, (shape.failure,), ERROR_PAGE) if is_new else None
 
 
-def _of_type(shape: Shape, usual: ResponseBaseline) -> Difference | None:
-    if shape.media_type in usual.media_types:
+def _session(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
+    """An application may drop a session, keep its cookie, and show the page for anonymous users."""
+    if shape.signed_in or not shape.signed_out or not baseline.was_signed_in:
         return None
-    was = " or ".join(sorted(each or "no type" for each in usual.media_types))
-    # No program that reads JSON can do anything with a page: it stands where the service should be.
-    is_page = shape.media_type == "text/html" and all(each.endswith("json") for each in usual.media_types)
-    return Difference(f"answers with {shape.media_type or 'no type'} instead of {was}", ERROR_PAGE if is_page else "")
+    # If the page always offered a sign-in too, a redesign may have moved the sign-out control into a script.
+    return Difference(Code.NO_SIGN_OUT) if baseline.offered_sign_in else Difference(Code.ANONYMOUS, error=SIGNED_OUT)
 
 
-def _of_failure(shape: Shape, usual: ResponseBaseline) -> Difference | None:
-    is_new = shape.failure and shape.failure not in usual.failures
-    return Difference(f"says {shape.failure}", ERROR_PAGE) if is_new else None
-
-
-def _of_names(shape: Shape, usual: ResponseBaseline) -> Difference | None:
+def _json_keys(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
     if shape.keys is None:
         return None
-    names = frozenset(shape.keys)
-    gone = usual.names - names - usual.error_members
-    if errors := _error_members(shape.keys) - usual.error_members:
-        # Beside complete data, an error member may be a warning.
-        is_null = any(kind == "-" and usual.types.get(name) in TYPES for name, kind in shape.types_by_key.items())
-        if is_null or any("*" not in each for each in gone):
-            return Difference(f"has {_outermost(errors)} in its JSON, and lacks data", ERROR_PAGE)
-    if lost := {each for each in gone if not _may_be_empty(each, names)}:
-        return Difference(f"lacks {_outermost(lost)} in its JSON")
+    keys, types = frozenset(shape.keys), baseline.constant_types
+    gone = baseline.common_keys - keys - baseline.error_keys
+    if errors := _error_keys(shape.keys) - baseline.error_keys:
+        # Next to complete data, an error key may be only a warning.
+        has_null = any(kind == "-" and types.get(key) in TYPES for key, kind in shape.types_by_key.items())
+        if has_null or any("*" not in key for key in gone):
+            return Difference(Code.ERROR_WITHOUT_DATA, (_outermost(errors),), ERROR_PAGE)
+    if missing := {key for key in gone if not _depends_on_data(key, keys)}:
+        return Difference(Code.MISSING_KEYS, (_outermost(missing),))
     if errors:
-        return Difference(f"has {_outermost(errors)} in its JSON")
-    return _of_lists(shape, usual) or _of_values(shape, usual)
+        return Difference(Code.ERROR_KEYS, (_outermost(errors),))
+    # A new version that cannot find the old one's data responds successfully, with empty lists.
+    lists = {key.partition("[]")[0] for key in baseline.common_keys - keys if "[]" in key}
+    if empty := sorted(key for key in lists if _is_empty_list(key, keys)):
+        return Difference(Code.EMPTY_LIST, (f'"{empty[0]}"' if empty[0] else "its JSON",))
+    # A client that expects a number fails on a string.
+    for key, kind in shape.types_by_key.items():
+        if (before := types.get(key, kind)) != kind and before in TYPES and kind in TYPES:
+            return Difference(Code.VALUE_TYPE, (TYPES[kind], TYPES[before], key))
+    return None
 
 
 @functools.lru_cache(maxsize=256)
-def _error_members(names: tuple[str, ...]) -> frozenset[str]:
-    return frozenset(each for each in names if each.rpartition(".")[2].lower() in patterns.ERROR_MEMBERS)
+def _error_keys(keys: tuple[str, ...]) -> frozenset[str]:
+    return frozenset(key for key in keys if key.rpartition(".")[2].lower() in patterns.ERROR_MEMBERS)
 
 
-def _may_be_empty(name: str, names: Collection[str]) -> bool:
-    """Whether it may only be missing because a list or a table is empty, or has other rows."""
-    if "*" in name or "*" in names:
+def _depends_on_data(key: str, keys: Collection[str]) -> bool:
+    """Whether the key may be missing only because a list or a map is empty, or has other entries."""
+    if "*" in key or "*" in keys or any(_is_empty_list(key[: found.start()], keys) for found in _LIST.finditer(key)):
         return True
-    if any(_is_empty(name[: found.start()], names) for found in _LIST.finditer(name)):
-        return True
-    parts = name.split(".")
-    return any(f"{'.'.join(parts[:count])}.*" in names for count in range(1, len(parts)))
+    parts = key.split(".")
+    return any(f"{'.'.join(parts[:count])}.*" in keys for count in range(1, len(parts)))
 
 
-def _is_empty(name: str, names: Collection[str]) -> bool:
-    """Whether a list is there and has nothing in it; without a name, it is the whole answer."""
-    is_there = name in names if name else not names
-    return is_there and not any(each.startswith(f"{name}[]") for each in names)
+def _is_empty_list(key: str, keys: Collection[str]) -> bool:
+    """An empty `key` stands for the whole document."""
+    is_present = key in keys if key else not keys
+    return is_present and not any(each.startswith(f"{key}[]") for each in keys)
 
 
-def _of_lists(shape: Shape, usual: ResponseBaseline) -> Difference | None:
-    """A new version that does not find the old one's data answers well, and has none."""
-    names = frozenset(shape.keys or ())
-    lists = {each.partition("[]")[0] for each in usual.names - names if "[]" in each}
-    empty = min((each for each in lists if _is_empty(each, names)), default=None)
-    if empty is None:
+def _outermost(keys: Collection[str]) -> str:
+    """Quote the keys, without those that are nested in another one."""
+    prefixes = tuple(key + separator for key in keys for separator in ".[")
+    return quote_keys(sorted(key for key in keys if not key.startswith(prefixes)))
+
+
+def quote_keys(keys: Sequence[str]) -> str:
+    more = f" and {len(keys) - _KEYS_SHOWN} more" if len(keys) > _KEYS_SHOWN else ""
+    return ", ".join(f'"{key}"' for key in keys[:_KEYS_SHOWN]) + more
+
+
+def _title(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
+    now, before = _title_of(shape), _only(baseline.titles)
+    return None if before is None or before == now else Difference(Code.TITLE, (now, before))
+
+
+def _end_tag(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
+    """A missing end tag is not a loss, because minifiers omit it too."""
+    return Difference(Code.NO_END_TAG) if shape.is_cut_off and not baseline.was_cut_off else None
+
+
+def _size(size: int, shape: Shape, baseline: ResponseBaseline) -> Difference | None:
+    if shape.media_type.endswith("json"):  # Its size depends on the data.
         return None
-    return Difference(f'has nothing in "{empty}"' if empty else "has nothing in its JSON")
-
-
-def _of_values(shape: Shape, usual: ResponseBaseline) -> Difference | None:
-    """A program that reads a number fails at a string."""
-    for name, kind in shape.types_by_key.items():
-        was = usual.types.get(name, kind)
-        if was != kind and was in TYPES and kind in TYPES:
-            return Difference(f'has {TYPES[kind]} instead of {TYPES[was]} in "{name}"')
-    return None
-
-
-def _is_around(name: str, others: Iterable[str]) -> bool:
-    return any(each.startswith((f"{name}.", f"{name}[")) for each in others)
-
-
-def _outermost(lost: Collection[str]) -> str:
-    """Name the first ones. What is in them is lost with them."""
-    return first_names(sorted(each for each in lost if not any(_is_around(other, [each]) for other in lost)))
-
-
-def first_names(names: Sequence[str]) -> str:
-    """Quote the first names, and count the others."""
-    more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
-    return ", ".join(f'"{each}"' for each in names[:_NAMES_SHOWN]) + more
-
-
-def _of_title(shape: Shape, usual: ResponseBaseline) -> Difference | None:
-    was = _only(usual.titles)
-    title = _title_of(shape)
-    return None if was in (None, title) else Difference(f'has the title "{title}" instead of "{was}"')
-
-
-def _of_size(size: int, shape: Shape, usual: ResponseBaseline) -> Difference | None:
-    """JSON is as large as the data in it."""
-    if shape.media_type.endswith("json"):
-        return None
-    if size > _MUCH * usual.largest + _MUCH_BYTES:
-        return Difference(f"is more than {_MUCH} times as large as before")
-    if _MUCH * size + _MUCH_BYTES < usual.smallest:
-        return Difference("is less than a third as large as before")
-    return None
+    if size > FACTOR * baseline.largest + _MIN_BYTES:
+        return Difference(Code.LARGER)
+    return Difference(Code.SMALLER) if FACTOR * size + _MIN_BYTES < baseline.smallest else None
 
 
 def _title_of(shape: Shape) -> str:
-    return _NUMBER.sub("*", shape.title)
+    return _NUMBER.sub("*", shape.title)  # Numbers may be clocks or counters.
 
 
 def _only(values: Collection[str]) -> str | None:

@@ -1,6 +1,6 @@
-"""Healthchecks, each with a program that a service's image may have. Pure.
+"""Healthcheck commands for the programs that an image may contain. Pure.
 
-They ask 127.0.0.1. For `localhost`, some programs try only `::1`, where many servers do not listen.
+They use 127.0.0.1: for `localhost`, some programs try only `::1`, where many servers do not listen.
 """
 
 from __future__ import annotations
@@ -10,38 +10,35 @@ import re
 from collections.abc import Iterator, Sequence
 
 PROGRAMS = ("curl", "wget", "python3", "node", "php")
-"""Those that can ask for a page from inside a container, the shortest line first."""
+"""Programs that can send an HTTP request, shortest command first."""
 _HOST = "127.0.0.1"
-_PLAIN = re.compile(r"[\w/.~-]+", re.ASCII)
-"""A path that needs no quotes in any language."""
+_NEEDS_NO_QUOTING = re.compile(r"[\w/.~-]+", re.ASCII)
 
 Command = Sequence[str]
 
 
-def untried_check(port: int, *, speaks_http: bool) -> Command:
-    """The one for an image that nobody has looked into."""
-    return _asking(PROGRAMS[0], f"http://{_HOST}:{port}/") if speaks_http else next(_connecting(port))
+def default_check(port: int, *, speaks_http: bool) -> Command:
+    """Return the healthcheck for an image that was not inspected."""
+    return _http_check(PROGRAMS[0], f"http://{_HOST}:{port}/") if speaks_http else next(_tcp_checks(port))
 
 
 def checks_of(port: int, path: str) -> Iterator[Command]:
-    """Those that ask for what clients ask for, then for the first page, then only whether the port is open."""
-    paths = dict.fromkeys(each for each in (path.partition("?")[0], "/") if _PLAIN.fullmatch(each))
-    for each in paths:
+    """Yield candidates, best first: requests for the clients' path, then for `/`, then plain TCP connections."""
+    for each in dict.fromkeys(filter(_NEEDS_NO_QUOTING.fullmatch, (path.partition("?")[0], "/"))):
         for program in PROGRAMS:
-            yield _asking(program, f"http://{_HOST}:{port}{each}")
+            yield _http_check(program, f"http://{_HOST}:{port}{each}")
         yield "curl", "-fk", f"https://{_HOST}:{port}{each}"
         yield "wget", "--no-check-certificate", "-q", "-O", "/dev/null", f"https://{_HOST}:{port}{each}"
-    yield from _connecting(port)
+    yield from _tcp_checks(port)
 
 
-def lines_of(check: Command) -> str:
-    """The keys of a compose file. A slow start costs nothing: the first success ends the start period."""
-    # A compose file takes one dollar for a variable.
-    test = json.dumps(["CMD", *check]).replace("$", "$$")
+def compose_lines(check: Command) -> str:
+    """Format a check for a compose file. The long start period costs nothing: the first success ends it."""
+    test = json.dumps(["CMD", *check]).replace("$", "$$")  # Compose interpolates a single dollar sign.
     return f"healthcheck:\n  test: {test}\n  interval: 1s\n  start_period: 2m"
 
 
-def _asking(program: str, url: str) -> Command:
+def _http_check(program: str, url: str) -> Command:
     return {
         "curl": ("curl", "-f", url),
         "wget": ("wget", "-q", "-O", "/dev/null", url),
@@ -51,8 +48,8 @@ def _asking(program: str, url: str) -> Command:
     }[program]
 
 
-def _connecting(port: int) -> Iterator[Command]:
-    """For servers that speak no HTTP, such as PHP-FPM."""
+def _tcp_checks(port: int) -> Iterator[Command]:
+    """Yield checks for servers that do not speak HTTP, such as PHP-FPM."""
     yield "php", "-r", f"exit(@fsockopen('{_HOST}', {port}) ? 0 : 1);"
     yield "python3", "-c", f"import socket; socket.create_connection(('{_HOST}', {port}))"
     yield "node", "-e", f"require('net').connect({port}, '{_HOST}', () => process.exit())"

@@ -1,12 +1,12 @@
-"""The ledger of a run: what became of every single request, from the client's records and the service's log. Pure.
+"""The ledger of a run: the outcome of every request, from the client's records and the service log. Pure.
 
-Each request is in one class. The client decides which, with these exceptions:
+Each request has exactly one class. The client assigns it, with these exceptions:
 
-- An answer that does not name its version is an http-error if others do: something else than the service sent it.
-- So is one that asks for a login, shows an error or is rejected by browsers, if those before the change did not.
-- A request that was answered, but that the service finished twice, is a duplicate.
+- A response without a version is an http-error if others have one: it did not come from the service.
+- A login prompt, an error page or a response that browsers reject is an http-error if it is new since the change.
+- A successful request that the service finished twice is a duplicate.
 
-Counts are integers. Nothing is rounded into a percentage.
+Counts are integers, and are never rounded into percentages.
 """
 
 from __future__ import annotations
@@ -26,29 +26,19 @@ from pytest_swarm.analysis.kinds import UNVERSIONED, format_kinds
 from pytest_swarm.analysis.phases import Phase, phase_at
 from pytest_swarm.analysis.rejections import rejection_notes
 from swarm_loadgen.reading_limits import limit_notes
-from swarm_loadgen.record import (
-    ANSWERED,
-    CLASSES,
-    DUPLICATE,
-    HTTP_ERROR,
-    LOST_CLASSES,
-    UNSENT,
-    ClientRecord,
-    Instant,
-)
+from swarm_loadgen.record import ANSWERED, CLASSES, DUPLICATE, HTTP_ERROR, LOST_CLASSES, UNSENT, ClientRecord, Instant
 
-# How late a line of the service's log may arrive on a busy machine.
-_LOG_LAG_SECONDS = 2.0
-_CHANGES_TOLD = 20
+_LOG_LAG_SECONDS = 2.0  # how late a log line may arrive on a busy machine
+_CHANGES_SHOWN = 20
 
 
 class LedgerError(Exception):
-    """The records do not add up: some are missing, doubled or of an unknown class."""
+    """The records do not add up: some are missing, duplicated or of an unknown class."""
 
 
 @dataclasses.dataclass(frozen=True)
 class TaskCounts:
-    """How many of the run's requests one task received, and how many of those it finished, by the service's own log."""
+    """How many requests one task received and finished, according to the service log."""
 
     task: str
     node: str
@@ -59,79 +49,79 @@ class TaskCounts:
 
 @dataclasses.dataclass(frozen=True)
 class Ledger:
-    """All requests of a run, and what became of them."""
+    """All requests of a run and their outcomes."""
 
     entries: tuple[Entry, ...]
-    """Every request, in the order of the ids."""
+    """Every request, ordered by id."""
     phases: tuple[Phase, ...]
-    """The run, cut where an operation or a fault began or ended."""
+    """The run, divided at the start and end of each operation and fault."""
     requested: int
-    """How many requests the load was to send."""
+    """The number of requests that the load scheduled."""
     counts: Mapping[str, int]
-    """How many requests are in each class, by its name, such as `http-error`."""
+    """The number of requests in each class, such as `http-error`."""
     websockets: WebSockets | None = None
-    """What became of the WebSockets that were held meanwhile; None if there were none."""
+    """The WebSockets that were held open during the run; None if there were none."""
     streams: WebSockets | None = None
-    """The same of the streams of events, where the answers have no end."""
+    """The event streams that were held open during the run; None if there were none."""
     changes: tuple[Change, ...] = ()
-    """What is different for clients since the change, though they were answered."""
+    """How successful responses differ from those before the change."""
     broken_links: tuple[str, ...] = ()
-    """What is to be said of files that were missing already before the change. Requests for them are left out."""
+    """Notes on assets that were already missing before the change. Requests for them are not counted."""
     untouched_until: float = -math.inf
-    """Until when surely nothing was changed, in seconds since the epoch. A test may change something at any time."""
+    """Nothing was changed before this time, in seconds since the epoch. A test may make a change at any time."""
     caveats: tuple[str, ...] = ()
-    """What was not checked because of a limit, and what browsers rejected already before the change."""
+    """What a limit left unchecked, and what browsers already rejected before the change."""
 
     @property
     def began(self) -> float:
-        """When the first request was due, in seconds since the epoch."""
+        """When the first request was scheduled, in seconds since the epoch."""
         return min((entry.record.scheduled for entry in self.entries), default=0.0)
 
     @property
     def sent(self) -> int:
-        """How many requests the client sent."""
+        """The number of requests that the client sent."""
         return self.requested - self.counts[UNSENT]
 
     @property
     def answered(self) -> int:
-        """How many requests were answered as they should be, and finished once."""
+        """The number of successful requests, without duplicates."""
         return self.counts[ANSWERED]
 
     @property
     def duplicates(self) -> int:
-        """How many answered requests the service finished more than once."""
+        """The number of successful requests that the service finished more than once."""
         return self.counts[DUPLICATE]
 
     @property
     def lost(self) -> int:
-        """How many requests were sent and not answered as they should be."""
+        """The number of requests that were sent and got no successful response."""
         return sum(self.counts[name] for name in LOST_CLASSES)
 
     @property
     def changed(self) -> int:
-        """How many answered requests got something else than those before the change."""
+        """The number of successful responses that differ from those before the change."""
         return sum(change.count for change in self.changes)
 
     @property
     def lost_before(self) -> int:
-        """How many of the lost requests were lost before anything was changed."""
+        """The number of requests that were lost before the first change."""
         return sum(entry.was_lost_before for entry in self.entries)
 
     @property
     def is_logged(self) -> bool:
-        """Whether the service's log mentions any of these requests."""
+        """Whether the service logged any of these requests."""
         return any(entry.received or entry.finished for entry in self.entries)
 
     @property
     def unlogged(self) -> int:
-        """How many answered requests the service's log does not show as finished. Each may hide a duplicate.
+        """The number of successful requests that the service did not log as finished. Each may hide a duplicate.
 
-        Requests that were answered around the death of a node do not count: the last lines of its log may be lost.
+        Requests that ended around a node failure do not count: the node's last log lines may be lost.
         """
         deaths = {each.started for phase in self.phases for each in phase.operations if each.killed}
         return sum(
             not entry.finished and not any(abs(entry.record.finished - death) < _LOG_LAG_SECONDS for death in deaths)
-            for entry in self._good()
+            for entry in self._successes()
         )
 
     @property
@@ -141,63 +131,63 @@ class Ledger:
 
     @property
     def held(self) -> tuple[Entry, ...]:
-        """The requests that the HTTP ingress held until there was a task for them."""
+        """The requests that the HTTP ingress held until a task was available."""
         return tuple(entry for entry in self.entries if entry.record.held_seconds)
 
     @property
     def kinds(self) -> Mapping[str, int]:
-        """How many requests got lost in which way, such as `reset-reused`. Together they are `lost`."""
+        """The number of lost requests of each kind, such as `reset-reused`. They add up to `lost`."""
         return dict(sorted(Counter(entry.kind for entry in self.losses).items()))
 
     @property
     def tasks(self) -> tuple[TaskCounts, ...]:
-        """What each task did, in the order of their names. Empty if the service keeps no log of its requests."""
-        received = Counter(_maker(event) for entry in self.entries for event in entry.received)
-        finished = Counter(_maker(event) for entry in self.entries for event in entry.finished)
+        """The request counts of each task, ordered by name. Empty if the service does not log its requests."""
+        received = Counter(_origin(event) for entry in self.entries for event in entry.received)
+        finished = Counter(_origin(event) for entry in self.entries for event in entry.finished)
         return tuple(
-            TaskCounts(*maker, received=received[maker], finished=finished[maker])
-            for maker in sorted({*received, *finished}, key=str)
+            TaskCounts(*origin, received=received[origin], finished=finished[origin])
+            for origin in sorted({*received, *finished}, key=str)
         )
 
     @property
     def versions(self) -> set[str]:
-        """The versions that answered: as the service names them in its `X-Version` header, else their tasks' images."""
+        """The versions that responded: from the `X-Version` header, or else the images of the tasks."""
         if self.names_versions:
-            return {entry.record.version for entry in self._good() if entry.record.version is not None}
-        return {entry.led_to.image for entry in self._good() if entry.led_to is not None}
+            return {entry.record.version for entry in self._successes() if entry.record.version is not None}
+        return {entry.led_to.image for entry in self._successes() if entry.led_to is not None}
 
     @property
     def names_versions(self) -> bool:
-        """Whether the answers themselves name a version."""
-        return any(entry.record.version is not None for entry in self._good())
+        """Whether the responses report a version."""
+        return any(entry.record.version is not None for entry in self._successes())
 
     @property
     def longest_gap(self) -> float:
-        """The longest time without an answer, in seconds. What was over before anything was changed does not count."""
+        """The longest downtime in seconds. Downtime that ended before the first change does not count."""
         return self.longest_silence[0]
 
     @property
     def longest_silence(self) -> tuple[float, float]:
-        """The longest time without an answer, in seconds, and the moment when it began."""
+        """The longest downtime in seconds, and when it began."""
         if not self.entries:
             return 0.0, 0.0
         first = min(entry.record.end for entry in self.entries)
-        moments = [Instant(self.began, first.stalled), *sorted(entry.record.end for entry in self._good())]
-        # Requests that hang since long before the last answer, and end after it, are no silence: nobody asked any more.
-        unheard = [entry.record.end for entry in self.entries if entry.record.scheduled >= moments[-1].time]
-        moments.append(max(unheard, default=moments[-1]))
-        # Nor is the wait for the last slow answers, after the load has ended.
+        moments = [Instant(self.began, first.stalled), *sorted(entry.record.end for entry in self._successes())]
+        # A request that was sent before the last response and hangs beyond it is not downtime: no more were sent.
+        trailing = [entry.record.end for entry in self.entries if entry.record.scheduled >= moments[-1].time]
+        moments.append(max(trailing, default=moments[-1]))
+        # Nor is the wait for slow responses after the load has ended.
         last_due = max(entry.record.scheduled for entry in self.entries)
-        silences = [
+        gaps = [
             (later.since(earlier), earlier.time)
             for earlier, later in itertools.pairwise(moments)
             if earlier.time <= last_due and later.time > self.untouched_until
         ]
-        return max(silences, default=(0.0, moments[-1].time))
+        return max(gaps, default=(0.0, moments[-1].time))
 
     @property
     def operations_seconds(self) -> float:
-        """How many seconds of the run had an operation in progress. Faults do not count, and two at once count once."""
+        """The seconds during which an operation was in progress. Faults do not count; overlaps count once."""
         return sum(
             phase.finished - phase.started
             for phase in self.phases
@@ -206,79 +196,80 @@ class Ledger:
 
     @property
     def rate(self) -> float:
-        """How many requests a second were sent, from the first that was due to the last. 0 for a single request."""
+        """Requests sent per second, between the first and the last. 0 for a single request."""
         due = [entry.record.scheduled for entry in self.entries if entry.request_class != UNSENT]
         span = max(due) - min(due) if due else 0.0
         return (len(due) - 1) / span if span else 0.0
 
     @property
     def seconds_with_loss(self) -> int:
-        """How many seconds of the run, counted from the first request, had a request that got lost."""
+        """The number of one-second intervals, counted from the first request, that had a lost request."""
         began = self.began
         return len({int(entry.record.scheduled - began) for entry in self.losses})
 
     def percentile(self, percent: float, phase: str | None = None) -> float | None:
-        """Return the nearest-rank percentile of the answered requests' times, or None if none was answered.
+        """Return a latency percentile (nearest rank) of the successful requests, or None if there were none.
 
-        `phase`: only of the requests that were due in phases of this name.
+        `phase` selects the requests that were scheduled in phases of that name.
         """
-        asked = self._good() if phase is None else (each for each in self._good() if each.phase.name == phase)
-        return latency_percentile((entry.record for entry in asked), percent)
+        records = (each.record for each in self._successes() if phase in (None, each.phase.name))
+        return latency_percentile(records, percent)
 
     def sum_line(self) -> str:
-        """Say in one line how the requests that were sent are divided into classes."""
-        parts = " + ".join(f"{self.counts[name]} {name}" for name in CLASSES if name != UNSENT)
-        return f"sent {self.sent} = {parts}; unsent {self.counts[UNSENT]} of {self.requested} requested"
+        """Format the counts by class, such as `sent 500 = 492 answered + 8 reset`. Empty classes are omitted."""
+        parts = " + ".join(f"{self.counts[name]} {name}" for name in CLASSES if name != UNSENT and self.counts[name])
+        unsent = f"; unsent {self.counts[UNSENT]} of {self.requested} requested" if self.counts[UNSENT] else ""
+        return f"sent {self.sent} = {parts}{unsent}" if parts else f"sent 0{unsent}"
 
     def kinds_line(self) -> str:
-        """Say how many requests got lost in which way."""
+        """Format the counts of lost requests by kind."""
         return f"lost: {format_kinds(self.kinds)}"
 
     def change_lines(self) -> list[str]:
-        """Say what is different for clients since the change, though they were answered."""
+        """Format how successful responses differ from those before the change, one line each."""
         return [f"changed for clients: {change}" for change in self.told_changes]
 
     @property
     def told_changes(self) -> list[str]:
-        """The first changes in words, and how many more there are."""
-        told, more = list(map(str, self.changes[:_CHANGES_TOLD])), len(self.changes) - _CHANGES_TOLD
-        return [*told, f"{more} more differences"] if more > 0 else told
+        """Descriptions of the first changes, and the number of further ones."""
+        shown, more = list(map(str, self.changes[:_CHANGES_SHOWN])), len(self.changes) - _CHANGES_SHOWN
+        return [*shown, f"{more} more differences"] if more > 0 else shown
 
     def verdict(self) -> str:
-        """Say how many requests were lost. If none was, say what that rests on."""
+        """Format the number of lost requests. If it is zero, add how many changes were measured."""
         if not self.sent:
             return "nothing was sent, so nothing is proved"
         if self.lost:
             before = f", {self.lost_before} of them before the change began" if self.lost_before else ""
             return f"{self.lost} of {self.sent} lost{before}"
-        return f"0 of {self.sent} lost {self._occasion()}"
+        return f"0 of {self.sent} lost {self._sample_size()}"
 
-    def _occasion(self) -> str:
-        """What was done meanwhile: losses come with it, so each change is a sample, not each request."""
+    def _sample_size(self) -> str:
+        """Losses cluster around changes, so the sample size is the number of changes, not of requests."""
         done = dict.fromkeys(operation for phase in self.phases for operation in phase.operations)
         changes = [operation for operation in done if not operation.is_fault]
         if not done:
             return "while nothing was changed"
-        what = "update" if all(each.name.removeprefix("failed ") == "update" for each in changes) else "change"
+        what = "update" if all(each.name in ("update", "failed update") for each in changes) else "change"
         count, what = (len(changes), what) if changes else (len(done), "fault")
         return f"in {count} {what}{'' if count == 1 else 's'}"
 
-    def _good(self) -> tuple[Entry, ...]:
+    def _successes(self) -> tuple[Entry, ...]:
         return tuple(entry for entry in self.entries if entry.request_class == ANSWERED)
 
 
 def rate_bound(sent: int) -> str:
-    """The rule of three for requests that get lost one by one. Those of an update do not: see `share_bound`."""
+    """The rule of three for independent losses. Losses in an update are not independent: see `share_bound`."""
     return f"3/{sent}"
 
 
 def share_bound(runs: int) -> str:
-    """How large a part of all runs may still lose something, with 95 % confidence, after so many that lost nothing."""
+    """Return the 95 % upper bound on the share of runs with losses, after this many runs without any."""
     return f"{math.ceil(100 * (1 - 0.05 ** (1 / runs)))}%"
 
 
 class Classified(NamedTuple):
-    """The requests that count, each in its final class, and what else the comparison has found."""
+    """The requests that count, each in its final class, with the changes and notes from the comparison."""
 
     records: Sequence[ClientRecord]
     changes: tuple[Change, ...]
@@ -288,9 +279,9 @@ class Classified(NamedTuple):
 def classify(
     records: Sequence[ClientRecord], began: float, ended: float, *, strict_versions: bool = True
 ) -> Classified:
-    """Compare the responses with those before a change. A verdict and a live budget both decide by this."""
+    """Compare the responses with those before a change. Final verdicts and live budgets both use this."""
     counted, broken_links = without_broken_links(records if strict_versions else _without_versions(records), began)
-    return Classified(*compare(list(_judge_versions(counted)), began, ended), broken_links)
+    return Classified(*compare(_fail_unversioned(counted), began, ended), broken_links)
 
 
 def balance(
@@ -302,11 +293,13 @@ def balance(
     *,
     strict_versions: bool = True,
 ) -> Ledger:
-    """Join the client's records with the service's log. Raises LedgerError unless each request has one record.
+    """Join the client's records with the service log. Raises LedgerError unless each request has exactly one record.
 
-    `led_to` has the tasks that the nodes led requests to, by their ids.
+    `led_to` maps request ids to the tasks that their connections were routed to.
     """
-    received, finished = _by_request(events)
+    # A log line may be read twice, live and again at the end: equal events count once.
+    log = sorted(set(events), key=lambda each: (each.time, each.task))
+    received, finished = _by_request(log, RECEIVED), _by_request(log, FINISHED)
     operations = [operation for phase in phases for operation in phase.operations]
     began = min((each.started for each in operations), default=math.inf)
     ended = max((each.finished for each in operations), default=math.inf)
@@ -314,8 +307,14 @@ def balance(
     requested -= len(records) - len(counted)
     is_logged = any(record.request_id in received or record.request_id in finished for record in counted)
     entries = tuple(
-        dataclasses.replace(
-            _entry(record, received.get(record.request_id, ()), finished.get(record.request_id, ()), phases, is_logged),
+        Entry(
+            record=record,
+            request_class=_final_class(record, times_finished=len(finished.get(record.request_id, ()))),
+            phase=phase_at(phases, record.scheduled),
+            ended_in=phase_at(phases, record.finished),
+            received=tuple(received.get(record.request_id, ())),
+            finished=tuple(finished.get(record.request_id, ())),
+            is_logged=is_logged,
             led_to=(led_to or {}).get(record.request_id),
         )
         for record in sorted(counted, key=lambda each: each.request_id)
@@ -330,76 +329,55 @@ def balance(
 
 
 def _without_versions(records: Sequence[ClientRecord]) -> Sequence[ClientRecord]:
-    """Ignore versions if only some responses name one: a deploy may be the first to add the header."""
+    """Ignore versions if only some responses report one: a deploy may be the first to add the header."""
     if all(each.version is not None for each in records if each.request_class == ANSWERED):
         return records
     return [each if each.version is None else dataclasses.replace(each, version=None) for each in records]
 
 
-def _judge_versions(records: Sequence[ClientRecord]) -> Iterable[ClientRecord]:
-    """Turn an answer without a version into an http-error, if others to the same question name one."""
+def _fail_unversioned(records: Sequence[ClientRecord]) -> Sequence[ClientRecord]:
+    """Turn a response without a version into an http-error, if others from the same URL have one."""
     versioned = {(record.method, record.path) for record in records if record.version is not None}
-    for record in records:
-        is_other = record.version is None and (record.method, record.path) in versioned
-        if is_other and record.request_class == ANSWERED:
-            yield dataclasses.replace(
-                record, request_class=HTTP_ERROR, error=UNVERSIONED, detail="the answer names no version"
-            )
-        else:
-            yield record
+    return [
+        dataclasses.replace(each, request_class=HTTP_ERROR, error=UNVERSIONED, detail="the response has no version")
+        if each.request_class == ANSWERED and each.version is None and (each.method, each.path) in versioned
+        else each
+        for each in records
+    ]
 
 
-def _entry(
-    record: ClientRecord,
-    received: Sequence[ServerEvent],
-    finished: Sequence[ServerEvent],
-    phases: Sequence[Phase],
-    is_logged: bool,
-) -> Entry:
-    return Entry(
-        record=record,
-        # A request that the client lost stays lost, however often the service finished it.
-        request_class=DUPLICATE if record.request_class == ANSWERED and len(finished) > 1 else record.request_class,
-        phase=phase_at(phases, record.scheduled),
-        ended_in=phase_at(phases, record.finished),
-        received=tuple(received),
-        finished=tuple(finished),
-        is_logged=is_logged,
-    )
+def _final_class(record: ClientRecord, times_finished: int) -> str:
+    """A lost request stays lost, however often the service finished it."""
+    return DUPLICATE if record.request_class == ANSWERED and times_finished > 1 else record.request_class
 
 
-def _by_request(
-    events: Iterable[ServerEvent],
-) -> tuple[Mapping[str, list[ServerEvent]], Mapping[str, list[ServerEvent]]]:
-    # A line of the log may be read twice, live and again at the end: equal events are one event.
-    unique = sorted(set(events), key=lambda each: (each.time, each.task, each.event))
-    by_kind: dict[str, dict[str, list[ServerEvent]]] = defaultdict(lambda: defaultdict(list))
-    for event in unique:
-        by_kind[event.event][event.request_id].append(event)
-    return by_kind[RECEIVED], by_kind[FINISHED]
+def _by_request(log: Iterable[ServerEvent], event: str) -> Mapping[str, list[ServerEvent]]:
+    by_request = defaultdict(list)
+    for each in log:
+        if each.event == event:
+            by_request[each.request_id].append(each)
+    return by_request
 
 
 def _check_balance(entries: Sequence[Entry], counts: Counter[str], requested: int) -> None:
-    unknown = sorted(set(counts) - set(CLASSES))
-    if unknown:
+    if unknown := sorted(set(counts) - set(CLASSES)):
         raise LedgerError(f"records of unknown class: {', '.join(unknown)}")
-    doubled = [key for key, n in Counter(entry.record.request_id for entry in entries).items() if n > 1]
-    if doubled:
-        raise LedgerError(f"{len(doubled)} requests have more than one record, first {min(doubled)}")
+    repeated = [key for key, n in Counter(entry.record.request_id for entry in entries).items() if n > 1]
+    if repeated:
+        raise LedgerError(f"{len(repeated)} requests have more than one record, first {min(repeated)}")
     if counts.total() != requested:
-        raise LedgerError(f"{requested} requests were asked for, but {counts.total()} are on record")
+        raise LedgerError(f"{requested} requests were scheduled, but {counts.total()} were recorded")
 
 
-def _maker(event: ServerEvent) -> tuple[str, str, str | None]:
+def _origin(event: ServerEvent) -> tuple[str, str, str | None]:
     return event.task, event.node, event.version
 
 
 def nearest_rank(values: Iterable[float], percent: float) -> float | None:
-    """Return the nearest-rank percentile; None when there are no values."""
     ascending = sorted(values)
     return ascending[max(0, math.ceil(percent / 100 * len(ascending)) - 1)] if ascending else None
 
 
 def latency_percentile(records: Iterable[ClientRecord], percent: float) -> float | None:
-    """Return this percentile of the answered requests' times, in seconds from when they were due."""
+    """Return a latency percentile of the successful requests, in seconds from their scheduled time."""
     return nearest_rank((each.seconds for each in records if each.request_class == ANSWERED and each.timed), percent)

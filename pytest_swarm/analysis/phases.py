@@ -1,4 +1,4 @@
-"""Divides a run into phases, by what was done to the service meanwhile. Each request falls into one. Pure."""
+"""Divides a run into phases by the operations in progress. Each request falls into one phase. Pure."""
 
 from __future__ import annotations
 
@@ -11,51 +11,50 @@ BEFORE = "before"
 AFTER = "after"
 
 SETTLING_SECONDS = 5.0
-"""How long a new task may take to listen. This is assumed if no log shows when it first served."""
+"""The assumed time until a new task listens, if no log shows when it first served a request."""
 
 
 @dataclasses.dataclass(frozen=True)
 class Replacement:
-    """The change of one slot from an old task to a new one. Times are seconds since the epoch."""
+    """The replacement of the task in one slot. `task` is the id of the new one. Times are seconds since the epoch."""
 
     slot: str
     started: float
     finished: float
     task: str = dataclasses.field(default="", compare=False)
-    """The id of the new task."""
     served: float | None = None
     """When the new task first served a request, which may be long after it started to run."""
 
 
 @dataclasses.dataclass(frozen=True)
 class Operation:
-    """An update, a scale or a drain, from the request to the API until the cluster had converged; or a fault."""
+    """An update, scale or drain, from the API request until the cluster converged; or an injected fault."""
 
     name: str
     """Such as `update`, `drain n2` or `n2 killed`."""
     started: float
     """In seconds since the epoch."""
     finished: float
-    """In seconds since the epoch; infinite for a fault that is still in force."""
+    """In seconds since the epoch; infinite for a fault that is still active."""
     replacements: tuple[Replacement, ...] = ()
     """The slots whose tasks were replaced, and when."""
     images: tuple[str, ...] = ()
-    """The image before the operation and the one after it. Empty if the image stayed the same."""
+    """The images before and after the operation. Empty if the image did not change."""
     has_failed: bool = False
-    """Whether the cluster did not converge."""
+    """Whether the cluster failed to converge."""
     is_fault: bool = False
     killed: tuple[str, ...] = ()
     """The nodes that a fault killed."""
 
     @property
     def seconds(self) -> float:
-        """How long it took."""
+        """The duration."""
         return self.finished - self.started
 
 
 @dataclasses.dataclass(frozen=True)
 class Phase:
-    """A part of a run, [started, finished), in which the same operations go on. Times are seconds since the epoch."""
+    """An interval [started, finished) with the same operations in progress. Times are seconds since the epoch."""
 
     name: str
     started: float
@@ -64,12 +63,12 @@ class Phase:
 
 
 def images_in_service(operations: Iterable[Operation]) -> frozenset[str]:
-    """Return the images that must have answered at some time, by what these operations did."""
+    """Return the images that must have served requests, given these operations."""
     changes = [operation for operation in operations if operation.images]
     images = {image for each in changes if not each.has_failed for image in each.images}
-    brought = {each.images[-1] for each in changes if not each.has_failed}
-    never_came = {each.images[-1] for each in changes if each.has_failed}
-    return frozenset(images - (never_came - brought))
+    deployed = {each.images[-1] for each in changes if not each.has_failed}
+    failed = {each.images[-1] for each in changes if each.has_failed}
+    return frozenset(images - (failed - deployed))
 
 
 def split_into_phases(started: float, finished: float, operations: Sequence[Operation]) -> tuple[Phase, ...]:
@@ -78,7 +77,8 @@ def split_into_phases(started: float, finished: float, operations: Sequence[Oper
     If operations overlap, each combination is a phase: `update`, `update + n2 killed`, `update`. If the run ended
     before an operation did, the phase after it is empty, which makes the run invalid. A fault may outlast the run.
     """
-    clipped = [_clipped(each, started, finished) for each in sorted(operations, key=lambda each: each.started)]
+    ordered = sorted(operations, key=lambda each: each.started)
+    clipped = [_clipped(each, started, finished) if each.is_fault else each for each in ordered]
     spans = [each for each in clipped if each.started < each.finished]
     moments = sorted({started, finished, *(each.started for each in spans), *(each.finished for each in spans)})
     busy = [
@@ -100,12 +100,8 @@ def split_into_phases(started: float, finished: float, operations: Sequence[Oper
     return tuple(phases)
 
 
-def _clipped(operation: Operation, started: float, finished: float) -> Operation:
-    if not operation.is_fault:
-        return operation
-    return dataclasses.replace(
-        operation, started=max(operation.started, started), finished=min(operation.finished, finished)
-    )
+def _clipped(fault: Operation, started: float, finished: float) -> Operation:
+    return dataclasses.replace(fault, started=max(fault.started, started), finished=min(fault.finished, finished))
 
 
 def _only_faults(phase: Phase) -> bool:
@@ -113,36 +109,26 @@ def _only_faults(phase: Phase) -> bool:
 
 
 def phase_at(phases: Sequence[Phase], moment: float) -> Phase:
-    """Return the phase of a moment. A moment outside the run belongs to the first or the last phase."""
-    for phase in phases:
-        if moment < phase.finished:
-            return phase
-    return phases[-1]
+    """A time outside the run belongs to the first or the last phase."""
+    return next((phase for phase in phases if moment < phase.finished), phases[-1])
 
 
 def until_they_serve(operations: Iterable[Operation], first_served: Mapping[str, float]) -> list[Operation]:
-    """Add to each replacement when the new task first served, by the service's log.
+    """Add to each replacement when its new task first served a request, according to the service log.
 
-    A task runs before it listens, and refuses requests until then. Such a loss belongs to this replacement, not to the
-    next one. An empty log says nothing about any task: then a usual time is assumed.
+    A task runs before it listens, and refuses requests until then. Such losses belong to its replacement, not to the
+    next one. If the log is empty, `SETTLING_SECONDS` is assumed.
     """
 
-    def served(replacement: Replacement) -> float:
-        if not first_served:
-            return replacement.finished + SETTLING_SECONDS
-        return first_served.get(replacement.task, math.inf)
+    def with_served(each: Replacement) -> Replacement:
+        served = first_served.get(each.task, math.inf) if first_served else each.finished + SETTLING_SECONDS
+        return dataclasses.replace(each, served=served)
 
-    return [
-        dataclasses.replace(
-            operation,
-            replacements=tuple(dataclasses.replace(each, served=served(each)) for each in operation.replacements),
-        )
-        for operation in operations
-    ]
+    return [dataclasses.replace(each, replacements=tuple(map(with_served, each.replacements))) for each in operations]
 
 
 def slots_replaced_at(phase: Phase, moment: float) -> list[str]:
-    """Name the slots that were being replaced at this moment, or whose new task did not serve yet."""
+    """Return the slots that were being replaced at this time, or whose new task was not serving yet."""
     return [
         each.slot
         for operation in phase.operations

@@ -1,6 +1,6 @@
-"""Counts responses that browsers reject as lost, unless they rejected such responses before the change, too. Pure.
+"""Counts responses that browsers reject as lost, unless the same rejection occurred before the change. Pure.
 
-The standards leave nothing to chance, so one response is enough, and an asset with a new name needs no history.
+Browser rules are deterministic, so one response is enough, and an asset with a new name needs no baseline.
 """
 
 from __future__ import annotations
@@ -12,20 +12,17 @@ from collections.abc import Sequence
 from swarm_loadgen.placeholders import path_without_ids
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, REJECTED, ClientRecord
 
-_NOTES = 3
+_MAX_NOTES = 3
 
 
 def with_rejections(records: Sequence[ClientRecord], began: float) -> Sequence[ClientRecord]:
     """Return the records, with new rejections as losses."""
-    rejected = [each for each in records if _reason(each)]
-    if not rejected:
-        return records
     before = [each for each in records if each.request_class == ANSWERED and _is_before(each, began)]
-    if not before:
+    if not before or not any(map(_reason, records)):
         return records
-    paths = {path_without_ids(each.path) for each in before}
     by_path = {(_reason(each), path_without_ids(each.path)) for each in before}
     by_extension = {(reason, _extension(path)) for reason, path in by_path}
+    paths = {path for _, path in by_path}
 
     def is_new(record: ClientRecord) -> bool:
         path = path_without_ids(record.path)
@@ -34,18 +31,16 @@ def with_rejections(records: Sequence[ClientRecord], began: float) -> Sequence[C
         # A build renames its assets, and the server treats the new ones as it treated the old ones.
         return (_reason(record), _extension(path)) not in by_extension
 
-    lost = {each.request_id: _as_loss(each) for each in rejected if is_new(each)}
-    return [lost.get(each.request_id, each) for each in records] if lost else records
+    return [_as_loss(each) if _reason(each) and is_new(each) else each for each in records]
 
 
 def rejection_notes(records: Sequence[ClientRecord], began: float) -> list[str]:
-    """Say what browsers rejected already before the change."""
-    first: dict[str, str] = {}
+    paths: dict[str, str] = {}
     for record in records:
         if (reason := _reason(record)) and _is_before(record, began):
-            first.setdefault(reason, record.path.partition("?")[0])
-    notes = [f"browsers reject {path} from the start, so this is not counted: it {why}" for why, path in first.items()]
-    return notes[:_NOTES]
+            paths.setdefault(reason, record.path.partition("?")[0])
+    notes = [f"browsers reject {path} from the start, so this is not counted: it {why}" for why, path in paths.items()]
+    return notes[:_MAX_NOTES]
 
 
 def _reason(record: ClientRecord) -> str:
@@ -61,4 +56,6 @@ def _extension(path: str) -> str:
 
 
 def _as_loss(record: ClientRecord) -> ClientRecord:
-    return dataclasses.replace(record, request_class=HTTP_ERROR, error=REJECTED, detail=f"it {_reason(record)}")
+    return dataclasses.replace(
+        record, request_class=HTTP_ERROR, error=REJECTED, detail=f"the response {_reason(record)}"
+    )

@@ -1,6 +1,6 @@
-"""How short a gap a run would have seen. Pure.
+"""The resolution of a run: the shortest downtime that it would have detected. Pure.
 
-A gap is a time in which whoever asks is turned away. It is seen if a request is sent within it.
+Downtime is detected if a new connection is attempted during it.
 """
 
 from __future__ import annotations
@@ -12,45 +12,46 @@ from collections.abc import Iterable
 from pytest_swarm.analysis.ledger import Ledger
 from swarm_loadgen.record import UNSENT
 
-UNSEEN_SHARE = 0.05
-"""A gap of the length that is named escapes once in twenty times."""
+_MISS_PROBABILITY = 0.05
 
 
 def resolution_line(ledger: Ledger) -> str:
-    """Say how short a gap during the changes would have been seen; empty if none would, or nothing was changed."""
+    """Format the resolution during the changes; empty if there is none."""
     seconds = shortest_gap_seen(ledger)
-    return "" if seconds is None else f"a gap of {milliseconds(seconds)} would have been seen, 19 times out of 20"
+    return (
+        "" if seconds is None else f"downtime of {milliseconds(seconds)} would have been detected with 95% probability"
+    )
 
 
 def shortest_gap_seen(ledger: Ledger) -> float | None:
-    """How many seconds a gap during the changes had to last to be seen 19 times out of 20; None if none would be."""
+    """Return the shortest downtime during the changes that is detected with 95 % probability, if there is one."""
     changes = [each for phase in ledger.phases for each in phase.operations if not each.is_fault]
     if not changes:
         return None
-    # Whoever is connected already is not turned away at the door.
+    # A request on a keep-alive connection cannot be refused.
     sent = [entry.record for entry in ledger.entries if entry.request_class != UNSENT and not entry.record.reused]
-    # Not when they were due: a busy machine may have sent them later.
+    # A busy machine may send a request later than scheduled.
     moments = (record.scheduled + record.lateness for record in sent)
     return shortest_seen(moments, min(each.started for each in changes), max(each.finished for each in changes))
 
 
 def milliseconds(seconds: float) -> str:
-    """Write a time, never shorter than it is."""
+    """Format a duration, rounding up."""
     return f"{max(1, math.ceil(round(seconds * 1000, 3)))} ms"
 
 
 def shortest_seen(moments: Iterable[float], started: float, finished: float) -> float | None:
-    """The same for requests sent at these moments.
+    """Return the resolution of requests that were sent at these times.
 
-    A gap of g seconds that may begin at any time escapes for d - g seconds of each pause of d seconds between two
-    requests. The result is the g for which this adds up to a twentieth of the time.
+    Downtime of g seconds goes undetected if it starts within the first d - g seconds of a pause of d seconds between
+    two requests. The result is the g for which these intervals add up to 5 % of the time.
     """
     within = sorted(moment for moment in moments if started < moment < finished)
     if not within or finished <= started:
         return None
     edges = [started, *within, finished]
     pauses = sorted((later - earlier for earlier, later in itertools.pairwise(edges)), reverse=True)
-    allowed = UNSEEN_SHARE * (finished - started)
+    allowed = _MISS_PROBABILITY * (finished - started)
     total = 0.0
     for count, pause in enumerate(pauses, 1):
         total += pause

@@ -1,6 +1,6 @@
-"""Names tests: by the whole node id, which is unique, by a shorter name in tables, and by the name of a folder. Pure.
+"""Derives display names and folder names from pytest node ids. Pure.
 
-A node id is `folder/test_shop.py::TestShop::test_update[parameters]`. Parameters may have anything in them, even `::`.
+A node id is `folder/test_shop.py::TestShop::test_update[parameters]`. Parameters may contain anything, even `::`.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
-# File systems allow 255 bytes, and the ending of a file name has to fit in, too.
+# File systems allow 255 bytes, and the extension must fit too.
 _READABLE_MAX = 120
 _DIGEST_LENGTH = 10
 
@@ -23,13 +23,13 @@ def split_node_id(test: str) -> tuple[str, str, str]:
 
 
 def in_its_file(test: str) -> str:
-    """Name the test with its file, but without the folders above: `test_shop.py::test_update[stop-first]`."""
+    """Drop the folders: `test_shop.py::test_update[stop-first]`."""
     file, name, parameters = split_node_id(test)
     return f"{file.rpartition('/')[2]}::{name}{parameters}" if name else test
 
 
 def by_itself(test: str) -> str:
-    """Name the test without its file and classes: `test_update[stop-first]`."""
+    """Drop the file and the classes: `test_update[stop-first]`."""
     _, name, parameters = split_node_id(test)
     return name.rpartition("::")[2] + parameters if name else test
 
@@ -37,7 +37,7 @@ def by_itself(test: str) -> str:
 def short_names(
     tests: Iterable[str], forms: Sequence[Callable[[str], str]] = (in_its_file, by_itself)
 ) -> Mapping[str, str]:
-    """Return a short name for each test: the last of these forms that no other test has, or else its whole id."""
+    """Return a short name for each test: the last of these forms that is unique, or else the full id."""
     distinct = dict.fromkeys(tests)
     names = {test: test for test in distinct}
     for shorten in forms:
@@ -47,15 +47,12 @@ def short_names(
 
 
 def folder_name(test: str) -> str:
-    """Return the name of a folder or file for the test: safe, short enough, and unique.
-
-    The digest at the end is of the whole id, so that names stay different when characters are replaced or cut off.
-    """
+    """Return a safe file name. A digest of the full id keeps it unique when characters are replaced or cut off."""
     readable = re.sub(r"[^A-Za-z0-9_.-]+", "_", in_its_file(test))[:_READABLE_MAX].strip("_.-")
     digest = hashlib.sha256(test.encode(errors="surrogatepass")).hexdigest()[:_DIGEST_LENGTH]
     return f"{readable}-{digest}" if readable else digest
 
 
 def name_of_format_1(test: str) -> str:
-    """Return the name of the test in baselines of format 1. Several tests may have the same."""
+    """Return the name of the test in format 1 baselines, which may not be unique."""
     return test.rpartition("/")[2]

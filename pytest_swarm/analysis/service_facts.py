@@ -1,4 +1,4 @@
-"""What is known of a service beside its requests, for the causes of its losses and the advice against them. Pure."""
+"""The configuration and environment of a service, as input for diagnosis and advice. Pure."""
 
 from __future__ import annotations
 
@@ -9,24 +9,24 @@ from pytest_swarm.analysis.healthchecks import Command
 from pytest_swarm.analysis.proxies import Proxy
 
 SHELLS = ("sh", "ash", "dash", "bash", "ksh", "zsh")
-"""A shell that waits for a command passes no signal on to it."""
+"""A shell does not forward signals to the command that it waits for."""
 INITS = ("tini", "docker-init", "dumb-init")
-"""They pass every signal on to the process that they start."""
+"""An init process forwards every signal to its child."""
 
 
 @dataclasses.dataclass(frozen=True)
 class Server:
-    """A server that ends at once at SIGTERM, and the signal at which it finishes its requests first."""
+    """A server that exits immediately on SIGTERM, and the signal that shuts it down gracefully."""
 
     title: str
     signal: str
     setting: str = ""
-    """What it needs for that in its own configuration; `{seconds}` is the time that its requests take."""
+    """The configuration that a graceful shutdown needs; `{seconds}` is the time for in-flight requests."""
 
 
 PHP_FPM = Server("PHP-FPM", "SIGQUIT", "`process_control_timeout = {seconds}s` under [global] in its configuration")
 _APACHE = Server("Apache", "SIGWINCH")
-_NAMES = {
+_SERVERS = {
     "nginx": Server("nginx", "SIGQUIT"),
     "openresty": Server("nginx", "SIGQUIT"),
     "php-fpm": PHP_FPM,
@@ -36,21 +36,19 @@ _NAMES = {
     "lighttpd": Server("lighttpd", "SIGINT"),
 }
 _PROGRAM = re.compile(
-    rf"({'|'.join(_NAMES)})(-?\d[\d.]*)?([-.](foreground|debug|angel|prefork|worker|event))?", re.ASCII
+    rf"({'|'.join(_SERVERS)})(-?\d[\d.]*)?([-.](foreground|debug|angel|prefork|worker|event))?", re.ASCII
 )
-"""With a version, and as a variant or a wrapper that passes signals on. Exporters of metrics have longer names."""
+"""Matches versions, variants and wrappers that forward signals, but not metrics exporters."""
 
 
 def server_named(program: str) -> Server | None:
-    """The server whose program this is, such as `php-fpm8.2` or `apache2-foreground`."""
+    """Identify a server by its executable, such as `php-fpm8.2` or `apache2-foreground`."""
     found = _PROGRAM.fullmatch(program)
-    return _NAMES[found[1]] if found else None
+    return _SERVERS[found[1]] if found else None
 
 
 @dataclasses.dataclass(frozen=True)
 class ServiceFacts:
-    """What is known of the service beside its requests."""
-
     replicas: int
     order: str
     has_healthcheck: bool
@@ -59,43 +57,38 @@ class ServiceFacts:
     target_port: int = 80
     is_proxied: bool = False
     proxy: Proxy | None = None
-    """What is in front, if it is known."""
     proxy_version: tuple[int, ...] = ()
-    """Its version, if that is known."""
     clings: bool = False
-    """Whether that still sent to ended tasks at the end: what was answered there says nothing of the new ones."""
+    """Whether the proxy still used stale upstreams at the end, so that its responses prove nothing about new tasks."""
     name: str = "web"
-    """What others on its networks call it."""
+    """The service's DNS name on its networks."""
     grace_seconds: float = 10.0
-    """How long a task may take to stop."""
     listens: bool = True
-    """Whether all its tasks listened when the load had ended, as far as is known."""
+    """Whether all tasks were listening when the load ended, as far as is known."""
     labels: frozenset[str] = frozenset()
-    """The names of the service's own, which proxies read."""
+    """The keys of the service's labels, which proxies read."""
     is_dnsrr: bool = False
-    """Whether it has no address of its own, only those of its tasks."""
+    """Whether the service uses DNS round robin instead of a virtual IP."""
     awaits_listening: bool = False
-    """Whether the orchestrator sends nothing to a task before it listens."""
+    """Whether the orchestrator routes to a task only once it is listening."""
     shares_data: bool = False
     """Whether two tasks may write to the same volume."""
     has_host_ports: bool = False
-    """Whether its ports are those of the nodes, where two tasks cannot have the same."""
+    """Whether ports are published in host mode, so that two tasks on a node would conflict."""
     check: Command | None = None
-    """A healthcheck that a running task has passed; empty if it passed none, None if none was tried."""
+    """A healthcheck that passed in a running task; empty if none passed, None if none was tried."""
     stop_signal: str = "SIGTERM"
     server: Server | None = None
-    """What its tasks run, if it is a known one."""
     has_session: bool = False
-    """Whether the requests have a session, which a version may not know."""
+    """Whether the requests carry a session."""
     is_behind_shell: bool = False
-    """Whether the first process of its containers is a shell that passes no signal on."""
+    """Whether PID 1 of the containers is a shell, which does not forward signals."""
 
     @property
     def is_replaced_at_once(self) -> bool:
-        """Whether an update replaces all tasks together. A global service has no number of replicas."""
+        """Whether an update replaces all tasks together. A global service has 0 `replicas`."""
         return not self.parallelism or 0 < self.replicas <= self.parallelism
 
     @property
     def speaks_http(self) -> bool:
-        """PHP-FPM speaks FastCGI."""
-        return self.server is not PHP_FPM
+        return self.server is not PHP_FPM  # PHP-FPM speaks FastCGI.

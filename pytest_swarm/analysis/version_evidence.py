@@ -1,48 +1,58 @@
-"""Whether anything behind an address was seen to change: else a count of losses says nothing about a deploy. Pure.
+"""Looks for evidence that a deploy changed anything behind a URL. Without it, zero losses prove nothing. Pure.
 
-A change is told by answers that are unlike all those before the command. What differed already then, from one answer to
-the next or from one second to the next, tells nothing.
+Evidence is a value that no response had before the command, in a signal that was stable until then.
 """
 
 from __future__ import annotations
 
-import itertools
 import math
-from collections import defaultdict
-from collections.abc import Callable, Hashable, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
 
+from pytest_swarm.analysis.significance import STRICT_LEVEL, is_significant
 from swarm_loadgen.record import ANSWERED, ClientRecord
 
-_WINDOW = 20
-_ENOUGH = 4
-"""So many of a window's answers: a new server may be one of several, and an answer that is rare is no new version."""
-_SHORT = 3
-"""Of fewer answers than a window has, one in so many is enough."""
-_LAST = 8
-_LEAST_CLIENTS = 2
-_LIMIT = 100
-"""Servers that end connections after so many requests have a multiple of it as their limit."""
-_ALIKE = 0.1
-
-Sign = Callable[[ClientRecord], Hashable]
-"""What an answer says of its version or its server; None if it says nothing."""
+_MIN_NEW = 4  # a rare variant is not a new version
+_MIN_NEW_SHARE = 1 / 3  # enough in a small sample: the new server may be one of several
+_TAIL = 8
+_MIN_CLIENTS = 2
+_REQUEST_LIMIT_STEP = 100  # servers limit the requests per connection to a multiple of this
+_AGE_TOLERANCE = 0.1
 
 
-def _imprint(part: int) -> Sign:
-    return lambda record: None if record.imprint is None else record.imprint.split(".")[part]
+class Fingerprint(NamedTuple):
+    """The hashes in `ClientRecord.imprint`."""
+
+    headers: str
+    stable_words: str
+    assets: str
+    short_body: str
 
 
-_SIGNS: Sequence[Sign] = (
+Signal = Callable[[ClientRecord], str | None]
+"""Reads one value from a response; None if the response was not sampled for it."""
+
+
+def _from_fingerprint(part: Callable[[Fingerprint], str]) -> Signal:
+    return lambda record: None if record.imprint is None else part(Fingerprint(*record.imprint.split(".", 3)))
+
+
+_IDENTITY: Sequence[Signal] = (
     lambda record: record.version or "",
     lambda record: record.task or "",
     lambda record: record.server or "",
-    _imprint(0),
+    _from_fingerprint(lambda hashes: hashes.headers),
 )
-_TEXTS = tuple(map(_imprint, (1, 2, 3)))
+_BODY = (
+    _from_fingerprint(lambda hashes: hashes.stable_words),
+    _from_fingerprint(lambda hashes: hashes.assets),
+    _from_fingerprint(lambda hashes: hashes.short_body),
+)
 
 
 class ResponseHistory:
-    """The good answers to one question before a command `began`, and those that were asked for since."""
+    """The successful responses of one endpoint before a command `began`, and since."""
 
     def __init__(self, records: Sequence[ClientRecord], began: float) -> None:
         good = sorted((each for each in records if each.request_class == ANSWERED), key=lambda each: each.scheduled)
@@ -50,15 +60,15 @@ class ResponseHistory:
         self._since = [each for each in good if each.scheduled >= began]
 
     def have_changed(self) -> bool:
-        """Whether they name another version or server than those before. What they look like, the ledger compares."""
-        return any(map(self._tells, _SIGNS))
+        """Whether the responses identify another version or server. `classify` compares their structure."""
+        return any(map(self._has_changed, _IDENTITY))
 
     def say_something_else(self) -> bool:
-        """Whether their text is unlike any before. That may also be news in a service that is the same."""
-        return any(map(self._tells, _TEXTS))
+        """Whether the body is new. That may also be new content from an unchanged service."""
+        return any(map(self._has_changed, _BODY))
 
     def constant_version(self) -> str:
-        """The version that all of them name, before the command and since; empty if there is none."""
+        """Return the version that all responses report, or an empty string."""
         versions = {each.version for each in (*self._before, *self._since)}
         return (versions.pop() or "") if len(versions) == 1 else ""
 
@@ -67,75 +77,76 @@ class ResponseHistory:
         return bool(self._since) and all(each.cached for each in self._since)
 
     def are_mixed(self, finished: float) -> bool:
-        """Whether the last ones after the command are from both: some unlike all before it, and some like those."""
-        sign = next(filter(self._tells, (*_SIGNS, *_TEXTS)), None)
-        if sign is None:
+        """Whether the last responses after the command `finished` still come from both versions."""
+        signal = next(filter(self._has_changed, (*_IDENTITY, *_BODY)), None)
+        if signal is None:
             return False
-        before = set(_said(self._before, sign))
-        after = _said([each for each in self._since if each.scheduled >= finished], sign)
-        last = after[-min(_LAST, math.ceil(len(after) / 2)) :]
-        return len({each in before for each in last}) > 1
+        known = set(_values(self._before, signal))
+        after = _values([each for each in self._since if each.scheduled >= finished], signal)
+        return len({value in known for value in after[-min(_TAIL, math.ceil(len(after) / 2)) :]}) > 1
 
-    def _tells(self, sign: Sign) -> bool:
-        """Whether answers since then say what none before did, and that did not vary already before."""
-        before, since = _said(self._before, sign), _said(self._since, sign)
+    def _has_changed(self, signal: Signal) -> bool:
+        before, since = _values(self._before, signal), _values(self._since, signal)
         half = len(before) // 2
-        return _has_unlike(before, since) and not _has_unlike(before[:half], before[half:])
+        return _has_new_values(before, since) and not _has_new_values(before[:half], before[half:])
 
 
-def _said(records: Sequence[ClientRecord], sign: Sign) -> list[Hashable]:
-    return [value for each in records if (value := sign(each)) is not None]
+def _values(records: Sequence[ClientRecord], signal: Signal) -> list[str]:
+    return [value for each in records if (value := signal(each)) is not None]
 
 
-def _has_unlike(known: Sequence[Hashable], later: Sequence[Hashable]) -> bool:
-    """Whether enough answers within a window are unlike any that is known."""
-    if not known or not later:
+def _has_new_values(baseline: Sequence[str], later: Sequence[str]) -> bool:
+    if not baseline or not later:
         return False
-    values = set(known)
-    so_far = [0, *itertools.accumulate(each not in values for each in later)]
-    width = min(_WINDOW, len(later))
-    enough = min(_ENOUGH, math.ceil(width / _SHORT))
-    return any(end - start >= enough for start, end in zip(so_far, so_far[width:], strict=False))
+    known = Counter(baseline)
+    positions = [index for index, value in enumerate(later) if value not in known]
+    # Values that occur only once show how often a new value appears without any change.
+    one_offs = list(known.values()).count(1) if len(baseline) > 1 else 0
+    # The few responses of a slow service cannot reach the strict level, and a real deploy would be reported as
+    # unproven. Only one endpoint is tested here, so the level is relaxed to what its baseline can resolve.
+    level = max(STRICT_LEVEL, 1 / len(baseline))
+    min_count = min(_MIN_NEW, math.ceil(len(later) * _MIN_NEW_SHARE))
+    # The last few are tested on their own too, so that an early outlier cannot dilute a late change.
+    return len(positions) >= min_count and any(
+        is_significant(count, positions[-1] - positions[-count] + 1, len(baseline), one_offs, level)
+        for count in (len(positions), min_count)
+    )
 
 
 def have_all_reconnected(records: Sequence[ClientRecord], began: float) -> bool:
-    """Whether each client kept its connection until the command, and was cut off since by more than a limit.
+    """Whether all keep-alive connections lasted until the command and were then closed, not by a server limit.
 
-    A reload that changes no answer is seen by this alone.
+    This is the only evidence of a reload that changes no response.
     """
-    before = _last_uses([each for each in records if each.scheduled < began])
-    if len(before) < _LEAST_CLIENTS or any(len(each) > 1 for each in before.values()):
+    before = _last_requests([each for each in records if each.scheduled < began])
+    if len(before) < _MIN_CLIENTS or any(len(connections) > 1 for connections in before.values()):
         return False
-    all_used = _last_uses(records)
-    # In a long run, a server may end each connection several times by itself.
-    ended = list(zip(*(list(all_used[name].values())[:-1] for name in before), strict=False))
-    return any(not _is_limit(last, earlier) for last, earlier in zip(ended, [(), *ended], strict=False))
+    by_client = _last_requests(records)
+    # In a long run, a server limit may close each client's connection several times.
+    rounds = list(zip(*(list(by_client[client].values())[:-1] for client in before), strict=False))
+    return any(not _hit_limit(last, previous) for last, previous in zip(rounds, [(), *rounds], strict=False))
 
 
-def _is_limit(last: Sequence[ClientRecord], earlier: Sequence[ClientRecord]) -> bool:
-    """Whether the server may have closed these connections by itself: after 100 requests, or all at the same age.
-
-    `earlier` are the last requests over the connections before these.
-    """
-    if 2 * sum(not each.nth_on_connection % _LIMIT for each in last) > len(last):
+def _hit_limit(last: Sequence[ClientRecord], previous: Sequence[ClientRecord]) -> bool:
+    """Whether a limit on requests or age may have closed the connections that these requests were the last on."""
+    if 2 * sum(not each.nth_on_connection % _REQUEST_LIMIT_STEP for each in last) > len(last):
         return True
     ages = [each.connection_age for each in last]
-    if earlier:
-        return abs(min(ages) / max(min(each.connection_age for each in earlier), 0.001) - 1) < _ALIKE
+    if previous:
+        return abs(min(ages) / max(min(each.connection_age for each in previous), 0.001) - 1) < _AGE_TOLERANCE
     opened = [each.scheduled - each.connection_age for each in last]
     return max(ages) - min(ages) < (max(opened) - min(opened)) / 2
 
 
-def _last_uses(records: Sequence[ClientRecord]) -> Mapping[str, dict[str, ClientRecord]]:
-    """The last request over each connection, in their order, by the clients that keep them."""
-    keeping = {_client(each) for each in records if each.reused}
-    found: dict[str, dict[str, ClientRecord]] = defaultdict(dict)
+def _last_requests(records: Sequence[ClientRecord]) -> Mapping[str, dict[str, ClientRecord]]:
+    """Return the last request on each connection, in order, for each client that uses keep-alive."""
+    keep_alive = {_client(each) for each in records if each.reused}
+    by_client: dict[str, dict[str, ClientRecord]] = defaultdict(dict)
     for each in sorted(records, key=lambda record: record.scheduled):
-        if each.connection and _client(each) in keeping:
-            found[_client(each)][each.connection] = each
-    return found
+        if each.connection and _client(each) in keep_alive:
+            by_client[_client(each)][each.connection] = each
+    return by_client
 
 
 def _client(record: ClientRecord) -> str:
-    """A connection is named after its client, with a number."""
-    return (record.connection or "").rpartition("-")[0]
+    return (record.connection or "").rpartition("-")[0]  # a connection is named CLIENT-NUMBER

@@ -3,14 +3,39 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 
 import pytest
 import yaml
 
-from pytest_swarm.analysis.advice import Cause, advice_on
+from pytest_swarm.analysis.advice import ABOUT_VERSIONS, Cause, Trait, advice_on
+from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.service_facts import ServiceFacts, server_named
 
 FACTS = ServiceFacts(replicas=1, order="stop-first", has_healthcheck=False, target_port=8080, name="api")
+
+
+@pytest.mark.parametrize("cause", Cause)
+def test_each_cause_has_a_unique_code_a_message_and_advice(cause: Cause) -> None:
+    finding = Finding(cause, 2, (), *advice_on(cause, FACTS, 1.0))
+
+    assert re.fullmatch(r"[a-z]+(-[a-z]+)*", finding.code)
+    assert [each for each in Cause if each.code == finding.code] == [cause]
+    assert finding.advice
+    assert str(finding).startswith(f"2 lost because {cause.message}. {finding.advice}")
+
+
+def test_programs_still_match_on_the_value() -> None:
+    cause = Cause("a task was stopped with requests in hand")
+
+    assert (cause.code, cause.message) == ("stopped-in-flight", "a task was stopped with in-flight requests")
+
+
+def test_version_skew_quotes_a_response_but_not_every_quote_is_version_skew() -> None:
+    quoting = {cause for cause in Cause if Trait.QUOTES_RESPONSE in cause.traits}
+
+    assert quoting - ABOUT_VERSIONS == {Cause.OVERLOADED, Cause.OWN_FAILURE, Cause.UNEXPLAINED}
+    assert quoting > ABOUT_VERSIONS
 
 
 @pytest.mark.parametrize(
@@ -21,8 +46,8 @@ def test_more_time_is_advised_only_where_it_would_be_more(grace: float, slowest:
     advice, advised = advice_on(Cause.STOPPED_BUSY, dataclasses.replace(FACTS, grace_seconds=grace), slowest)
 
     assert advised == lines
-    assert ("and give it the time" in advice) == bool(lines)
-    assert (f"the {grace:g} s that it has (stop_grace_period) are enough" in advice) == (not lines)
+    assert ("and raise its grace period" in advice) == bool(lines)
+    assert (f"its stop_grace_period of {grace:g} s is long enough" in advice) == (not lines)
 
 
 @pytest.mark.parametrize(
@@ -72,10 +97,10 @@ def test_php_fpm_needs_a_setting_beside_the_signal(stop_signal: str) -> None:
 def test_a_service_behind_a_shell_never_hears_of_its_end() -> None:
     advice, _ = advice_on(Cause.STOPPED_BUSY, dataclasses.replace(FACTS, is_behind_shell=True), 2.0)
 
-    assert advice.startswith("A shell starts the service and does not pass SIGTERM on: use `exec` there.")
+    assert advice.startswith("A shell starts the service and does not forward SIGTERM: use `exec` there.")
 
 
-def test_a_healthcheck_belongs_to_start_first_where_nobody_waits_for_the_new_task() -> None:
+def test_a_healthcheck_belongs_to_start_first_where_nothing_waits_for_the_new_task() -> None:
     _, lines = advice_on(Cause.ONE_REPLICA, FACTS, 1.0)
     assert set(yaml.safe_load(lines)) == {"deploy", "healthcheck"}
 
@@ -89,7 +114,7 @@ def test_start_first_is_advised_with_what_it_takes() -> None:
     facts = dataclasses.replace(FACTS, awaits_listening=True)
 
     assert (
-        "if two of them may use its volumes"
+        "if two tasks can safely share its volumes"
         in advice_on(Cause.ONE_REPLICA, dataclasses.replace(facts, shares_data=True), 1.0)[0]
     )
     assert "`mode: ingress`" in advice_on(Cause.ONE_REPLICA, dataclasses.replace(facts, has_host_ports=True), 1.0)[0]
@@ -102,14 +127,14 @@ def test_a_healthcheck_is_advised_as_it_was_tried() -> None:
     assert yaml.safe_load(lines)["healthcheck"]["test"] == ["CMD", *check]
 
     advice, _ = advice_on(Cause.NOT_LISTENING, FACTS, 1.0)
-    assert advice == "Say when a task can serve (its image needs curl):"
+    assert advice == "Add a healthcheck (the image needs curl):"
 
     advice, lines = advice_on(Cause.NOT_LISTENING, dataclasses.replace(FACTS, check=()), 1.0)
-    assert ("No program in its image gets an answer from 127.0.0.1:8080: add curl" in advice, lines) == (True, "")
+    assert ("No program in the image can reach 127.0.0.1:8080: install curl" in advice, lines) == (True, "")
 
 
 def test_an_unknown_proxy_may_be_nginx() -> None:
     advice, lines = advice_on(Cause.PROXY, FACTS, 1.0)
 
-    assert advice.endswith("nginx does so where the name is in a variable:")
+    assert advice.endswith("nginx re-resolves a name that is in a variable:")
     assert "set $to http://api:8080;" in lines

@@ -69,7 +69,7 @@ def test_what_rises_by_more_than_it_may_is_a_regression(now: Figures, tolerances
 
 
 def test_a_percentile_that_no_baseline_has_is_refused_at_once() -> None:
-    with pytest.raises(BadBudget, match=r"^p37 is in no baseline: of the percentiles it has p50, p90, p95, p99$"):
+    with pytest.raises(BadBudget, match=r"^p37 is not saved in baselines: use one of p50, p90, p95, p99$"):
         parse_tolerances("p37:1s")
 
 

@@ -40,7 +40,7 @@ def test_what_is_no_duration(value: object) -> None:
         parse_seconds(value)
 
 
-def test_a_marker_and_an_option_say_the_same() -> None:
+def test_a_marker_and_an_option_are_equivalent() -> None:
     words = {"lost": 0, "p99": "2s", "longest_gap": "500ms", "ratio": 0.001, "http_error": 3}
 
     assert Budget.of(words) == Budget.parse("lost=0, p99=2s,longest_gap=500ms,ratio=0.001,http-error=3")
@@ -58,8 +58,8 @@ def test_a_marker_and_an_option_say_the_same() -> None:
         ("lost=-1", "lost is '-1': expected a whole number"),
         ("lost=0.5", "lost is '0.5': expected a whole number"),
         ("p99=fast", 'p99 is \'fast\': expected "500ms", "2s" or 2'),
-        ("ratio=5%", "ratio is '5%': expected a part of 1 such as 0.001"),
-        ("ratio=nan", "ratio is 'nan': expected a part of 1"),
+        ("ratio=5%", "ratio is '5%': expected a fraction such as 0.001"),
+        ("ratio=nan", "ratio is 'nan': expected a fraction"),
         ("timed-out=0,timed_out=1", "timed_out is limited twice"),
     ],
 )
@@ -86,7 +86,7 @@ def test_a_marker_s_value_of_the_wrong_kind(words: dict[str, Any]) -> None:
         ("slowest=0.5", "slowest: allowed 0.5 s, seen 1 s"),
     ],
 )
-def test_a_limit_that_is_passed_is_told_with_what_was_seen(text: str, complaint: str) -> None:
+def test_a_limit_that_is_passed_is_reported_with_what_was_seen(text: str, complaint: str) -> None:
     ledger = books("answered", "reset", "refused", "answered", "answered")
     key = text.partition("=")[0]
     seen = {"lost": "2", "ratio": "0.4", "refused": "1", "seconds_with_loss": "2", "longest_gap": "3"}.get(key, "1")
@@ -95,7 +95,7 @@ def test_a_limit_that_is_passed_is_told_with_what_was_seen(text: str, complaint:
     assert broken(f"{key}={seen}", ledger) == []
 
 
-def test_a_ratio_is_told_in_few_digits_and_never_too_small() -> None:
+def test_a_ratio_is_reported_in_few_digits_and_never_too_small() -> None:
     ledger = books(*["answered"] * 6, "reset")
 
     assert broken("ratio=0.01", ledger) == ["ratio: allowed 0.01, seen 0.143"]
@@ -129,10 +129,10 @@ def test_what_a_run_cannot_show_is_no_pass() -> None:
     unlogged = balance([record(1)], [], STEADY, 1)
 
     assert broken("duplicates=0", unlogged) == [
-        "duplicates: allowed 0, cannot be told: the service keeps no log of its requests that would show them"
+        "duplicates: allowed 0, not measured: the service does not log its requests"
     ]
-    assert broken("p99=2s", books("reset")) == ["p99: allowed 2 s, cannot be told: no request was answered"]
-    assert broken("ratio=1", books("unsent")) == ["ratio: allowed 1, cannot be told: nothing was sent"]
+    assert broken("p99=2s", books("reset")) == ["p99: allowed 2 s, not measured: no request succeeded"]
+    assert broken("ratio=1", books("unsent")) == ["ratio: allowed 1, not measured: nothing was sent"]
 
 
 def test_one_budget_goes_over_another_key_by_key() -> None:

@@ -23,7 +23,7 @@ KILLED = Operation("n2 killed", 20.0, 40.0, is_fault=True, killed=("n2",))
 DAEMON_KILLED = Operation("swarmd of n2 killed", 20.0, 40.0, is_fault=True)
 OLD, NEW = TaskLifetime(1, 0.0, 25.0), TaskLifetime(1, 26.0, math.inf)
 OTHER = TaskLifetime(2, 0.0, math.inf)
-LEAVING = TaskLifetime(2, 0.0, math.inf, told_to_stop=25.0)
+LEAVING = TaskLifetime(2, 0.0, math.inf, stop_requested=25.0)
 CRASHED = TaskLifetime(1, 0.0, 25.0, has_failed=True)
 TWO = ServiceFacts(replicas=2, order="stop-first", has_healthcheck=False, target_port=8000)
 
@@ -49,7 +49,7 @@ def test_the_end_of_a_task_is_no_cause_for_what_went_to_another() -> None:
 
     assert cause("old") is Cause.STOPPED_BUSY
     assert cause("other") is Cause.UNEXPLAINED
-    lives[0] = dataclasses.replace(lives[0], finished=29.0, told_to_stop=24.0)
+    lives[0] = dataclasses.replace(lives[0], finished=29.0, stop_requested=24.0)
     assert cause("old") is Cause.STOPPED_BUSY
 
 
@@ -67,7 +67,7 @@ def test_the_end_of_a_task_is_no_cause_for_what_went_to_another() -> None:
 )
 def test_a_connection_timeout_at_a_task_in_service_is_a_full_backlog(task: str, at: float, is_backlog: bool) -> None:
     """A task that is stopping or gone explains it as well, also where the request's task is unknown."""
-    lives = [TaskLifetime(1, 0.0, 33.0, told_to_stop=22.0, task="old"), TaskLifetime(1, 34.0, math.inf, task="new")]
+    lives = [TaskLifetime(1, 0.0, 33.0, stop_requested=22.0, task="old"), TaskLifetime(1, 34.0, math.inf, task="new")]
     lives.append(dataclasses.replace(OTHER, task="other"))
     loss = dataclasses.replace(record(1, "timed-out", at=at, seconds=5.0), stage="connect")
     led_to = {loss.request_id: TaskPlace(f"web.1.{task}", "n1", "shop:1", frozenset(), 0.0)} if task else {}
@@ -79,9 +79,9 @@ def test_a_connection_timeout_at_a_task_in_service_is_a_full_backlog(task: str, 
     assert ("listen backlog" in finding.advice) == is_backlog
 
 
-def test_the_log_tells_which_task_had_the_request_though_managers_learn_late_of_its_end() -> None:
+def test_the_log_shows_which_task_had_the_request_though_managers_learn_late_of_its_end() -> None:
     """Docker's do behind their mesh. Another task had begun meanwhile."""
-    old = TaskLifetime(1, -60.0, 29.0, told_to_stop=20.5, task="old")
+    old = TaskLifetime(1, -60.0, 29.0, stop_requested=20.5, task="old")
     new = TaskLifetime(1, 24.0, math.inf, task="new")
     events = [received(1, task="web.1.old"), finished(1, task="web.1.old"), received(2, task="web.1.old")]
     records = [record(1, at=0.0), lost("closed-early", 24.8)]
@@ -91,7 +91,7 @@ def test_the_log_tells_which_task_had_the_request_though_managers_learn_late_of_
 
 
 @pytest.mark.parametrize(("was_received", "cause"), [(True, Cause.STOPPED_BUSY), (False, Cause.CLOSED_IDLE)])
-def test_what_was_sent_as_its_connection_closed_was_in_nobodys_hands(was_received: bool, cause: Cause) -> None:
+def test_what_was_sent_as_its_connection_closed_was_never_received(was_received: bool, cause: Cause) -> None:
     """By the service's log: a stopped service has closed a connection that was idle."""
     records = [record(1, at=0.0), dataclasses.replace(lost("closed-early", 24.8), reused=True)]
     events = [received(1), *([received(2)] if was_received else []), finished(1)]
@@ -101,7 +101,7 @@ def test_what_was_sent_as_its_connection_closed_was_in_nobodys_hands(was_receive
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_what_a_stopped_task_had_in_hand_ends_with_it_and_what_a_new_one_holds_back_does_not(seed: int) -> None:
+def test_what_a_stopped_task_had_in_flight_ends_with_it_and_what_a_new_one_holds_back_does_not(seed: int) -> None:
     """Behind a proxy, three tasks are replaced one after another. Nothing tells which of them had a request."""
     chance = random.Random(seed)
     ends = [25.0, 27.5, 30.0]
@@ -204,7 +204,7 @@ def test_what_is_seen_late_may_have_happened_earlier() -> None:
         (
             lost("http-error", 28.0, status=502),
             UPDATE,
-            (dataclasses.replace(OLD, finished=35.0, told_to_stop=27.0), NEW),
+            (dataclasses.replace(OLD, finished=35.0, stop_requested=27.0), NEW),
             dataclasses.replace(ONE, order="start-first"),
             Cause.NOT_LISTENING,
             "healthcheck",
@@ -286,11 +286,11 @@ def test_a_service_whose_address_stays_is_not_looked_up_too_rarely(proxy: Proxy,
     assert [finding.cause for finding in find_causes(books, (OLD, NEW, OTHER), facts)] == [cause]
 
 
-def test_a_version_that_breaks_the_other_is_named_with_its_first_answer() -> None:
+def test_a_version_that_breaks_the_other_is_named_with_its_first_failure() -> None:
     """Not by the new task that has just begun, though the first bad answer comes right after it."""
     lives = [
-        TaskLifetime(1, -60.0, 25.0, told_to_stop=24.5, task="old1"),
-        TaskLifetime(2, -60.0, 35.0, told_to_stop=34.5, task="old2"),
+        TaskLifetime(1, -60.0, 25.0, stop_requested=24.5, task="old1"),
+        TaskLifetime(2, -60.0, 35.0, stop_requested=34.5, task="old2"),
         TaskLifetime(1, 25.5, math.inf, task="new1"),
         TaskLifetime(2, 35.5, math.inf, task="new2"),
     ]
@@ -314,9 +314,9 @@ def test_a_version_that_breaks_the_other_is_named_with_its_first_answer() -> Non
 
     assert finding.cause is Cause.OLD_VERSION_BROKEN
     assert finding.first == (
-        'The first, 6.5 s after the update began: / from shop:1, status 500, "no such column: name".'
+        'First failure, 6.5 s after the update began: / from shop:1, status 500, "no such column: name".'
     )
-    assert "Add first, remove one release later" in finding.advice
+    assert "Expand and contract" in finding.advice
 
 
 def test_losses_are_grouped_not_listed() -> None:
@@ -327,7 +327,7 @@ def test_losses_are_grouped_not_listed() -> None:
 
     assert finding.requests == ("run-000001", "run-000002", "run-000003")
     first, second, *_ = str(finding).splitlines()
-    assert first.startswith("20 lost because a new task got requests before it listened. Say when a task can serve")
+    assert first.startswith("20 lost because a new task received traffic before it was listening. Add a healthcheck")
     assert second == "    healthcheck:"
 
 

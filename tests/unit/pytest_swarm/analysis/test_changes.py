@@ -47,19 +47,19 @@ def told(records: Sequence[ClientRecord]) -> tuple[list[str], list[str]]:
     ("before", "after", "line"),
     [
         (ACCOUNT, dataclasses.replace(ACCOUNT, keys=("id",)), 'lacks "owner" in its JSON'),
-        (PAGE, ACCOUNT, "answers with application/json instead of text/html"),
+        (PAGE, ACCOUNT, "returns application/json instead of text/html"),
         (PAGE, dataclasses.replace(PAGE, title="Market"), 'has the title "Market" instead of "Shop"'),
-        (dataclasses.replace(LOGIN, location="/en"), dataclasses.replace(LOGIN, location="/de"), "answers 200 to /de"),
+        (dataclasses.replace(LOGIN, location="/en"), dataclasses.replace(LOGIN, location="/de"), "returns 200 to /de"),
     ],
     ids=["a name less", "another type", "another title", "another place"],
 )
-def test_what_is_different_since_the_change_is_told_once(before: Shape, after: Shape, line: str) -> None:
+def test_what_is_different_since_the_change_is_reported_once(before: Shape, after: Shape, line: str) -> None:
     records = [*answers([before] * 100), *answers([before] * 40, 10.0), *answers([after] * 160, 12.0)]
 
     ((told_line,), losses) = told(records)
 
     assert told_line.startswith(f"/ {line}")
-    assert told_line.endswith(", for good: 160 answers")
+    assert told_line.endswith(", persistently: 160 responses")
     assert losses == []
 
 
@@ -68,14 +68,18 @@ def test_a_size_counts_when_it_is_three_times_as_large() -> None:
     assert told(records) == ([], [])
 
     records = [*answers([PAGE] * 100), *answers([PAGE] * 100, 12.0, size=2000)]
-    assert told(records) == (["/ is more than 3 times as large as before, for good: 100 answers"], [])
+    assert told(records) == (["/ is more than 3 times as large as before, persistently: 100 responses"], [])
 
 
 @pytest.mark.parametrize(
     ("before", "after", "line"),
-    [(0.05, 0.5, "/ takes more than 3 times as long as before, for good: 100 answers"), (0.05, 0.2, ""), (1, 2, "")],
+    [
+        (0.05, 0.5, "/ takes more than 3 times as long as before, persistently: 100 responses"),
+        (0.05, 0.2, ""),
+        (1, 2, ""),
+    ],
 )
-def test_answers_that_users_have_to_wait_for_are_a_change(before: float, after: float, line: str) -> None:
+def test_responses_that_users_have_to_wait_for_are_a_change(before: float, after: float, line: str) -> None:
     records = [*answers([PAGE] * 100), *answers([PAGE] * 20, 12.0), *answers([PAGE] * 100, 15.0)]
     for record in records:
         record.finished_monotonic = after if record.scheduled >= ENDED else before
@@ -83,11 +87,11 @@ def test_answers_that_users_have_to_wait_for_are_a_change(before: float, after: 
     assert told(records) == ([line] if line else [], [])
 
 
-def test_what_was_different_only_for_a_while_is_not_there_for_good() -> None:
+def test_what_was_different_only_for_a_while_is_not_persistent() -> None:
     other = dataclasses.replace(PAGE, title="Market")
     records = [*answers([PAGE] * 100), *answers([other] * 40, 11.0), *answers([PAGE] * 100, 15.0)]
 
-    assert told(records) == (['/ has the title "Market" instead of "Shop": 40 answers'], [])
+    assert told(records) == (['/ has the title "Market" instead of "Shop": 40 responses'], [])
 
 
 @pytest.mark.parametrize(
@@ -128,8 +132,8 @@ def test_a_page_that_stands_in_for_the_service_s_own_is_a_loss(instead: Shape) -
 @pytest.mark.parametrize(
     ("keys", "left", "line"),
     [
-        (("items", "items[].id", "total"), ("items", "total"), 'has nothing in "items", for good: 100 answers'),
-        (("[].id",), (), "has nothing in its JSON, for good: 100 answers"),
+        (("items", "items[].id", "total"), ("items", "total"), 'has nothing in "items", persistently: 100 responses'),
+        (("[].id",), (), "has nothing in its JSON, persistently: 100 responses"),
     ],
 )
 def test_data_that_the_new_version_does_not_find_are_no_lost_fields(
@@ -141,7 +145,7 @@ def test_data_that_the_new_version_does_not_find_are_no_lost_fields(
     assert told([*answers([full, empty] * 50), *answers([empty] * 100, 12.0)]) == ([], [])
 
 
-def test_json_that_says_it_failed_is_a_loss_where_it_did_not_before() -> None:
+def test_json_that_reports_it_failed_is_a_loss_where_it_did_not_before() -> None:
     failed = dataclasses.replace(ACCOUNT, failure='"success": false')
 
     assert told([*answers([ACCOUNT] * 100), *answers([failed] * 100, 12.0)]) == ([], ["error-page"])
@@ -152,7 +156,7 @@ def test_a_value_of_another_type_is_a_change() -> None:
     """Not where it varied before, or is unknown."""
     number, text, either = (dataclasses.replace(ACCOUNT, types=types) for types in ("nos", "sos", "-os"))
 
-    line = '/ has a string instead of a number in "id", for good: 100 answers'
+    line = '/ has a string instead of a number in "id", persistently: 100 responses'
     assert told([*answers([number] * 100), *answers([text] * 100, 12.0)]) == ([line], [])
     for before in ([number, text] * 50, [either] * 100, [ACCOUNT] * 100):
         assert told([*answers(before), *answers([text] * 100, 12.0)]) == ([], [])
@@ -240,7 +244,7 @@ def test_other_data_and_another_server_are_no_change(before: object, after: obje
 @pytest.mark.parametrize(
     ("shape", "line"),
     [
-        (dataclasses.replace(PAGE, asks_to_log_in=True), "/ asks for a password"),
+        (dataclasses.replace(PAGE, asks_to_log_in=True), "/ prompts for a password"),
         (dataclasses.replace(PAGE, replaced_cookies=("csrftoken",)), '/ replaces the cookie "csrftoken"'),
         (dataclasses.replace(PAGE, replaced_cookies=("experiment",)), '/ replaces the cookie "experiment"'),
         (
@@ -259,7 +263,7 @@ def test_what_is_no_sign_out_and_no_error_is_a_change_at_most(shape: Shape, line
     assert lines[0].startswith(line or "/ has the title")
 
 
-def test_a_session_that_is_renewed_with_each_answer_shows_nothing_before_there_was_one() -> None:
+def test_a_session_that_is_renewed_with_each_response_shows_nothing_before_there_was_one() -> None:
     """The first answers begin the sessions: they cannot replace any."""
     new, renewed = (
         dataclasses.replace(PAGE, had_cookies=False),
@@ -279,13 +283,13 @@ def test_a_login_is_seen_where_redirects_vary_and_paths_have_ids() -> None:
     assert told(records) == ([], ["signed-out"])
 
 
-def test_what_many_paths_have_in_common_is_told_once() -> None:
+def test_what_many_paths_have_in_common_is_reported_once() -> None:
     records = []
     for name in "abcde":
         asked = [*answers([ACCOUNT] * 50), *answers([dataclasses.replace(ACCOUNT, keys=("id",))] * 50, 12.0)]
         records += [dataclasses.replace(each, path=f"/{name}", request_id=each.request_id + name) for each in asked]
 
-    assert told(records) == (['/a (and 4 more) lacks "owner" in its JSON, for good: 250 answers'], [])
+    assert told(records) == (['/a (and 4 more) lacks "owner" in its JSON, persistently: 250 responses'], [])
 
 
 def test_a_rare_variant_is_not_new_because_it_was_not_there_before() -> None:
@@ -297,7 +301,7 @@ def test_a_rare_variant_is_not_new_because_it_was_not_there_before() -> None:
         assert told([*answers(shapes[:60]), *answers(shapes[60:], 10.0)])[0] == []
 
 
-def test_answers_that_all_differ_are_compared_in_seconds() -> None:
+def test_responses_that_all_differ_are_compared_in_seconds() -> None:
     shapes = [Shape("text/html", title=f"Article {'x' * (each % 300)}{each}") for each in range(10_000)]
     other = [dataclasses.replace(each, location=f"/{'y' * (number % 300)}") for number, each in enumerate(shapes)]
     records = [*answers(shapes), *answers(other, 5000.0)]
@@ -308,12 +312,12 @@ def test_answers_that_all_differ_are_compared_in_seconds() -> None:
     assert time.process_time() - began < 5
 
 
-def test_a_lost_field_is_lost_for_good_though_users_are_signed_out_meanwhile() -> None:
+def test_a_lost_field_is_lost_persistently_though_users_are_signed_out_meanwhile() -> None:
     account = dataclasses.replace(ACCOUNT, had_cookies=True)
     less = dataclasses.replace(account, keys=("id",))
     out = dataclasses.replace(less, replaced_cookies=("session",))
 
     lines, losses = told([*answers([account] * 100), *answers([less, out] * 100, 12.0)])
 
-    assert lines == ['/ lacks "owner" in its JSON, for good: 100 answers']
+    assert lines == ['/ lacks "owner" in its JSON, persistently: 100 responses']
     assert losses == ["signed-out"]

@@ -67,13 +67,13 @@ def test_a_port_on_the_node_leads_to_the_task_there() -> None:
     assert not trace([record(1, at=11.5)], [], [OLD, NEW], NODES, is_on_node=True), "nobody had the port"
 
 
-def test_a_version_is_the_image_where_no_answer_names_one() -> None:
+def test_a_version_is_the_image_where_no_response_names_one() -> None:
     records = [record(1, at=5.0, version=None), record(2, "reset", at=12.0)]
     led_to = {records[0].request_id: OLD, records[1].request_id: NEW}
 
     ledger = balance(records, [], split_into_phases(0.0, 20.0, []), 2, led_to)
 
     assert ledger.versions == {"shop:1"}
-    assert "keeps no log of its requests, its connection was led to task 2 at node n1" in ledger.losses[0].story()
+    assert "fresh connection; routed to task 2 at node n1" in ledger.losses[0].story()
     named = balance([record(1, at=5.0)], [], split_into_phases(0.0, 20.0, []), 1, led_to)
     assert named.versions == {"1"}

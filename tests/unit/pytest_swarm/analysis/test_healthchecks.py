@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from orchestrator.model.node import NodeRole
-from pytest_swarm.analysis.healthchecks import checks_of, lines_of, untried_check
+from pytest_swarm.analysis.healthchecks import checks_of, compose_lines, default_check
 from tests.unit.manager.port import self_signed
 
 COUNT = len(list(checks_of(80, "/")))
@@ -60,7 +60,7 @@ def passes(check: Sequence[str]) -> bool:
 
 
 @pytest.mark.parametrize("index", range(COUNT))
-def test_a_check_passes_only_while_the_service_answers(index: int, secure: ssl.SSLContext) -> None:
+def test_a_check_passes_only_while_the_service_responds(index: int, secure: ssl.SSLContext) -> None:
     words = " ".join(list(checks_of(80, "/"))[index])
     context = secure if "https://" in words else None
     with server(200, context) as port:
@@ -77,12 +77,12 @@ def test_a_check_passes_only_while_the_service_answers(index: int, secure: ssl.S
 
 def test_no_check_leaves_the_address_to_the_program() -> None:
     """For `localhost`, BusyBox's wget asks only `::1`, where a server on 0.0.0.0 does not listen."""
-    for check in [*checks_of(80, "/"), untried_check(80, speaks_http=True), untried_check(9000, speaks_http=False)]:
+    for check in [*checks_of(80, "/"), default_check(80, speaks_http=True), default_check(9000, speaks_http=False)]:
         assert "127.0.0.1" in " ".join(check)
         assert "localhost" not in " ".join(check)
 
 
-def test_what_clients_ask_for_comes_first() -> None:
+def test_what_clients_request_comes_first() -> None:
     first, *_ = checks_of(80, "/ready/~1?verbose")
 
     assert first == ("curl", "-f", "http://127.0.0.1:80/ready/~1")
@@ -95,7 +95,7 @@ def test_a_path_that_would_need_quotes_is_left_out() -> None:
 def test_a_compose_file_has_the_same_command() -> None:
     """It takes one dollar for a variable."""
     for check in [*checks_of(80, "/ready"), ("sh", "-c", 'test "$HOME"')]:
-        test = yaml.safe_load(lines_of(check))["healthcheck"]["test"]
+        test = yaml.safe_load(compose_lines(check))["healthcheck"]["test"]
 
         assert [word.replace("$$", "$") for word in test] == ["CMD", *check]
         assert "$" not in " ".join(test).replace("$$", "")

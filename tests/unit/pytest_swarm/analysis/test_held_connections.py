@@ -27,6 +27,6 @@ def test_two_updates_in_a_row_are_no_habit_of_the_server() -> None:
     assert found.without_usual(began=2.0) == found
 
 
-def test_whoever_does_not_come_back_soon_was_cut() -> None:
+def test_a_client_that_does_not_reconnect_soon_was_cut() -> None:
     found = held((3.0, "closed-4408"), (3.0, "closed-4408"), away=2.0)
     assert found.without_usual(began=4.0) == found

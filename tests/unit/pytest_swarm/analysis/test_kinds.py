@@ -50,7 +50,7 @@ def test_kinds(fate: str, circumstances: dict[str, Any], kind: str) -> None:
     assert kind_of(dataclasses.replace(record(1, fate), **circumstances), was_finished=False) == kind
 
 
-def test_an_answer_that_came_too_late_is_no_hang() -> None:
+def test_a_response_that_came_too_late_is_no_hang() -> None:
     hung, late = record(1, "timed-out"), record(2, "timed-out")
 
     assert balance([hung, late], [finished(2)], STEADY, 2).kinds == {
@@ -71,11 +71,9 @@ def test_kinds_add_up_to_their_classes(fates: list[tuple[str, str]]) -> None:
     assert sum(ledger.kinds.values()) == ledger.lost
 
 
-def test_a_story_tells_the_age_of_a_reused_connection() -> None:
+def test_request_details_show_the_age_of_a_reused_connection() -> None:
     old = dataclasses.replace(record(1, "reset"), reused=True, connection_age=3.25, nth_on_connection=7)
     ledger = balance([old], [], STEADY, 1)
 
     assert "to 198.18.0.2:8080 as request 7 on a connection 3.250 s old; " in ledger.losses[0].story()
-    assert (
-        ledger.losses[0].story().startswith("run-000001: the kept connection was reset after 1.000 s in phase steady")
-    )
+    assert ledger.losses[0].story().startswith("run-000001: keep-alive connection reset after 1.000 s in phase steady")

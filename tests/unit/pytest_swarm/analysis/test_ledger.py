@@ -23,7 +23,7 @@ def test_sent_is_the_sum_of_the_classes() -> None:
     assert (ledger.sent, ledger.answered, ledger.lost) == (8, 2, 6)
     assert ledger.sum_line() == (
         "sent 8 = 2 answered + 1 http-error + 1 refused + 1 reset + 1 closed-early + 1 truncated + 1 timed-out"
-        " + 0 duplicate; unsent 1 of 9 requested"
+        "; unsent 1 of 9 requested"
     )
 
 
@@ -37,7 +37,7 @@ def test_every_record_has_one_class(fates: list[str]) -> None:
 
 
 def test_a_missing_record_does_not_balance() -> None:
-    with pytest.raises(LedgerError, match="2 requests were asked for, but 1 are on record"):
+    with pytest.raises(LedgerError, match="2 requests were scheduled, but 1 were recorded"):
         balance([record(1)], [], STEADY, 2)
 
 
@@ -72,15 +72,31 @@ def test_a_log_line_that_was_read_twice_is_no_duplicate() -> None:
     ("events", "words"),
     [
         ([finished(2)], "the service never received it"),
-        ([], "the service keeps no log of its requests"),
         ([received(1)], "received but not finished it on task web.1.abc at node n1"),
         ([received(1), finished(1)], "had finished it on task web.1.abc at node n1"),
     ],
 )
-def test_a_loss_says_how_far_the_service_got(events: list[ServerEvent], words: str) -> None:
+def test_a_loss_shows_how_far_the_service_got(events: list[ServerEvent], words: str) -> None:
     ledger = balance([record(1, "reset"), record(2)], events, STEADY, 2)
 
     assert words in ledger.losses[0].story()
+
+
+def test_request_details_omit_what_is_unknown() -> None:
+    (loss,) = balance([dataclasses.replace(record(1, "reset"), reused=None, detail=None)], [], STEADY, 1).losses
+
+    assert loss.story() == "run-000001: connection reset after 1.000 s in phase steady, to 198.18.0.2:8080"
+    assert loss.service_side == "keeps no log of its requests"
+
+
+@pytest.mark.parametrize(
+    ("fates", "line"),
+    [(["answered", "reset"], "sent 2 = 1 answered + 1 reset"), (["unsent"], "sent 0; unsent 1 of 1 requested")],
+)
+def test_the_sum_omits_empty_classes(fates: list[str], line: str) -> None:
+    records = [record(number, fate) for number, fate in enumerate(fates)]
+
+    assert balance(records, [], STEADY, len(fates)).sum_line() == line
 
 
 def test_a_loss_names_its_phase_and_the_slot_being_replaced() -> None:
@@ -115,7 +131,7 @@ def test_a_gap_counts_that_came_before_the_first_operation() -> None:
     assert dataclasses.replace(books, untouched_until=10.5).longest_gap == 2.0
 
 
-def test_a_request_that_hangs_on_after_the_last_answer_is_no_gap() -> None:
+def test_a_request_that_hangs_on_after_the_last_response_is_no_gap() -> None:
     """When nothing more is sent, nobody is left who could get an answer."""
     answered = [record(number, at=float(number), seconds=0.5) for number in range(1, 5)]
 
@@ -138,11 +154,11 @@ def test_versions_are_those_that_answered() -> None:
     assert balance(records, [], STEADY, 3).versions == {"1", "2"}
 
 
-def test_an_answer_without_a_version_is_an_error_where_others_name_theirs() -> None:
+def test_a_response_without_a_version_is_an_error_where_others_name_theirs() -> None:
     ledger = balance([record(1, version="1"), record(2, version=None)], [], STEADY, 2)
 
     assert (ledger.answered, ledger.counts["http-error"]) == (1, 1)
-    assert "the answer names no version" in ledger.losses[0].story()
+    assert "the response has no version" in ledger.losses[0].story()
 
 
 def test_a_service_may_name_no_version_at_all() -> None:

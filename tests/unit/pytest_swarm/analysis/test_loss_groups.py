@@ -19,12 +19,12 @@ def test_losses_of_many_orders_are_one_group() -> None:
 
     (group,) = groups_of(balance(records, [], split_into_phases(0.0, 9.0, []), 3).losses)
 
-    assert (group.what, group.count) == ("/orders/*: answered 500", 3)
+    assert (group.what, group.count) == ("/orders/*: status 500", 3)
 
 
-def test_an_error_page_is_told_with_how_it_was_known() -> None:
+def test_an_error_page_is_reported_with_how_it_was_known() -> None:
     page = dataclasses.replace(record(1, "http-error", at=1.0), status=200, error=ERROR_PAGE, detail='it shows "Gone"')
 
     (group,) = groups_of(balance([page], [], split_into_phases(0.0, 9.0, []), 1).losses)
 
-    assert group.what == '/: an error page with a good status (it shows "Gone")'
+    assert group.what == '/: error page with a success status (it shows "Gone")'

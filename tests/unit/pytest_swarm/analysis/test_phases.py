@@ -112,7 +112,7 @@ def test_slots_are_named_while_a_fault_is_in_force_too() -> None:
     assert slots_replaced_at(phase_at(phases, 4.0), 4.0) == ["slot 1"]
 
 
-def test_an_image_that_never_came_up_answered_nobody() -> None:
+def test_an_image_that_never_came_up_served_nothing() -> None:
     changes = [
         Operation("update", 0.0, 1.0, images=("web:1", "web:2")),
         Operation("failed update", 2.0, 3.0, images=("web:2", "nowhere:1"), has_failed=True),

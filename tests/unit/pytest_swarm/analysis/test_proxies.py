@@ -32,9 +32,9 @@ def test_a_proxy_is_recognised(image: str, banners: list[str], proxy: Proxy | No
     assert recognise(image, banners) is proxy
 
 
-def test_its_part_in_a_loss_is_told_in_seconds_with_its_own_lines() -> None:
+def test_its_part_in_a_loss_is_reported_in_seconds_with_its_own_lines() -> None:
     update = Operation("update", 20.0, 40.0)
-    lives = [TaskLifetime(1, 0.0, 25.0, told_to_stop=24.0), TaskLifetime(1, 26.0, 99.0), TaskLifetime(2, 0.0, 99.0)]
+    lives = [TaskLifetime(1, 0.0, 25.0, stop_requested=24.0), TaskLifetime(1, 26.0, 99.0), TaskLifetime(2, 0.0, 99.0)]
     losses = [
         dataclasses.replace(record(number, "http-error", at=at, seconds=0.5), status=502)
         for number, at in ((1, 30.0), (2, 36.5))
@@ -50,7 +50,7 @@ def test_its_part_in_a_loss_is_told_in_seconds_with_its_own_lines() -> None:
         return finding.advice, finding.lines
 
     text, lines = advice(facts)
-    assert text.startswith("Traefik went on for 12.5 s after a task had been told to stop. It asks for new tasks")
+    assert text.startswith("Traefik kept using a task for 12.5 s after its shutdown began. Traefik polls for tasks")
     assert yaml.safe_load(lines) == {"deploy": {"labels": {"traefik.docker.lbswarm": "true"}}}
     assert "set $to http://shop:8000;" in advice(dataclasses.replace(facts, proxy=NGINX))[1]
     assert "dynamic a tasks.shop 8000 {" in advice(dataclasses.replace(facts, proxy=CADDY))[1]

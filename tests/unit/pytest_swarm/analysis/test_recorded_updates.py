@@ -56,7 +56,9 @@ def test_the_cause_behind_a_proxy(name: str, facts: ServiceFacts, cause: Cause) 
         Operation(each["operation"], each["started"], each["finished"]) for each in lines if "operation" in each
     ]
     lives = [
-        TaskLifetime(each["slot"], each["started"], moment(each["finished"]), told_to_stop=moment(each["told_to_stop"]))
+        TaskLifetime(
+            each["slot"], each["started"], moment(each["finished"]), stop_requested=moment(each["told_to_stop"])
+        )
         for each in lines
         if "slot" in each
     ]

@@ -23,7 +23,7 @@ def test_parameters_are_never_cut(test: str, with_file: str, alone: str) -> None
     assert (in_its_file(test), by_itself(test)) == (with_file, alone)
 
 
-def test_a_short_name_is_nobody_else_s() -> None:
+def test_a_short_name_is_unique() -> None:
     scale = "tests/orders/test_rollout.py::test_scale"
 
     assert short_names([ORDERS, PAYMENTS, scale, scale]) == {ORDERS: ORDERS, PAYMENTS: PAYMENTS, scale: "test_scale"}

@@ -67,6 +67,26 @@ def test_what_varies_by_itself_is_no_change(vary: Callable[[random.Random, float
     assert not ResponseHistory(answers(lambda due: vary(chance, due)), BEGAN).have_changed()
 
 
+@pytest.mark.parametrize("count", [1, 2, 3, 5])
+def test_a_few_responses_of_a_slow_service_are_evidence(count: int) -> None:
+    before, since = answers(lambda due: "1", 1, count), answers(lambda due: "2", 1, 5 + count)[5:]
+
+    assert ResponseHistory([*before, *since], BEGAN).have_changed()
+
+
+def test_an_early_outlier_does_not_hide_a_late_change() -> None:
+    records = answers(lambda due: "2" if due == 6 or due > 59.5 else "1", seconds=60)
+
+    assert ResponseHistory(records, BEGAN).have_changed()
+
+
+def test_values_that_keep_appearing_once_are_no_change_in_a_long_run() -> None:
+    chance = random.Random(1)
+    records = answers(lambda due: str(due) if chance.random() < 0.01 else "usual", 250, 60)
+
+    assert not ResponseHistory(records, BEGAN).have_changed()
+
+
 def kept(ends: Callable[[int, float, int], bool]) -> list[ClientRecord]:
     """Four clients take turns; `ends` says when the server closes the connection of one, by its age and requests."""
     opened = [0.2 * client for client in range(4)]
@@ -110,5 +130,5 @@ def test_a_server_is_new_if_all_clients_lost_their_connections_to_the_old_one(
     ],
     ids=["kept", "hundred-requests", "old", "short-lived", "one-of-them", "never-kept"],
 )
-def test_connections_that_end_by_themselves_tell_nothing(ends: Callable[[int, float, int], bool]) -> None:
+def test_connections_that_end_by_themselves_are_no_evidence(ends: Callable[[int, float, int], bool]) -> None:
     assert not have_all_reconnected(kept(ends), BEGAN)

@@ -20,7 +20,7 @@ from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.analysis.service_facts import ServiceFacts
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
-from pytest_swarm.analysis.version_skew import conflicts
+from pytest_swarm.analysis.version_skew import skew_causes
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_OLD_FILE, SIGNED_OUT, ClientRecord, Shape
 
 BEGAN = 2.0
@@ -50,7 +50,7 @@ class Rollout:
             life = TaskLifetime(slot, started, math.inf, task=f"{names[1]}{slot}", begun=begins)
             new.append(life)
             old.append(
-                TaskLifetime(slot, -60.0, stopped + 0.3, told_to_stop=stopped, task=f"{names[0]}{slot}", begun=-60)
+                TaskLifetime(slot, -60.0, stopped + 0.3, stop_requested=stopped, task=f"{names[0]}{slot}", begun=-60)
             )
             moment = max(stopped, started) + chance.uniform(0.5, 2.0)
         return cls(tuple(old), tuple(new))
@@ -61,7 +61,7 @@ class Rollout:
 
     @property
     def last_old(self) -> float:
-        return max(life.told_to_stop for life in self.old)
+        return max(life.stop_requested for life in self.old)
 
     @property
     def ended(self) -> float:
@@ -100,7 +100,7 @@ def warming_up(rollout: Rollout, life: TaskLifetime, moment: float, _: random.Ra
 
 
 def stopping(_: Rollout, life: TaskLifetime, moment: float, __: random.Random) -> bool:
-    return moment > life.told_to_stop
+    return moment > life.stop_requested
 
 
 def away(rollout: Rollout, _: TaskLifetime, moment: float, __: random.Random) -> bool:
@@ -160,7 +160,7 @@ class Answers:
         end = operations[-1].finished + 5
         for number in range(int(end * 20)):
             moment = number / 20
-            life = self.chance.choice([each for each in lives if each.started < moment < each.told_to_stop + 0.1])
+            life = self.chance.choice([each for each in lives if each.started < moment < each.stop_requested + 0.1])
             record = ClientRecord(f"r{number:04d}", "n1:80", moment, moment, stage="done", path=self.path(number))
             record.request_class, record.status = ANSWERED, 200
             if is_bad(life, moment, self.chance):
@@ -172,7 +172,7 @@ class Answers:
                 name = f"web.{life.slot}.{life.task}"
                 led_to[record.request_id] = TaskPlace(name, "n1", "", frozenset(), life.started)
         ledger = balance(records, [], split_into_phases(0.0, end, operations), len(records), led_to)
-        found = conflicts(ledger, lives, FACTS)
+        found = skew_causes(ledger, lives, FACTS)
         return Counter(found.get(entry.record.request_id) for entry in ledger.losses if not entry.was_lost_before)
 
 
@@ -193,7 +193,7 @@ class Answers:
         (broken_before, None),
     ],
 )
-def test_what_versions_do_to_each_other_is_told_from_what_looks_like_it(
+def test_what_versions_do_to_each_other_is_distinguished_from_what_looks_like_it(
     trouble: Trouble, cause: Cause | None, is_known: bool
 ) -> None:
     # Behind a proxy, nothing may tell which of the two it was.
@@ -206,7 +206,7 @@ def test_what_versions_do_to_each_other_is_told_from_what_looks_like_it(
 
 
 @pytest.mark.parametrize("path", ["/orders/{}", "/search/{}/shoes-of-our-shop"])
-def test_versions_are_told_where_each_request_asks_for_something_else(path: str) -> None:
+def test_versions_are_diagnosed_where_each_request_has_another_path(path: str) -> None:
     def path_of(number: int) -> str:
         return path.format(number if "orders" in path else "".join("abcdefghij"[int(digit)] for digit in str(number)))
 
@@ -233,7 +233,7 @@ def test_a_broken_version_is_blamed_until_the_next_change_has_replaced_it(last: 
         first = Rollout.by_chance(chance)
         second = Rollout.by_chance(chance, begun=first.ended + 4, names="bc")
         broken_ones = [
-            dataclasses.replace(began, finished=ended.finished, told_to_stop=ended.told_to_stop)
+            dataclasses.replace(began, finished=ended.finished, stop_requested=ended.stop_requested)
             for began, ended in zip(first.new, second.old, strict=True)
         ]
         operations = [
@@ -251,7 +251,7 @@ def test_a_broken_version_is_blamed_until_the_next_change_has_replaced_it(last: 
 def test_an_update_that_was_paused_blames_no_old_task_for_the_new_one(is_known: bool) -> None:
     """One of three tasks was replaced, and both versions run to the end."""
     old = [TaskLifetime(slot, -60.0, math.inf, task=f"a{slot}", begun=-60) for slot in range(3)]
-    old[0] = dataclasses.replace(old[0], finished=3.3, told_to_stop=3.0)
+    old[0] = dataclasses.replace(old[0], finished=3.3, stop_requested=3.0)
     new = TaskLifetime(0, 3.5, math.inf, task="b0", begun=3.2)
     update = Operation("failed update", BEGAN, 12.0, images=("shop:1", "shop:2"), has_failed=True)
     right = {Cause.NEW_VERSION_BROKEN} if is_known else {Cause.NEW_VERSION_BROKEN, Cause.UNEXPLAINED}
@@ -268,4 +268,4 @@ def test_a_session_that_goes_with_its_task_is_no_matter_of_versions() -> None:
 
     for images, cause in [((), Cause.SESSION_GONE), (("shop:1", "shop:2"), Cause.SESSION_UNKNOWN)]:
         phases = split_into_phases(0.0, 9.0, [Operation("drain n2", BEGAN, 5.0, images=images)])
-        assert conflicts(balance([record], [], phases, 1), [], facts) == {"r1": cause}
+        assert skew_causes(balance([record], [], phases, 1), [], facts) == {"r1": cause}
