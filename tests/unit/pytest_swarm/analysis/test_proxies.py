@@ -55,7 +55,7 @@ def test_its_part_in_a_loss_is_reported_in_seconds_with_its_own_lines() -> None:
     assert "set $to http://shop:8000;" in advice(dataclasses.replace(facts, proxy=NGINX))[1]
     assert "dynamic a tasks.shop 8000 {" in advice(dataclasses.replace(facts, proxy=CADDY))[1]
     assert "tasks.shop:8000 check" in advice(dataclasses.replace(facts, proxy=HAPROXY))[1]
-    assert advice(dataclasses.replace(facts, proxy=None))[0].startswith("The proxy went on for 12.5 s")
+    assert advice(dataclasses.replace(facts, proxy=None))[0].startswith("The proxy kept using a task for 12.5 s")
 
 
 def reads_label(version: tuple[int, int, int], labels: set[str]) -> bool:
