@@ -7,12 +7,11 @@ import json
 import pytest
 
 FAKE_RUNS = """
-    from types import SimpleNamespace
-
     import pytest
     from pytest_swarm.analysis.ledger import ClientRecord, balance
     from pytest_swarm.analysis.phases import split_into_phases
     from pytest_swarm.report.junit import properties_of
+    from tests.unit.pytest_swarm.rollouts import load_run
 
 
     @pytest.fixture
@@ -21,10 +20,7 @@ FAKE_RUNS = """
             record = ClientRecord("load1-000001", "n1:80", 0.0, 0.0, request_class=fate, finished=seconds)
             record.finished_monotonic = seconds
             ledger = balance([record], [], split_into_phases(0.0, seconds, []), 1)
-            run = SimpleNamespace(
-                name="load1", has_ended=True, violations=violations, gaps=(), verdicts=(), broken=(), ledger=ledger
-            )
-            run.verdict = ledger.verdict()
+            run = load_run(ledger, [], budget="", violations=violations)
             for name, value in properties_of([run]):
                 record_property(name, value)
 

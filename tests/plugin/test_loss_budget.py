@@ -11,44 +11,28 @@ FAKE_LOAD = """
     from types import SimpleNamespace
 
     import pytest
-    from pytest_swarm.measure import load as load_module
-    from pytest_swarm.analysis.guards import Control
+    from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput
     from pytest_swarm.analysis.ledger import balance
     from pytest_swarm.analysis.phases import split_into_phases
-    from pytest_swarm.cluster.service_spec import update_policy
+    from pytest_swarm.measure import series
+    from pytest_swarm.measure.result import Observation
 
 
-    class Run:
-        def __init__(self, cluster, service, settings, name, scenario, results, *, through, budget, location, prepared):
-            self.budget = budget
-            self.name = name
-            self.scenario = scenario
-            self.location = location
-            self.verdicts = self.broken = self.violations = self.causes = ()
-            self.ledger = balance([], [], split_into_phases(0.0, 0.0, []), 0)
-            self.verdict = self.ledger.verdict()
-            self.has_ended = False
-            self.cluster = cluster
-            self.service = SimpleNamespace(deployment=SimpleNamespace(image="shop:1", replicas=1))
-            self.policy = update_policy({})
-            self.settings = settings
-            self.operations = self.unproven = self.gaps = []
-            self.update_seconds = 0.0
-            self.control = Control.of([])
+    class Target:
+        run_id = "run"
 
-        def __enter__(self):
-            return self
+        def __init__(self, swarm, service, name, through, prepared):
+            self.swarm, self.service, self.entrance = swarm, service, service
 
-        def __exit__(self, kind, error, trace):
-            self.has_ended = True
-            if self.budget.limits.get("duplicates") == 0:
-                self.broken = self.verdicts = self.budget.judge(self.ledger)
-                raise AssertionError("the loss budget is broken")
+        def start(self, workload, config):
+            self.workload = workload
 
-        def explain(self):
-            return "the story"
+        def finish(self, change):
+            ledger = balance([], [], split_into_phases(0.0, 0.0, []), 0)
+            expected = Expectations(0, 0, LoadOutput([], 0, 0, Control(1, 0, 0.0)))
+            return Observation(self.workload, ledger, [], expected, address="http://shop/")
 
-        def _tidy_up(self):
+        def close(self):
             pass
 
 
@@ -64,7 +48,7 @@ FAKE_LOAD = """
 
     @pytest.fixture(autouse=True)
     def fake_runs(monkeypatch):
-        monkeypatch.setattr(load_module, "LoadRun", Run)
+        monkeypatch.setattr(series, "ServiceTarget", Target)
 """
 
 
@@ -142,7 +126,7 @@ def test_a_budget_that_no_load_was_held_against_is_not_green(project: pytest.Pyt
     result = run(project, source)
 
     result.assert_outcomes(failed=1)
-    result.stdout.fnmatch_lines(["the marker loss_budget of test_it has judged nothing: no load *"])
+    result.stdout.fnmatch_lines(["the marker loss_budget of test_it was not applied: no run *"])
 
 
 def test_a_bad_option_is_one_line(project: pytest.Pytester) -> None:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import functools
 from typing import Any
 
-from pytest_swarm import LoadRun
+from pytest_swarm import Result
 from pytest_swarm.report.page import Drawing, draw
 from tests.unit.pytest_swarm.rollouts import books, load_run
 
 
-def a_loss(**settings: Any) -> LoadRun:
+def a_loss(**settings: Any) -> Result:
     """Sixty requests during an update. One is lost."""
     ledger, update = books(60, {30: "reset"}, **settings)
     return load_run(ledger, [update])

@@ -1,6 +1,10 @@
 """A fabricated rolling update for the tests of the report: three tasks on three nodes, each replaced under load."""
 
 from __future__ import annotations
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, ServiceInfo, Undo, evaluate
+from pytest_swarm.analysis.findings import Code, RunFinding
+from pathlib import Path
+from pytest_swarm.load.settings import LoadSettings
 
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
@@ -11,11 +15,9 @@ from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
-from pytest_swarm.analysis.result import RunResult
 from pytest_swarm.cluster.boot import BootTimes
 from pytest_swarm.cluster.service_spec import update_policy
-from pytest_swarm import LoadRun
-from pytest_swarm.options import resolve
+from pytest_swarm.plugin.options import resolve
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session
 from tests.unit.pytest_swarm.books import record
@@ -70,44 +72,32 @@ def _service_log(one: ClientRecord, slot: int, update: Operation) -> Iterator[Se
         yield ServerEvent("finished", one.request_id, one.finished - 0.001, task, f"n{slot + 1}")
 
 
-class FakeRun(SimpleNamespace):
-    """A run that is nothing but its fields. Its verdict is the real one."""
-
-    doubt = ""
-    verdict = RunResult.verdict
-
-
 def load_run(
-    ledger: Ledger, operations: Sequence[Operation], *, name: str = "load1", budget: str = "lost=0"
-) -> LoadRun:
-    """A run that has ended, as far as the report reads it."""
-    service = SimpleNamespace(deployment=SimpleNamespace(image="shop:1", replicas=3))
-    verdicts = (Budget.parse(budget) if budget else Budget()).judge(ledger)
-    run = FakeRun(
-        scenario="test_shop.py::test_update[stop-first]",
-        name=name,
-        cluster=cluster_of("orchestrator"),
-        location=("tests/test_shop.py", 7),
-        has_ended=True,
+    ledger: Ledger,
+    operations: Sequence[Operation],
+    *,
+    name: str = "load1",
+    budget: str = "lost=0",
+    scenario: str = "test_shop.py::test_update[stop-first]",
+    violations: Sequence[str] = (),
+    findings: Sequence[RunFinding] = (),
+) -> Result:
+    """The result of a run on a service. Each of `violations` makes it invalid."""
+    limits = Budget.parse(budget) if budget else Budget()
+    policy = update_policy({"UpdateConfig": {"Parallelism": 1, "Order": "stop-first"}})
+    return Result(
+        config=MeasureConfig(scenario, Path(), limits, name, ("tests/test_shop.py", 7)),
+        settings=LoadSettings(),
         ledger=ledger,
-        verdicts=verdicts,
-        broken=[verdict for verdict in verdicts if not verdict.is_kept],
-        violations=[],
-        unproven=[],
-        gaps=[],
-        causes=(),
+        operations=tuple(operations),
         control=Control(asked=40, failed=0, slowest=0.01),
-        service=service,
-        policy=update_policy({"UpdateConfig": {"Parallelism": 1, "Order": "stop-first"}}),
-        settings=SimpleNamespace(users=10, rate=None),
-        operations=list(operations),
-        update_seconds=sum(operation.seconds for operation in operations),
-        explain=lambda: "the story",
+        verdicts=tuple(limits.judge(ledger)),
+        findings=(*(Code.CUT_SHORT(reason=each) for each in violations), *findings),
+        service=ServiceInfo("orchestrator", "shop:1", 3, policy),
     )
-    return cast(LoadRun, cast(Any, run))
 
 
-def session_of(*runs: LoadRun) -> Session:
+def session_of(*runs: Result) -> Session:
     """A session of a four-node cluster with these runs."""
     options = resolve(lambda name: None, {}, lambda name: None)
     return Session(options, Progress(None), clusters={"orchestrator": cluster_of("orchestrator")}, runs=list(runs))

@@ -1,14 +1,14 @@
 """A run that proves nothing is found out, however green it looks."""
 
 from __future__ import annotations
+from pytest_swarm.analysis.findings import Code, RunFinding
 
 import dataclasses
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput, unproven, verdict, violations
-from pytest_swarm.analysis.ledger import ClientRecord, ServerEvent, balance
+from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput, blind_spots, verdict, violations
+from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
-from pytest_swarm.cli.dialects import as_options
 from tests.unit.pytest_swarm.books import finished, received, record
 
 UPDATE = Operation("update", 2.0, 8.0)
@@ -17,7 +17,7 @@ GOOD = [record(1, at=0.0), record(2, at=3.0), record(3, at=9.0, version="2")]
 
 
 CLEAN = Control(asked=40, failed=0, slowest=0.01)
-TOO_SHORT = "the load was too thin, or too short: requests=None lasts as long as the change"
+TOO_SHORT = "the load was too light or too short; with requests=None it lasts as long as the change"
 
 
 def expectations(
@@ -32,6 +32,14 @@ def expectations(
     return Expectations(minimum, versions, LoadOutput([], 0, in_flight, control, clients), rate, problems)
 
 
+def violated(ledger: Ledger, expected: Expectations) -> list[str]:
+    return [str(each) for each in violations(ledger, expected)]
+
+
+def noted(ledger: Ledger, expected: Expectations) -> list[str]:
+    return [str(each) for each in blind_spots(ledger, expected)]
+
+
 def _violations(
     records: list[ClientRecord],
     log: Sequence[ServerEvent] = (),
@@ -44,7 +52,7 @@ def _violations(
     problems: tuple[str, ...] = (),
 ) -> list[str]:
     ledger = balance(records, log, PHASES, len(records))
-    return violations(ledger, expectations(minimum, versions, in_flight, control, rate, problems))
+    return violated(ledger, expectations(minimum, versions, in_flight, control, rate, problems))
 
 
 def test_a_good_run_is_valid() -> None:
@@ -58,7 +66,6 @@ def test_requests_in_flight_at_the_end() -> None:
 def test_requests_that_were_never_sent() -> None:
     (said,) = _violations([*GOOD, record(4, "unsent", at=9.0)])
     assert said == "1 of 4 requests were never sent (first: unsent): use a lower rate="
-    assert as_options(said).endswith(": use a lower --rate")
 
 
 def test_too_few_requests() -> None:
@@ -67,7 +74,7 @@ def test_too_few_requests() -> None:
 
 def test_one_version_only() -> None:
     assert _violations([record(1, at=0.0), record(2, at=3.0), record(3, at=9.0)]) == [
-        "2 versions had to answer, seen: 1"
+        "expected responses from 2 versions, saw: 1"
     ]
 
 
@@ -77,7 +84,7 @@ def test_a_version_that_never_answered_because_all_was_lost_is_a_loss_not_a_gap(
 
 
 def test_one_of_three_versions_that_never_answered() -> None:
-    assert _violations(GOOD, versions=3) == ["3 versions had to answer, seen: 1, 2"]
+    assert _violations(GOOD, versions=3) == ["expected responses from 3 versions, saw: 1, 2"]
 
 
 def test_no_request_in_a_pause_between_two_operations() -> None:
@@ -87,7 +94,7 @@ def test_no_request_in_a_pause_between_two_operations() -> None:
 
     def empty(records: list[ClientRecord]) -> list[str]:
         log = [finished(number) for number in range(1, 6)]
-        return violations(balance(records, log, phases, len(records)), expectations(3, 2, 0, CLEAN))
+        return violated(balance(records, log, phases, len(records)), expectations(3, 2, 0, CLEAN))
 
     assert empty(records) == [f"no request in phase {pause.name!r}: {TOO_SHORT}"]
     assert empty([*records, record(5, at=pause.started + 0.1)]) == []
@@ -109,12 +116,12 @@ def test_a_request_that_spans_the_update_meets_it() -> None:
 def test_answered_requests_that_the_log_does_not_know() -> None:
     log = [received(1), finished(1), received(2)]
 
-    assert _violations(GOOD, log) == ["2 of 3 answered requests are missing from the service's log"]
+    assert _violations(GOOD, log) == ["2 of 3 successful requests are missing from the service's log"]
 
 
 def test_a_gap_in_the_log_comes_with_its_reason() -> None:
     assert _violations(GOOD, [finished(1), finished(2)], problems=("the log of task web.1 on n1: reset",)) == [
-        "1 of 3 answered requests are missing from the service's log (the log of task web.1 on n1: reset)"
+        "1 of 3 successful requests are missing from the service's log (the log of task web.1 on n1: reset)"
     ]
 
 
@@ -133,11 +140,11 @@ def test_the_last_lines_of_a_dead_node_need_not_be_in_the_log() -> None:
     log = [finished(1), finished(3)]
 
     def gaps(records: list[ClientRecord]) -> list[str]:
-        return violations(balance(records, log, phases, 3), expectations(3, 0, 0, CLEAN))
+        return violated(balance(records, log, phases, 3), expectations(3, 0, 0, CLEAN))
 
     assert gaps(GOOD) == []  # the second ended half a second after the node did
     assert gaps([GOOD[0], record(2, at=6.0), GOOD[2]]) == [
-        "1 of 3 answered requests are missing from the service's log"
+        "1 of 3 successful requests are missing from the service's log"
     ]
 
 
@@ -156,28 +163,28 @@ def test_a_short_overlap_of_operations_need_not_be_met() -> None:
     ledger = balance(GOOD, (), split_into_phases(0.0, 12.0, [UPDATE, fault]), 3)
 
     assert [phase.name for phase in ledger.phases] == ["before", "update", "update + n1 killed", "n1 killed"]
-    assert violations(ledger, expectations(3, 0, 0, CLEAN)) == []
+    assert violated(ledger, expectations(3, 0, 0, CLEAN)) == []
 
 
 def test_a_fault_that_no_request_met() -> None:
     fault = Operation("n1 killed", 5.0, 6.0, is_fault=True)
     ledger = balance(GOOD, (), split_into_phases(0.0, 12.0, [fault]), 3)
 
-    assert violations(ledger, expectations(3, 0, 0, CLEAN)) == [f"no request in phase 'n1 killed': {TOO_SHORT}"]
+    assert violated(ledger, expectations(3, 0, 0, CLEAN)) == [f"no request in phase 'n1 killed': {TOO_SHORT}"]
 
 
 def test_a_load_that_was_too_thin() -> None:
     # Three requests within nine seconds.
     assert _violations(GOOD, rate=0.2) == []
-    assert _violations(GOOD, rate=0.5) == ["only 0.222 requests a second were sent, at least 0.5 are needed"]
+    assert _violations(GOOD, rate=0.5) == ["only 0.222 requests per second were sent, at least 0.5 are needed"]
     assert (
         _violations(GOOD[:1], minimum=1, rate=0.5)[0]
-        == "only 0.000 requests a second were sent, at least 0.5 are needed"
+        == "only 0.000 requests per second were sent, at least 0.5 are needed"
     )
 
 
 def test_requests_that_were_never_sent_add_nothing_to_the_rate() -> None:
-    assert "only 0.222 requests a second were sent, at least 0.3 are needed" in _violations(
+    assert "only 0.222 requests per second were sent, at least 0.3 are needed" in _violations(
         [*GOOD, *(record(n, "unsent", at=1.0) for n in range(4, 90))], rate=0.3
     )
 
@@ -187,26 +194,26 @@ def test_a_host_in_trouble() -> None:
 
     assert _violations(GOOD, control=control) == [
         "the control target on the same network failed 2 of 3 times (first: timed-out after 5.000 s): "
-        "the host was in trouble, whatever the service did"
+        "the host was overloaded, so losses cannot be attributed to the service"
     ]
-    assert str(control) == ("the control target on the same network answered 1 of 3 times, the slowest after 5.000 s")
+    assert str(control) == "control target: 1 of 3 requests succeeded, maximum latency 5.000 s"
 
 
 def test_a_control_target_that_was_never_asked() -> None:
-    assert _violations(GOOD, control=Control.of([])) == ["the control target on the same network was never asked"]
+    assert _violations(GOOD, control=Control.of([])) == ["the control target on the same network received no request"]
 
 
 def _unproven(records: list[ClientRecord], log: Sequence[ServerEvent] = (), *, versions: int = 2) -> list[str]:
     ledger = balance(records, log, PHASES, len(records))
-    return unproven(ledger, expectations(0, versions, 0, CLEAN))
+    return noted(ledger, expectations(0, versions, 0, CLEAN))
 
 
 def test_what_a_service_cannot_show_is_said() -> None:
     nameless = [record(n, version=None) for n in range(3)]
 
     assert _unproven(nameless) == [
-        "the service keeps no log of its requests: a request it finished twice would not be seen",
-        "no answer names a version: that the old and the new one answered is not shown",
+        "the service does not log request ids: duplicates cannot be detected",
+        "no response names a version: the run does not show that both versions responded",
     ]
     assert _unproven(nameless, [finished(1)], versions=0) == []
     assert _unproven(GOOD, [finished(1)]) == []
@@ -214,21 +221,24 @@ def test_what_a_service_cannot_show_is_said() -> None:
 
 def test_what_the_client_of_somebody_else_s_locust_file_hides_is_said() -> None:
     ledger = balance(GOOD, [], PHASES, len(GOOD))
-    sentences = unproven(ledger, expectations(0, True, 0, CLEAN, clients=("FastHttpUser", "HttpUser", "MqttUser")))
+    notes = list(blind_spots(ledger, expectations(0, True, 0, CLEAN, clients=("FastHttpUser", "HttpUser", "MqttUser"))))
 
-    assert [sentence.split(",")[0] for sentence in sentences] == [
-        "FastHttpUser sends a request again by itself if the connection ended before an answer began: "
-        "a loss is not seen if the second try succeeds",
-        "HttpUser waits for ever unless the file gives it a timeout: a request that hangs is never counted",
-        "what the client of MqttUser hides from Locust is not known",
-        "the requests of the file carry no id: which task served them",
-    ]
+    assert [each.code for each in notes] == ["client-retries", "client-never-times-out", "client-unknown", "no-request-ids"]
+    assert str(notes[2]) == "it is unknown which failures the client of MqttUser hides from Locust"
 
 
 def test_a_run_that_is_not_valid_proves_nothing() -> None:
     ledger = balance(GOOD, [], PHASES, len(GOOD))
-    assert verdict(ledger, []) == "0 of 3 lost in 1 update"
-    assert verdict(ledger, ["too thin", "too short"]) == "nothing is proved: too thin; too short"
+    findings = [Code.NO_CHANGE_SEEN(), Code.CUT_SHORT(reason="too {short}"), Code.NO_REQUEST_LOG()]
+
+    assert str(verdict(ledger)) == "0 of 3 lost in 1 update"
+    assert str(verdict(ledger, findings)) == "invalid run: too {short}; no change was detected"
+
+
+def test_an_open_ended_load_that_misses_a_phase_needs_a_higher_rate() -> None:
+    expected = dataclasses.replace(expectations(2, 0, 0, CLEAN), is_open_ended=True)
+
+    assert violated(balance(GOOD[:2], [], PHASES, 2), expected) == ["no request in phase 'after': raise the request rate"]
 
 
 def test_errors_that_a_locust_file_calls_good_are_told_of() -> None:
@@ -236,8 +246,8 @@ def test_errors_that_a_locust_file_calls_good_are_told_of() -> None:
     ledger = balance(records, [], PHASES, len(records))
 
     def told(*clients: str) -> bool:
-        sentences = unproven(ledger, expectations(0, 2, 0, CLEAN, clients=clients))
-        return "1 answers with a status of 5xx count as good: the locustfile says so" in sentences
+        sentences = noted(ledger, expectations(0, 2, 0, CLEAN, clients=clients))
+        return "the locustfile counts 1 responses with a 5xx status as successful" in sentences
 
     assert told("HttpUser")
     # Without one, the test itself has said which are good.

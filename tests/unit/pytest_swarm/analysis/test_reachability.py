@@ -1,6 +1,8 @@
 """A run that lost nothing because nothing happened to the service says so, wherever its verdict stands."""
 
 from __future__ import annotations
+from pytest_swarm.analysis.findings import Code, RunFinding
+from pytest_swarm.report.model import FindingSummary
 
 from collections.abc import Sequence
 from types import SimpleNamespace
@@ -9,14 +11,15 @@ from typing import Any
 import pytest
 
 from pytest_swarm.analysis.guards import verdict
-from pytest_swarm.analysis.ledger import ClientRecord, ServerEvent, balance
+from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
-from pytest_swarm.analysis.reachability import Arrivals, Route, doubt_about, gaps, is_reached
+from pytest_swarm.analysis.reachability import Arrivals, Route, is_reached, route_findings
 from pytest_swarm.observers.proxy_traffic import ArrivalCounter, packets_in
 from pytest_swarm.report.github import step_summary
 from pytest_swarm.report.junit import properties_of
 from pytest_swarm.report.page import Chapter
-from pytest_swarm.report.summary import summarize, summarize_run
+from pytest_swarm.session.outcome import summarize
+from pytest_swarm.report.summary import summarize_run
 from pytest_swarm.report.terminal import run_table
 from tests.unit.pytest_swarm.books import finished, record
 from tests.unit.pytest_swarm.rollouts import books, load_run, session_of
@@ -25,7 +28,7 @@ UPDATE = Operation("update", 2.0, 8.0, (Replacement("slot 1", 3.0, 5.0),), ("api
 SAME_AGAIN = Operation("update", 2.0, 2.1)
 NAMELESS = [record(n, at=float(n), version=None) for n in range(10)]
 TOO_FEW, ENOUGH = Arrivals(requests=100, packets=3), Arrivals(requests=100, packets=400)
-UNREACHED = "no request reached api; use path=, or url= if the proxy goes by the name"
+UNREACHED = "no request reached api; use path=, or url= if the proxy routes by host name"
 
 
 def found(
@@ -35,11 +38,15 @@ def found(
     log: Sequence[ServerEvent] = (),
 ) -> list[str]:
     ledger = balance(records, log, split_into_phases(0.0, 12.0, [operation]), len(records))
-    return gaps(ledger, [operation], way)
+    return [str(each) for each in route_findings(ledger, [operation], way) if each.severity == "unproven"]
+
+
+def caveat_of(ledger: Ledger, way: Route) -> str:
+    return "".join(str(each) for each in route_findings(ledger, [], way) if each.severity == "caveat")
 
 
 def test_an_update_that_replaced_no_task_proves_nothing() -> None:
-    assert found(Route("api"), SAME_AGAIN) == ["the update replaced no task: this image ran already"]
+    assert found(Route("api"), SAME_AGAIN) == ["the update replaced no task: this image was already running"]
     assert found(Route("api")) == []
     assert found(Route("api"), Operation("scale 3 to 3", 2.0, 2.1)) == []
 
@@ -47,13 +54,13 @@ def test_an_update_that_replaced_no_task_proves_nothing() -> None:
 @pytest.mark.parametrize(
     ("way", "expected"),
     [
-        (Route("api", is_proxied=True, arrivals=TOO_FEW), [UNREACHED]),
+        (Route("api", proxy="edge", arrivals=TOO_FEW), [UNREACHED]),
         (
-            Route("api", is_proxied=True, arrivals=TOO_FEW, is_own_file=True),
-            ["no request reached api; let the locustfile ask for what it serves"],
+            Route("api", proxy="edge", arrivals=TOO_FEW, has_locustfile=True),
+            ["no request reached api; let the locustfile request a path that it serves"],
         ),
-        (Route("api", is_proxied=True, arrivals=ENOUGH), []),
-        (Route("api", is_proxied=True), []),
+        (Route("api", proxy="edge", arrivals=ENOUGH), []),
+        (Route("api", proxy="edge"), []),
         (Route("api", arrivals=TOO_FEW), []),
     ],
     ids=["a proxy answers itself", "so it does to a Locust file", "it asks", "nobody knows", "there is no proxy"],
@@ -75,59 +82,60 @@ def test_a_service_that_nobody_asked_proves_nothing(way: Route, expected: list[s
     ids=["by its log", "by its versions", "by its proxy's complaints"],
 )
 def test_a_service_that_was_reached_shows_it(records: Sequence[ClientRecord], log: Sequence[ServerEvent]) -> None:
-    assert found(Route("api", is_proxied=True, arrivals=TOO_FEW), records=records, log=log) == []
+    assert found(Route("api", proxy="edge", arrivals=TOO_FEW), records=records, log=log) == []
 
 
 def test_what_nothing_tells_is_not_known() -> None:
     ledger = balance(NAMELESS, [], split_into_phases(0.0, 12.0, [UPDATE]), len(NAMELESS))
 
-    assert is_reached(ledger, Route("api", is_proxied=True)) is None
-    assert is_reached(ledger, Route("api", is_proxied=True, arrivals=TOO_FEW)) is False
-    assert is_reached(ledger, Route("api", is_proxied=True, arrivals=ENOUGH)) is True
+    assert is_reached(ledger, Route("api", proxy="edge")) is None
+    assert is_reached(ledger, Route("api", proxy="edge", arrivals=TOO_FEW)) is False
+    assert is_reached(ledger, Route("api", proxy="edge", arrivals=ENOUGH)) is True
     assert is_reached(ledger, Route("api")) is True
 
 
 @pytest.mark.parametrize(
-    ("clings", "gap", "doubt"),
+    ("has_stale_upstreams", "gap", "doubt"),
     [
-        (True, "the proxy keeps sending to tasks of api that have ended", ""),
-        (None, "", "whether edge still sends to tasks of api that have ended is not known"),
+        (True, "the proxy still sends requests to stopped tasks of api", ""),
+        (None, "", "it is unknown whether edge still sends requests to stopped tasks of api"),
         (False, "", ""),
     ],
 )
-def test_what_a_proxy_would_lose_later_is_no_zero(clings: bool | None, gap: str, doubt: str) -> None:
+def test_what_a_proxy_would_lose_later_is_no_zero(has_stale_upstreams: bool | None, gap: str, doubt: str) -> None:
     """What it has lost already says enough."""
-    way = Route("api", is_proxied=True, arrivals=ENOUGH, clings=clings)
+    way = Route("api", proxy="edge", arrivals=ENOUGH, has_stale_upstreams=has_stale_upstreams)
     ledger = balance(NAMELESS, [], split_into_phases(0.0, 12.0, [UPDATE]), len(NAMELESS))
-    records = [*NAMELESS, record(11, "reset")]
+    records = [*NAMELESS, record(11, "reset", at=4.0)]
     with_loss = balance(records, [], split_into_phases(0.0, 12.0, [UPDATE]), len(records))
 
     assert "; ".join(found(way)).startswith(gap)
     assert bool(found(way)) is bool(gap)
-    assert doubt_about(ledger, way, "edge") == doubt
+    assert caveat_of(ledger, way) == doubt
     assert found(way, records=records) == []
-    assert doubt_about(with_loss, way, "edge") == ""
+    assert caveat_of(with_loss, way) == ""
 
 
 def test_losses_that_only_this_kernel_makes_prove_nothing() -> None:
-    way = Route("api", is_proxied=True, has_lost_its_address=True)
-    records = [*NAMELESS, record(11, "reset")]
+    way = Route("api", proxy="edge", lacks_virtual_ip=True)
+    records = [*NAMELESS, record(11, "reset", at=4.0)]
 
     (sentence,) = found(way, records=records)
 
-    assert sentence.startswith("this kernel has no IPVS, so api has no fixed address here")
+    assert sentence.startswith("this kernel has no IPVS, so api has no virtual IP here")
     assert found(way) == []
 
 
 def test_every_report_says_that_a_run_is_unproven() -> None:
     ledger, update = books(30)
-    run: Any = load_run(ledger, [update])
-    run.gaps = [UNREACHED]
+    finding = Code.SERVICE_NOT_REACHED(service="api", advice=UNREACHED.partition("; ")[2])
+    run = load_run(ledger, [update], findings=[finding])
     summary = summarize_run(run)
     line = f"unproven: {UNREACHED} (0 of 30 lost)"
 
-    assert verdict(ledger, [], run.gaps) == summary.verdict == line
+    assert run.verdict() == summary.verdict == line
     assert summary.gaps == [UNREACHED]
+    assert summary.findings == [FindingSummary("service-not-reached", "unproven", UNREACHED)]
     assert dict(properties_of([run]))["swarm.load1.verdict"] == line
     assert dict(properties_of([run]))["swarm.load1.proves"] == "no"
     assert "⚠️" in step_summary([summary], None)

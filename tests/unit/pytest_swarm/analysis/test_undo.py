@@ -11,7 +11,9 @@ import pytest
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
-from pytest_swarm.analysis.undo import Undone, broken_in_the_end, broken_now, have_ended, lines_of
+from pytest_swarm.analysis.undo import broken_in_the_end, broken_now, have_ended
+from pytest_swarm.cli.watch_verdict import undo_lines
+from pytest_swarm.measure.result import Undo
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, REFUSED, TIMED_OUT, ClientRecord, Instant, Shape
 
 BEGAN = 10.0
@@ -148,20 +150,21 @@ def test_a_run_is_over_when_all_that_was_due_until_then_has_ended() -> None:
 def said(fates: dict[float, str], **changes: object) -> list[str]:
     records = ten_a_second(25, fates)
     verdicts = broken_now(Budget.parse("lost=0"), records, Operation("update", BEGAN, 12.5), Instant(12.5))
-    undone = dataclasses.replace(Undone("./back.sh", verdicts[:1], 12.5, 12.6, 13.6), **changes)
-    return lines_of(undone, balance(records, [], split_into_phases(0, 25, [undone.operation]), len(records)), BEGAN)
+    undone = dataclasses.replace(Undo("./back.sh", verdicts[:1], 12.5, 12.6, 13.6), **changes)
+    return list(undo_lines(undone, balance(records, [], split_into_phases(0, 25, [Operation("undo", 12.6, 13.6)]), len(records)), BEGAN))
 
 
 def test_users_felt_it_from_the_first_loss_to_the_first_good_answer() -> None:
     lost = {n / 10: REFUSED for n in range(120, 135)}
     assert said(lost) == [
         "the budget broke 2.5 s after the command began (lost: allowed 0, seen 15); `./back.sh` ran for 1.0 s",
-        "answers were good again 1.0 s after the budget broke; users felt it for 1.5 s, 10 lost a second",
+        "the service recovered 1.0 s after the budget broke; users were affected for 1.5 s, "
+        "with 10 requests lost per second",
     ]
 
 
 def test_an_undo_that_came_late_or_did_not_help_is_said_to() -> None:
-    assert said({12.0: REFUSED})[1].startswith("answers were good again already before the budget broke; ")
+    assert said({12.0: REFUSED})[1].startswith("the service recovered before the budget broke; ")
     lines = said({n / 10: REFUSED for n in range(120, 250)}, failure="failed with status 3")
     assert lines[0].endswith("; `./back.sh` failed with status 3 after 1.0 s")
-    assert lines[1] == "answers are not good again: 114 of 114 were lost after it"
+    assert lines[1] == "the service has not recovered: 114 of 114 requests were lost after the undo"

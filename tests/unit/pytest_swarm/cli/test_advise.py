@@ -1,82 +1,85 @@
-"""Which policies are tried, and what the command makes of the trials."""
+"""Which policies `advise` tries, and which one it recommends."""
 
 from __future__ import annotations
 
+import contextlib
+import dataclasses
+from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.cli import advise as module
-from pytest_swarm.cli.advise import Trial, TriedPolicy, advise, candidates
-from pytest_swarm.cli.check import Wanted
-from pytest_swarm.cli.check_verdict import LOST
+from pytest_swarm.analysis.causes import Cause, Finding
+from pytest_swarm.analysis.findings import Code
+from pytest_swarm.cli.advise import Trial, advise, candidates
+from pytest_swarm.cli.check_config import check_config
+from pytest_swarm.cli.reporting import FAILED, UNPROVEN, Reporter
+from pytest_swarm.measure.result import Result
+from pytest_swarm.runtime.console import Console
+from pytest_swarm.runtime.progress import Progress
+from tests.unit.pytest_swarm.cli.test_check import arguments
+from tests.unit.pytest_swarm.rollouts import books, load_run
 
 SECONDS = {("start-first", 4): 3.0, ("stop-first", 4): 2.0, ("start-first", 2): 5.0}
+Policy = tuple[str, int]
+
+
+def result_of(policy: Policy, lost: bool, *findings: Any) -> Result:
+    ledger, update = books(30, {15: "reset"} if lost else {}, seconds=SECONDS.get(policy, 9.0))
+    return load_run(ledger, [update], findings=findings)
+
+
+def run(outcome: Callable[[Policy, int], Result]) -> tuple[int, list[str]]:
+    """Return the exit status and the image of each update. `outcome` gets a policy and its number of runs."""
+    policies: list[Policy] = []
+    images: list[str] = []
+
+    def reconfigure(change: Any) -> None:
+        policy = change({})["UpdateConfig"]
+        policies.append((policy["Order"], policy["Parallelism"]))
+
+    def measure(update: Any) -> Result:
+        images.append(update.image)
+        return outcome(policies[-1], policies.count(policies[-1]))
+
+    cluster = SimpleNamespace(engine=SimpleNamespace(title="Docker's swarm mode"))
+    service = SimpleNamespace(deployment=SimpleNamespace(replicas=4), cluster=cluster, reconfigure=reconfigure)
+    deployed: Any = SimpleNamespace(
+        service=service, measure=measure, old_image="shop:1", new_image="shop:2", is_restored=True
+    )
+    config, options = check_config(arguments(command="advise"))
+    reporter = Reporter("advise", dataclasses.replace(options, report_dir=None), Console(Progress(None)))
+    return advise(contextlib.nullcontext(deployed), config, reporter), images
 
 
 def test_both_orders_are_tried_with_all_half_and_one() -> None:
-    assert [(each.order, each.parallelism) for each in candidates(4)] == [
-        ("start-first", 4),
-        ("start-first", 2),
-        ("start-first", 1),
-        ("stop-first", 4),
-        ("stop-first", 2),
-        ("stop-first", 1),
-    ]
+    tried = [(each.order, each.parallelism) for each in candidates(4)]
+
+    assert tried == [(order, size) for order in ("start-first", "stop-first") for size in (4, 2, 1)]
     assert len(list(candidates(1))) == 2
 
 
 @pytest.mark.parametrize(("unreliable", "best"), [(None, ("stop-first", 4)), (("stop-first", 4), ("start-first", 4))])
-def test_the_fastest_that_loses_nothing_every_time_is_advised(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], unreliable: Any, best: tuple[str, int]
-) -> None:
-    """One that loses something only in its second run is passed over."""
+def test_the_fastest_policy_that_always_passes_is_advised(capsys: pytest.CaptureFixture[str], unreliable, best) -> None:
+    """A policy that loses a request only in its second run is ruled out."""
+    status, images = run(lambda policy, runs: result_of(policy, policy == unreliable and runs == 2))
 
-    def attempt(stack: Any, trial: Trial, images: list[str], progress: Any) -> None:
-        key = (trial.policy.order, trial.policy.parallelism)
-        trial.seconds.append(SECONDS.get(key, 9.0))
-        trial.sent += 100
-        if key == unreliable and len(trial.seconds) == 2:
-            trial.problem = "lost: allowed 0, seen 1"
-
-    assert run(monkeypatch, attempt) == 0
     printed = capsys.readouterr().out
-    assert TriedPolicy(*best).lines() in printed
+    assert status == 0
+    assert Trial(*best).compose_lines() in printed
     assert "in 3 runs" in printed
+    assert images[:4] == ["shop:2", "shop:1"] * 2
 
 
-def test_when_every_policy_loses_something_the_causes_are_said(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    def attempt(stack: Any, trial: Trial, images: list[str], progress: Any) -> None:
-        trial.seconds.append(1.0)
-        trial.problem = "lost: allowed 0, seen 1"
+def test_if_every_policy_loses_requests_the_causes_are_printed_once(capsys: pytest.CaptureFixture[str]) -> None:
+    causes = (Finding(Cause.STOPPED_BUSY, 3, (), "Drain."),)
 
-    assert run(monkeypatch, attempt) == LOST
-    assert "No policy keeps to lost=0: something else is missing.\n3 lost because" in capsys.readouterr().out
+    assert run(lambda policy, _: dataclasses.replace(result_of(policy, True), causes=causes))[0] == FAILED
+
+    assert capsys.readouterr().out.endswith(f"lost=0: the service needs another change.\n{causes[0]}\n")
 
 
-def run(monkeypatch: pytest.MonkeyPatch, attempt: Any) -> int:
-    class Stack:
-        session = SimpleNamespace(any_failed=False)
-        is_as_before = True
-        old_image, new_image = "shop:1", "shop:2"
-        service = SimpleNamespace(
-            deployment=SimpleNamespace(image="shop:1", replicas=4),
-            cluster=SimpleNamespace(engine=SimpleNamespace(title="Docker's swarm mode")),
-        )
-        loads = SimpleNamespace(runs=[SimpleNamespace(causes=("3 lost because it was slow.",))])
-
-        def __enter__(self) -> Stack:
-            return self
-
-        def __exit__(self, *_: object) -> None:
-            pass
-
-    monkeypatch.setattr(module, "report", lambda stack: None)
-    monkeypatch.setattr(module, "_try", attempt)
-    nothing: Any = None
-    place: Any = Stack()
-    return advise(place, Wanted((), "web", "shop:2", budget=Budget.parse("lost=0")), nothing, runs=3)
+def test_if_no_update_proves_anything_there_is_no_advice(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(lambda policy, _: result_of(policy, False, Code.NO_TASK_REPLACED()))[0] == UNPROVEN
+    assert capsys.readouterr().out.endswith("unproven: no update showed what web loses\n")

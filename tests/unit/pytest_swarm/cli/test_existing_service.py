@@ -13,11 +13,11 @@ from typing import Any
 import docker
 import pytest
 
-from pytest_swarm.cli import check
+from pytest_swarm.measure import rolling_update
 from pytest_swarm.cli.main import main
 from pytest_swarm.load import probe
 from pytest_swarm.load.generator import LoadFailed
-from pytest_swarm.measure.service_target import LoadRunner
+from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.providers.existing import connect
 from pytest_swarm.runtime.progress import Progress
 from tests.unit.pytest_swarm.fake_engine import engine_at
@@ -86,16 +86,16 @@ def terminate() -> None:
 def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Manager]:
     """No request is sent to the service: every load ends as failed."""
 
-    def end(_: object, failure: object) -> None:
-        if failure is None:
-            raise LoadFailed("this test has no load")
+    def finish(*_: object) -> None:
+        raise LoadFailed("this test has no load")
 
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
     monkeypatch.setattr(probe, "probe", lambda ports, **_: dict.fromkeys(ports, ("http", 200)))
-    monkeypatch.setattr(LoadRunner, "start", lambda _: None)
-    monkeypatch.setattr(LoadRunner, "end", end)
-    monkeypatch.setattr(check, "AFTER_SECONDS", 0)
+    monkeypatch.setattr(ServiceTarget, "start", lambda *_: None)
+    monkeypatch.setattr(ServiceTarget, "abort", lambda *_: None)
+    monkeypatch.setattr(ServiceTarget, "finish", finish)
+    monkeypatch.setattr(rolling_update, "AFTER_SECONDS", 0)
     manager = Manager()
     with engine_at(tmp_path / "manager.sock") as engine:
         engine.answers |= manager.answers()

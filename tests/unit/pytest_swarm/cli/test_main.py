@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.cli import main, stack_commands
+from pytest_swarm.cli import main
+from pytest_swarm.cli.check_config import check_config
 from pytest_swarm.host import entry_point
 from pytest_swarm.host.engine_client import DockerUnavailable
 
@@ -41,7 +42,7 @@ def test_a_wrong_word_is_a_usage_error(words: str, complaint: str, capsys: pytes
 
 def test_a_check_does_not_wait_for_pytest() -> None:
     """Its import takes as long as all others of the command together."""
-    program = "import sys, pytest_swarm.cli.main, pytest_swarm.cli.check; print('_pytest' in sys.modules)"
+    program = "import sys, pytest_swarm.cli.main, pytest_swarm.cli.check, pytest_swarm.cli.watch; print('_pytest' in sys.modules)"
 
     printed = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
 
@@ -50,7 +51,7 @@ def test_a_check_does_not_wait_for_pytest() -> None:
 
 def test_the_name_alone_lists_the_commands(capsys: pytest.CaptureFixture[str]) -> None:
     assert main.main([]) == 2
-    assert "say what any deploy loses" in capsys.readouterr().err
+    assert "measure the requests that any deploy command loses" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("name", ["check", "advise"])
@@ -99,12 +100,12 @@ def test_a_missing_engine_is_one_line(monkeypatch: pytest.MonkeyPatch, capsys: p
 @pytest.mark.parametrize(
     ("words", "complaint"),
     [
-        ("", "name a compose file, or a swarm that runs: --context NAME or --swarm-host URL\n"),
-        ("app.yml --context x", "app.yml is for a cluster of its own, and you name a swarm too: leave one out\n"),
-        ("-c app.yml --context x", "app.yml is for a cluster of its own, and you name a swarm too: leave one out\n"),
-        ("--context x --reuse dev", "--reuse is for a cluster of its own, and you name a swarm too: leave one out\n"),
-        ("app.yml --reuse dev --keep never", "--keep is never, and --reuse keeps the cluster: leave one out\n"),
-        ("--context x --through web:80 --port 81", "--through is web:80 and --port 81: leave one out\n"),
+        ("", "name a Compose file, or an existing swarm with --context NAME or --swarm-host URL\n"),
+        ("app.yml --context x", "app.yml applies to a new cluster, but an existing swarm is named, too: "),
+        ("-c app.yml --context x", "app.yml applies to a new cluster, but an existing swarm is named, too: "),
+        ("--context x --reuse dev", "--reuse applies to a new cluster, but an existing swarm is named, too: "),
+        ("app.yml --reuse dev --keep never", "--keep is 'never', but --reuse keeps the cluster: remove one of them\n"),
+        ("--context x --through web:80 --port 81", "--through is web:80, but --port is 81: remove one of them\n"),
         ("--context x --path orders", "--path is 'orders'"),
         ("--context x --rate 0", "an open load needs a rate above 0"),
         ("--context x --expect good", "--expect is 'good'"),
@@ -120,7 +121,7 @@ def test_a_swarm_that_runs_needs_no_engine_here(
     words: str,
     complaint: str,
 ) -> None:
-    monkeypatch.delattr(entry_point, "connect_host")
+    monkeypatch.delattr("pytest_swarm.cli.deployment.connect_host")
 
     # The last one may also be a swarm that is in trouble.
     status = 1 if "ssh" in words else 2
@@ -132,9 +133,9 @@ def test_a_swarm_that_runs_needs_no_engine_here(
 def test_files_stand_in_for_external_secrets_and_configs(capsys: pytest.CaptureFixture[str]) -> None:
     words = ["check", "app.yml", "--update", "web=shop:2", "--secret", "key=test.key", "--config", "nginx=/etc/n.conf"]
 
-    wanted, _, _ = stack_commands._wanted(main._parser().parse_args(words))
+    config, _ = check_config(main._parser().parse_args(words))
 
-    assert wanted.given == {"key": Path("test.key"), "nginx": Path("/etc/n.conf")}
+    assert config.external_files == {"key": Path("test.key"), "nginx": Path("/etc/n.conf")}
     with pytest.raises(SystemExit):
         main.main([*words, "--secret", "key"])
     assert "'key' is not NAME=FILE, such as db_password=./test-password" in capsys.readouterr().err

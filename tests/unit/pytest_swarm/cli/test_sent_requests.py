@@ -16,7 +16,7 @@ import pytest
 
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm.cli.client_lines import lines_of_clients
+from pytest_swarm.cli.client_lines import keep_alive_lines
 from pytest_swarm.cli.main import main
 from swarm_loadgen.http_client import Settings, SingleShotClient
 from swarm_loadgen.record import ClientRecord
@@ -156,7 +156,7 @@ def lines_for(is_kept: Callable[[int], bool], is_lost: Callable[[int], bool]) ->
         )
         for number in range(600)
     ]
-    return lines_of_clients(balance(sent, [], split_into_phases(0, 15, []), len(sent)).entries, 0.0)
+    return list(keep_alive_lines(balance(sent, [], split_into_phases(0, 15, []), len(sent)).entries, 0.0))
 
 
 @pytest.mark.parametrize("start", range(200, 208))

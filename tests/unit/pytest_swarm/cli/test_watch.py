@@ -19,7 +19,7 @@ import pytest
 import pytest_swarm.load.generator
 import pytest_swarm.measure.url_target
 from pytest_swarm.analysis.kinds import describe_kind
-from pytest_swarm.cli.client_lines import KEPT_EVERY
+from pytest_swarm.measure.url_target import KEEP_ALIVE_EVERY
 from pytest_swarm.cli.main import main
 from tests.unit.pytest_swarm.scripted_server import refusing_port, scripted_server
 
@@ -43,7 +43,7 @@ def test_each_planted_fault_is_counted_once(tmp_path: Path, capfd: pytest.Captur
 
     def script(identity: str) -> str:
         # What kept connections meet is in test_clients.py.
-        is_kept = int(identity.rpartition("-")[2]) % KEPT_EVERY == 0
+        is_kept = int(identity.rpartition("-")[2]) % KEEP_ALIVE_EVERY == 0
         return next(planted, "ok") if has_begun.exists() and not is_kept else "ok"
 
     with scripted_server(script) as server:
@@ -149,7 +149,7 @@ class Restarting:
 
 
 def test_nothing_is_updated_that_does_not_answer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(pytest_swarm.load.generator, "patience", lambda records, is_own: 0.1)
+    monkeypatch.setattr(pytest_swarm.load.generator, "warm_up_timeout", lambda records, is_own: 0.1)
     with refusing_port() as port:
         status = watch(port, command=["touch", "updated"])
 

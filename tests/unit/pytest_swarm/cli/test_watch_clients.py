@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.cli.client_lines import KEPT_EVERY
+from pytest_swarm.measure.url_target import KEEP_ALIVE_EVERY
 from pytest_swarm.cli.main import main
 from tests.unit.pytest_swarm.scripted_server import scripted_server
 
@@ -24,7 +24,7 @@ class Closing:
         self.closed: set[str] = set()
 
     def __call__(self, identity: str) -> str:
-        is_kept = int(identity.rpartition("-")[2]) % KEPT_EVERY == 0
+        is_kept = int(identity.rpartition("-")[2]) % KEEP_ALIVE_EVERY == 0
         if not Path("begun").exists():
             return "ok"
         if not is_kept or len(self.closed) == self._times or identity in self.closed:
@@ -86,5 +86,5 @@ def test_without_an_end_there_is_no_word_of_it(capfd: pytest.CaptureFixture[str]
     assert set(seen.values()) == {1}
     assert "kept" not in capfd.readouterr().out
     kept = [record for record in records() if record.get("keeps")]
-    assert len(kept) == len(seen) // KEPT_EVERY
+    assert len(kept) == len(seen) // KEEP_ALIVE_EVERY
     assert sum(record["reused"] for record in kept) >= len(kept) - 4

@@ -1,6 +1,16 @@
 """What a watch decides: how fast it asks, what it could have seen, and what it says."""
 
 from __future__ import annotations
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, ServiceInfo, Undo, evaluate
+from pytest_swarm.cli.main import _parser
+from pytest_swarm.cli.reporting import exit_status
+from pytest_swarm.cli.watch_verdict import verdict_lines
+from pytest_swarm.measure.url_target import UrlTarget
+from pytest_swarm.measure.url_workload import WatchOptions
+from pytest_swarm.observers.held_connections import HeldConnections
+from pytest_swarm.runtime.console import Console
+from pytest_swarm.runtime.errors import message_of
+from pytest_swarm.runtime.progress import Progress
 
 import dataclasses
 import random
@@ -13,18 +23,15 @@ import pytest
 
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput
-from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.ledger import classify
 from pytest_swarm.analysis.phases import Replacement, split_into_phases
 from pytest_swarm.analysis.resolution import shortest_seen
-from pytest_swarm.analysis.result import conclude
-from pytest_swarm.analysis.undo import Undone
-from pytest_swarm.analysis.url_findings import WatchRun, as_sent, lost_before, update_between, without_versions
-from pytest_swarm.cli.watch_verdict import CommandEnd, in_its_words, lines_of, status_of
+from pytest_swarm.analysis.url_findings import as_sent
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.load.host_target import choose
 from pytest_swarm.load.rate_selection import rate_for, settle_rate
 from pytest_swarm.load.settings import BadLoad, parse_settings
-from pytest_swarm.measure.deploy_process import shown
+from pytest_swarm.measure.process import display_name
 from pytest_swarm.observers.container_events import replaced
 from pytest_swarm.report.junit import properties_of
 from pytest_swarm.report.summary import summarize_run
@@ -47,15 +54,26 @@ def record(due: float, seconds: float = 0.01, fate: str = ANSWERED, *, late: flo
     )
 
 
-def run_of(records: Sequence[ClientRecord], began: float = 10.0, finished: float = 20.0) -> WatchRun:
-    update = update_between(began, finished, records)
-    ledger = balance(records, [], split_into_phases(0.0, records[-1].finished, [update]), len(records))
-    run = WatchRun(
-        address="http://shop/", settings=parse_settings({"rate": 20.0}), update=update, gaps=lost_before(ledger, update)
-    )
-    expected = Expectations(1, 0, LoadOutput(records, len(records), in_flight=0, control=Control(1, 0, 0.1)))
-    conclude(run, ledger, expected, Budget.parse("lost=0"))
-    return run
+WATCH = _parser().parse_args(["watch", "http://shop/", "x"]).dialect
+
+
+def run_of(records: Sequence[ClientRecord], began: float = 10.0, finished: float = 20.0, **change: Any) -> Result:
+    """The result of a deploy with these requests, by the analysis of a real target."""
+    target = UrlTarget(WatchOptions(), Console(Progress(None)))
+    target.workload = parse_settings({"url": "http://shop/", "rate": 20.0})
+    target._began, target._finished, target._since, target._rate = began, finished, -1.0, 20.0
+    target._websockets = target._streams = HeldConnections("none", Path("none"))
+    observed = target._observe(LoadOutput(records, len(records), in_flight=0, control=Control(1, 0, 0.1)))
+    config = MeasureConfig("watch::http://shop/", Path(), Budget.parse("lost=0"))
+    return evaluate(observed, config, ChangeOutcome(**{"command": "./deploy.sh", **change}))
+
+
+def lines_of(result: Result) -> list[str]:
+    return verdict_lines(result, WATCH)
+
+
+def status_of(result: Result) -> int:
+    return exit_status(result, if_invalid=6)
 
 
 @pytest.mark.parametrize(("seconds", "rate"), [(0.001, 250), (0.008, 250), (0.02, 100), (0.5, 20), (5.0, 4), (60.0, 1)])
@@ -67,7 +85,7 @@ def test_a_rate_that_an_address_or_this_machine_does_not_take_is_given_up() -> N
     slowly = [record(n / 20) for n in range(20)]
     assert settle_rate(250, slowly, [record(n / 250) for n in range(500)]) == (250, "")
     limited = [record(n / 250, fate=REFUSED if n % 5 == 0 else ANSWERED) for n in range(500)]
-    assert settle_rate(250, slowly, limited) == (20, "100 of 500 requests at 250 a second were turned away")
+    assert settle_rate(250, slowly, limited) == (20, "100 of 500 requests failed at 250 per second")
     assert settle_rate(250, slowly, [record(n / 250, 0.2) for n in range(500)])[0] == 20
     assert settle_rate(250, slowly, [record(n / 250, 1.01 if n == 50 else 0.01) for n in range(500)])[0] == 20
     rate, reason = settle_rate(250, slowly, [record(n / 250, 2.01, late=2.0) for n in range(500)])
@@ -94,35 +112,33 @@ def test_losses_are_told_by_kind_and_in_time() -> None:
     gone = (12.0, 12.5, 12.6, 17.0)
     records = [record(n / 10, fate=REFUSED if n / 10 in gone else ANSWERED) for n in range(250)]
     run = run_of(records)
-    lines = lines_of(run, CommandEnd("kamal deploy"))
+    lines = lines_of(run)
     assert lines == [
-        "http://shop/ was updated by `kamal deploy` in 10.0 s: 4 of 250 lost",
-        "lost, with the time since the command began:",
+        "http://shop/ was updated by `./deploy.sh` in 10.0 s: 4 of 250 lost",
+        "lost requests, with times since the command began:",
         "    4 times /: nobody listened, from 2.0 s to 7.0 s",
-        "longest time without an answer: 300 ms, from 2.4 s after the command began",
-        "p99: 10 ms before, 10 ms during, 10 ms after",
+        "downtime: 300 ms, from 2.4 s after the command began",
+        "p99 latency: 10 ms before, 10 ms during, 10 ms after",
     ]
-    assert status_of(run, CommandEnd("kamal deploy")) == 1
-    assert status_of(run, CommandEnd("kamal deploy", 2)) == 2
+    assert status_of(run) == 1
+    assert status_of(run_of(records, exit_status=2)) == 2
 
 
 def test_a_new_text_alone_is_not_called_an_update() -> None:
     """Such as news, which change by themselves."""
     records = [dataclasses.replace(record(n / 10), imprint=f"0.{n > 120}..") for n in range(250)]
     run = run_of(records)
-    run.doubt_without_change(records)
-    said = "0 of 250 lost; only the text of its answers was seen to change"
-    assert lines_of(run, CommandEnd("./deploy.sh"))[0] == f"http://shop/, `./deploy.sh` in 10.0 s: {said}"
+    said = "0 of 250 lost; the only detected change is in the response bodies"
+    assert lines_of(run)[0] == f"http://shop/, `./deploy.sh` in 10.0 s: {said}"
     # Whoever reads only a report has to learn it, too.
     summary = summarize_run(run)
-    assert summary.verdict == dict(properties_of([run]))["swarm.load1.verdict"] == run.verdict
-    assert "\n".join(run_lines(summary)).count("only the text of its answers") == 1
+    assert summary.verdict == dict(properties_of([run]))["swarm.load1.verdict"] == run.verdict()
+    assert "\n".join(run_lines(summary)).count("the only detected change") == 1
 
 
 def test_the_headline_has_what_went_wrong_with_the_undo() -> None:
-    run = run_of([record(n / 10) for n in range(250)])
-    run.undone = Undone("./back.sh", [], 21.0, 21.0, 22.0, "failed with status 4")
-    headline = lines_of(run, CommandEnd("sudo", 3, has_survived=True))[0]
+    run = run_of([record(n / 10) for n in range(250)], exit_status=3, has_survived=True, undo=Undo("./back.sh", [], 21.0, 21.0, 22.0, "failed with status 4"))
+    headline = lines_of(run)[0]
     assert "; its undo failed with status 4; the deploy could not be ended before the undo" in headline
 
 
@@ -144,39 +160,37 @@ def reconnecting(**fields: Any) -> list[ClientRecord]:
 @pytest.mark.parametrize(
     ("fields", "status", "words"),
     [
-        ({}, 0, "0 of 250 lost; only its connections were seen to be replaced"),
-        ({"version": "4.2"}, 6, "all answers name version 4.2"),
-        ({"cached": True}, 6, "unproven: a cache served all responses since the command began"),
+        ({}, 0, "0 of 250 lost; the only detected change is that all connections were replaced"),
+        ({"version": "4.2"}, 6, "all responses name version 4.2"),
+        ({"cached": True}, 6, "unproven: a cache served all responses since the deploy began"),
     ],
 )
 def test_new_connections_alone_are_not_called_an_update(fields: dict[str, Any], status: int, words: str) -> None:
     records = reconnecting(**fields)
     run = run_of(records)
-    run.doubt_without_change(records)
-    said = "\n".join(lines_of(run, CommandEnd("./deploy.sh")))
+    said = "\n".join(lines_of(run))
     assert words in said
     assert "was updated" not in said
-    assert status_of(run, CommandEnd("./deploy.sh")) == status
+    assert status_of(run) == status
 
 
 def test_a_new_server_with_the_old_version_is_not_called_an_update() -> None:
     records = [dataclasses.replace(record(n / 10), version="4.2", task=f"web.{n > 120}") for n in range(250)]
     run = run_of(records)
-    run.doubt_without_change(records)
-    assert lines_of(run, CommandEnd("x"))[0].endswith(": 0 of 250 lost; all responses still name version 4.2")
+    assert lines_of(run)[0].endswith(": 0 of 250 lost; all responses still name version 4.2")
 
 
 def test_a_request_that_was_open_when_the_command_began_was_lost_to_it() -> None:
     waited = [record(9.0, 1.3, fate=REFUSED), record(10.5, fate=REFUSED)]
     answered = [record(n / 10) for n in range(250) if n not in (90, 105)]
-    lines = lines_of(run_of(sorted([*answered, *waited], key=lambda each: each.scheduled)), CommandEnd("./deploy.sh"))
+    lines = lines_of(run_of(sorted([*answered, *waited], key=lambda each: each.scheduled)))
     assert "    2 times /: nobody listened, from 0.0 s to 0.5 s" in lines
 
 
 def test_losses_begin_when_the_first_lost_request_was_sent() -> None:
     """Not when its client gave up."""
     records = [record(n / 10, *((5.0, TIMED_OUT) if 120 <= n < 130 and n % 2 else ())) for n in range(250)]
-    lines = lines_of(run_of(records), CommandEnd("./deploy.sh"))
+    lines = lines_of(run_of(records))
     assert "    5 times /: no connection in time, from 2.1 s to 7.9 s" in lines
 
 
@@ -185,7 +199,7 @@ def test_many_old_files_hide_no_other_loss() -> None:
     files = [dataclasses.replace(record(15 + n / 100), path=f"/{'abcdefgh'[n % 8]}.js", **gone) for n in range(40)]
     pages = [record(n / 10, fate=REFUSED if n == 120 else ANSWERED) for n in range(250)]
     records = [dataclasses.replace(each, request_id=f"w-{n:04}") for n, each in enumerate([*files, *pages])]
-    lines = lines_of(run_of(records), CommandEnd("./deploy.sh"))
+    lines = lines_of(run_of(records))
     assert lines[2:4] == [
         "    once /: nobody listened, at 2.0 s",
         "    40 times a file of the page from before was gone",
@@ -194,15 +208,15 @@ def test_many_old_files_hide_no_other_loss() -> None:
 
 def test_a_gap_that_begins_with_the_command_begins_after_it() -> None:
     records = [record(n / 10 - 0.03) for n in range(250) if not 101 <= n < 104]
-    lines = lines_of(run_of(records), CommandEnd("./deploy.sh"))
-    assert "longest time without an answer: 400 ms, from 0.0 s after the command began" in lines
+    lines = lines_of(run_of(records))
+    assert "downtime: 400 ms, from 0.0 s after the command began" in lines
 
 
 def test_an_address_that_always_loses_something_proves_nothing() -> None:
     run = run_of([record(n / 10, fate=REFUSED if n % 50 == 0 else ANSWERED) for n in range(250)])
-    assert "unproven: 2 of 100 requests were lost already before the command began" in run.verdict
-    assert "    5 times /: nobody listened, from -10.0 s to 10.0 s" in lines_of(run, CommandEnd("x"))
-    assert status_of(run, CommandEnd("x")) == 6
+    assert "unproven: 2 of 100 requests were lost before the deploy began" in run.verdict()
+    assert "    5 times /: nobody listened, from -10.0 s to 10.0 s" in lines_of(run)
+    assert status_of(run) == 6
 
 
 def test_an_update_that_was_over_at_once_has_a_request_in_it() -> None:
@@ -220,9 +234,9 @@ def test_a_busy_machine_is_not_the_service_s_fault() -> None:
 def test_versions_that_only_the_new_one_names_are_no_loss() -> None:
     old, new = record(1.0), record(2.0)
     new.version = "2"
-    assert [each.version for each in without_versions([old, new])] == [None, None]
+    assert [each.version for each in classify([old, new], 1.5, 1.6, strict_versions=False).records] == [None, None]
     old.version = "1"
-    assert [each.version for each in without_versions([old, new])] == ["1", "2"]
+    assert [each.version for each in classify([old, new], 1.5, 1.6, strict_versions=False).records] == ["1", "2"]
 
 
 @pytest.mark.parametrize(
@@ -239,17 +253,17 @@ def test_versions_that_only_the_new_one_names_are_no_loss() -> None:
 )
 def test_a_command_is_shown_without_what_may_be_secret(command, name, monkeypatch) -> None:
     monkeypatch.setenv("DEPLOY_KEY", "opensesame")
-    assert shown(command.split()) == name
+    assert display_name(command.split()) == name
 
 
 def test_advice_is_in_the_words_of_the_command() -> None:
     records = [record(1.0)]
     records[0].request_class, records[0].status = HTTP_ERROR, 404
-    assert in_its_words(diagnose(records, is_own=False)) == "/ answers 404; use another URL"
+    assert diagnose(records, is_own=False).render(WATCH) == "/ answers 404; use another URL"
     records[0].status = 401
-    assert in_its_words(diagnose(records, is_own=False)) == "/ answers 401; use --header"
+    assert diagnose(records, is_own=False).render(WATCH) == "/ answers 401; use --header"
     records[0].status = 308
-    assert in_its_words(diagnose(records, is_own=False)).endswith("use another URL, or --expect 308 if that is right")
+    assert diagnose(records, is_own=False).render(WATCH).endswith("use another URL, or --expect 308 if that is right")
 
 
 @pytest.mark.parametrize(
@@ -264,7 +278,7 @@ def test_so_is_what_makes_no_load(words: dict[str, Any], said: str) -> None:
     with pytest.raises(BadLoad) as caught:
         parse_settings(words)
 
-    assert said in in_its_words(str(caught.value))
+    assert said in message_of(caught.value, WATCH)
 
 
 def test_an_address_is_kept_as_long_as_the_name_has_it() -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from pytest_swarm.cli.main import main
 from pytest_swarm.measure import undo_command
-from pytest_swarm.measure.deploy_process import RunningCommand
+from pytest_swarm.measure.process import RunningCommand
 from tests.unit.pytest_swarm.scripted_server import scripted_server
 from tests.until import wait_until
 
@@ -80,7 +80,7 @@ def test_the_wait_for_the_last_answers_is_no_gap() -> None:
 
 
 def test_an_undo_that_never_ends_is_ended(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> None:
-    monkeypatch.setattr(undo_command, "LONGEST_SECONDS", 0.2)
+    monkeypatch.setattr(undo_command, "TIMEOUT_SECONDS", 0.2)
     assert watch("sleep 620", "touch bad") == 1
     assert "; `sleep` had not ended, and was ended after " in capfd.readouterr().out
 

@@ -1,6 +1,9 @@
 """A load on a cluster that is nothing but a name: all around it are fakes that write down what is done."""
 
 from __future__ import annotations
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, ServiceInfo, Undo, evaluate
+from pytest_swarm.measure.measurement import Measurement
+from pytest_swarm.measure.service_target import ServiceTarget
 
 import contextlib
 import dataclasses
@@ -141,9 +144,9 @@ class Stage:
         nothing: Any = SimpleNamespace(start=lambda: None, stop=lambda: None, tasks_of=lambda records: {})
         monkeypatch.setattr(pytest_swarm.measure.service_target, "ConnectionFollower", lambda *args: nothing)
         monkeypatch.setattr(pytest_swarm.load.launcher, "ControlTarget", lambda *args: Target(self.deeds))
-        self.run = LoadRun(
-            cluster, service, settings or LoadSettings(requests=1), "load1", "test", results, budget=budget
-        )
+        config = MeasureConfig("test", results, budget or Budget())
+        self.target = ServiceTarget(cluster, service, "load1", None)
+        self.run = LoadRun(Measurement(self.target, settings or LoadSettings(requests=1), config))
 
     def end(self, fate: str, control: str = "answered", status: int | None = None) -> None:
         """Let the load end, its only request and the only one to the control target with these fates."""
@@ -172,4 +175,5 @@ def behind_a_proxy(stage: Stage) -> LoadRun:
     )
     proxy.inspect, proxy.tasks = stage.run.service.inspect, list
     whole = stage.run
-    return LoadRun(whole.cluster, whole.service, whole.settings, "load2", "test", stage.results, through=proxy)
+    target = ServiceTarget(whole.cluster, whole.service, "load2", proxy)
+    return LoadRun(Measurement(target, whole.settings, MeasureConfig("test", stage.results, name="load2")))

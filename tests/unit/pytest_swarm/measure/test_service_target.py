@@ -15,7 +15,7 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.load.generator import cooldown_for
 from pytest_swarm.load.settings import COMMAND_FILE, parse_settings
 from pytest_swarm import InvalidRun, LoadFailed
-from pytest_swarm.measure.service_target import rest_after
+from pytest_swarm.measure.service_target import cooldown_after
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from swarm_loadgen.record import ClientRecord
 from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
@@ -32,7 +32,7 @@ def test_the_copy_that_a_killed_run_left_is_replaced(stage: Stage) -> None:
     stage.end("answered")
 
     with stage.run:
-        assert (leftover.parent / "single_shot.py").exists()
+        assert (leftover.parent / "record.py").exists()
         assert not leftover.exists()
 
 
@@ -143,7 +143,7 @@ def test_nobody_waits_for_locust_s_own_reports(stage: Stage) -> None:
     assert stage.run.lost == 0
     assert "stopped the container" not in stage.deeds
     stage.container.status = "exited"
-    stage.run._tidy_up()
+    stage.target.close()
     assert "stopped the container" in stage.deeds
 
 
@@ -161,8 +161,8 @@ def test_nobody_waits_for_locust_s_own_reports(stage: Stage) -> None:
 def test_the_seconds_after_an_update_count_from_the_last_change_of_a_task(
     name: str, finished: float, changed: float, rest: float
 ) -> None:
-    assert rest_after([Operation(name, 50.0, finished)], [60.0, changed], now=100.0) == rest
-    assert rest_after([], [60.0, changed], now=100.0) == 5.0
+    assert cooldown_after([Operation(name, 50.0, finished)], [60.0, changed], now=100.0) == rest
+    assert cooldown_after([], [60.0, changed], now=100.0) == 5.0
 
 
 @pytest.mark.parametrize(
@@ -185,6 +185,8 @@ def test_slow_clients_send_something_after_the_change(begun: list[float], rest: 
 def test_a_load_through_a_proxy_is_sent_to_the_proxy_and_counted_by_the_service(stage: Stage, tmp_path: Path) -> None:
     run = behind_a_proxy(stage)
 
-    run._runner._traffic._targets.start(tmp_path)
-    assert run._runner._traffic._targets.current == ["10.0.0.1:80"]
+    run._target._workload = run.settings
+    targets = run._target._new_generator(run._measurement.config)._targets
+    targets.start(tmp_path)
+    assert targets.current == ["10.0.0.1:80"]
     assert run.service is stage.run.service

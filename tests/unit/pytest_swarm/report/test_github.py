@@ -1,6 +1,7 @@
 """What GitHub shows: a summary below its limit, and at most ten annotations that it can parse."""
 
 from __future__ import annotations
+from pytest_swarm.analysis.findings import Code, RunFinding
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -16,45 +17,23 @@ from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.cluster.service_spec import update_policy
-from pytest_swarm import LoadRun
+from pytest_swarm import Result
 from pytest_swarm.report.github import SUMMARY_BYTES_MAX, annotations_of, append_summary, error_commands, step_summary
 from pytest_swarm.report.model import RunSummary
 from pytest_swarm.report.summary import summarize_run
 from tests.unit.pytest_swarm.books import record
-from tests.unit.pytest_swarm.rollouts import FakeRun, cluster_of
+from tests.unit.pytest_swarm.rollouts import load_run
 
 
 def run(
     fate: str = "answered", *, violations: Sequence[str] = (), gaps: Sequence[str] = (), scenario: str = "test_it[a|b]"
-) -> LoadRun:
+) -> Result:
     ledger = balance([record(1, fate)], [], split_into_phases(0.0, 1.0, []), 1)
-    verdicts = Budget.parse("lost=0").judge(ledger)
-    service = SimpleNamespace(deployment=SimpleNamespace(image="shop:1", replicas=3))
-    fake = FakeRun(
-        scenario=scenario,
-        name="load1",
-        cluster=cluster_of("orchestrator"),
-        location=("tests/test_it.py", 7),
-        has_ended=True,
-        ledger=ledger,
-        verdicts=verdicts,
-        broken=[verdict for verdict in verdicts if not verdict.is_kept],
-        violations=list(violations),
-        unproven=[],
-        gaps=list(gaps),
-        causes=(),
-        control=Control(1, 0, 0.01),
-        service=service,
-        policy=update_policy({}),
-        settings=SimpleNamespace(users=1, rate=None),
-        operations=[],
-        update_seconds=0.0,
-        explain=lambda: "100 % of it\nthe story",
-    )
-    return cast(LoadRun, cast(Any, fake))
+    unproven = [Code.SERVICE_NOT_REACHED(service="web", advice=each) for each in gaps]
+    return load_run(ledger, [], scenario=scenario, violations=violations, findings=unproven)
 
 
-def summarized(*runs: LoadRun) -> list[RunSummary]:
+def summarized(*runs: Result) -> list[RunSummary]:
     return [summarize_run(each) for each in runs]
 
 
@@ -124,11 +103,11 @@ def test_a_short_summary_is_written_whole(tmp_path: Path) -> None:
 
 def test_a_broken_budget_is_annotated_at_its_test() -> None:
     assert error_commands(annotations_of([run(), run("reset")])) == [
-        "::error file=tests/test_it.py,line=7,title=loss budget broken::"
+        "::error file=tests/test_shop.py,line=7,title=loss budget broken::"
         "test_it[a|b] load1: lost: allowed 0, seen 1%0A100 %25 of it%0Athe story"
     ]
     assert error_commands(annotations_of([run("reset", violations=["too thin"])]))[0].startswith(
-        "::error file=tests/test_it.py,line=7,title=invalid load::test_it[a|b] load1: too thin%0A"
+        "::error file=tests/test_shop.py,line=7,title=invalid load::test_it[a|b] load1: too thin%0A"
     )
 
 

@@ -13,10 +13,11 @@ import pytest
 
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm import LoadRun
+from pytest_swarm import Result
 from pytest_swarm.report.figure import COLOURS, HELD, figure_of
 from pytest_swarm.report.page import draw, write_page
-from pytest_swarm.report.summary import SCHEMA_FILE, summarize, summarize_run, write_summary
+from pytest_swarm.session.outcome import summarize
+from pytest_swarm.report.summary import SCHEMA_FILE, summarize_run, write_summary
 from pytest_swarm.report.terminal import run_lines
 from pytest_swarm.report.timeline import draw_up
 from tests.unit.pytest_swarm.books import record
@@ -34,7 +35,7 @@ SIGHTS = {
 """How linear RGB looks to people with each kind of sight (Machado, Oliveira and Fernandes, 2009)."""
 
 
-def run_with(*held: float | None) -> LoadRun:
+def run_with(*held: float | None) -> Result:
     """A load whose requests were held for so many seconds and then took one more; the last one got lost."""
     records = [
         dataclasses.replace(record(number, at=number / 10, seconds=(seconds or 0.0) + 1.0), held_seconds=seconds)

@@ -7,25 +7,20 @@ from typing import Any, cast
 from pytest_swarm.analysis.budget import Budget, figures_of
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm import LoadRun
+from pytest_swarm import Result
 from pytest_swarm.report.junit import figures_in, properties_of
 from tests.unit.pytest_swarm.books import record
-from tests.unit.pytest_swarm.rollouts import FakeRun
+from tests.unit.pytest_swarm.rollouts import load_run
 
 LEDGER = balance([record(1), record(2, "reset")], [], split_into_phases(0.0, 2.0, []), 2)
 
 
-def run(name: str, *, violations: tuple[str, ...] = (), budget: str = "lost=1", has_ended: bool = True) -> LoadRun:
-    verdicts = Budget.parse(budget).judge(LEDGER)
-    broken = [verdict for verdict in verdicts if not verdict.is_kept]
-    fake = FakeRun(
-        name=name, has_ended=has_ended, violations=violations, gaps=(), verdicts=verdicts, broken=broken, ledger=LEDGER
-    )
-    return cast(LoadRun, cast(Any, fake))
+def run(name: str, *, violations: tuple[str, ...] = (), budget: str = "lost=1") -> Result:
+    return load_run(LEDGER, [], name=name, violations=violations, budget=budget)
 
 
 def test_the_properties_of_a_run() -> None:
-    properties = dict(properties_of([run("load1"), run("load2", budget="lost=0"), run("load3", has_ended=False)]))
+    properties = dict(properties_of([run("load1"), run("load2", budget="lost=0")]))
 
     assert properties["swarm.load1.sent"] == 2
     assert properties["swarm.load1.reset"] == 1
@@ -34,7 +29,6 @@ def test_the_properties_of_a_run() -> None:
     assert properties["swarm.load2.verdict"] == "1 of 2 lost"
     # What cannot be told is left out.
     assert "swarm.load1.duplicates" not in properties
-    assert not any(name.startswith("swarm.load3") for name in properties)
 
 
 def test_figures_come_back_from_the_properties_of_valid_runs() -> None:

@@ -1,6 +1,7 @@
 """The page: everything on it is escaped, and nothing on it is fetched."""
 
 from __future__ import annotations
+from pytest_swarm.analysis.findings import Code, RunFinding
 
 import base64
 import dataclasses
@@ -17,14 +18,15 @@ from typing import Any, cast
 import pytest
 
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm import LoadRun
+from pytest_swarm import Result
 from pytest_swarm.report import page
 from pytest_swarm.report.figure import lane_label
 from pytest_swarm.report.page import Drawing, draw, write_page
-from pytest_swarm.report.summary import summarize
+from pytest_swarm.session.outcome import summarize
 from pytest_swarm.report.timeline import Lane
 from pytest_swarm.session.outcome import from_message, joined, outcome_of, to_message
-from pytest_swarm.session.reports import conclude, conclude_command
+from pytest_swarm.plugin import conclude
+from pytest_swarm.session.reports import write_reports
 from tests.unit.pytest_swarm.drawings import a_loss, any_drawing
 from tests.unit.pytest_swarm.rollouts import books, load_run, session_of
 
@@ -60,7 +62,7 @@ class Elements(HTMLParser):
             self.text.append(" ".join(data.split()))
 
 
-def page_of(directory: Path, *drawn: tuple[LoadRun, Drawing]) -> Elements:
+def page_of(directory: Path, *drawn: tuple[Result, Drawing]) -> Elements:
     runs, drawings = zip(*drawn, strict=True)
     return Elements(write_page(directory, summarize(session_of(*runs)), drawings).read_text(encoding="utf-8"))
 
@@ -69,7 +71,7 @@ def figure_in(item: str) -> Any:
     return json.loads(gzip.decompress(base64.b64decode(item)))
 
 
-def words_of(directory: Path, run: LoadRun) -> Elements:
+def words_of(directory: Path, run: Result) -> Elements:
     """The page of one run, with the figure of another."""
     return page_of(directory, (run, any_drawing()))
 
@@ -103,8 +105,7 @@ def test_a_run_is_as_good_as_its_budget_says(tmp_path: Path, fates: dict[int, st
 
 def test_an_invalid_run_is_not_good(tmp_path: Path) -> None:
     ledger, update = books(60)
-    run = load_run(ledger, [update])
-    run.violations.append("too thin")
+    run = load_run(ledger, [update], violations=["too thin"])
     page = words_of(tmp_path, run)
 
     assert [attributes["class"] for tag, attributes in page.tags if tag == "details"] == ["run bad"]
@@ -151,20 +152,17 @@ def test_a_command_prints_everything_but_the_figures(
     monkeypatch.setattr(page, "draw", lambda run: any_drawing())
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
-    run = a_loss()
-    run.violations.append("too thin")
+    run = dataclasses.replace(a_loss(), findings=(Code.CUT_SHORT(reason="too thin"),))
     session = session_of(run)
     session.options = dataclasses.replace(session.options, report_dir=tmp_path, storage=tmp_path, save="main")
     node = SimpleNamespace(name="n1", container_name="swarm-1-n1")
     kept = SimpleNamespace(nodes=[node], directory=tmp_path, owner=SimpleNamespace(run="k3id8"))
     session.kept_clusters.append(cast(Any, kept))
 
-    conclude_command(session)
-
-    written, page_written, annotation, saved, *hints = capsys.readouterr().out.splitlines()
+    written, page_written, annotation, saved, *hints = write_reports(session, has_figures=False)
     assert (written, page_written) == (f"written: {tmp_path / 'summary.json'}", f"written: {tmp_path / 'report.html'}")
     assert annotation.startswith("::error ")
-    assert saved == "not saved: this session has no valid run to keep as baseline main"
+    assert saved == "not saved: there is no valid run to save as baseline main"
     assert hints[1] == "  docker exec -it swarm-1-n1 bash"
     assert hints[-1].endswith("pytest-swarm-cleanup k3id8")
 
@@ -176,9 +174,8 @@ def test_only_classes_that_occur_can_be_filtered(tmp_path: Path) -> None:
 
 
 def test_whatever_was_said_is_escaped(tmp_path: Path) -> None:
-    run = a_loss(detail=HOSTILE)
-    run.scenario = HOSTILE
-    run.violations.append(HOSTILE)
+    ledger, update = books(60, {30: "reset"}, detail=HOSTILE)
+    run = load_run(ledger, [update], scenario=HOSTILE, violations=[HOSTILE])
     page = page_of(tmp_path, (run, draw(run)))
 
     assert [tag for tag, _ in page.tags if tag == "img"] == []

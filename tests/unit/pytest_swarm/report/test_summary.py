@@ -1,6 +1,7 @@
 """summary.json keeps to the schema that the package ships."""
 
 from __future__ import annotations
+from pytest_swarm.analysis.findings import Code, RunFinding
 
 import json
 import math
@@ -17,16 +18,17 @@ from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import TaskCounts, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
 from pytest_swarm.cluster.service_spec import update_policy
-from pytest_swarm.options import resolve
+from pytest_swarm.plugin.options import resolve
 from pytest_swarm.report.model import SCHEMA_VERSION
-from pytest_swarm.report.summary import SCHEMA_FILE, summarize, write_summary
+from pytest_swarm.session.outcome import summarize
+from pytest_swarm.report.summary import SCHEMA_FILE, write_summary
 from pytest_swarm.report.terminal import boot_line, run_lines, run_table
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session
 from swarm_loadgen.record import CLASSES
 from tests.summary_schema import schema
 from tests.unit.pytest_swarm.books import received, record
-from tests.unit.pytest_swarm.rollouts import FakeRun, cluster_of
+from tests.unit.pytest_swarm.rollouts import cluster_of, load_run
 
 SCHEMA: Mapping[str, Any] = json.loads(SCHEMA_FILE.read_text())
 
@@ -37,27 +39,10 @@ def session() -> Session:
     unhealed = Operation("n1 killed", 5.0, math.inf, is_fault=True)
     records = [record(1), record(2, "reset", at=3.0), record(3, at=9.0, version="2")]
     ledger = balance(records, [received(2, time=3.1)], split_into_phases(0.0, 10.0, [update, unhealed]), 3)
-    run = FakeRun(
-        scenario="test_shop.py::test_update[stop-first]",
-        name="load1",
-        cluster=cluster_of("orchestrator"),
-        has_ended=True,
-        service=SimpleNamespace(deployment=SimpleNamespace(image="shop:1", replicas=3)),
-        policy=update_policy({"UpdateConfig": {"Parallelism": 1, "Order": "stop-first"}}),
-        settings=SimpleNamespace(users=10, rate=None),
-        ledger=ledger,
-        operations=[update, unhealed],
-        update_seconds=6.0,
-        violations=[],
-        unproven=[],
-        gaps=[],
-        causes=(),
-        control=Control(asked=40, failed=0, slowest=0.01),
-        verdicts=Budget.parse("lost=0,p99=2s").judge(ledger),
-    )
+    run = load_run(ledger, [update, unhealed], budget="lost=0,p99=2s", findings=[Code.NO_REQUEST_LOG()])
     options = resolve(lambda name: None, {}, lambda name: None)
     clusters = {name: cluster_of(name) for name in options.engines}
-    return Session(options, Progress(None), clusters=clusters, runs=[cast(Any, run)])
+    return Session(options, Progress(None), clusters=clusters, runs=[run])
 
 
 def test_the_summary_keeps_to_its_schema(session: Session, tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from pytest_swarm.analysis.baseline import compare, parse_tolerances
 from pytest_swarm.report.model import BootSeconds, CauseSummary, ClassCounts, FailureSummary, Summary
-from pytest_swarm.report.summary import summarize
+from pytest_swarm.session.outcome import summarize
 from pytest_swarm.report.terminal import (
     WIDTH,
     cause_lines,
@@ -105,8 +105,7 @@ def test_the_comparison_fits_the_width_and_omits_zero_classes(name: str) -> None
     assert "duplicates" not in lines[1]
 
 
-@pytest.mark.parametrize(("message", "shown"), [("the message", "the message"), ("", "the cause")])
-def test_a_cause_is_shown_by_its_message(message: str, shown: str) -> None:
-    run: Any = SimpleNamespace(causes=[SimpleNamespace(count=2, cause="the cause", message=message)])
+def test_a_cause_is_shown_by_its_message() -> None:
+    run: Any = SimpleNamespace(causes=[SimpleNamespace(count=2, cause="the cause", message="the message")])
 
-    assert cause_lines(run) == [f"2 lost because {shown}"]
+    assert cause_lines(run) == ["2 lost because the message"]

@@ -17,7 +17,7 @@ from pytest_swarm.images.unpacked import Unpacked
 from pytest_swarm.providers.reuse import changed_images, note_images
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session import clusters as module
-from pytest_swarm.session.clusters import deliver
+from pytest_swarm.session.clusters import distribute_images
 from pytest_swarm.session.outcome import noting_kept_clusters
 from pytest_swarm.stack.compose_files import BadStack
 from tests.unit.pytest_swarm.rollouts import session_of
@@ -59,7 +59,7 @@ def test_one_to_reuse_gets_what_it_lacks_and_stays(monkeypatch: pytest.MonkeyPat
         note_images(tmp_path, {"shop:1": images["shop:1"]})
     claim = SimpleNamespace(directory=tmp_path) if runs else None
     cluster = SimpleNamespace(directory=tmp_path)
-    delivered: list[list[str]] = []
+    distribute_imagesed: list[list[str]] = []
     booted: list[str] = []
 
     def cluster_of(how: str) -> Any:
@@ -70,7 +70,7 @@ def test_one_to_reuse_gets_what_it_lacks_and_stays(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(module, "reused_cluster", cluster_of("taken up"))
     monkeypatch.setattr(module, "unpack", lambda *_: None)
     monkeypatch.setattr(module, "require_processor", lambda *_: None)
-    monkeypatch.setattr(module, "deliver", lambda cluster, images, unpacked: delivered.append(list(images)))
+    monkeypatch.setattr(module, "distribute_images", lambda cluster, images, unpacked: distribute_imagesed.append(list(images)))
     host: Any = None
 
     with (
@@ -80,7 +80,7 @@ def test_one_to_reuse_gets_what_it_lacks_and_stays(monkeypatch: pytest.MonkeyPat
         raise BadStack("no such network")
 
     assert booted == ["taken up" if runs else "booted"]
-    assert delivered == [["shop:2"] if runs else ["shop:1", "shop:2"]]
+    assert distribute_imagesed == [["shop:2"] if runs else ["shop:1", "shop:2"]]
     assert changed_images(tmp_path, images) == {}
     assert session.any_failed
     assert session.kept_clusters == [cluster]
@@ -154,7 +154,7 @@ def test_what_the_nodes_have_already_gets_its_name_only(monkeypatch: pytest.Monk
     node = SimpleNamespace(client=SimpleNamespace(api=SimpleNamespace(tag=tag)))
     cluster: Any = SimpleNamespace(nodes=[node, node], host=None, progress=Progress(None), load_archives=loaded.extend)
 
-    deliver(cluster, shop, Unpacked("images", "archive", {"shop:1": "sha256:1"}))
+    distribute_images(cluster, shop, Unpacked("images", "archive", {"shop:1": "sha256:1"}))
 
     assert named == [("sha256:1", "shop:1")] * 2
     assert loaded == ["shop:2"]
@@ -168,7 +168,7 @@ def test_a_bad_image_is_a_failure_of_the_session(monkeypatch: pytest.MonkeyPatch
         raise BadImage("shop:1", "it is none")
 
     monkeypatch.setattr(module, "running_cluster", lambda *_, **__: contextlib.nullcontext("the cluster"))
-    monkeypatch.setattr(module, "deliver", refuse)
+    monkeypatch.setattr(module, "distribute_images", refuse)
 
     with pytest.raises(BadImage, match="it is none"), module.session_cluster(session, "docker", host, "node:1", {}):
         pytest.fail("the block is entered without images")

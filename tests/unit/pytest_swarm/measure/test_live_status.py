@@ -8,7 +8,7 @@ from pathlib import Path
 
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.load.generator import RecordReader
-from pytest_swarm.measure.service_target import LiveLine
+from pytest_swarm.measure.live_status import LiveStatus
 from tests.unit.pytest_swarm.books import record
 
 
@@ -19,16 +19,16 @@ def line(fate: str) -> str:
 def test_it_counts_as_the_records_grow(tmp_path: Path) -> None:
     records = tmp_path / "requests.jsonl"
     transitions = [Transition(time.time() - 60, "a", 1, "n1", "running", "running")]
-    live = LiveLine(RecordReader(records), lambda: transitions, lambda text: None)
-    assert live.look().startswith("0 sent, 0 answered, 0 lost")
+    live = LiveStatus(RecordReader(records), lambda: transitions, lambda text: None)
+    assert live.line().startswith("0 sent, 0 lost")
 
     last = line("answered")
     records.write_text(line("answered") + line("refused") + line("unsent") + last[:50])
-    assert live.look().startswith("2 sent, 1 answered, 1 lost")
-    assert "replacing" not in live.look()
+    assert live.line().startswith("2 sent, 1 lost")
+    assert "replacing" not in live.line()
 
     with records.open("a") as file:
         file.write(last[50:])
     transitions.append(Transition(time.time(), "b", 2, "n1", "starting", "running"))
-    assert live.look().startswith("3 sent, 2 answered, 1 lost")
-    assert live.look().endswith(", replacing slot 2")
+    assert live.line().startswith("3 sent, 1 lost")
+    assert live.line().endswith(", replacing slot 2")

@@ -1,6 +1,8 @@
 """What a load's run says of it: the verdict, the budget and the doubts."""
 
 from __future__ import annotations
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, ServiceInfo, Undo, evaluate
+from pytest_swarm.measure.series import Series
 
 import json
 from collections.abc import Sequence
@@ -44,7 +46,7 @@ def test_a_run_that_breaks_its_budget_fails_with_its_losses(tmp_path: Path, monk
 def test_a_run_beside_which_the_control_target_failed_is_invalid(stage: Stage) -> None:
     stage.end("answered", control="timed-out")
 
-    reason = r"^nothing is proved: the control target on the same network failed 1 of 1 times"
+    reason = r"^invalid run: the control target on the same network failed 1 of 1 times"
     with pytest.raises(InvalidRun, match=reason), stage.run:
         pass
 
@@ -59,7 +61,7 @@ def updated(stage: Stage, fates: Sequence[str], images: tuple[str, ...] = ()) ->
     (stage.results / "requests.jsonl").write_text("".join(f"{json.dumps(each)}\n" for each in records))
     (stage.results / "end.json").write_text(json.dumps({"requested": len(records), "in_flight": 0}))
     with stage.run as run:
-        run._runner._began = 0.0
+        stage.target._began = 0.0
         run.cluster.operations.append(Operation("update", 2.5, 5.5, images=images))
     return run
 
@@ -87,7 +89,7 @@ def test_a_test_that_asserts_on_lost_is_told_that_nothing_was_replaced(stage: St
     run = updated(stage, ["answered"] * 3)
 
     assert run.lost == 0
-    assert run.explain().startswith("unproven: the update replaced no task: this image ran already (0 of 3 lost)\n")
+    assert run.explain().startswith("unproven: the update replaced no task: this image was already running (0 of 3 lost)\n")
 
 
 def test_a_run_within_its_budget_passes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -112,7 +114,7 @@ def test_a_test_that_fails_by_itself_keeps_its_own_failure(stage: Stage) -> None
 
 def test_a_locust_file_that_is_not_there(tmp_path: Path) -> None:
     cluster: Any = None
-    load = Load(cluster, "test", lambda name: tmp_path)
+    load = Load(Series(cluster, lambda name: MeasureConfig("test", tmp_path)))
 
     with pytest.raises(BadLoad, match=r"there is no locustfile .*gone\.py"):
         load(cluster, locustfile=tmp_path / "gone.py", duration=3)
@@ -132,7 +134,7 @@ def test_a_load_that_ends_too_early_to_see_what_a_proxy_does_later_says_so(
     with run:
         pass
 
-    assert run.doubt == "whether front still sends to tasks of web that have ended is not known"
+    assert run.doubt == "it is unknown whether front still sends requests to stopped tasks of web"
     assert run.verdict.endswith(f"; {run.doubt}")
     assert run.doubt in run.unproven
     assert run.explain().count(run.doubt) == 1
