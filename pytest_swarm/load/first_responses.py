@@ -1,14 +1,16 @@
-"""Whether a load gets any answer before the change, and if not, what is wrong with what it asks for. Pure."""
+"""Checks whether a load gets a successful response before the change, and diagnoses it if not. Pure."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
 
+from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.record import (
     ANSWERED,
     BAD_CERTIFICATE,
     ENDED_STREAM,
+    GRPC_STATUS,
     HEADERS_TOO_LARGE,
     HTTP_ERROR,
     ONLY_HTTP2,
@@ -18,94 +20,93 @@ from swarm_loadgen.record import (
     ClientRecord,
 )
 
-_PATIENCE, _PATIENCE_WITH_WRONG_QUESTIONS = 10.0, 3.0
-
-_HINTS = {
-    400: "headers= and body=, or scheme='https' if the service speaks TLS",
-    401: "headers=",
-    403: "headers=",
-    404: "path=, or url= if a proxy in front goes by the name",
-    405: "method=",
-    406: "headers=",
-    411: "body=",
-    413: "a smaller body=",
-    415: "headers= and body=",
-    421: "url=",
-    422: "headers= and body=",
-    426: "scheme='https'",
-    429: "a lower rate=, or lift the limit of requests for this machine",
-    501: "method=",
+_STARTUP_SECONDS, _REJECTED_SECONDS = 10.0, 3.0
+_PERMANENT_ERRORS = (ONLY_HTTP2, HEADERS_TOO_LARGE)
+_ADVICE_BY_STATUS = {
+    400: "{use.headers} and {use.body}, or {use.scheme:'https'} if the service uses TLS",
+    **dict.fromkeys((401, 403, 406), "{use.headers}"),
+    404: "{use.path}, or check the host name if a proxy routes by it",
+    **dict.fromkeys((405, 501), "{use.method}"),
+    411: "{use.body}",
+    413: "a smaller {use.body}",
+    **dict.fromkeys((415, 422), "{use.headers} and {use.body}"),
+    421: "{use.url}",
+    426: "{use.scheme:'https'}",
+    429: "a lower {use.rate}, or lift the rate limit for this machine",
 }
-_NO_HTTP = "port=, or scheme='https' if the service speaks TLS"
-
-_PERMANENT = (ONLY_HTTP2, HEADERS_TOO_LARGE)
-_LACKS = {WITHOUT_TEXT: "contains=", WITHOUT_END: "until="}
+_BY_ERROR = {
+    "ECONNREFUSED": ("connection refused by {target}", "{use.port}"),
+    BAD_CERTIFICATE: ("the certificate of {target} is not valid for the URL", "{use.insecure:True} or {use.cacert}"),
+    ONLY_HTTP2: (
+        "{target} supports only HTTP/2, as gRPC does",
+        "{use.port}, a service that supports HTTP/1.1, or `swarm-rollout watch` with the package h2",
+    ),
+    ENDED_STREAM: (
+        "{target} ends the HTTP/2 request without a response, as gRPC does",
+        "{use.headers} with 'Content-Type: application/grpc', and the URL of a method, such as "
+        "/grpc.health.v1.Health/Check",
+    ),
+    HEADERS_TOO_LARGE: ("{target}: {request_class}, {detail}", "{use.path}"),
+    WITHOUT_TEXT: ("{request} returns {status} without the expected text", "{use.path}, or change {name.contains}"),
+    WITHOUT_END: ("{request} returns {status} without the expected ending", "{use.path}, or change {name.until}"),
+}
+"""The `error` of a record -> the templates of the symptom and of the advice."""
 
 
 def has_success(records: Iterable[ClientRecord]) -> bool:
-    """Whether any request was answered as it should be."""
     return any(record.request_class == ANSWERED for record in records)
 
 
 def warm_up_timeout(records: Iterable[ClientRecord], *, is_own: bool) -> float:
-    """Return for how many seconds an answer may still come. A service that does not serve yet refuses, or answers 5xx.
+    """Return how long to wait for a success. A service that is starting refuses connections or returns 5xx.
 
-    `is_own`: the Locust file is the user's own, who may begin with what is refused on purpose.
+    `is_own`: the requests come from a user's Locust file, which may begin with one that is rejected on purpose.
     """
-    is_wrong = all(
-        record.request_class == HTTP_ERROR and (0 < (record.status or 0) < 500 or record.error in _PERMANENT)
+    are_rejected = all(
+        record.request_class == HTTP_ERROR and (0 < (record.status or 0) < 500 or record.error in _PERMANENT_ERRORS)
         for record in records
     )
-    return _PATIENCE_WITH_WRONG_QUESTIONS if is_wrong and not is_own else _PATIENCE
+    return _REJECTED_SECONDS if are_rejected and not is_own else _STARTUP_SECONDS
 
 
-def diagnose(records: Iterable[ClientRecord], *, is_own: bool) -> str:
-    """Say in one line what came instead of answers most often, and what to change."""
-    (what, hint), _ = Counter(map(_seen, records)).most_common(1)[0]
-    advice = "see what the locustfile asks for" if is_own else f"use {hint}"
-    return f"{what}; {advice}"
+def diagnose(records: Iterable[ClientRecord], *, is_own: bool) -> Message:
+    """Describe the most frequent failure in one line, with the setting to change."""
+    messages = [_diagnose_one(record, is_own) for record in records]
+    counts = Counter(map(str, messages))
+    return max(messages, key=lambda message: counts[str(message)])
 
 
-def _seen(record: ClientRecord) -> tuple[str, str]:
-    status = record.status
-    asked = record.path if record.method == "GET" else f"{record.method} {record.path}"
-    if status is None:
-        if record.error == "ECONNREFUSED":
-            return f"nobody listens at {record.target}", "port="
-        if record.error == ONLY_HTTP2:
-            instead = "port=, another service that speaks HTTP/1.1, or `swarm-rollout watch` with the package h2"
-            return f"{record.target} speaks only HTTP/2, as gRPC does", instead
-        if record.error == ENDED_STREAM:
-            call = "'Content-Type: application/grpc' and the URL of a method, such as /grpc.health.v1.Health/Check"
-            return (
-                f"{record.target} speaks HTTP/2 and ends the request without an answer, as gRPC does",
-                f"--header {call}",
-            )
-        how = f"{record.request_class}, {record.detail or 'no detail'}"
-        if record.error == HEADERS_TOO_LARGE:
-            return f"{record.target}: {how}", "path="
-        hint = "port=" if record.request_class == REFUSED else _NO_HTTP
-        if record.error == BAD_CERTIFICATE:
-            return f"{record.target}: its certificate is not good for the URL", "insecure=True, or cacert="
-        if (record.error or "").startswith("SSL"):
-            hint = "scheme='http' if the service speaks no TLS, or port="
-        return f"{record.target}: {how}", hint
-    if record.error in _LACKS:
-        # Such as "status 200, without 'Your orders'".
-        _, _, lack = (record.detail or "").partition(", ")
-        return f"{asked} answers {status}, {lack}", f"path=, or another {_LACKS[record.error]}"
-    if record.request_class != HTTP_ERROR:
-        return f"{asked} answers {status}, but not to the end: {record.request_class}", "path="
-    if status < 400 and record.detail and not record.detail.startswith("status "):
-        # Somebody's own Locust file has judged it.
-        return f"{asked} answers {status}: {record.detail}", "path="
-    where = (record.detail or "").partition(" to ")[2]
-    answer = f"{asked} answers {status}" + (f" to {where}" if where else "")
-    if 300 <= status < 400:
-        return answer, f"path=, or expect={status} if that is right"
-    usual = (
-        "path=, or try again when the service is well"
-        if status >= 500
-        else f"path=, or expect={status} if that is right"
+def _diagnose_one(record: ClientRecord, is_own: bool) -> Message:
+    symptom, advice = _BY_ERROR.get(record.error or "") or _templates(record, is_own)
+    return Message(
+        f"{symptom}; check the requests of the locustfile" if is_own else f"{symptom}; use {advice}",
+        request=record.path if record.method == "GET" else f"{record.method} {record.path}",
+        request_class=record.request_class,
+        target=record.target,
+        status=record.status,
+        location=record.shape and record.shape.location,
+        detail=record.detail or "no detail",
     )
-    return answer, _HINTS.get(status, usual)
+
+
+def _templates(record: ClientRecord, is_own: bool) -> tuple[str, str]:
+    status, error = record.status, record.error or ""
+    if status is None:
+        symptom = "{target}: {request_class}, {detail}"
+        if error.startswith("SSL"):
+            return symptom, "{use.scheme:'http'} if the service does not use TLS, or {use.port}"
+        if record.request_class == REFUSED:
+            return symptom, "{use.port}"
+        return symptom, "{use.port}, or {use.scheme:'https'} if the service uses TLS"
+    symptom = "{request} returns {status}"
+    if record.request_class != HTTP_ERROR:
+        return symptom + ", but the response is incomplete: {request_class}", "{use.path}"
+    if status < 400 and record.detail and (is_own or error.startswith(GRPC_STATUS)):
+        # The status is not the reason for the failure.
+        return symptom + ": {detail}", "{use.path}"
+    if 300 <= status < 400 and record.shape and record.shape.location:
+        symptom += " to {location}"
+    alternative = (
+        "try again when the service is healthy" if status >= 500 else "{use.expect:{status}} if that is correct"
+    )
+    return symptom, _ADVICE_BY_STATUS.get(status, "{use.path}, or " + alternative)

@@ -1,13 +1,12 @@
-"""Where Locust runs: in a container on the cluster's network, or as a process of this machine.
+"""Runs the load generator in a container on the cluster's network, or as a local process.
 
-A container is as near to the service as a client can be, and its network is the cluster's alone. A swarm that exists is
-reached from here, as its users reach it.
+A container is as close to the service as a client can be, and shares its network only with the cluster. An existing
+swarm is reached from this machine, as its users reach it.
 """
 
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import shutil
 import socket
@@ -22,15 +21,15 @@ import swarm_loadgen
 from pytest_swarm.host.engine_client import engine_errors, new_container, start_container
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.images.locust import LOCUST_MOUNT, ensure_locust
-from pytest_swarm.load.settings import COMMAND_FILE
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from swarm_loadgen.config import Config
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.swarm import Swarm
     from pytest_swarm.providers.local import Cluster
 
-PREPARED_MODULE = "swarm_loadgen.launch"
-CONTROL_MODULE = "swarm_loadgen.control_target"
+CONFIG_FILE = "config.json"
+_CONTROL_MODULE = "swarm_loadgen.control_target"
 _CONTROL_PORT = 8080
 _OUTPUT_LINES = 5000
 _OUTPUT_BYTES = 1_000_000
@@ -39,17 +38,14 @@ _LOOPBACK = "127.0.0.1"
 
 
 def has_local_network(cluster: Swarm) -> TypeGuard[Cluster]:
-    """Whether containers of ours can be beside its nodes."""
+    """Whether the plugin can attach containers to the network of the nodes."""
     return cluster.network is not None
 
 
 class ContainerLauncher:
-    """A container on the cluster's network, and another one for the control target.
+    """Runs one container for the generator and one for the control target.
 
-    `files`, `results` and `user` are the load's folders as Locust sees them.
-
-    Both are started by `prepare`. Locust's container then imports Locust and waits for its command: that goes on while
-    others load images and deploy services.
+    `files`, `results` and `user` are the load's folders as the generator sees them.
     """
 
     files = "/opt/load"
@@ -69,26 +65,25 @@ class ContainerLauncher:
         self._has_stopped = False
 
     def prepare(self, *, is_own_file: bool = False) -> None:
-        """Begin with what takes a while and needs to know nothing of the service; a user's own file comes later."""
+        """Start the containers in the background, so that Locust is imported while the caller deploys services."""
         self._control_start = self._threads.submit(self._control.start, self._files, self.files)
+        # A user's file needs its folder and its environment before Locust starts.
         if not is_own_file:
-            # What a user's file imports, and its environment, may have to be there before Locust.
-            command = ["-m", PREPARED_MODULE, f"{self.files}/{COMMAND_FILE}"]
-            self._locust_start = self._threads.submit(self._run, command, {}, None)
+            self._locust_start = self._threads.submit(self._run, _command(self.files, preload=True), {}, None)
 
     def start_control(self) -> str:
-        """Start the control target beside the load, and return its HOST:PORT."""
+        """Return HOST:PORT of the control target, once it has started."""
         assert self._control_start is not None
         self._control_start.result()
         return self._control.address
 
-    def start(self, command: Sequence[str], environment: Mapping[str, str], user: Path | None) -> None:
-        """Run Locust; `user` is the folder of the user's own file."""
+    def start(self, config: Config, environment: Mapping[str, str], user: Path | None) -> None:
+        """Start the load. `user` is the folder of the user's Locust file."""
+        _write_config(self._files, config)
         if self._locust_start is None:
-            self._run(["-m", "locust", *command], environment, user)
-            return
-        _tell_prepared(self._files, command)
-        self._locust_start.result()
+            self._run(_command(self.files), environment, user)
+        else:
+            self._locust_start.result()
 
     def is_running(self) -> bool:
         self._container.reload()
@@ -101,93 +96,71 @@ class ContainerLauncher:
         printed: bytes = self._container.get_wrapped_container().logs(tail=_OUTPUT_LINES)
         return printed.decode(errors="replace")
 
-    def stop(self, patience: float = 0.0) -> None:
-        """End both, Locust not before it has had so many seconds to end by itself. A second time it does nothing."""
+    def stop(self, timeout: float = 0.0) -> None:
+        """Remove both containers, after waiting up to `timeout` for Locust to exit. Idempotent."""
         if self._has_stopped:
             return
         self._has_stopped = True
-        # What is just being started would stay.
+        # A container that is still starting would be left behind.
         wait([each for each in (self._control_start, self._locust_start) if each is not None])
         control = self._threads.submit(self._control.stop)
         try:
-            self._stop_locust(patience)
+            if self._container is not None:
+                if timeout:
+                    with contextlib.suppress(DeadlineExceeded, *engine_errors()):
+                        wait_until(self._exited, what="the end of Locust", timeout=timeout)
+                self._container.stop()
         finally:
+            self._container = None
             self._threads.shutdown()
             control.result()
 
-    def _stop_locust(self, patience: float) -> None:
-        container, self._container = self._container, None
-        if container is None:
-            return
-        if patience:
-            with contextlib.suppress(DeadlineExceeded, *engine_errors()):
-                wait_until(lambda: _has_ended(container), what="the end of Locust", timeout=patience)
-        container.stop()
+    def _exited(self) -> Done[None] | NotYet:
+        return NotYet("Locust is running") if self.is_running() else Done(None)
 
     def _run(self, command: Sequence[str], environment: Mapping[str, str], user: Path | None) -> None:
         cluster = self._cluster
         locust = ensure_locust(cluster.host, cluster.image, cluster.owner, progress=cluster.progress)
         path = ":".join([LOCUST_MOUNT, self.files, *([self.user] if user is not None else [])])
+        # The results must belong to the user who runs pytest, not to root.
+        owner = f"{os.getuid()}:{os.getgid()}"
         container = (
-            new_container(cluster.image)
-            .with_name(cluster.owner.name_of(self._name))
-            .with_network(cluster.network)
+            _python_container(cluster, self._name, command, user=owner, working_dir="/tmp")
             .with_envs(**environment, PYTHONDONTWRITEBYTECODE="1", HOME="/tmp", PYTHONPATH=path)
             .with_volume_mapping(locust, LOCUST_MOUNT, "ro")
             .with_volume_mapping(self._files, self.files, "ro")
             .with_volume_mapping(self._results, self.results, "rw")
-            .with_command(list(command))
-            .with_kwargs(
-                entrypoint=["python3"],
-                labels=cluster.owner.labels,
-                # The results belong to whoever runs pytest, not to root.
-                user=f"{os.getuid()}:{os.getgid()}",
-                working_dir="/tmp",
-            )
         )
-        if user is not None:
-            container = container.with_volume_mapping(user, self.user, "ro")
-        self._container = container
+        self._container = container if user is None else container.with_volume_mapping(user, self.user, "ro")
         start_container(self._container)
 
 
-def _tell_prepared(files: Path, command: Sequence[str]) -> None:
-    # As a whole: Locust may look at any time.
-    write_atomically(files / COMMAND_FILE, json.dumps(command))
-
-
-def _has_ended(container: Any) -> Done[None] | NotYet:
-    container.reload()
-    return NotYet("it runs") if container.status == "running" else Done(None)
-
-
 class ProcessLauncher:
-    """Processes of this machine, with the Locust that the plugin is installed with. It can do the same."""
+    """Runs local processes, with the Locust that is installed with the plugin. It has ContainerLauncher's interface."""
 
     def __init__(self, files: Path, results: Path, user: Path | None) -> None:
         self.files = str(files)
         self.results = str(results)
         self.user = str(user or files)
-        # Not among the results, which are passed on: it has whatever a user's own file prints.
+        # The log contains whatever a user's file prints, so it stays out of the results, which get shared.
         self._log = files / "locust.log"
         self._locust: subprocess.Popen[bytes] | None = None
         self._control: subprocess.Popen[bytes] | None = None
 
     def prepare(self, *, is_own_file: bool = False) -> None:
         if not is_own_file:
-            self._run_locust(["-m", PREPARED_MODULE, f"{self.files}/{COMMAND_FILE}"], {})
+            self._run_locust(_command(self.files, preload=True), {})
 
     def start_control(self) -> str:
         with socket.create_server((_LOOPBACK, 0)) as free:
             port = free.getsockname()[1]
-        self._control = self._run(["-m", CONTROL_MODULE, str(port), _LOOPBACK], {}, subprocess.DEVNULL)
+        self._control = self._run(["-m", _CONTROL_MODULE, str(port), _LOOPBACK], {}, subprocess.DEVNULL)
         return f"{_LOOPBACK}:{port}"
 
-    def start(self, command: Sequence[str], environment: Mapping[str, str], user: Path | None) -> None:
+    def start(self, config: Config, environment: Mapping[str, str], user: Path | None) -> None:
+        _write_config(Path(self.files), config)
         if self._locust is None:
-            self._run_locust(["-m", "locust", *command], environment)
-        else:
-            _tell_prepared(Path(self.files), command)
+            self._run_locust(_command(self.files), environment)
 
     def is_running(self) -> bool:
         return self._locust is not None and self._locust.poll() is None
@@ -198,19 +171,19 @@ class ProcessLauncher:
     def output(self) -> str:
         return self._log.read_bytes()[-_OUTPUT_BYTES:].decode(errors="replace")
 
-    def stop(self, patience: float = 0.0) -> None:
-        if patience and self._locust is not None:
+    def stop(self, timeout: float = 0.0) -> None:
+        if timeout and self._locust is not None:
             with contextlib.suppress(subprocess.TimeoutExpired):
-                self._locust.wait(patience)
+                self._locust.wait(timeout)
         processes = [each for each in (self._locust, self._control) if each is not None]
         for process in processes:
             process.terminate()
         for process in processes:
-            with contextlib.suppress(subprocess.TimeoutExpired):
+            try:
                 process.wait(_STOP_SECONDS)
-                continue
-            process.kill()
-            process.wait()
+            except subprocess.TimeoutExpired:
+                process.kill()
+                process.wait()
         self._locust = self._control = None
 
     def _run_locust(self, arguments: Sequence[str], environment: Mapping[str, str]) -> None:
@@ -218,7 +191,7 @@ class ProcessLauncher:
             self._locust = self._run(arguments, environment, log)
 
     def _run(self, arguments: Sequence[str], environment: Mapping[str, str], output: Any) -> subprocess.Popen[bytes]:
-        # Python may keep what it compiles here: to compile Locust anew takes longer than to import it.
+        # Bytecode caching stays on: compiling Locust takes longer than importing it.
         return subprocess.Popen(
             [sys.executable, *arguments],
             env={**os.environ, **environment, "PYTHONPATH": os.pathsep.join([self.files, self.user])},
@@ -226,7 +199,7 @@ class ProcessLauncher:
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=subprocess.STDOUT,
-            # Ctrl-C is for the one who waits: it ends them in order.
+            # Ctrl-C must reach only the plugin, which stops these processes in order.
             start_new_session=True,
         )
 
@@ -235,57 +208,63 @@ Launcher = ContainerLauncher | ProcessLauncher
 
 
 def launcher_for(cluster: Swarm, name: str, files: Path, results: Path, user: Path | None) -> Launcher:
-    """Where a load on a service of this swarm runs."""
-    return (
-        ContainerLauncher(cluster, name, files, results)
-        if has_local_network(cluster)
-        else ProcessLauncher(files, results, user)
-    )
+    if has_local_network(cluster):
+        return ContainerLauncher(cluster, name, files, results)
+    return ProcessLauncher(files, results, user)
 
 
 class ControlTarget:
-    """A container of its own beside the load's, between `start` and `stop`; `address` is HOST:PORT on their network."""
+    """The container of the control target. `address` is its HOST:PORT on the cluster's network."""
 
     def __init__(self, cluster: Cluster, name: str) -> None:
         self._cluster = cluster
-        self._name = cluster.owner.name_of(f"{name}-control")
+        self._name = f"{name}-control"
         self._container: Any = None
         self.address = ""
 
     def start(self, files: Path, mount: str) -> None:
-        """Start it from the load's own files; it may take a moment to listen."""
-        cluster = self._cluster
+        """Start the container from the load's files. The server may take a moment to listen."""
         self._container = (
-            new_container(cluster.image)
-            .with_name(self._name)
-            .with_network(cluster.network)
+            _python_container(self._cluster, self._name, ["-m", _CONTROL_MODULE, str(_CONTROL_PORT)])
             .with_envs(PYTHONPATH=mount, PYTHONDONTWRITEBYTECODE="1")
             .with_volume_mapping(files, mount, "ro")
-            .with_command(["-m", CONTROL_MODULE, str(_CONTROL_PORT)])
-            .with_kwargs(entrypoint=["python3"], labels=cluster.owner.labels)
         )
         start_container(self._container)
         wrapped = self._container.get_wrapped_container()
         wrapped.reload()
-        address = wrapped.attrs["NetworkSettings"]["Networks"][cluster.network.name]["IPAddress"]
+        address = wrapped.attrs["NetworkSettings"]["Networks"][self._cluster.network.name]["IPAddress"]
         self.address = f"{address}:{_CONTROL_PORT}"
 
     def stop(self) -> None:
-        """Remove it; without a start that does nothing."""
         if self._container is not None:
             self._container.stop()
             self._container = None
 
 
 def files_of(cluster: Swarm, load: str) -> Path:
-    """The folder of the load of this name. It goes with the cluster if this process is killed."""
+    """Return a load's input folder. If this process is killed, the folder is removed with the cluster."""
     return cluster.directory / "load-files" / load
 
 
 def copy_generator(target: Path) -> None:
     """Copy the load generator to a folder that the Docker Engine can mount."""
-    # A pytest that was killed left its copy in a cluster that is used again, perhaps of other files.
+    # A reused cluster may hold an outdated copy from a pytest process that was killed.
     if target.exists():
         shutil.rmtree(target)
     source = Path(swarm_loadgen.__file__).parent
     shutil.copytree(source, target / source.name, ignore=shutil.ignore_patterns("__pycache__"))
+
+
+def _command(files: str, *, preload: bool = False) -> list[str]:
+    return ["-m", "swarm_loadgen.launch", *(["--preload"] if preload else []), f"{files}/{CONFIG_FILE}"]
+
+
+def _write_config(files: Path, config: Config) -> None:
+    # Written atomically, because the generator reads the file as soon as it exists.
+    write_atomically(files / CONFIG_FILE, config.to_json())
+
+
+def _python_container(cluster: Cluster, name: str, command: Sequence[str], **options: str) -> Any:
+    container = new_container(cluster.image).with_name(cluster.owner.name_of(name)).with_network(cluster.network)
+    container = container.with_command(list(command))
+    return container.with_kwargs(entrypoint=["python3"], labels=cluster.owner.labels, **options)

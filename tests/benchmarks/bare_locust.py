@@ -39,7 +39,7 @@ def _quit_when_done(environment: Environment, requests: int) -> None:
 
 
 class BareUser(User):
-    """Sends, and tells Locust."""
+    """Sends requests and fires Locust's `request` event."""
 
     wait_time = constant(0)
     numbers: ClassVar[itertools.count[int]]

@@ -1,8 +1,9 @@
-"""Runs the plugin's Locust files in a process of their own, as a load container does, against the loopback."""
+"""Runs the load generator in a separate process, as a load container does, against the loopback interface."""
 
 from __future__ import annotations
 
 import atexit
+import dataclasses
 import functools
 import json
 import os
@@ -13,48 +14,72 @@ import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
-import swarm_loadgen.locustfiles
-from pytest_swarm.analysis.ledger import ClientRecord
+import swarm_loadgen
+from pytest_swarm.load.generator_config import build_config, builtin_workload, user_workload
+from pytest_swarm.load.settings import LoadSettings, parse_settings
+from swarm_loadgen.config import ClosedLoad, Config, UrlClients
+from swarm_loadgen.record import ClientRecord
 
-CLOSED = Path(swarm_loadgen.locustfiles.__file__).with_name("closed_load.py")
+ROOT = Path(swarm_loadgen.__file__).parents[1]
 LONGEST_SECONDS = 120
-PATIENCE = "10"
-"""Seconds that a client waits for an answer. On a busy machine half a second is too little."""
-OPEN = CLOSED.with_name("open_schedule.py")
+READ_TIMEOUT = 10.0
+"""Generous, because the machine may be busy."""
 
 
-def run_closed(directory: Path, *arguments: str) -> list[ClientRecord]:
-    users = ("-u", "4", "-r", "4", "--failure-pause", "0", "--stagger", "0.1")
-    return _run(CLOSED, directory, *users, *arguments)
+def run_closed(directory: Path, targets: str, **settings: Any) -> list[ClientRecord]:
+    return run_open(directory, targets, **{"users": 4, "failure_pause": 0, **settings})
 
 
-def run_open(directory: Path, *arguments: str) -> list[ClientRecord]:
-    return _run(OPEN, directory, "-u", "1", *arguments)
+def run_open(directory: Path, targets: str, **settings: Any) -> list[ClientRecord]:
+    status, output = run_locust(config_for(directory, targets, **settings))
+    assert status == 0, output
+    return records_in(directory / "requests.jsonl")
+
+
+def config_for(
+    directory: Path, targets: str, *, control: str = "", url_clients: UrlClients | None = None, **keywords: Any
+) -> Config:
+    """Write the targets file, and configure a built-in load. Unlike in `load()`, an open load may set `requests`."""
+    requests = keywords.pop("requests", 500)
+    settings = dataclasses.replace(parse_settings({"read_timeout": READ_TIMEOUT, **keywords}), requests=requests)
+    workload = builtin_workload(settings, url_clients)
+    if isinstance(workload, ClosedLoad):
+        workload = dataclasses.replace(workload, stagger=0.1)
+    (directory / "targets").write_text(targets)
+    return build_config(settings, workload, "run", control, str(directory), str(directory))
+
+
+def run_user_file(
+    settings: LoadSettings, target: str, *, control: str = "", follows_tasks: bool = False
+) -> tuple[int, str]:
+    """Run a user's Locust file, with the results in its folder."""
+    assert settings.locustfile is not None
+    folder = str(settings.locustfile.parent)
+    workload = user_workload(settings, str(settings.locustfile), target, follows_tasks=follows_tasks)
+    return run_locust(build_config(settings, workload, "load1", control, folder, folder), settings.env)
 
 
 def records_in(path: Path) -> list[ClientRecord]:
     return [ClientRecord.from_json(json.loads(line)) for line in path.read_text().splitlines()]
 
 
-def _run(locustfile: Path, directory: Path, *arguments: str) -> list[ClientRecord]:
-    command = ["--headless", "--only-summary", "--exit-code-on-error", "0"]
-    command += ["-f", str(locustfile), "--records", str(directory), "--read-timeout", PATIENCE]
-    command += ["--csv", str(directory / "locust"), *arguments]
-    status, output = run_locust(command, locustfile.parents[2], {})
-    assert status == 0, output
-    return records_in(directory / "requests.jsonl")
+def run_locust(config: Config, environment: Mapping[str, str] | None = None) -> tuple[int, str]:
+    """Return the generator's exit status and its output."""
+    with tempfile.TemporaryDirectory() as files:
+        locust = start_locust(config, Path(files), environment)
+        return locust.wait(LONGEST_SECONDS), Path(files, "output").read_text()
 
 
-def run_locust(arguments: Sequence[str], directory: Path, environment: Mapping[str, str]) -> tuple[int, str]:
-    """What `python -m locust` with these arguments ends with, and what it prints."""
-    with tempfile.NamedTemporaryFile() as output:
-        locust = ForkedLocust(arguments, directory, environment, Path(output.name))
-        return locust.wait(LONGEST_SECONDS), Path(output.name).read_text()
+def start_locust(config: Config, files: Path, environment: Mapping[str, str] | None = None) -> ForkedLocust:
+    (files / "config.json").write_text(config.to_json())
+    environment = {**(environment or {}), "PYTHONPATH": str(ROOT)}
+    return ForkedLocust([str(files / "config.json")], Path(config.results), environment, files / "output")
 
 
 class ForkedLocust:
-    """A Locust that runs, with the methods of `subprocess.Popen` that a load needs. There is one at a time."""
+    """A running generator, with the methods of `subprocess.Popen` that a load needs. Only one runs at a time."""
 
     def __init__(
         self,
@@ -62,31 +87,29 @@ class ForkedLocust:
         directory: Path,
         environment: Mapping[str, str],
         output: Path,
-        *,
-        is_prepared: bool = False,
+        **_: object,
     ) -> None:
         server = _server()
         assert server.stdin is not None
         assert server.stdout is not None
-        self._answers = server.stdout
+        self._replies = server.stdout
         self.returncode: int | None = None
         job = {
             "arguments": list(arguments),
             "directory": str(directory),
             "environment": {**os.environ, **environment},
             "output": str(output),
-            "is_prepared": is_prepared,
         }
         server.stdin.write(f"{json.dumps(job)}\n".encode())
-        self.pid = int(self._answers.readline())
+        self.pid = int(self._replies.readline())
 
     def poll(self) -> int | None:
-        if self.returncode is None and select.select([self._answers], [], [], 0)[0]:
-            self.returncode = int(self._answers.readline())
+        if self.returncode is None and select.select([self._replies], [], [], 0)[0]:
+            self.returncode = int(self._replies.readline())
         return self.returncode
 
     def wait(self, timeout: float = LONGEST_SECONDS) -> int:
-        if self.returncode is None and not select.select([self._answers], [], [], timeout)[0]:
+        if self.returncode is None and not select.select([self._replies], [], [], timeout)[0]:
             raise subprocess.TimeoutExpired("locust", timeout)
         status = self.poll()
         assert status is not None

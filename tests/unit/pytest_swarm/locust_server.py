@@ -1,4 +1,4 @@
-"""Runs Locust once for each line that it reads, in a copy of itself: to import Locust takes a second every time."""
+"""Runs Locust once for each line that it reads, in a fork: importing Locust takes a second every time."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import json
 import os
 import sys
 
-from locust.main import main
+import locust.main  # noqa: F401
 
 
-def run(arguments: list[str], directory: str, environment: dict[str, str], output: str, is_prepared: bool) -> None:
-    """Be `python -m locust` with these arguments, or the one that waits for them in a file."""
+def run(arguments: list[str], directory: str, environment: dict[str, str], output: str) -> None:
+    """Act as `python -m swarm_loadgen.launch` with these arguments."""
     with open(output, "wb") as file:
         os.dup2(file.fileno(), 1)
         os.dup2(file.fileno(), 2)
@@ -20,15 +20,12 @@ def run(arguments: list[str], directory: str, environment: dict[str, str], outpu
     os.environ.update(environment)
     sys.path[:0] = [directory, *filter(None, environment.get("PYTHONPATH", "").split(os.pathsep))]
     sys.argv = ["locust", *arguments]
-    if is_prepared:
-        from swarm_loadgen import launch
+    from swarm_loadgen import launch
 
-        launch.main()
-    else:
-        main()
+    launch.main()
 
 
-# Or each copy would look for garbage in what all have, and get pages of its own for that: half of what a run takes.
+# Otherwise garbage collection in each fork would copy the shared pages, which takes half of a run.
 gc.collect()
 gc.freeze()
 

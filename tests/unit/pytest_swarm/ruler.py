@@ -1,4 +1,4 @@
-"""What a scripted server does to a known few of many requests: the measure that a load's ledger is held against."""
+"""A calibration server: it injects known faults into a few of many requests, which the ledger must find exactly."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import contextlib
 import dataclasses
 from collections.abc import Iterator, Mapping
 from pathlib import Path
+from typing import Any
 
 from pytest_swarm.analysis.ledger import Ledger, ServerEvent, balance
 from pytest_swarm.analysis.phases import split_into_phases
@@ -39,13 +40,13 @@ class Ruler:
     planted: dict[int, str]
 
     def log(self) -> list[ServerEvent]:
-        """What the server says, once it has also finished the answer that nobody waited for."""
+        """Return the server's log, once it has also finished the response that came too late."""
         late = [number for number, action in self.planted.items() if action == "late"]
 
         def finished() -> Done[list[ServerEvent]] | NotYet:
             log = list(self.server.log)
             done = {int(event.request_id.rpartition("-")[2]) for event in log if event.event == "finished"}
-            return Done(log) if done.issuperset(late) else NotYet("the late answer is not finished")
+            return Done(log) if done.issuperset(late) else NotYet("the late response is not finished")
 
         return wait_until(finished, what="the server's log", timeout=2 * LATE_SECONDS)
 
@@ -73,14 +74,13 @@ def ruler(requests: int, faults: Mapping[str, int] = PLANTED) -> Iterator[Ruler]
 
 
 def measure(directory: Path, requests: int, rate: float | None, *, keep_alive: bool) -> tuple[Ledger, bool]:
-    """Send an open load, or without a rate a closed one of ten users; return its books, and if all went out once."""
+    """Send an open load, or without a rate a closed one of ten users; return its ledger, and if each was sent once."""
     with ruler(requests) as measured:
-        arguments = ["--requests", str(requests), "--read-timeout", str(READ_TIMEOUT), "--targets", measured.targets]
-        arguments += ["--keep-alive"] if keep_alive else []
+        settings: dict[str, Any] = {"requests": requests, "read_timeout": READ_TIMEOUT, "keep_alive": keep_alive}
         if rate is None:
-            records = run_closed(directory, *arguments, "-u", "10", "-r", "10")
+            records = run_closed(directory, measured.targets, users=10, **settings)
         else:
-            records = run_open(directory, *arguments, "--rate", str(rate), "--late-after", "60")
+            records = run_open(directory, measured.targets, rate=rate, late_after=60, **settings)
         log = measured.log()
     ledger = balance(records, log, split_into_phases(0, 1, []), requests)
     return ledger, set(measured.server.seen.values()) == {1}

@@ -1,5 +1,5 @@
-"""The load generator: sends requests with Locust, and records each one.
+"""The load generator: sends requests with Locust and records each one.
 
-It runs in a process or container of its own, and imports nothing from `pytest_swarm`. The plugin imports only its pure
+It runs in a separate process or container, and imports nothing from `pytest_swarm`. The plugin imports only its pure
 modules: the configuration, the records and the masking rules.
 """

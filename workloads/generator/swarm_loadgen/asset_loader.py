@@ -1,11 +1,12 @@
-"""Loads the assets of a page now and then, one after another, as a browser without a cache does."""
+"""Loads the assets of a page periodically, one after another, as a browser without a cache does."""
 
 from __future__ import annotations
 
 import dataclasses
 import functools
+import re
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import gevent
 
@@ -13,71 +14,66 @@ from swarm_loadgen.assessment import Response
 from swarm_loadgen.assets import Asset, PageAssets, assets_of
 from swarm_loadgen.browser_rules import integrity_fault, media_type_fault, redirect_fault
 from swarm_loadgen.content import Recent
-from swarm_loadgen.http_client import SingleShotClient
+from swarm_loadgen.masking import Mask
 from swarm_loadgen.reading_limits import MANY_ASSETS, MOST_PAGE_BYTES
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_FILE, MISSING_OLD_FILE, ClientRecord
 from swarm_loadgen.run import Run
-from swarm_loadgen.server_text import safe_path
+from swarm_loadgen.server_text import keyed_hash, safe_path
 from swarm_loadgen.shapes import UNDECODABLE
 
-_PAUSE_SECONDS = 0.2
-"""Between two visits: they find a mixture of versions within a second, and are no second load."""
-_TAB_SECONDS = 1.0
-"""Between two rounds of the tab that was left open: one missing asset is not a hundred losses."""
+_VISIT_PAUSE_SECONDS = 0.2
+"""Short enough to find version skew within a second, long enough not to be a second load."""
+_OPEN_TAB_PAUSE_SECONDS = 1.0
+"""Keeps one missing asset of the open tab from counting as a hundred losses."""
 _PARSE_PAUSE_SECONDS = 0.001
 _PER_VISIT = 50
 _IN_EVERY_VISIT = 25
-"""Of a page with more assets than a visit loads, these come first. The others take turns."""
-_MISSING = (404, 410)
-_NAMED_BY = {MISSING_FILE: "which the page names", MISSING_OLD_FILE: "which the page named that was open before"}
+"""If a page has more assets than a visit loads, every visit loads this many, and the others take turns."""
+_MISSING_STATUSES = (404, 410)
+_REFERRER = {MISSING_FILE: "an asset of the page", MISSING_OLD_FILE: "an asset of the page that was already open"}
 
 
-class Visitor:
-    """One visitor of the pages that a load gets. The first page stays open in another tab, and needs its assets."""
+class AssetLoader:
+    """Simulates one visitor. The first page stays open in another tab, which keeps requesting its assets."""
 
     def __init__(self, run: Run) -> None:
         self._run = run
-        self._client = run.clients.new(is_for_files=True)
+        self._client = run.clients.new(for_assets=True)
         self._is_busy = False
-        self._next = 0.0
+        self._next_visit = self._next_open_tab = 0.0
         self._open_tab: Sequence[Asset] | None = None
-        """The assets of the first page."""
         self._unchecked: set[str] = set()
-        """The paths of those that were not requested yet."""
-        self._next_in_tab = 0.0
+        """The paths of the open tab's assets that have had no response yet."""
         self._visits = 0
         self._last_visit: dict[str, int] = {}
-        """When each path was last requested."""
+        """The visit in which each path was last requested."""
         self._last_page: tuple[object, PageAssets] = (None, PageAssets())
         self._integrity = Recent[str]()
 
-    def see(self, page: SingleShotClient) -> None:
-        """Load the assets of the page that this client has received, unless the last visit goes on."""
-        response = page.response
-        if self._is_busy or time.monotonic() < self._next or response is None or not _is_page(response):
-            return
-        self._is_busy = True
-        gevent.spawn(self._visit, response)
+    def visit(self, response: Response | None) -> None:
+        """Start to load the assets of a page, unless the last visit is too recent."""
+        if not self._is_busy and time.monotonic() >= self._next_visit and response and _is_page(response):
+            self._is_busy = True
+            gevent.spawn(self._visit, response)
 
     def _visit(self, response: Response) -> None:
         try:
             self._visits += 1
             page = self._assets_of(response)
+            paths = {each.path for each in page.assets}
             if self._open_tab is None:
-                self._open_tab = page.assets
-                self._unchecked = {each.path for each in page.assets}
-            if page.mixed_content and (number := self._run.budget.take()) is not None:
-                # A browser sends no request for it, and the page's record is written: a second request takes the loss.
-                self._run.load_file(self._client, number, response.path, self._judge_page)
+                self._open_tab, self._unchecked = page.assets, set(paths)
+            if page.mixed_content:
+                # Browsers do not request it, and the page's record is already written: a second request takes the loss.
+                self._get(response.path, self._check_page)
             self._load(page.assets, MISSING_FILE, page)
-            named = {each.path for each in page.assets}
-            old = [each for each in self._open_tab if each.path not in named]
-            if time.monotonic() >= self._next_in_tab:
+            old = [each for each in self._open_tab if each.path not in paths]
+            if time.monotonic() >= self._next_open_tab:
                 self._load(old, MISSING_OLD_FILE, page)
-                self._next_in_tab = time.monotonic() + _TAB_SECONDS
+                self._next_open_tab = time.monotonic() + _OPEN_TAB_PAUSE_SECONDS
             self._last_visit = {each.path: self._last_visit.get(each.path, 0) for each in (*page.assets, *old)}
         finally:
-            self._next = time.monotonic() + _PAUSE_SECONDS
+            self._next_visit = time.monotonic() + _VISIT_PAUSE_SECONDS
             self._is_busy = False
 
     def _assets_of(self, response: Response) -> PageAssets:
@@ -86,41 +82,40 @@ class Visitor:
         if self._last_page[0] != (body.key, policy):
             text = body.text(body.content(is_required=True).data[:MOST_PAGE_BYTES])
             pause = functools.partial(gevent.sleep, _PARSE_PAUSE_SECONDS)
-            self._last_page = (body.key, policy), assets_of(text, self._run.address, policy, pause)
+            self._last_page = (body.key, policy), assets_of(text, self._run.url, policy, pause)
         return self._last_page[1]
 
-    def _load(self, assets: Sequence[Asset], lack: str, page: PageAssets) -> None:
+    def _load(self, assets: Sequence[Asset], missing_error: str, page: PageAssets) -> None:
         if len(assets) > _PER_VISIT:
             waiting = sorted(assets[_IN_EVERY_VISIT:], key=lambda each: self._last_visit.get(each.path, 0))
             assets = [*assets[:_IN_EVERY_VISIT], *waiting[: _PER_VISIT - _IN_EVERY_VISIT]]
         for asset in assets:
-            number = self._run.budget.take()
-            if number is None:
-                return
             self._last_visit[asset.path] = self._visits
-            self._run.load_file(self._client, number, asset.path, functools.partial(self._judge, asset, lack, page))
+            self._get(asset.path, functools.partial(self._check_asset, asset, missing_error, page))
 
-    def _judge_page(self, record: ClientRecord) -> None:
+    def _get(self, path: str, check: Callable[[ClientRecord], None]) -> None:
+        if (number := self._run.budget.take()) is not None:
+            self._run.get(self._client, number, path, _reported_path(path, self._run.request.mask), check)
+
+    def _check_page(self, record: ClientRecord) -> None:
         response = self._client.response
         if record.request_class == ANSWERED and response and (use := self._assets_of(response).mixed_content):
-            _reject(record, f"names a {use} at an http:// URL, which is mixed content")
+            _reject(record, f"loads a {use} from an http:// URL, which is mixed content")
 
-    def _judge(self, asset: Asset, lack: str, page: PageAssets, record: ClientRecord) -> None:
-        """A missing asset is a loss of its own kind: the page came from a version that has it."""
-        path, mark, query_hash = record.path.partition("?")
-        shown = safe_path(path, self._run.mask)
-        record.path = shown + mark + query_hash
+    def _check_asset(self, asset: Asset, missing_error: str, page: PageAssets, record: ClientRecord) -> None:
+        """A missing asset is a separate kind of loss: the page came from a version that has it."""
+        described = f"{record.path.partition('?')[0]}, {_REFERRER[missing_error]}"
         response = self._client.response
-        if record.status in _MISSING:
-            record.error, record.detail = lack, f"status {record.status} for {shown}, {_NAMED_BY[lack]}"
+        if record.status in _MISSING_STATUSES:
+            record.error, record.detail = missing_error, f"status {record.status} for {described}"
         elif record.request_class == ANSWERED and response is not None:
             if _is_page(response):
                 # Many servers return their front page for any unknown path.
-                record.request_class, record.error = HTTP_ERROR, lack
-                record.detail = f"status {record.status} with a page instead of {shown}, {_NAMED_BY[lack]}"
+                record.request_class, record.error = HTTP_ERROR, missing_error
+                record.detail = f"status {record.status} with a page instead of {described}"
             elif record.shape and record.shape.rejected != UNDECODABLE:
                 # This replaces the CORS check: an asset has the origin of its page.
-                _reject(record, self._fault(asset, response))
+                _reject(record, self._rejection(asset, response))
         if page.has_more:
             record.reading_limit = MANY_ASSETS
         if asset.path in self._unchecked and record.status is not None:
@@ -128,9 +123,10 @@ class Visitor:
             if self._visits > 1 or (record.shape and record.shape.rejected):
                 record.is_baseline = True
 
-    def _fault(self, asset: Asset, response: Response) -> str:
+    def _rejection(self, asset: Asset, response: Response) -> str:
+        """Return why a browser would reject the asset; empty if it would not."""
         if response.status != 200:
-            url = "/".join(self._run.address.split("/")[:3]) + asset.path
+            url = self._run.origin + asset.path
             return redirect_fault(url, "GET", response.status, response.headers, response.cookie, use=asset.use)
         fault = media_type_fault(asset.use, response.headers, is_quirks_mode=asset.is_quirks_mode)
         if fault or not asset.integrity or not response.is_complete:
@@ -141,6 +137,13 @@ class Visitor:
             return known
         content = body.content(is_required=True)
         return "" if content.limit else self._integrity.keep(key, integrity_fault(asset.integrity, content.data))
+
+
+def _reported_path(path: str, mask: Mask) -> str:
+    """Return a path without secrets. A keyed hash replaces what is hidden, so that assets remain distinct."""
+    # Masked before it is split, because a secret may contain the separators.
+    shown = safe_path(re.split("[?;]", mask(path), maxsplit=1)[0], mask)
+    return path if shown == path.removesuffix("?") else f"{shown}?{keyed_hash(path.encode(errors='replace'))}"
 
 
 def _is_page(response: Response) -> bool:

@@ -1,76 +1,57 @@
-"""What Locust is told of a load on its command line: each field is an option of the same name. Pure.
+"""The configuration of the load generator. The plugin writes it as one JSON file, which `launch` reads. Pure.
 
-It is copied to where Locust runs, so it imports nothing of ours.
+A file keeps credentials off the command line. Times are seconds, and paths are those that the generator sees.
 """
 
 from __future__ import annotations
 
-import argparse
 import dataclasses
+import json
 import re
-from collections.abc import Iterator, Mapping
-from typing import Literal, get_args, get_origin, get_type_hints
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal
+
+from swarm_loadgen.request import Request
 
 Method = Literal["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"]
 SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
-"""Methods that change nothing at the service."""
-WITH_BODY = ("POST", "PUT", "PATCH")
-"""These carry a filler where no body is given."""
-GOOD_STATUSES = frozenset(range(200, 300))
+METHODS_WITH_BODY = ("POST", "PUT", "PATCH")
 READABLE_ENCODINGS = ("gzip", "deflate", "br", "identity")
-"""In which a page can be read that names the files to load."""
 HELD_CLIENTS = 10
-"""How many clients hold a WebSocket or a stream, where any do."""
+"""The number of clients that hold a WebSocket or a stream open."""
+REQUESTS_FILE, CONTROL_FILE, SUMMARY_FILE = "requests.jsonl", "control.jsonl", "end.json"
 WEBSOCKETS_FILE, STREAMS_FILE = "websockets.jsonl", "streams.jsonl"
-"""What became of them."""
 OR_ADDRESS = "|"
 """Separates the IPv4 and the IPv6 address of one target: `127.0.0.1|::1:8080`."""
 _GRPC = re.compile(r"application/grpc(?:[+; ].*)?", re.IGNORECASE)
-"""Not gRPC-Web, which works over HTTP/1.1."""
+"""Excludes gRPC-Web, which works over HTTP/1.1."""
+_TYPE_KEY = "@type"
+"""Names the class of a JSON object. No header can have this name."""
 
 
 @dataclasses.dataclass(frozen=True)
-class Sending:
-    """What every load has. Times are seconds."""
+class Route:
+    """One kind of request."""
 
-    requests: int | None = 500
-    """How many are sent together; None, on the command line 0, until there is a stop file."""
-    keep_alive: bool = False
-    """Connections are used again."""
-    cookies: bool = False
-    """Each client keeps the cookies that it gets, as a browser does."""
-    method: Method = "GET"
-    path: str = dataclasses.field(default="/", repr=False)
-    body_bytes: int = 1
-    """The size of a filler, where there is no body."""
-    body_seconds: float = 0.0
-    """The body is sent over so many seconds."""
-    connect_timeout: float = 5.0
-    read_timeout: float = 30.0
-    deadline: float = 300.0
-    """After it nothing more is sent."""
+    method: Method
+    path: str = dataclasses.field(repr=False)
+    request: Request = dataclasses.field(repr=False)
+    body_bytes: int
+    """The size of the filler that is sent if the method takes a body and the request has none."""
+    body_seconds: float
+    """How long the upload of the body takes."""
 
 
 @dataclasses.dataclass(frozen=True)
 class ClosedLoad:
-    """What only users have that wait for their answers."""
+    """Each user sends its next request when the previous one has ended."""
 
-    failure_pause: float = 0.2
-    """How many seconds a user waits after a request that was not answered."""
-    first_source_port: int | None = None
+    users: int
+    failure_pause: float
+    first_source_port: int | None
     """User i binds to this port + i."""
-
-
-@dataclasses.dataclass(frozen=True)
-class OpenLoad:
-    """What only a load has that sends by the clock."""
-
-    rate: float | None = None
-    """How many requests are due each second."""
-    late_after: float = 0.5
-    """After so many seconds a request is not sent any more."""
-    assets: bool = False
-    """The scripts, styles and images that a page names are asked for, too."""
+    stagger: float = 1.0
+    """The users' first requests are spread over this time."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -78,7 +59,7 @@ class UrlClients:
     """The extra clients of an open load on a URL."""
 
     rate_file: str
-    """A file with the current rate, which the load generator reads again while it runs."""
+    """A file with the current rate, which may change during the run."""
     keep_alive_every: int
     """Every n-th request uses a keep-alive connection."""
     websocket: str = ""
@@ -87,39 +68,77 @@ class UrlClients:
     websocket_heartbeat: str = ""
 
 
-Kind = type[Sending] | type[ClosedLoad] | type[OpenLoad]
+@dataclasses.dataclass(frozen=True)
+class OpenLoad:
+    """Requests are sent at a fixed rate per second, whatever their latency."""
+
+    rate: float
+    late_after: float
+    """A request that is overdue by more than this is not sent."""
+    assets: bool
+    url_clients: UrlClients | None = None
+
+
+@dataclasses.dataclass(frozen=True)
+class UserLocustfile:
+    """A user's Locust file sends the requests, and the generator only records them."""
+
+    path: str
+    users: int
+    host: str
+    arguments: Sequence[str] = dataclasses.field(repr=False)
+    """The user's options and tags, as Locust takes them."""
+    follows_tasks: bool
+    """Whether connections to `host` are redirected to the targets in the targets file."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Config:
+    """Everything that the generator needs for one run."""
+
+    workload: ClosedLoad | OpenLoad | UserLocustfile
+    route: Route
+    run_id: str
+    """The prefix of every X-Request-Id."""
+    results: str
+    targets_file: str
+    """HOST:PORT[,HOST:PORT...], used in turn. The file may change during the run."""
+    stop_file: str
+    """No more requests are sent once this file exists. Empty for none."""
+    control: str
+    """HOST:PORT of the control target. Empty for none."""
+    requests: int | None
+    """The total number to send; None for no limit."""
+    deadline: float
+    """No more requests are sent after this time."""
+    connect_timeout: float
+    read_timeout: float
+    keep_alive: bool
+    cookies: bool
+
+    def to_json(self) -> str:
+        return json.dumps(self, default=_encode)
+
+    @staticmethod
+    def from_json(text: str) -> Config:
+        config: Config = json.loads(text, object_hook=_decode)
+        return config
+
+
+_TYPES = {each.__name__: each for each in (Config, Route, ClosedLoad, OpenLoad, UrlClients, UserLocustfile)}
+
+
+def _encode(value: object) -> dict[str, Any]:
+    return {_TYPE_KEY: type(value).__name__, **(value.to_json() if isinstance(value, Request) else vars(value))}
+
+
+def _decode(fields: dict[str, Any]) -> object:
+    name = fields.pop(_TYPE_KEY, None)
+    if name is None:
+        return fields
+    return Request.from_json(fields) if name == Request.__name__ else _TYPES[name](**fields)
 
 
 def is_grpc(headers: Mapping[str, str]) -> bool:
     """Whether these are the headers of a gRPC message."""
     return any(name.lower() == "content-type" and _GRPC.fullmatch(value) for name, value in headers.items())
-
-
-def add_options(parser: argparse.ArgumentParser, kind: Kind) -> None:
-    """Declare an option for each field."""
-    group = parser.add_argument_group(kind.__name__)
-    types = get_type_hints(kind)
-    for field in dataclasses.fields(kind):
-        wanted, name = types[field.name], _option(field.name)
-        if wanted is bool:
-            group.add_argument(name, action="store_true")
-        elif get_origin(wanted) is Literal:
-            group.add_argument(name, choices=get_args(wanted), default=field.default)
-        else:
-            # Of `int | None`, None is an option that is not there.
-            read = (get_args(wanted) or (wanted,))[0]
-            group.add_argument(name, type=read, default=field.default)
-
-
-def options_of(settings: Sending | ClosedLoad | OpenLoad, kind: Kind) -> Iterator[str]:
-    """The command line that says these fields."""
-    for field in dataclasses.fields(kind):
-        value = getattr(settings, field.name)
-        if value is True:
-            yield _option(field.name)
-        elif value is not None and value is not False:
-            yield from (_option(field.name), str(value))
-
-
-def _option(name: str) -> str:
-    return f"--{name.replace('_', '-')}"

@@ -1,49 +1,48 @@
-"""Asks the control target a few times a second while a load runs, and records each request as the load does."""
+"""Sends a few requests a second to the control target during a load, and records them."""
 
 from __future__ import annotations
 
-import pathlib
 import time
+from pathlib import Path
 
 import gevent
 from gevent.event import Event
 
+from swarm_loadgen.config import CONTROL_FILE, Config
 from swarm_loadgen.http_client import Settings, SingleShotClient
 from swarm_loadgen.record import ANSWERED
 from swarm_loadgen.record_files import RecordFile
+from swarm_loadgen.targets import parse_target
 
 _PAUSE_SECONDS = 0.25
-_START_SECONDS = 20.0  # the target starts together with the load, and may take longer
+_START_SECONDS = 20.0
+"""The control target starts together with the load, and may take longer."""
 
 
-class ControlWatch:
-    """Asks until `stop`, each time on a new connection and with the timeouts of the load."""
+class ControlProbe:
+    """Sends requests until `stop`, each on a new connection."""
 
-    def __init__(self, host: str, port: int, timeouts: Settings, records: pathlib.Path) -> None:
-        self._host = host
-        self._port = port
+    def __init__(self, config: Config, timeouts: Settings) -> None:
         self._timeouts = timeouts
-        self._records = RecordFile(records)
+        self._records = RecordFile(Path(config.results, CONTROL_FILE))
         self._stopped = Event()
-        self._asker = gevent.spawn(self._ask_until_stopped)
+        self._greenlet = gevent.spawn(self._probe, config.control)
 
     def stop(self) -> None:
-        """Stop asking, and wait for the last answer: the end of a load is when trouble matters most."""
+        """Stop, and wait for the last response: trouble matters most at the end of a load."""
         self._stopped.set()
-        self._asker.join(self._timeouts.connect_timeout + self._timeouts.read_timeout + _PAUSE_SECONDS)
+        self._greenlet.join(self._timeouts.connect_timeout + self._timeouts.read_timeout + _PAUSE_SECONDS)
         self._records.close()
 
-    def _ask_until_stopped(self) -> None:
+    def _probe(self, target: str) -> None:
         client = SingleShotClient("control", self._timeouts)
-        give_up = time.monotonic() + _START_SECONDS
-        is_up = False
-        number = 0
-        while not self._stopped.is_set():
-            record = client.send(f"control-{number + 1:06d}", self._host, self._port)
-            is_up = is_up or record.request_class == ANSWERED or time.monotonic() > give_up
-            if is_up:
-                number += 1
+        start_deadline = time.monotonic() + _START_SECONDS
+        recorded = 0
+        while target and not self._stopped.is_set():
+            record = client.send(f"control-{recorded + 1:06d}", *parse_target(target))
+            if recorded or record.request_class == ANSWERED or time.monotonic() > start_deadline:
+                recorded += 1
                 self._records.write(record)
-                # These records also show that the load generator still works.
+                # These records are also the load generator's heartbeat.
                 self._records.flush()
             self._stopped.wait(_PAUSE_SECONDS)

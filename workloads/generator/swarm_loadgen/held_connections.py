@@ -1,14 +1,14 @@
-"""Holds connections open while a load runs, opens each again when it is cut, and records both."""
+"""Keeps WebSockets and streams open during a load, reconnects after each disconnect, and records both."""
 
 from __future__ import annotations
 
 import dataclasses
 import http.client
-import pathlib
 import socket
 import struct
 import time
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import cast
 
 import gevent
@@ -21,94 +21,86 @@ from websocket import (
     WebSocketTimeoutException,
 )
 
-from swarm_loadgen.config import OR_ADDRESS
+from swarm_loadgen.config import HELD_CLIENTS, OR_ADDRESS, Route, UrlClients
 from swarm_loadgen.connection import Connection, StrictResponse
 from swarm_loadgen.failures import HeadersTooLarge, classify
 from swarm_loadgen.http_client import SingleShotClient
 from swarm_loadgen.record import CUT, NOT_OPENED, OPENED, WebSocketEvent
 from swarm_loadgen.record_files import RecordFile
-from swarm_loadgen.request import Request
 from swarm_loadgen.stalls import CLOCK, let_others_run
 from swarm_loadgen.targets import Targets
 from swarm_loadgen.websocket_reading import open_bounded
 
-DROPPED, RESET, SILENT = "dropped", "reset", "silent"
-"""How a connection may be cut, whatever is spoken on it."""
-_PAUSE_SECONDS = 0.1
-"""Between two tries to come back."""
-_ENDED = "ended"
-_PROBE = {"TCP_KEEPIDLE": 1, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 5}
-"""A stream may be silent for long, so the kernel asks whether its server is still there: where it can, each second."""
-
+_DROPPED, _RESET, _SILENT, _ENDED, _PROTOCOL_ERROR = "dropped", "reset", "silent", "ended", "not-websocket"
+_RECONNECT_SECONDS = 0.1
+_TCP_KEEPALIVE = {"TCP_KEEPIDLE": 1, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 5}
+"""A stream may be idle for a long time, so the kernel checks that the server is still there."""
 _PING_SECONDS = 1.0
-"""After so many seconds without a word a client asks whether anybody is there. Proxies see no idle connection then."""
+"""A client pings after this much silence. Proxies then see no idle connection."""
 HEARTBEAT_SECONDS = 5.0
-"""Between two messages that say that a client is there. Protocols that have them expect one every 15 s or more."""
-_BROKEN = "not-websocket"
-_SAID_BY_CLIENT = frozenset(
+"""Protocols with heartbeats expect one every 15 s or more."""
+_HANDSHAKE_HEADERS = frozenset(
     {"host", "origin", "cookie", "upgrade", "sec-websocket-key", "sec-websocket-version", "sec-websocket-extensions"}
 )
-"""The headers that the client of the WebSockets writes itself, or for which it would have to know an extension."""
-_Errors = (OSError, WebSocketException)
+"""The WebSocket client writes these itself, or would have to support an extension for them."""
 
 
 class NotOpened(Exception):
-    """The message says why. It has none of an answer's own words, which may be secrets."""
+    """The message is the reason. It never quotes the response, which may contain secrets."""
 
 
 class HeldConnections:
-    """So many clients, each with one connection, until `stop`. `open_one` raises NotOpened."""
+    """Clients with one connection each, until `stop`. `connect` raises NotOpened."""
 
-    def __init__(self, open_one: Callable[[], HeldStream | HeldWebSocket], clients: int, records: pathlib.Path) -> None:
-        self._open_one = open_one
+    def __init__(self, connect: Callable[[], HeldStream | HeldWebSocket], records: Path) -> None:
+        self._connect = connect
         self._records = RecordFile(records)
-        self._holders = [gevent.spawn(self._hold, number) for number in range(clients)]
+        self._greenlets = [gevent.spawn(self._hold, number) for number in range(HELD_CLIENTS)]
 
     def stop(self) -> None:
-        """Close them in good order."""
-        gevent.killall(self._holders)
+        gevent.killall(self._greenlets)
         self._records.close()
 
     def _hold(self, number: int) -> None:
-        is_away = False
+        is_failing = False
         while True:
             try:
-                held = self._open_one()
+                held = self._connect()
             except NotOpened as reason:
-                if not is_away:
-                    self._note(number, NOT_OPENED, str(reason))
-                is_away = True
-                gevent.sleep(_PAUSE_SECONDS)
+                if not is_failing:
+                    self._record(number, NOT_OPENED, str(reason))
+                is_failing = True
+                gevent.sleep(_RECONNECT_SECONDS)
                 continue
-            is_away = False
+            is_failing = False
             opened = time.monotonic()
-            self._note(number, OPENED)
+            self._record(number, OPENED)
             try:
-                self._note(number, CUT, held.until_cut())
+                self._record(number, CUT, held.wait_for_disconnect())
             finally:
                 held.close()
-            if time.monotonic() - opened < _PAUSE_SECONDS:
-                # A server that ends each at once need not be shown it a thousand times.
-                gevent.sleep(_PAUSE_SECONDS)
+            if time.monotonic() - opened < _RECONNECT_SECONDS:
+                # Avoid a reconnect storm on a server that closes every connection at once.
+                gevent.sleep(_RECONNECT_SECONDS)
 
-    def _note(self, number: int, event: str, how: str = "") -> None:
+    def _record(self, number: int, event: str, how: str = "") -> None:
         self._records.write_line(dataclasses.asdict(WebSocketEvent(number, time.time(), event, how)))
         self._records.flush()
 
 
-def open_stream(client: SingleShotClient, targets: Targets, path: str, request: Request) -> HeldStream:
-    """Open a stream at a path, on a connection like those of the requests of `client`. Raises NotOpened."""
+def open_stream(client: SingleShotClient, targets: Targets, route: Route) -> HeldStream:
+    """Open a stream with the client's timeouts and TLS settings. Raises NotOpened."""
     connection = None
     try:
         host, port = targets.next()
         sock = client.connect(host, port)
         connection = Connection("", host.partition(OR_ADDRESS)[0], port, sock, outlive=False)
-        connection.request("GET", path, headers=dict(request.headers))
+        connection.request("GET", route.path, headers=dict(route.request.headers))
         response = cast(StrictResponse, connection.getresponse())
-        if response.status not in request.expect:
-            raise NotOpened(f"answers {response.status}")
+        if response.status not in route.request.expect:
+            raise NotOpened(f"returns {response.status}")
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for name, value in _PROBE.items():
+        for name, value in _TCP_KEEPALIVE.items():
             if hasattr(socket, name):
                 sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
         sock.settimeout(None)
@@ -123,30 +115,27 @@ def open_stream(client: SingleShotClient, targets: Targets, path: str, request: 
     return HeldStream(connection, response)
 
 
+@dataclasses.dataclass
 class HeldStream:
-    """A stream that has begun."""
+    connection: Connection
+    response: StrictResponse
 
-    def __init__(self, connection: Connection, response: StrictResponse) -> None:
-        self._connection = connection
-        self._response = response
-
-    def until_cut(self) -> str:
-        """Wait for its end, and return how it came."""
+    def wait_for_disconnect(self) -> str:
+        """Return how the stream ended."""
         try:
-            while self._response.next_piece():
+            while self.response.next_piece():
                 pass
         except (http.client.HTTPException, ValueError):
-            return DROPPED
+            return _DROPPED
         except TimeoutError:
-            return SILENT
+            return _SILENT
         except OSError:
-            return RESET
+            return _RESET
         return _ENDED
 
     def close(self) -> None:
-        """End it."""
-        self._response.close()
-        self._connection.release()
+        self.response.close()
+        self.connection.release()
 
 
 def open_websocket(
@@ -154,90 +143,83 @@ def open_websocket(
     targets: Targets,
     url: str,
     headers: Mapping[str, str],
-    patience: float,
-    message: str = "",
-    heartbeat: str = "",
+    timeout: float,
+    options: UrlClients,
 ) -> HeldWebSocket:
-    """Open a WebSocket to a URL, on a connection like those of the requests of `client`. Raises NotOpened.
-
-    It begins with the `message`, and sends the `heartbeat` now and then. An empty one is not sent.
-    """
-    named = {name.lower(): value for name, value in headers.items()}
+    """Open a WebSocket with the client's timeouts and TLS settings, and send its first message. Raises NotOpened."""
+    lowercase = {name.lower(): value for name, value in headers.items()}
     try:
-        host, port = targets.next()
         websocket = open_bounded(
             url,
-            client.connect(host, port),
-            header=[f"{name}: {value}" for name, value in headers.items() if name.lower() not in _SAID_BY_CLIENT],
-            origin=named.get("origin"),
-            cookie=named.get("cookie"),
-            # It would ask whomever the answer names.
+            client.connect(*targets.next()),
+            header=[f"{name}: {value}" for name, value in headers.items() if name.lower() not in _HANDSHAKE_HEADERS],
+            origin=lowercase.get("origin"),
+            cookie=lowercase.get("cookie"),
+            # A redirect could lead to any host.
             redirect_limit=0,
         )
         websocket.settimeout(_PING_SECONDS)
-        if message:
-            websocket.send(message)
+        if options.websocket_message:
+            websocket.send(options.websocket_message)
     except Exception as error:  # noqa: BLE001 - the library fails in many ways on a bad handshake
         raise NotOpened(_reason(error)) from None
-    return HeldWebSocket(websocket, patience, heartbeat)
+    return HeldWebSocket(websocket, timeout, options.websocket_heartbeat)
 
 
 class HeldWebSocket:
-    """One that has answered pings and answers none for `patience` seconds has ended. Not every server answers them."""
+    """An open WebSocket. `timeout` applies only once the server has sent a frame: not all servers respond to pings."""
 
-    def __init__(self, websocket: WebSocket, patience: float, heartbeat: str = "") -> None:
+    def __init__(self, websocket: WebSocket, timeout: float, heartbeat: str = "") -> None:
         self._websocket = websocket
-        self._patience = patience
+        self._timeout = timeout
         self._heartbeat = heartbeat
         self._next_heartbeat = time.monotonic() + HEARTBEAT_SECONDS
 
-    def until_cut(self) -> str:
-        """Wait for its end, and return how it came."""
-        heard = None
+    def wait_for_disconnect(self) -> str:
+        """Return how the WebSocket ended."""
+        last_frame = None
         while True:
             try:
-                self._beat()
+                self._send_heartbeat()
                 opcode, frame = self._websocket.recv_data_frame(control_frame=True)
                 if opcode == ABNF.OPCODE_CLOSE:
                     return f"closed-{struct.unpack('!H', frame.data[:2])[0]}" if len(frame.data) > 1 else "closed"
                 if opcode == ABNF.OPCODE_TEXT and frame.fin:
                     # Browsers close a WebSocket whose text is not UTF-8.
                     frame.data.decode()
-                heard = CLOCK.now()
+                last_frame = CLOCK.now()
                 let_others_run()
             except WebSocketTimeoutException:
-                if heard is not None and CLOCK.now() - heard > self._patience:
-                    return SILENT
+                if last_frame is not None and CLOCK.now() - last_frame > self._timeout:
+                    return _SILENT
                 try:
                     self._websocket.ping()
-                except _Errors:
-                    return RESET
+                except (OSError, WebSocketException):
+                    return _RESET
             except WebSocketConnectionClosedException:
-                return DROPPED
+                return _DROPPED
             except (WebSocketException, ValueError):
-                return _BROKEN
+                return _PROTOCOL_ERROR
             except OSError:
-                return RESET
+                return _RESET
 
     def close(self) -> None:
-        """End it, and wait for no answer."""
         self._websocket.close(timeout=0)
         self._websocket.shutdown()  # type: ignore[no-untyped-call]
 
-    def _beat(self) -> None:
+    def _send_heartbeat(self) -> None:
         if self._heartbeat and time.monotonic() >= self._next_heartbeat:
             self._websocket.send(self._heartbeat)
             self._next_heartbeat = time.monotonic() + HEARTBEAT_SECONDS
 
 
 def _reason(error: Exception) -> str:
-    """Why a WebSocket could not be opened."""
     if isinstance(error, HeadersTooLarge):
         return f"fails: {error}"
     if isinstance(error, WebSocketBadStatusException):
-        return f"answers {error.status_code}"
+        return f"returns {error.status_code}"
     if isinstance(error, WebSocketTimeoutException):
-        return "does not answer"
+        return "does not respond"
     if isinstance(error, OSError):
         return classify(error, "connect")[0]
-    return "answers, but speaks no WebSocket"
+    return "responds, but not with a WebSocket handshake"

@@ -1,122 +1,101 @@
-"""Writes the results of a run: a line of JSON for each request when it ends, and an account at the end."""
+"""Counts the requests of a run and writes its results: a line of JSON for each request, and a summary at the end."""
 
 from __future__ import annotations
 
 import contextlib
 import json
 import os
-import pathlib
-from collections.abc import Mapping
-from typing import Any, NoReturn
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, NoReturn, TypeVar
 
+from swarm_loadgen.config import SUMMARY_FILE
 from swarm_loadgen.record import ClientRecord
 
+FLUSH_SECONDS = 0.2
 _BATCH = 50
 _STDERR = 2
+_Result = TypeVar("_Result")
 
 
 class RequestBudget:
-    """Hands out the numbers of the requests to all users. Without a `total`, there is no end until it is closed.
+    """Assigns request numbers, up to `limit` or until it is closed. Greenlets are cooperative, so it needs no lock."""
 
-    Locust's users never run at the same time, so no lock is needed.
-    """
-
-    def __init__(self, total: int | None) -> None:
-        self._total = total
+    def __init__(self, limit: int | None) -> None:
+        self._limit = limit
+        self._is_closed = False
         self.started = 0
         self.finished = 0
-        self._closed = False
 
     def take(self) -> int | None:
         """Return the number of the next request, counted from 1, or None if no more are to be sent."""
-        if self._closed or self._is_used_up:
+        if self._is_closed:
             return None
         self.started += 1
+        self._is_closed = self._limit is not None and self.started >= self._limit
         return self.started
 
     def close(self) -> None:
-        """Hand out no more numbers. Requests in flight may finish."""
-        self._closed = True
+        self._is_closed = True
 
     @property
     def total(self) -> int:
-        """How many requests were to be sent. Without a fixed number, how many were started."""
-        return self.started if self._total is None else self._total
+        return self.started if self._limit is None else self._limit
 
     @property
     def in_flight(self) -> int:
         return self.started - self.finished
 
     @property
-    def spent(self) -> bool:
-        return (self._closed or self._is_used_up) and self.in_flight == 0
-
-    @property
-    def _is_used_up(self) -> bool:
-        return self._total is not None and self.started >= self._total
+    def is_spent(self) -> bool:
+        return self._is_closed and self.in_flight == 0
 
 
 class RecordFile:
-    """Writes records to a file in batches, one line each. Ends the process if it cannot."""
+    """Writes JSON lines in batches. A write error ends the process."""
 
-    def __init__(self, path: pathlib.Path) -> None:
+    def __init__(self, path: Path) -> None:
         self._path = path
         self._encode = json.JSONEncoder(separators=(",", ":")).encode
         self._unflushed = 0
-        try:
-            self._stream = path.open("w", encoding="utf-8")
-        except OSError as error:
-            _cannot_write(path, error)
+        self._stream = _or_abort(path, lambda: path.open("w", encoding="utf-8"))
 
     def write(self, record: ClientRecord) -> None:
         self.write_line(record.to_json())
 
     def write_line(self, fields: Mapping[str, Any]) -> None:
-        try:
-            self._stream.write(self._encode(fields) + "\n")
-        except OSError as error:
-            _cannot_write(self._path, error)
+        _or_abort(self._path, lambda: self._stream.write(self._encode(fields) + "\n"))
         self._unflushed += 1
         if self._unflushed >= _BATCH:
             self.flush()
 
     def flush(self) -> None:
-        try:
-            self._stream.flush()
-        except OSError as error:
-            _cannot_write(self._path, error)
+        _or_abort(self._path, self._stream.flush)
         self._unflushed = 0
 
     def close(self) -> None:
-        try:
-            self._stream.close()
-        except OSError as error:
-            _cannot_write(self._path, error)
+        _or_abort(self._path, self._stream.close)
+
+
+def write_summary(results: Path, requested: int, in_flight: int, **details: object) -> None:
+    """Write how many records there must be. A run without this file was cut off."""
+    path = results / SUMMARY_FILE
+    text = json.dumps({"requested": requested, "in_flight": in_flight, **details})
+    # Written atomically, because the plugin reads the file as soon as it exists.
+    partial = path.with_suffix(".partial")
+    _or_abort(path, lambda: partial.write_text(text, encoding="utf-8"))
+    _or_abort(path, lambda: partial.rename(path))
 
 
 def abort(message: str) -> NoReturn:
-    """End the process at once, with this as its last line. An exception would end only one greenlet."""
+    """End the process at once, with the message as its last line. An exception would end only one greenlet."""
     with contextlib.suppress(OSError):
         os.write(_STDERR, f"{message}\n".encode(errors="replace"))
     os._exit(1)
 
 
-def _cannot_write(path: pathlib.Path, error: OSError) -> NoReturn:
-    abort(f"cannot write {path}: {error.strerror or error}")
-
-
-def write_account(path: pathlib.Path, budget: RequestBudget) -> None:
-    """Write how many records there have to be. Without this file, the run was cut off."""
-    account = {
-        "requested": budget.total,
-        "started": budget.started,
-        "finished": budget.finished,
-        "in_flight": budget.in_flight,
-    }
-    # As a whole: it may be read as soon as it is there.
-    partial = path.with_suffix(".partial")
+def _or_abort(path: Path, write: Callable[[], _Result]) -> _Result:
     try:
-        partial.write_text(json.dumps(account), encoding="utf-8")
-        partial.rename(path)
+        return write()
     except OSError as error:
-        _cannot_write(path, error)
+        abort(f"cannot write {path}: {error.strerror or error}")

@@ -1,51 +1,57 @@
-"""Reads what each request carries and which answers are good. From a file, because a command line is not private."""
+"""What each request carries, and which responses count as successful. Pure."""
 
 from __future__ import annotations
 
 import base64
 import dataclasses
-import json
-import pathlib
 from collections.abc import Mapping
+from typing import Any
 
-from swarm_loadgen.config import GOOD_STATUSES
 from swarm_loadgen.masking import Mask
+
+SUCCESS_STATUSES = frozenset(range(200, 300))
 
 
 @dataclasses.dataclass(frozen=True)
 class Request:
-    """What all requests of a load have in common. Without a `body`, the load makes one where the method needs it."""
+    """What all requests of a route have in common."""
 
     scheme: str = "http"
-    expect: frozenset[int] = GOOD_STATUSES
+    expect: frozenset[int] = SUCCESS_STATUSES
     headers: Mapping[str, str] = dataclasses.field(default_factory=dict)
     body: bytes | None = None
     contains: str = ""
-    """What a good answer has in it."""
+    """Text that a successful response contains."""
     until: str = ""
-    """What it ends with."""
+    """Text that a successful response ends with."""
     tls_name: str = ""
-    """The name that is asked for in TLS; by default that in the header Host."""
+    """The server name for TLS (SNI); by default that of the Host header."""
     is_verified: bool = False
-    """Whether the certificate has to be good for this name. Else any is accepted, as by Kubernetes' probes: the load
-    tests the service, not its certificate."""
+    """Whether the certificate must be valid for that name. Otherwise any is accepted, as by Kubernetes' probes: the
+    load tests the service, not its certificate."""
     cacert: str = ""
-    """Who may have signed it, as PEM; by default whom everybody trusts."""
+    """The trusted CA certificates as PEM; by default the system's."""
     mask: Mask = dataclasses.field(default_factory=Mask)
-    """Hides the user's own values in the text that a server returns."""
+    """Hides the request's values in text from the server. The generator derives it, so it is not serialised."""
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the fields that differ from their defaults."""
+        defaults = vars(Request(mask=self.mask))
+        fields = {name: value for name, value in vars(self).items() if value != defaults[name]}
+        if "expect" in fields:
+            fields["expect"] = sorted(self.expect)
+        if self.body is not None:
+            fields["body"] = base64.b64encode(self.body).decode("ascii")
+        return fields
 
     @classmethod
-    def read(cls, path: pathlib.Path) -> Request:
-        """Read the JSON file that the plugin writes."""
-        fields = json.loads(path.read_text(encoding="utf-8"))
-        if "expect" in fields:
-            fields["expect"] = frozenset(fields["expect"])
-        if "body" in fields:
-            fields["body"] = base64.b64decode(fields["body"])
-        return cls(**fields)
+    def from_json(cls, fields: Mapping[str, Any]) -> Request:
+        expect = frozenset(fields.get("expect", SUCCESS_STATUSES))
+        body = base64.b64decode(fields["body"]) if "body" in fields else None
+        return cls(**{**fields, "expect": expect, "body": body})
 
     def with_user_agent(self, default: str) -> Request:
-        """Add a User-Agent unless the user gives one. An empty one is not sent, as in curl."""
+        """Add a User-Agent unless the request has one. An empty one is not sent, as in curl."""
         headers = {name: value for name, value in self.headers.items() if value or name.lower() != "user-agent"}
         if "user-agent" not in map(str.lower, self.headers):
             headers["User-Agent"] = default
@@ -53,14 +59,11 @@ class Request:
 
     @property
     def host_header(self) -> str:
-        """The value of the Host header, empty without one."""
         return next((value for name, value in self.headers.items() if name.lower() == "host"), "")
 
     @property
     def server_name(self) -> str | None:
-        """The name by which a server chooses its certificate: of the URL or of the header Host, if there is one."""
-        if self.tls_name:
-            return self.tls_name
+        """The name by which a server selects its certificate."""
         host = self.host_header
         # An IPv6 address has brackets.
-        return host.rpartition("]")[0].lstrip("[") or host.partition(":")[0] or None
+        return self.tls_name or host.rpartition("]")[0].lstrip("[") or host.partition(":")[0] or None

@@ -1,73 +1,65 @@
-"""What a load may be told anew while it runs: whom it asks, and how fast. It is in files, replaced as a whole."""
+"""The targets and the rate, which may change during a run. The plugin replaces their files atomically."""
 
 from __future__ import annotations
 
+import functools
 import itertools
-import pathlib
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeVar
 
 Target = tuple[str, int]
-"""Host and port."""
 CROWD = 100
-"""So many requests in flight mean that the service answers no more."""
-CALM_RATE = 20.0
-"""A load that adapts asks such a service no more often: it need not be shown a thousand times."""
-_MOST_BEHIND_SECONDS = 0.25
+"""More in-flight requests than this mean that the service no longer responds."""
+_BACKOFF_RATE = 20.0
+"""The adaptive rate for such a service: more requests would show nothing new."""
+_MAX_CATCH_UP_SECONDS = 0.25
+_Value = TypeVar("_Value")
 
 
 class Targets:
-    """The targets of one process. A file has what `parse_targets` reads, and is always replaced as a whole."""
+    """The targets in a file, HOST:PORT[,HOST:PORT...]. Reading them may raise OSError or ValueError."""
 
-    def __init__(self, source: list[Target] | pathlib.Path) -> None:
-        self._file = source if isinstance(source, pathlib.Path) else None
-        self._targets = [] if isinstance(source, pathlib.Path) else source
-        self._seen: tuple[int, int] | None = None
+    def __init__(self, file: Path) -> None:
+        self.current = _reloading(file, lambda text: [parse_target(each) for each in text.split(",")])
         self._turns = itertools.count()
 
     def next(self) -> Target:
-        """Return the next target. Raises OSError or ValueError for a file that cannot be read."""
-        if self._file is not None:
-            self._read(self._file)
-        return self._targets[next(self._turns) % len(self._targets)]
-
-    def _read(self, file: pathlib.Path) -> None:
-        status = file.stat()
-        version = (status.st_ino, status.st_mtime_ns)
-        if version != self._seen:
-            self._targets = parse_targets(file.read_text(encoding="ascii"))
-            self._seen = version
+        targets = self.current()
+        return targets[next(self._turns) % len(targets)]
 
 
-def parse_targets(text: str) -> list[Target]:
-    """Read HOST:PORT[,HOST:PORT...]."""
-    targets = []
-    for part in text.split(","):
-        host, _, port = part.strip().rpartition(":")
-        targets.append((host, int(port)))
-    return targets
+def parse_target(text: str) -> Target:
+    host, _, port = text.strip().rpartition(":")
+    return host, int(port)
 
 
 class Pace:
-    """The time between two requests. The file has a number, requests a second, and is always replaced as a whole."""
+    """The time between requests, from a fixed rate or from a file with an adaptive rate."""
 
-    def __init__(self, source: float | pathlib.Path) -> None:
-        self._file = source if isinstance(source, pathlib.Path) else None
-        self._rate = 0.0 if isinstance(source, pathlib.Path) else source
-        self._seen: tuple[int, int] | None = None
+    def __init__(self, source: float | Path) -> None:
+        self._is_adaptive = isinstance(source, Path)
+        self._rate = _reloading(source, float) if isinstance(source, Path) else lambda: source
 
     def interval(self, in_flight: int) -> float:
-        """Return for how many seconds the next request waits after the last. Raises OSError or ValueError."""
-        if self._file is None:
-            return 1 / self._rate
-        status = self._file.stat()
-        version = (status.st_ino, status.st_mtime_ns)
-        if version != self._seen:
-            self._rate = float(self._file.read_text(encoding="ascii"))
-            self._seen = version
-        return 1 / (min(self._rate, CALM_RATE) if in_flight > CROWD else self._rate)
+        """Return the seconds until the next request is due. Raises OSError or ValueError."""
+        rate = self._rate()
+        return 1 / (min(rate, _BACKOFF_RATE) if self._is_adaptive and in_flight > CROWD else rate)
 
-    def given_up(self, behind: float) -> float:
-        """Of the seconds that a load is behind its schedule, those that it never makes up for.
+    def skipped(self, behind: float) -> float:
+        """Return how much of a delay is not made up for. An adaptive load skips a long one to avoid a burst."""
+        return behind if self._is_adaptive and behind > _MAX_CATCH_UP_SECONDS else 0.0
 
-        One that adapts leaves out what a busy machine could not send: to catch up would be a burst for the service.
-        """
-        return behind if self._file is not None and behind > _MOST_BEHIND_SECONDS else 0.0
+
+def _reloading(file: Path, parse: Callable[[str], _Value]) -> Callable[[], _Value]:
+    """Return a function for the file's current value, which reads the file only if it has changed."""
+
+    @functools.lru_cache(maxsize=1)
+    def read(inode: int, modified: int) -> _Value:
+        return parse(file.read_text(encoding="ascii"))
+
+    def current() -> _Value:
+        status = file.stat()
+        return read(status.st_ino, status.st_mtime_ns)
+
+    return current

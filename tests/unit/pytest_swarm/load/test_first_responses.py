@@ -1,4 +1,4 @@
-"""What is said when a load gets no answer before the change."""
+"""The diagnosis of a load that gets no successful response before the change."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from pytest_swarm.load.first_responses import diagnose, has_success, warm_up_timeout
-from swarm_loadgen.record import ClientRecord
+from pytest_swarm.runtime.messages import Dialect
+from swarm_loadgen.record import ClientRecord, Shape
 
 
 def ended(fate: str, status: int | None = None, **more: Any) -> ClientRecord:
@@ -15,52 +16,66 @@ def ended(fate: str, status: int | None = None, **more: Any) -> ClientRecord:
 
 
 @pytest.mark.parametrize(
-    ("seen", "said"),
+    ("seen", "message"),
     [
         (
-            ended("http-error", 307, detail="status 307 to /login/"),
-            "/ answers 307 to /login/; use path=, or expect=307 if that is right",
+            ended("http-error", 307, shape=Shape(location="/login/")),
+            "/ returns 307 to /login/; use path=, or expect=307 if that is correct",
         ),
         (
             ended("http-error", 404, path="/shop"),
-            "/shop answers 404; use path=, or url= if a proxy in front goes by the name",
+            "/shop returns 404; use path=, or check the host name if a proxy routes by it",
         ),
         (
             ended("http-error", 200, error="without-text", detail="status 200, without 'Welcome to us'"),
-            "/ answers 200, without 'Welcome to us'; use path=, or another contains=",
+            "/ returns 200 without the expected text; use path=, or change contains",
         ),
         (
             ended("truncated", 200, error="without-end", detail="status 200, ended without '[DONE]'"),
-            "/ answers 200, ended without '[DONE]'; use path=, or another until=",
+            "/ returns 200 without the expected ending; use path=, or change until",
         ),
-        (ended("timed-out", 200), "/ answers 200, but not to the end: timed-out; use path="),
-        (ended("http-error", 422, method="POST"), "POST / answers 422; use headers= and body="),
-        (ended("refused", error="ECONNREFUSED", detail="Errno 111"), "nobody listens at n1:80; use port="),
+        (ended("timed-out", 200), "/ returns 200, but the response is incomplete: timed-out; use path="),
+        (ended("http-error", 422, method="POST"), "POST / returns 422; use headers= and body="),
+        (ended("refused", error="ECONNREFUSED", detail="Errno 111"), "connection refused by n1:80; use port="),
         (ended("refused", error="EHOSTUNREACH", detail="no route"), "n1:80: refused, no route; use port="),
-        (ended("reset"), "n1:80: reset, no detail; use port=, or scheme='https' if the service speaks TLS"),
+        (ended("reset"), "n1:80: reset, no detail; use port=, or scheme='https' if the service uses TLS"),
         (
             ended("http-error", error="SSLError", detail="wrong version number"),
-            "n1:80: http-error, wrong version number; use scheme='http' if the service speaks no TLS, or port=",
+            "n1:80: http-error, wrong version number; use scheme='http' if the service does not use TLS, or port=",
         ),
     ],
 )
-def test_the_complaint_names_what_came_and_what_would_be_right(seen: ClientRecord, said: str) -> None:
-    assert diagnose([ended("timed-out"), seen, seen], is_own=False) == said
+def test_the_diagnosis_names_the_failure_and_the_fix(seen: ClientRecord, message: str) -> None:
+    assert str(diagnose([ended("timed-out"), seen, seen], is_own=False)) == message
 
 
-def test_of_a_locust_file_of_one_s_own_no_keyword_is_to_blame() -> None:
-    assert diagnose([ended("http-error", 401)], is_own=True) == "/ answers 401; see what the locustfile asks for"
-
-
-def test_what_a_locust_file_of_one_s_own_says_of_an_answer_is_told() -> None:
-    judged = ended("http-error", 200, error="AssertionError", detail="AssertionError: back to work")
-
-    assert diagnose([judged], is_own=True) == (
-        "/ answers 200: AssertionError: back to work; see what the locustfile asks for"
+def test_no_keyword_is_blamed_for_a_user_s_locust_file() -> None:
+    assert (
+        str(diagnose([ended("http-error", 401)], is_own=True)) == "/ returns 401; check the requests of the locustfile"
     )
 
 
-def test_who_does_not_serve_yet_is_given_more_time_than_who_says_that_the_question_is_wrong() -> None:
+def test_a_failure_that_the_user_s_file_declares_is_reported() -> None:
+    judged = ended("http-error", 200, error="AssertionError", detail="AssertionError: back to work")
+
+    assert str(diagnose([judged], is_own=True)) == (
+        "/ returns 200: AssertionError: back to work; check the requests of the locustfile"
+    )
+
+
+def test_a_front_end_respells_settings_but_not_text_from_the_server() -> None:
+    class Flags(Dialect):
+        def use(self, setting: str, value: str) -> str:
+            return f"--{setting} {value}".strip()
+
+    redirect = ended("http-error", 308, shape=Shape(location="/{use.path}/path="))
+
+    assert diagnose([redirect], is_own=False).render(Flags()) == (
+        "/ returns 308 to /{use.path}/path=; use --path, or --expect 308 if that is correct"
+    )
+
+
+def test_a_starting_service_gets_more_time_than_one_that_rejects_the_request() -> None:
     wrong, starting = [ended("http-error", 307)] * 2, [ended("http-error", 307), ended("http-error", 503)]
 
     assert (

@@ -1,8 +1,8 @@
-"""What Locust prints is told in a line that names the user's own file."""
+"""Locust's output is reduced to a line that names the user's own file."""
 
 from __future__ import annotations
 
-from pytest_swarm.load.generator import errors_in, last_word
+from pytest_swarm.load.locust_output import exit_reason, user_errors
 
 ON_START = """\
 [2026-01-01 00:00:00,000] box/INFO/locust.runners: Ramping to 5 users at a rate of 5.00 per second
@@ -33,25 +33,25 @@ RuntimeError: no shop
 def test_the_line_of_the_user_s_own_file_is_named_once() -> None:
     error = "shop/visitors.py:12: FileNotFoundError: [Errno 2] No such file or directory: 'load/paths.json'"
 
-    assert errors_in(ON_START * 3, "/opt/user") == [error]
+    assert user_errors(ON_START * 3, "/opt/user") == [error]
 
 
 def test_of_errors_that_led_to_each_other_the_last_counts() -> None:
-    assert errors_in(CHAINED, "/opt/user") == ["visitors.py:5: RuntimeError: no shop"]
+    assert user_errors(CHAINED, "/opt/user") == ["visitors.py:5: RuntimeError: no shop"]
 
 
 def test_an_output_may_begin_within_errors_that_led_to_each_other() -> None:
     rest = CHAINED[CHAINED.index("During") :]
 
-    assert errors_in(rest, "/opt/user") == ["visitors.py:5: RuntimeError: no shop"]
+    assert user_errors(rest, "/opt/user") == ["visitors.py:5: RuntimeError: no shop"]
 
 
-def test_without_a_traceback_the_last_line_tells() -> None:
-    assert last_word("usage: locust\nlocust: error: unrecognized arguments: --shop\n\n", "/u") == (
+def test_without_a_traceback_the_last_line_is_the_reason() -> None:
+    assert exit_reason("usage: locust\nlocust: error: unrecognized arguments: --shop\n\n", "/u") == (
         "locust: error: unrecognized arguments: --shop"
     )
-    assert last_word("", "/u") == "it said nothing"
-    assert last_word(ON_START, "/opt/user").startswith("shop/visitors.py:12: ")
+    assert exit_reason("", "/u") == "no output"
+    assert exit_reason(ON_START, "/opt/user").startswith("shop/visitors.py:12: ")
 
 
 def test_errors_of_locust_alone_are_not_the_user_s() -> None:
@@ -61,5 +61,5 @@ Traceback (most recent call last):
 ValueError: I/O operation on closed file.
 """
 
-    assert errors_in(output, "/opt/user") == []
-    assert last_word(output, "/opt/user") == "stats.py:1190: ValueError: I/O operation on closed file."
+    assert user_errors(output, "/opt/user") == []
+    assert exit_reason(output, "/opt/user") == "stats.py:1190: ValueError: I/O operation on closed file."

@@ -6,7 +6,7 @@ import dataclasses
 import json
 from pathlib import Path
 
-from pytest_swarm.load.generator import RecordReader
+from pytest_swarm.load.record_reader import RecordReader
 from tests.unit.pytest_swarm.books import record
 
 

@@ -1,4 +1,4 @@
-"""What a load is told to send arrives as it was said, over TLS too: through a real Locust process."""
+"""A real Locust process sends the configured request, also over TLS."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import contextlib
 import datetime
 import http.server
 import json
-import re
 import ssl
 import threading
 from collections.abc import Iterator, Mapping
@@ -20,8 +19,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from pytest_swarm.analysis.kinds import kind_of
 from pytest_swarm.load.first_responses import diagnose
-from pytest_swarm.load.settings import parse_settings
 from swarm_loadgen.http_client import Settings, SingleShotClient
+from swarm_loadgen.record import ClientRecord
 from tests.unit.pytest_swarm.locust_runs import run_closed
 from tests.unit.pytest_swarm.scripted_server import scripted_server
 
@@ -80,18 +79,15 @@ def certificate(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return path
 
 
-def arguments(directory: Path, port: int, **words: Any) -> tuple[str, ...]:
-    settings = parse_settings(words)
-    (directory / "request.json").write_text(json.dumps(settings.request_message))
-    sent = ("--request-file", str(directory / "request.json"), "--method", settings.method, "--path", settings.path)
-    return ("--requests", "8", "--targets", f"127.0.0.1:{port}", *sent)
+def send(directory: Path, port: int, **settings: Any) -> list[ClientRecord]:
+    return run_closed(directory, f"127.0.0.1:{port}", requests=8, **settings)
 
 
 def test_body_headers_and_good_statuses_are_the_user_s(tmp_path: Path) -> None:
     body = json.dumps({"name": "Zoë"}, ensure_ascii=False)
-    words = {"method": "PUT", "path": "/404", "expect": 404, "body": body, "headers": {"Content-Type": "text/x"}}
+    keywords = {"method": "PUT", "path": "/404", "expect": 404, "body": body, "headers": {"Content-Type": "text/x"}}
     with shop() as (port, handler):
-        records = run_closed(tmp_path, *arguments(tmp_path, port, **words))
+        records = send(tmp_path, port, **keywords)
 
     assert [record.request_class for record in records] == ["answered"] * 8
     assert len(handler.seen) == 8
@@ -99,14 +95,14 @@ def test_body_headers_and_good_statuses_are_the_user_s(tmp_path: Path) -> None:
         assert (method, path, headers["Content-Type"], received) == ("PUT", "/404", "text/x", body.encode())
 
 
-@pytest.mark.parametrize("mode", [(), ("--keep-alive",)], ids=["fresh", "keep-alive"])
-def test_a_certificate_of_the_test_s_own_is_accepted(tmp_path: Path, certificate: Path, mode: tuple[str, ...]) -> None:
+@pytest.mark.parametrize("keep_alive", [False, True], ids=["fresh", "keep-alive"])
+def test_a_certificate_of_the_test_s_own_is_accepted(tmp_path: Path, certificate: Path, keep_alive: bool) -> None:
     with shop(certificate) as (port, handler):
-        records = run_closed(tmp_path, *arguments(tmp_path, port, scheme="https"), *mode)
+        records = send(tmp_path, port, scheme="https", keep_alive=keep_alive)
 
     assert [record.request_class for record in records] == ["answered"] * 8
     assert len(handler.seen) == 8
-    assert {bool(record.reused) for record in records} == ({False, True} if mode else {False})
+    assert {bool(record.reused) for record in records} == ({False, True} if keep_alive else {False})
 
 
 @pytest.mark.parametrize(
@@ -118,13 +114,13 @@ def test_a_certificate_of_the_test_s_own_is_accepted(tmp_path: Path, certificate
         ("other.example", "insecure", "answered"),
     ],
 )
-def test_a_url_names_its_host_to_whoever_is_in_front(
+def test_a_url_names_its_host_to_the_proxy(
     tmp_path: Path, certificate: Path, host: str, trust: str, ending: str
 ) -> None:
-    words = {"cacert": {"cacert": certificate.read_text()}, "insecure": {"insecure": True}}.get(trust, {})
+    keywords = {"cacert": {"cacert": certificate.read_text()}, "insecure": {"insecure": True}}.get(trust, {})
     with shop(certificate) as (port, handler):
         url = f"https://{host}:{port}/200"
-        records = run_closed(tmp_path, *arguments(tmp_path, port, url=url, headers={"X-A": "b"}, **words))
+        records = send(tmp_path, port, url=url, headers={"X-A": "b"}, **keywords)
 
     assert {record.request_class for record in records} == {ending}
     if ending == "answered":
@@ -133,13 +129,15 @@ def test_a_url_names_its_host_to_whoever_is_in_front(
         }
     else:
         assert {record.error for record in records} == {"SSLCertVerificationError"}
-        assert re.search("certificate is not good for the URL; use insecure=True", diagnose(records, is_own=False))
+        assert f"certificate of 127.0.0.1:{port} is not valid for the URL; use insecure=True" in str(
+            diagnose(records, is_own=False)
+        )
 
 
 @pytest.mark.parametrize(
     ("charset", "wanted", "kind"), [("utf-8", "Zoë", ""), ("latin-1", "Zoë", ""), ("x", "Eve", "-")]
 )
-def test_an_answer_without_the_text_is_a_loss_of_its_own_kind(charset: str, wanted: str, kind: str) -> None:
+def test_a_response_without_the_text_is_a_loss_of_its_own_kind(charset: str, wanted: str, kind: str) -> None:
     class Greeting(Shop):
         def do_GET(self) -> None:
             body = "Hello Zoë".encode("utf-8" if charset == "x" else charset)
@@ -169,7 +167,7 @@ def test_a_stream_that_a_stopped_task_ends_in_good_order_is_lost(until: str, kin
     assert (kind_of(outcome, was_finished=False)) == kind
 
 
-def test_who_speaks_no_tls_is_told_from_who_resets(certificate: Path) -> None:
+def test_a_server_without_tls_differs_from_a_reset(certificate: Path) -> None:
     with shop() as (plain, _), shop(certificate) as (secure, _):
         spoken_to_plain = SingleShotClient("u", Settings(scheme="https")).send("r1", "127.0.0.1", plain)
         spoken_to_secure = SingleShotClient("u", Settings()).send("r2", "127.0.0.1", secure)
@@ -179,7 +177,7 @@ def test_who_speaks_no_tls_is_told_from_who_resets(certificate: Path) -> None:
     assert spoken_to_secure.request_class != "answered"
 
 
-def test_a_redirect_says_where_to() -> None:
+def test_a_redirect_reports_its_location() -> None:
     with shop() as (port, _):
         outcome = SingleShotClient("u", Settings()).send("r1", "127.0.0.1", port, path="/307")
 

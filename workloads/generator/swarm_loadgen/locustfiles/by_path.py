@@ -1,22 +1,21 @@
-"""Loads a user's Locust file whose path has a comma, where Locust would split it.
+"""Loads a user's Locust file whose path Locust does not accept, such as one with a comma.
 
-Locust gets this file instead, and finds in it all that the user's file defines. The user's file has its usual
-`__file__` and `__name__`.
+This module exposes everything that the user's file defines. The user's file keeps its `__file__` and `__name__`.
 """
-
-from __future__ import annotations
 
 import importlib.machinery
 import importlib.util
-import os
 import pathlib
 import sys
 
-_path = pathlib.Path(os.environ["SWARM_LOCUSTFILE"])
+from swarm_loadgen.config import UserLocustfile
+from swarm_loadgen.locustfiles import CONFIG
+
+assert isinstance(CONFIG.workload, UserLocustfile)
+_path = pathlib.Path(CONFIG.workload.path)
 _loader = importlib.machinery.SourceFileLoader(_path.stem, str(_path))
 _spec = importlib.util.spec_from_file_location(_path.stem, _path, loader=_loader)
 assert _spec is not None
-_module = importlib.util.module_from_spec(_spec)
-sys.modules[_path.stem] = _module
+_module = sys.modules[_path.stem] = importlib.util.module_from_spec(_spec)
 _loader.exec_module(_module)
 globals().update({name: value for name, value in vars(_module).items() if not name.startswith("__")})

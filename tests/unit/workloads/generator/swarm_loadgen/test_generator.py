@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import signal
 import socket
@@ -12,6 +11,7 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
 from h2.config import H2Configuration
@@ -21,21 +21,16 @@ from h2.events import DataReceived, RequestReceived, StreamEnded
 from h2.exceptions import ProtocolError
 
 from swarm_loadgen.record import ClientRecord
-from tests.unit.pytest_swarm.locust_runs import OPEN, ForkedLocust, records_in, run_closed, run_locust
+from tests.unit.pytest_swarm.locust_runs import config_for, records_in, run_closed, run_locust, start_locust
 from tests.unit.pytest_swarm.scripted_server import on_a_thread, scripted_server
 
 GOOD = [(":status", "200"), ("content-type", "application/grpc"), ("grpc-status", "0")]
 
 
-def open_load(directory: Path, port: int, *arguments: str) -> list[str]:
-    common = ["--headless", "--only-summary", "--exit-code-on-error", "0", "-f", str(OPEN), "-u", "1"]
-    return [*common, "--records", str(directory), "--targets", f"127.0.0.1:{port}", "--late-after", "60", *arguments]
-
-
 def test_a_full_disk_ends_it_with_the_file_s_name(tmp_path: Path) -> None:
     (tmp_path / "requests.jsonl").symlink_to("/dev/full")
     with scripted_server(lambda _: "ok") as server:
-        status, output = run_locust(open_load(tmp_path, server.port, "--rate", "20"), OPEN.parents[2], {})
+        status, output = run_locust(config_for(tmp_path, f"127.0.0.1:{server.port}", rate=20, late_after=60))
 
     assert status == 1
     assert output.splitlines()[-1] == f"cannot write {tmp_path}/requests.jsonl: No space left on device"
@@ -52,9 +47,9 @@ def test_its_own_stall_is_not_a_timeout(tmp_path: Path) -> None:
         return "ok"
 
     with scripted_server(stall) as server:
-        timeouts = ("--connect-timeout", "0.4", "--read-timeout", "2")
-        arguments = open_load(tmp_path, server.port, "--rate", "1", "--requests", "1", *timeouts)
-        locust = ForkedLocust(arguments, OPEN.parents[2], {}, tmp_path / "output")
+        target = f"127.0.0.1:{server.port}"
+        config = config_for(tmp_path, target, rate=1, requests=1, late_after=60, connect_timeout=0.4, read_timeout=2)
+        locust = start_locust(config, tmp_path)
         assert locust.wait() == 0
 
     (record,) = records_in(tmp_path / "requests.jsonl")
@@ -102,12 +97,10 @@ class GrpcProxy:
                 connection.sendall(h2.data_to_send())
 
 
-def call(directory: Path, server: GrpcProxy, calls: int, *arguments: str) -> list[ClientRecord]:
-    request = directory / "request.json"
-    request.write_text(json.dumps({"headers": {"Content-Type": "application/grpc+proto"}}))
+def call(directory: Path, server: GrpcProxy, calls: int, **settings: Any) -> list[ClientRecord]:
+    settings |= {"method": "POST", "headers": {"Content-Type": "application/grpc+proto"}}
     with on_a_thread(server):
-        said = ("--request-file", str(request), "--method", "POST", "--targets", f"127.0.0.1:{server.port}")
-        return run_closed(directory, *said, "-u", "1", "--requests", str(calls), *arguments)
+        return run_closed(directory, f"127.0.0.1:{server.port}", users=1, requests=calls, **settings)
 
 
 def test_a_call_that_was_not_processed_is_sent_again(tmp_path: Path) -> None:
@@ -147,7 +140,7 @@ def test_a_call_is_judged_by_its_status_and_headers(tmp_path: Path) -> None:
 @pytest.mark.parametrize("size", [1000, pytest.param(2_000_000, marks=pytest.mark.soak)])
 def test_an_upload_is_slow_in_http2_too(tmp_path: Path, size: int) -> None:
     server = GrpcProxy(lambda h2, stream, _: h2.send_headers(stream, GOOD, end_stream=True))
-    (record,) = call(tmp_path, server, 1, "--body-bytes", str(size), "--body-seconds", "0.3")
+    (record,) = call(tmp_path, server, 1, body_bytes=size, body_seconds=0.3)
 
     assert record.request_class == "answered"
     assert len(server.pieces) >= 10

@@ -1,4 +1,4 @@
-"""When a WebSocket counts as cut although nobody says so."""
+"""When a WebSocket counts as cut without a close frame."""
 
 from __future__ import annotations
 
@@ -32,22 +32,22 @@ class Quiet:
         raise WebSocketTimeoutException
 
 
-def test_a_server_that_answers_no_pings_any_more_is_gone() -> None:
+def test_a_server_that_stops_responding_to_pings_is_gone() -> None:
     quiet: Any = Quiet(pongs=1, last=1000)
-    assert HeldWebSocket(quiet, patience=0.0).until_cut() == "silent"
+    assert HeldWebSocket(quiet, timeout=0.0).wait_for_disconnect() == "silent"
 
 
-def test_a_server_that_never_answered_one_is_still_there() -> None:
+def test_a_server_that_never_responded_to_one_is_still_there() -> None:
     quiet: Any = Quiet(pongs=0, last=3)
-    assert HeldWebSocket(quiet, patience=0.0).until_cut() == "closed"
+    assert HeldWebSocket(quiet, timeout=0.0).wait_for_disconnect() == "closed"
 
 
-def test_a_server_is_told_now_and_then_that_its_client_is_there(monkeypatch: pytest.MonkeyPatch) -> None:
-    said: list[str] = []
+def test_heartbeats_are_sent_periodically(monkeypatch: pytest.MonkeyPatch) -> None:
+    sent: list[str] = []
     quiet: Any = Quiet(pongs=0, last=3)
-    quiet.send = said.append
-    HeldWebSocket(quiet, patience=0.0, heartbeat="2").until_cut()
-    assert said == []
+    quiet.send = sent.append
+    HeldWebSocket(quiet, timeout=0.0, heartbeat="2").wait_for_disconnect()
+    assert sent == []
     monkeypatch.setattr(held_connections, "HEARTBEAT_SECONDS", 0.0)
-    HeldWebSocket(quiet, patience=0.0, heartbeat="2").until_cut()
-    assert said == ["2"]
+    HeldWebSocket(quiet, timeout=0.0, heartbeat="2").wait_for_disconnect()
+    assert sent == ["2"]

@@ -8,14 +8,16 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from pytest_swarm.analysis.ledger import ClientRecord, balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm.load.generator import errors_in
-from pytest_swarm.load.settings import own_file_command, parse_settings
-from tests.unit.pytest_swarm.locust_runs import CLOSED, records_in, run_locust
+from pytest_swarm.load.locust_output import user_errors
+from pytest_swarm.load.settings import parse_settings
+from tests.unit.pytest_swarm.locust_runs import records_in, run_user_file
+from tests.unit.pytest_swarm.scripted_server import refusing_port
 
 EVENTS = """
 import os
@@ -115,27 +117,21 @@ class Fast(FastHttpUser):
 """
 
 
-def run(directory: Path, name: str, source: str, **words: object) -> tuple[int, str, list[ClientRecord]]:
-    """Run the file as a load container does, but for its folders: its exit code, what it prints, and its records."""
+def run(
+    directory: Path, name: str, source: str, *, follows_tasks: bool = False, **keywords: object
+) -> tuple[int, str, list[ClientRecord]]:
+    """Run the file as a load container does, and return its exit status, its output and its records."""
     file = directory / name
     file.write_text(source)
-    settings = parse_settings({"locustfile": file, "users": 1, "duration": 1, "read_timeout": 1, **words})
-    root = str(CLOSED.parents[2])
-    command = own_file_command(settings, "127.0.0.1:9", str(file), root, str(directory))
-    environment = {
-        **settings.env,
-        "SWARM_RECORDS": str(directory),
-        "SWARM_RUN_ID": "load1",
-        "SWARM_CONTROL": "",
-        "SWARM_LOCUSTFILE": str(file),
-        "PYTHONPATH": root,
-    }
-    return *run_locust(command, directory, environment), records_in(directory / "requests.jsonl")
+    settings = parse_settings({"locustfile": file, "users": 1, "duration": 1, "read_timeout": 1, **keywords})
+    with refusing_port() as port:
+        status, output = run_user_file(settings, f"127.0.0.1:{port}", follows_tasks=follows_tasks)
+    return status, output, records_in(directory / "requests.jsonl")
 
 
 def test_each_event_that_locust_takes_is_on_record(tmp_path: Path) -> None:
-    words = {"options": ["--shop", "7"], "env": {"SHOP": "8"}, "tags": "all"}
-    status, output, records = run(tmp_path, "calls, all.py", EVENTS, **words)
+    keywords: dict[str, Any] = {"options": ["--shop", "7"], "env": {"SHOP": "8"}, "tags": "all"}
+    status, output, records = run(tmp_path, "calls, all.py", EVENTS, **keywords)
 
     assert status == 3, output
     paths = [json.loads(line)["path"] for line in (tmp_path / "requests.jsonl").read_text().splitlines()]
@@ -152,18 +148,18 @@ def test_no_report_has_what_urls_keep_secret(tmp_path: Path) -> None:
     _, output, records = run(tmp_path, "visitors.py", PRIVATE)
 
     assert {record.path for record in records} == {"/pay", "/odata/Orders"}
-    assert errors_in(output, str(tmp_path)) == ["visitors.py:14: ValueError: no http://shop/pay"]
+    assert user_errors(output, str(tmp_path)) == ["visitors.py:14: ValueError: no http://shop/pay"]
     reports = {path.name: path.read_text() for path in tmp_path.iterdir() if path.suffix not in (".py", "")}
     assert {"requests.jsonl", "locust.html", "locust_failures.csv", "locust_exceptions.csv"} <= set(reports)
     assert "/pay" in reports["locust_failures.csv"]
     assert [name for name, text in reports.items() if "secret" in text] == []
 
 
-def test_a_file_that_fails_says_where(tmp_path: Path) -> None:
+def test_a_file_that_fails_is_reported_with_its_line(tmp_path: Path) -> None:
     _, output, records = run(tmp_path, "visitors.py", BROKEN)
 
     assert records == []
-    assert errors_in(output, str(tmp_path)) == [
+    assert user_errors(output, str(tmp_path)) == [
         "visitors.py:7: FileNotFoundError: [Errno 2] No such file or directory: 'load/paths.json'"
     ]
 
@@ -180,23 +176,23 @@ class Task(http.server.BaseHTTPRequestHandler):
 
 
 @pytest.fixture
-def moved_task(tmp_path: Path) -> Iterator[dict[str, str]]:
-    """The environment of a load whose only task is on another node than that of `--host`."""
+def moved_task(tmp_path: Path) -> Iterator[None]:
+    """The targets file of a load whose only task is on another node than that of `--host`."""
     with http.server.ThreadingHTTPServer(("127.0.0.2", 0), Task) as server:
         threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}).start()
         (tmp_path / "targets").write_text(f"127.0.0.2:{server.server_port}")
-        yield {"SWARM_TARGETS": str(tmp_path / "targets")}
+        yield
         server.shutdown()
 
 
-def test_connections_follow_a_task_that_has_moved(tmp_path: Path, moved_task: dict[str, str]) -> None:
-    _, _, records = run(tmp_path, "visitors.py", FOLLOWING, users=2, env=moved_task)
+def test_connections_follow_a_task_that_has_moved(tmp_path: Path, moved_task: None) -> None:
+    _, _, records = run(tmp_path, "visitors.py", FOLLOWING, users=2, follows_tasks=True)
 
     assert {(each.path, each.request_class) for each in records} == {("Plain", "answered"), ("Fast", "answered")}
 
 
-def test_no_report_repeats_what_a_request_sent(tmp_path: Path, moved_task: dict[str, str]) -> None:
-    _, _, records = run(tmp_path, "visitors.py", ECHOED, users=2, env=moved_task)
+def test_no_report_repeats_what_a_request_sent(tmp_path: Path, moved_task: None) -> None:
+    _, _, records = run(tmp_path, "visitors.py", ECHOED, users=2, follows_tasks=True)
 
     assert {each.detail for each in records} == {"CatchResponseError: bad key * for *"}
     reports = [path for path in tmp_path.iterdir() if path.suffix not in (".py", "")]

@@ -5,23 +5,26 @@ from __future__ import annotations
 import contextlib
 import http.server
 import os
+import re
 import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
+from swarm_loadgen.config import UrlClients
 from swarm_loadgen.control_target import Responder
 from tests.unit.pytest_swarm.locust_runs import records_in, run_closed, run_open
 from tests.unit.pytest_swarm.scripted_server import CLASS_OF, refusing_port, scripted_server, take_turns
 
 ACTIONS = tuple(CLASS_OF)
 REQUESTS = 6 * len(ACTIONS)
-WITH_HANGS = ("--read-timeout", "2")
+WITH_HANGS: dict[str, Any] = {"read_timeout": 2}
 """For a load of which some requests are never answered. The others must be in time on a busy machine too."""
 
 
@@ -37,16 +40,16 @@ def control_target() -> Iterator[int]:
 @pytest.mark.parametrize(
     "mode",
     [
-        pytest.param((), id="fresh"),
-        pytest.param(("--keep-alive",), id="keep-alive"),
-        pytest.param(("--method", "POST"), id="post", marks=pytest.mark.soak),
+        pytest.param({}, id="fresh"),
+        pytest.param({"keep_alive": True}, id="keep-alive"),
+        pytest.param({"method": "POST"}, id="post", marks=pytest.mark.soak),
     ],
 )
-def test_every_fate_is_counted_once_and_nothing_is_sent_twice(tmp_path: Path, mode: tuple[str, ...]) -> None:
+def test_every_fate_is_counted_once_and_nothing_is_sent_twice(tmp_path: Path, mode: dict[str, Any]) -> None:
     script = take_turns(ACTIONS)
     with scripted_server(script) as server:
         targets = f"127.0.0.1:{server.port}"
-        records = run_closed(tmp_path, "--requests", str(REQUESTS), "--targets", targets, *WITH_HANGS, *mode)
+        records = run_closed(tmp_path, targets, requests=REQUESTS, **WITH_HANGS, **mode)
 
     assert {record.request_id: record.request_class for record in records} == {
         record.request_id: CLASS_OF[script(record.request_id)] for record in records
@@ -57,14 +60,13 @@ def test_every_fate_is_counted_once_and_nothing_is_sent_twice(tmp_path: Path, mo
 
 
 @pytest.mark.parametrize(
-    "mode", [(), pytest.param(("--keep-alive",), marks=pytest.mark.soak)], ids=["fresh", "keep-alive"]
+    "mode", [{}, pytest.param({"keep_alive": True}, marks=pytest.mark.soak)], ids=["fresh", "keep-alive"]
 )
-def test_an_open_load_counts_the_same(tmp_path: Path, mode: tuple[str, ...]) -> None:
+def test_an_open_load_counts_the_same(tmp_path: Path, mode: dict[str, Any]) -> None:
     script = take_turns(ACTIONS)
     with scripted_server(script) as server:
         targets = f"127.0.0.1:{server.port}"
-        patient = ("--rate", "30", "--late-after", "5", *WITH_HANGS)
-        records = run_open(tmp_path, "--requests", str(REQUESTS), "--targets", targets, *patient, *mode)
+        records = run_open(tmp_path, targets, requests=REQUESTS, rate=30, late_after=5, **WITH_HANGS, **mode)
 
     assert {record.request_id: record.request_class for record in records} == {
         record.request_id: CLASS_OF[script(record.request_id)] for record in records
@@ -74,10 +76,9 @@ def test_an_open_load_counts_the_same(tmp_path: Path, mode: tuple[str, ...]) -> 
 
 
 @pytest.mark.soak
-def test_an_open_load_keeps_its_schedule_while_nothing_is_answered(tmp_path: Path) -> None:
+def test_an_open_load_keeps_its_schedule_while_the_service_hangs(tmp_path: Path) -> None:
     with scripted_server(lambda _: "hang") as server:
-        arguments = ("--requests", "40", "--rate", "40", "--late-after", "5", "--read-timeout", "6")
-        records = run_open(tmp_path, "--targets", f"127.0.0.1:{server.port}", *arguments)
+        records = run_open(tmp_path, f"127.0.0.1:{server.port}", requests=40, rate=40, late_after=5, read_timeout=6)
 
     due = sorted(record.scheduled for record in records)
     assert [round(later - due[0], 3) for later in due] == [round(n / 40, 3) for n in range(40)]
@@ -90,16 +91,14 @@ def test_what_comes_too_late_is_never_sent(tmp_path: Path) -> None:
     with scripted_server(lambda _: "ok") as server:
         targets = f"127.0.0.1:{server.port}"
         # Due all at once, and no machine sends two within a millionth of a second.
-        records = run_open(
-            tmp_path, "--requests", "300", "--targets", targets, "--rate", "1000000000", "--late-after", "0.000001"
-        )
+        records = run_open(tmp_path, targets, requests=300, rate=1e9, late_after=1e-6)
 
     classes = Counter(record.request_class for record in records)
     assert classes.keys() <= {"answered", "unsent"}
     assert classes["unsent"] > 0
     assert server.seen.total() == classes["answered"]
     unsent = next(record for record in records if record.request_class == "unsent")
-    assert (unsent.detail or "").startswith("not sent: its turn")
+    assert re.fullmatch(r"not sent: [\d.]+ s behind schedule", unsent.detail or "")
 
 
 def test_a_load_that_adapts_leaves_out_what_a_busy_machine_could_not_send(tmp_path: Path) -> None:
@@ -124,8 +123,8 @@ def test_a_load_that_adapts_leaves_out_what_a_busy_machine_could_not_send(tmp_pa
         return "ok"
 
     with scripted_server(script) as server:
-        targets = ("--targets", f"127.0.0.1:{server.port}", "--rate-file", str(rate))
-        records = run_open(tmp_path, "--requests", "80", *targets, "--late-after", "60")
+        targets, adaptive = f"127.0.0.1:{server.port}", UrlClients(str(rate), keep_alive_every=0)
+        records = run_open(tmp_path, targets, requests=80, rate=40, url_clients=adaptive, late_after=60)
 
     lateness = sorted(record.lateness for record in records)
     # One was due just before.
@@ -136,7 +135,7 @@ def test_the_kind_of_a_loss_depends_on_its_connection(tmp_path: Path) -> None:
     script = take_turns(["ok", "ok", "reset", "reset", "ok", "close", "close", "reset-in-body", "short-body"])
     with scripted_server(script) as server:
         targets = f"127.0.0.1:{server.port}"
-        records = run_closed(tmp_path, "-u", "1", "--keep-alive", "--requests", "9", "--targets", targets)
+        records = run_closed(tmp_path, targets, users=1, keep_alive=True, requests=9)
 
     ledger = balance(records, [], split_into_phases(0, 1, []), 9)
     assert [entry.kind for entry in ledger.entries] == [
@@ -158,7 +157,7 @@ def test_the_kind_of_a_loss_depends_on_its_connection(tmp_path: Path) -> None:
 
 def test_refused_requests_are_counted(tmp_path: Path) -> None:
     with refusing_port() as port:
-        records = run_closed(tmp_path, "--requests", "20", "--targets", f"127.0.0.1:{port}")
+        records = run_closed(tmp_path, f"127.0.0.1:{port}", requests=20)
 
     assert Counter(record.request_class for record in records) == {"refused": 20}
 
@@ -166,9 +165,7 @@ def test_refused_requests_are_counted(tmp_path: Path) -> None:
 def test_what_the_deadline_leaves_over_is_unsent(tmp_path: Path) -> None:
     with scripted_server(lambda _: "hang") as server:
         targets = f"127.0.0.1:{server.port}"
-        records = run_closed(
-            tmp_path, "--requests", "500", "--targets", targets, "--deadline", "1", "--read-timeout", "0.5"
-        )
+        records = run_closed(tmp_path, targets, requests=500, deadline=1, read_timeout=0.5)
 
     classes = Counter(record.request_class for record in records)
     assert classes.keys() == {"timed-out", "unsent"}
@@ -186,41 +183,40 @@ def test_a_load_without_an_end_sends_until_it_is_stopped(tmp_path: Path, kind: s
         return "ok"
 
     with scripted_server(script) as server:
-        arguments = ("--requests", "0", "--stop-file", str(stop), "--targets", f"127.0.0.1:{server.port}")
+        targets = f"127.0.0.1:{server.port}"
         if kind == "open":
-            records = run_open(tmp_path, *arguments, "--rate", "30", "--late-after", "5")
+            records = run_open(tmp_path, targets, requests=None, rate=30, late_after=5)
         else:
-            records = run_closed(tmp_path, *arguments)
+            records = run_closed(tmp_path, targets, requests=None)
 
     assert {record.request_class for record in records} == {"answered"}
     assert server.seen.total() == len(records) >= last
 
 
-def test_the_control_target_is_asked_beside_the_load(tmp_path: Path) -> None:
+def test_the_control_target_is_probed_during_the_load(tmp_path: Path) -> None:
     with scripted_server(lambda _: "ok") as server, control_target() as control:
-        targets = ("--targets", f"127.0.0.1:{server.port}", "--control", f"127.0.0.1:{control}")
-        run_open(tmp_path, "--requests", "20", "--rate", "10", "--late-after", "5", *targets)
+        targets = f"127.0.0.1:{server.port}"
+        run_open(tmp_path, targets, requests=20, rate=10, late_after=5, control=f"127.0.0.1:{control}")
 
-    asked = records_in(tmp_path / "control.jsonl")
-    assert len(asked) >= 4
-    assert {(record.request_class, record.version) for record in asked} == {("answered", None)}
+    probes = records_in(tmp_path / "control.jsonl")
+    assert len(probes) >= 4
+    assert {(record.request_class, record.version) for record in probes} == {("answered", None)}
     assert server.seen.total() == 20
 
 
 def test_a_control_target_that_hangs_is_on_record(tmp_path: Path) -> None:
     with scripted_server(lambda identity: "hang" if identity == "control-000002" else "ok") as server:
         target = f"127.0.0.1:{server.port}"
-        arguments = ("--requests", "40", "--rate", "10", "--targets", target, "--control", target, *WITH_HANGS)
-        run_open(tmp_path, *arguments)
+        run_open(tmp_path, target, requests=40, rate=10, control=target, **WITH_HANGS)
 
-    asked = records_in(tmp_path / "control.jsonl")
-    assert [record.request_class for record in asked[:3]] == ["answered", "timed-out", "answered"]
+    probes = records_in(tmp_path / "control.jsonl")
+    assert [record.request_class for record in probes[:3]] == ["answered", "timed-out", "answered"]
 
 
 def test_source_ports_are_reused_at_once(tmp_path: Path) -> None:
     with scripted_server(lambda _: "ok") as server:
         targets = f"127.0.0.1:{server.port}"
-        records = run_closed(tmp_path, "--requests", "200", "--targets", targets, "--first-source-port", "21000")
+        records = run_closed(tmp_path, targets, requests=200, first_source_port=21000)
 
     assert Counter(record.request_class for record in records) == {"answered": 200}
     # On a busy machine the first users may have sent all 200 before the last one starts.

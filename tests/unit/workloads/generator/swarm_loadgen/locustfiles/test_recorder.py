@@ -1,4 +1,4 @@
-"""Somebody else's Locust file runs unchanged, and its requests are on record as far as its client tells of them."""
+"""A user's Locust file runs unchanged, and its requests are recorded as far as its client reports them."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ import pytest
 
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm.load.settings import own_file_command, parse_settings
-from tests.unit.pytest_swarm.locust_runs import CLOSED, records_in, run_locust
+from pytest_swarm.load.settings import parse_settings
+from tests.unit.pytest_swarm.locust_runs import records_in, run_user_file
 from tests.unit.pytest_swarm.scripted_server import ScriptedServer, scripted_server
 
 THEIRS = """
@@ -34,7 +34,7 @@ class Visitor({base}):
     @task
     def visit(self):
         headers = {{"X-Request-Id": f"theirs-{{next(numbers)}}", "Connection": "close"}}
-        with self.client.get("/", headers=headers, catch_response=True{patience}) as response:
+        with self.client.get("/", headers=headers, catch_response=True{options}) as response:
             {verdict}
 """
 REFUSES_REDIRECTS = "if response.status_code == 302: response.failure('not what was asked for')"
@@ -59,16 +59,12 @@ def run(
             base=base,
             timeouts=f"network_timeout = connection_timeout = {client_timeout}" if fast else "",
             verdict=verdict,
-            patience=", allow_redirects=False" + ("" if fast else f", timeout={client_timeout}"),
+            options=", allow_redirects=False" + ("" if fast else f", timeout={client_timeout}"),
         )
     )
     settings = parse_settings({"locustfile": file, "users": USERS, "duration": duration, "read_timeout": read_timeout})
     target = f"127.0.0.1:{server.port}"
-    command = own_file_command(settings, target, str(file), str(CLOSED.parents[2]), str(directory))
-    environment = {"SWARM_RECORDS": str(directory), "SWARM_RUN_ID": "load1", "SWARM_CONTROL": target}
-    environment["SWARM_STOP_FILE"] = str(directory / "stop")
-    root = {"PYTHONPATH": str(CLOSED.parents[2])}
-    status, output = run_locust(command, directory, environment | root)
+    status, output = run_user_file(settings, target, control=target)
     assert status == 0, output
     account = json.loads((directory / "end.json").read_text())
     records = records_in(directory / "requests.jsonl")
@@ -111,7 +107,7 @@ def test_their_requests_are_on_record(tmp_path: Path, base: str) -> None:
     "verdict",
     ["response.success()", "response.json()", pytest.param("response.failure('sold out')", marks=pytest.mark.soak)],
 )
-def test_whatever_their_file_says_no_answer_is_a_loss(tmp_path: Path, base: str, verdict: str) -> None:
+def test_a_missing_response_is_a_loss_whatever_their_file_reports(tmp_path: Path, base: str, verdict: str) -> None:
     """A server that is away for a while, and a file that judges all answers alike."""
     fates = ("ok", "redirect", "close", "reset")
 
@@ -131,7 +127,7 @@ def test_whatever_their_file_says_no_answer_is_a_loss(tmp_path: Path, base: str,
     assert ledger.counts[judged] == expected["ok"] + expected["redirect"]
 
 
-def test_an_answer_at_which_their_file_fails_is_a_loss(tmp_path: Path) -> None:
+def test_a_response_at_which_their_file_fails_is_a_loss(tmp_path: Path) -> None:
     """A page for the time of an outage may have the status 200. Whoever only leaves the task has said nothing of it."""
     verdict = """
             raise (
@@ -173,7 +169,7 @@ def test_they_are_stopped_once_the_change_is_over(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("base", ["HttpUser", pytest.param("FastHttpUser", marks=pytest.mark.soak)])
-def test_requests_that_hang_to_the_end_are_told_of(tmp_path: Path, base: str) -> None:
+def test_requests_that_hang_to_the_end_are_counted(tmp_path: Path, base: str) -> None:
     """Their clients have more patience than Locust has with its users: it kills them, and no event tells of it."""
 
     def script(identity: str) -> str:

@@ -1,0 +1,60 @@
+"""Builds the load generator's configuration from the settings of a load."""
+
+from __future__ import annotations
+
+import importlib.metadata
+
+from pytest_swarm.load.node_targets import FILE_NAME
+from pytest_swarm.load.settings import LoadSettings
+from swarm_loadgen.config import ClosedLoad, Config, OpenLoad, Route, UrlClients, UserLocustfile
+
+STOP_FILE = "stop"
+
+
+def builtin_workload(settings: LoadSettings, url_clients: UrlClients | None = None) -> ClosedLoad | OpenLoad:
+    if settings.rate is None:
+        return ClosedLoad(settings.users, settings.failure_pause, settings.first_source_port)
+    return OpenLoad(settings.rate, settings.late_after, settings.assets, url_clients)
+
+
+def user_workload(settings: LoadSettings, path: str, target: str, *, follows_tasks: bool = False) -> UserLocustfile:
+    """Describe the user's Locust file. `path` is as the generator sees it, and `target` is HOST:PORT."""
+    tags = ["--tags", *settings.tags] if settings.tags else []
+    excluded = ["--exclude-tags", *settings.exclude_tags] if settings.exclude_tags else []
+    arguments = [*settings.options, *tags, *excluded]
+    return UserLocustfile(path, settings.users, f"{settings.scheme}://{target}", arguments, follows_tasks)
+
+
+def build_config(
+    settings: LoadSettings,
+    workload: ClosedLoad | OpenLoad | UserLocustfile,
+    run_id: str,
+    control: str,
+    files: str,
+    results: str,
+) -> Config:
+    """Build the configuration. `files` and `results` are folders as the generator sees them."""
+    request = settings.request.with_user_agent(_user_agent())
+    can_be_stopped = settings.lasts_until_done or settings.locustfile is not None
+    return Config(
+        workload=workload,
+        route=Route(settings.method, settings.path, request, settings.body_bytes, settings.body_seconds),
+        run_id=run_id,
+        results=results,
+        targets_file=f"{files}/{FILE_NAME}",
+        stop_file=f"{files}/{STOP_FILE}" if can_be_stopped else "",
+        control=control,
+        requests=settings.requests,
+        deadline=settings.deadline,
+        connect_timeout=settings.connect_timeout,
+        read_timeout=settings.read_timeout,
+        keep_alive=settings.keep_alive,
+        cookies=settings.cookies,
+    )
+
+
+def _user_agent() -> str:
+    try:
+        return f"swarm-rollout/{importlib.metadata.version('pytest-swarm-rollout')}"
+    except importlib.metadata.PackageNotFoundError:
+        return "swarm-rollout"

@@ -1,0 +1,137 @@
+"""Converts the `request` events of a user's Locust file into records.
+
+An event has no information about the connection, and no request id that the service could log. A loss that the user's
+client hides from Locust is missing from the records, too.
+"""
+
+from __future__ import annotations
+
+import http.client
+import socket
+import time
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from locust.exception import CatchResponseError
+
+from swarm_loadgen.assessment import held_seconds
+from swarm_loadgen.failures import classify, name_of
+from swarm_loadgen.masking import Mask, printable
+from swarm_loadgen.placeholders import url_without_secrets, without_secrets
+from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, REFUSED, TIMED_OUT, TRUNCATED, ClientRecord, Shape
+from swarm_loadgen.shapes import shape_of
+
+_CAUSE_ATTRIBUTES = ("__cause__", "__context__", "reason", "original")
+"""urllib3 and geventhttpclient keep the error that they wrap in the last two."""
+_ERROR_NAMES = {TIMED_OUT: "Timeout", CLOSED_EARLY: "HTTPConnectionClosed", TRUNCATED: "HTTPParseError"}
+"""Parts of the names of geventhttpclient's errors."""
+_BODY_ATTRIBUTES = ("_content", "_cached_content")
+"""Where HttpUser and FastHttpUser keep the body that they have read. Their properties would read more."""
+_STAGES = {REFUSED: "connect", TRUNCATED: "body", ANSWERED: "done", HTTP_ERROR: "done"}
+
+
+def record_of_event(event: Mapping[str, Any], request_id: str, target: str, run_started: float) -> ClientRecord:
+    """Build the record of an event. Locust accepts events that have only a request type and a name."""
+    now, milliseconds, started = time.time(), event.get("response_time"), event.get("start_time")
+    seconds = (milliseconds or 0) / 1000
+    if not isinstance(started, int | float) or not run_started <= started <= now:
+        started = now - seconds
+    record = ClientRecord(request_id, target, started, 0.0, reused=None, timed=milliseconds is not None)
+    record.finished, record.finished_monotonic = started + seconds, seconds
+    name = str(event.get("name"))
+    record.method, record.path = str(event.get("request_type")), url_without_secrets(name)
+    record.body_bytes = event.get("response_length") or 0
+    response, reported = event.get("response"), event.get("exception")
+    _record_head(record, response)
+    # The user's file decides whether a response is good, but a request without any response is always lost.
+    failure = _transport_error(response)
+    record.request_class, record.error, detail = _outcome(failure or reported)
+    if failure and not reported:
+        detail += "; the locustfile reports it as a success"
+    is_good = record.request_class == ANSWERED
+    mask = Mask() if is_good else mask_of(response)
+    if detail := detail and without_secrets(detail, str(event.get("url")), name):
+        record.detail = " ".join(printable(mask(detail)).split())
+    record.stage = _STAGES.get(record.request_class, "head")
+    record.shape = _shape_of(response, mask, is_good=is_good)
+    return record
+
+
+def mask_of(response: object) -> Mask:
+    """Return a mask for the values in the response's request, which an error may repeat."""
+    request = getattr(response, "request", None)
+    headers = getattr(request, "headers", None)
+    sent = {str(name): str(value) for name, value in headers.items()} if isinstance(headers, Mapping) else {}
+    body = getattr(request, "body", None) or getattr(request, "payload", None)
+    body = body.encode(errors="replace") if isinstance(body, str) else body
+    return Mask.of_request(sent, body if isinstance(body, bytes) else None, str(getattr(request, "url", "")))
+
+
+def _record_head(record: ClientRecord, response: object) -> None:
+    status = getattr(response, "status_code", None)
+    record.status = (status or None) if isinstance(status, int) else None
+    headers = getattr(response, "headers", None)
+    if isinstance(headers, Mapping):
+        version, timing = headers.get("X-Version"), headers.get("Server-Timing")
+        record.version = None if version is None else str(version)
+        # FastHttpUser returns a repeated header as a list; HttpUser joins the values.
+        record.held_seconds = held_seconds(map(str, timing if isinstance(timing, list) else [timing]))
+
+
+def _shape_of(response: object, mask: Mask, *, is_good: bool) -> Shape | None:
+    """Return the shape of a response whose body has been read. A streamed body is left to the user's file."""
+    headers = getattr(response, "headers", None)
+    bodies = (getattr(response, name, None) for name in _BODY_ATTRIBUTES)
+    body = next((each for each in bodies if isinstance(each, bytes)), None)
+    if not isinstance(headers, Mapping) or body is None:
+        return None
+    # The clients follow redirects, and the last redirect has the final location.
+    redirects = getattr(response, "history", None) or [response]
+    location = str(redirects[-1].headers.get("Location") or "")
+    return shape_of(str(headers.get("Content-Type") or ""), "", location, body, is_good=is_good, mask=mask)
+
+
+def _transport_error(response: object) -> BaseException | None:
+    """Return why a request got no response. Both of Locust's clients then create one with status 0."""
+    error = getattr(response, "error", None)
+    return error if isinstance(error, BaseException) and getattr(response, "status_code", None) == 0 else None
+
+
+def _outcome(exception: object) -> tuple[str, str | None, str]:
+    """Return the request class, the error name and the detail for the exception of an event.
+
+    Clients wrap a socket error several times, and the innermost one decides. A failure that the user's file declares
+    is an HTTP error.
+    """
+    if not exception:
+        return ANSWERED, None, ""
+    if not isinstance(exception, BaseException):
+        return HTTP_ERROR, type(exception).__name__, str(exception)
+    name, text = type(exception).__name__, str(exception).strip()
+    if not isinstance(exception, CatchResponseError):
+        # Further lines may contain the whole response.
+        text = text.partition("\n")[0]
+    detail = f"{name}: {text}".removesuffix(": ")
+    causes = list(_causes(exception))[::-1]
+    for cause in causes:
+        if isinstance(cause, OSError) and _is_from_socket(cause):
+            return classify(cause, "head")[0], name_of(cause), detail
+    for request_class, part in _ERROR_NAMES.items():
+        if any(part in type(cause).__name__ for cause in causes):
+            return request_class, name, detail
+    for cause in causes:
+        if isinstance(cause, http.client.HTTPException):
+            return classify(cause, "head")[0], name_of(cause), detail
+    return HTTP_ERROR, name, detail
+
+
+def _is_from_socket(error: OSError) -> bool:
+    return isinstance(error, TimeoutError | socket.gaierror) or (bool(error.errno) and error.filename is None)
+
+
+def _causes(error: BaseException, depth: int = 8) -> Iterator[BaseException]:
+    """Yield an error and the errors that it wraps, the outermost first."""
+    yield error
+    for each in (*(getattr(error, name, None) for name in _CAUSE_ATTRIBUTES), *error.args):
+        if isinstance(each, BaseException) and depth:
+            yield from _causes(each, depth - 1)
