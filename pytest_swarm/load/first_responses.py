@@ -47,10 +47,9 @@ _BY_ERROR = {
         "/grpc.health.v1.Health/Check",
     ),
     HEADERS_TOO_LARGE: ("{target}: {request_class}, {detail}", "{use.path}"),
-    WITHOUT_TEXT: ("{request} returns {status} without the expected text", "{use.path}, or change {name.contains}"),
-    WITHOUT_END: ("{request} returns {status} without the expected ending", "{use.path}, or change {name.until}"),
 }
-"""The `error` of a record -> the templates of the symptom and of the advice."""
+"""The `error` of a request without a status -> the templates of the symptom and of the advice."""
+_MISSING = {WITHOUT_TEXT: ("text", "{name.contains}"), WITHOUT_END: ("ending", "{name.until}")}
 
 
 def has_success(records: Iterable[ClientRecord]) -> bool:
@@ -77,7 +76,7 @@ def diagnose(records: Iterable[ClientRecord], *, is_own: bool) -> Message:
 
 
 def _diagnose_one(record: ClientRecord, is_own: bool) -> Message:
-    symptom, advice = _BY_ERROR.get(record.error or "") or _templates(record, is_own)
+    symptom, advice = _templates(record, is_own)
     return Message(
         f"{symptom}; check the requests of the locustfile" if is_own else f"{symptom}; use {advice}",
         request=record.path if record.method == "GET" else f"{record.method} {record.path}",
@@ -92,6 +91,8 @@ def _diagnose_one(record: ClientRecord, is_own: bool) -> Message:
 def _templates(record: ClientRecord, is_own: bool) -> tuple[str, str]:
     status, error = record.status, record.error or ""
     if status is None:
+        if error in _BY_ERROR:
+            return _BY_ERROR[error]
         symptom = "{target}: {request_class}, {detail}"
         if error.startswith("SSL"):
             return symptom, "{use.scheme:'http'} if the service does not use TLS, or {use.port}"
@@ -99,6 +100,9 @@ def _templates(record: ClientRecord, is_own: bool) -> tuple[str, str]:
             return symptom, "{use.port}"
         return symptom, "{use.port}, or {use.scheme:'https'} if the service uses TLS"
     symptom = "{request} returns {status}"
+    if error in _MISSING:
+        missing, setting = _MISSING[error]
+        return f"{symptom} without the expected {missing}", "{use.path}, or change " + setting
     if record.request_class != HTTP_ERROR:
         return symptom + ", but the response is incomplete: {request_class}", "{use.path}"
     if status < 400 and record.detail and (is_own or error.startswith(GRPC_STATUS)):
