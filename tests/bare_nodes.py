@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pytest_swarm.cluster.boot import BootPlan, boot
-from pytest_swarm.cluster.cleanup import owning
+from pytest_swarm.cluster.cleanup import owned_resources
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
@@ -29,7 +29,7 @@ def bare_nodes(
     engine = engine_named(session.options.engines[0])
     with (
         sigterm_as_interrupt(),
-        owning(host, session.progress) as (owner, directory),
+        owned_resources(host, session.progress) as (owner, directory),
         ExitStack() as clients,
     ):
         plan = BootPlan(host, owner, directory, image, engine, names, 1, is_bare=True)

@@ -224,7 +224,9 @@ def test_only_the_clock_and_identity_read_time_and_chance() -> None:
 def test_product_and_plugin_do_not_know_each_other() -> None:
     def is_allowed(module: str, imported: str) -> bool:
         if within(module, "orchestrator"):
-            return not within(imported, "pytest_swarm", "pytest", "_pytest", "workloads", "swarm_loadgen", "locust", "gevent")
+            return not within(
+                imported, "pytest_swarm", "pytest", "_pytest", "workloads", "swarm_loadgen", "locust", "gevent"
+            )
         if within(module, "workloads", "swarm_loadgen"):
             return not within(imported, "orchestrator", "pytest_swarm", "pytest", "_pytest")
         # Locust patches the interpreter: it runs as its own process and never enters pytest.

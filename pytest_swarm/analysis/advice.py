@@ -291,10 +291,10 @@ class Cause(Enum):
     )
 
 
-ABOUT_VERSIONS = frozenset(cause for cause in Cause if Trait.VERSION_SKEW in cause.traits)
+VERSION_SKEW_CAUSES = frozenset(cause for cause in Cause if Trait.VERSION_SKEW in cause.traits)
 
 
-def advice_on(cause: Cause, facts: ServiceFacts, max_latency: float, stale_seconds: float = 0.0) -> Advice:
+def advice_for_cause(cause: Cause, facts: ServiceFacts, max_latency: float, stale_seconds: float = 0.0) -> Advice:
     """`stale_seconds` is how long a proxy kept using a task after its shutdown began."""
     if isinstance(cause.advice, str):
         return cause.advice, ""

@@ -132,9 +132,7 @@ def compare(then: Mapping[str, Figures], now: Mapping[str, Figures], tolerances:
     )
 
 
-def with_whole_names(
-    then: Mapping[str, Figures], tests: Iterable[str]
-) -> tuple[Mapping[str, Figures], tuple[str, ...]]:
+def with_full_names(then: Mapping[str, Figures], tests: Iterable[str]) -> tuple[Mapping[str, Figures], tuple[str, ...]]:
     """Rename the runs of a format 1 baseline to the full ids of these tests. Also return the ambiguous runs."""
     by_short_name = defaultdict(list)
     for test in sorted(set(tests)):

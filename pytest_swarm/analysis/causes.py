@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
 from pytest_swarm.analysis.advice import Cause as Cause
-from pytest_swarm.analysis.advice import Trait, advice_on
+from pytest_swarm.analysis.advice import Trait, advice_for_cause
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
@@ -82,7 +82,7 @@ def find_causes(ledger: Ledger, lives: Sequence[TaskLifetime], facts: ServiceFac
     run = _Run(
         lives,
         facts,
-        reaches_new_tasks=not facts.clings and _reaches_new_tasks(ledger, lives),
+        reaches_new_tasks=not facts.has_stale_upstreams and _reaches_new_tasks(ledger, lives),
         change_started=min((each.started for phase in ledger.phases for each in phase.operations), default=math.inf),
         success_times=sorted(record.scheduled for record in successes),
         skew_causes=skew_causes(ledger, lives, facts),
@@ -97,7 +97,9 @@ def find_causes(ledger: Ledger, lives: Sequence[TaskLifetime], facts: ServiceFac
         # An interrupted request would have taken at least as long as it ran.
         interrupted = [entry.record for entry in entries if cause is Cause.STOPPED_BUSY]
         max_latency = max((record.seconds for record in (*successes, *interrupted)), default=1.0)
-        advice, lines = advice_on(cause, facts, max_latency, max(_since_last_stop(each, lives) for each in entries))
+        advice, lines = advice_for_cause(
+            cause, facts, max_latency, max(_since_last_stop(each, lives) for each in entries)
+        )
         requests = tuple(entry.record.request_id for entry in entries[:_EXAMPLES])
         first = describe_first_failure(entries, changes) if Trait.QUOTES_RESPONSE in cause.traits else ""
         findings.append(Finding(cause, len(entries), requests, advice, lines, first))

@@ -41,7 +41,7 @@ class Change:
         return str(self.difference)
 
     @property
-    def is_of_data(self) -> bool:
+    def is_data_only(self) -> bool:
         """Whether only a JSON value differs. Data also changes without a deploy, so this is no evidence of one."""
         return self.difference.code in (Code.VALUE, Code.HASHED_VALUE)
 
@@ -138,14 +138,14 @@ def without_broken_links(records: Records, began: float) -> tuple[Records, list[
         and not (each.request_class == HTTP_ERROR and unavailable.get(each.path, 0) == each.status)
     ]
     notes = [("already missing before the change", broken), ("unavailable since the first request", unavailable)]
-    return counted, [f"{label}, and not counted: {some_of(list(paths))}" for label, paths in notes if paths]
+    return counted, [f"{label}, and not counted: {format_paths(list(paths))}" for label, paths in notes if paths]
 
 
 def _is_client_error(record: ClientRecord) -> bool:
     return record.request_class == HTTP_ERROR and 400 <= (record.status or 0) < 500
 
 
-def some_of(paths: Sequence[str]) -> str:
+def format_paths(paths: Sequence[str]) -> str:
     """List the first paths, without their query strings."""
     shown = ", ".join(path.partition("?")[0] for path in paths[:_PATHS_SHOWN])
     return shown + (f" and {len(paths) - _PATHS_SHOWN} more" if len(paths) > _PATHS_SHOWN else "")

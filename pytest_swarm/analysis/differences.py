@@ -99,7 +99,7 @@ def difference(record: ClientRecord, baseline: ResponseBaseline) -> Difference |
     is_out = not baseline.was_signed_out and (status in _SIGNED_OUT_STATUSES or _redirects_to(shape, patterns.LOGIN))
     if is_out or status not in baseline.statuses or baseline.location not in (None, shape.location):
         now, before = _format_status([status], shape.location), _format_status(baseline.statuses, baseline.location)
-        is_error = record.request_class == ANSWERED and _redirects_to(shape, patterns.ERROR_PLACE)
+        is_error = record.request_class == ANSWERED and _redirects_to(shape, patterns.ERROR_LOCATION)
         return Difference(Code.STATUS_OR_TYPE, (now, before), SIGNED_OUT if is_out else ERROR_PAGE if is_error else "")
     if record.request_class != ANSWERED:
         return None
@@ -116,7 +116,7 @@ def _format_status(statuses: Collection[int], location: str | None) -> str:
 
 
 def _redirects_to(shape: Shape, sign: str) -> bool:
-    return bool(shape.location) and (sign in shape.masked_signs or sign in patterns.signs_of_location(shape.location))
+    return bool(shape.location) and (sign in shape.masked_signs or sign in patterns.classify_location(shape.location))
 
 
 def _has_new_sign(shape: Shape, baseline: ResponseBaseline, sign: str) -> bool:

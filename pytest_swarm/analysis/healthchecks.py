@@ -22,7 +22,7 @@ def default_check(port: int, *, speaks_http: bool) -> Command:
     return _http_check(PROGRAMS[0], f"http://{_HOST}:{port}/") if speaks_http else next(_tcp_checks(port))
 
 
-def checks_of(port: int, path: str) -> Iterator[Command]:
+def candidate_checks(port: int, path: str) -> Iterator[Command]:
     """Yield candidates, best first: requests for the clients' path, then for `/`, then plain TCP connections."""
     for each in dict.fromkeys(filter(_NEEDS_NO_QUOTING.fullmatch, (path.partition("?")[0], "/"))):
         for program in PROGRAMS:

@@ -62,7 +62,7 @@ class WebSockets:
     def since(self, moment: float) -> WebSockets:
         return dataclasses.replace(self, cuts=tuple(cut for cut in self.cuts if cut.moment >= moment))
 
-    def without_usual(self, began: float) -> WebSockets:
+    def without_periodic(self, began: float) -> WebSockets:
         """Move periodic disconnects to `by_itself`, if the server showed the same pattern before `began`."""
         before = [cut for cut in self.cuts if cut.moment < began]
 

@@ -13,7 +13,7 @@ from swarm_loadgen.record import GRPC_STATUS, HTTP_ERROR, ClientRecord
 
 UNVERSIONED = "unversioned"
 """The error of a response that reports no version although others do."""
-MISSING_ASSET = (names.MISSING_FILE, names.MISSING_OLD_FILE)
+MISSING_ASSET = (names.MISSING_ASSET, names.MISSING_OLD_ASSET)
 
 _ERRORS_WITH_A_KIND = (names.WITHOUT_TEXT, names.SIGNED_OUT, names.ERROR_PAGE, names.REJECTED, *MISSING_ASSET)
 _REFUSALS = {"ECONNREFUSED": "no-listener", "EHOSTUNREACH": "no-route", "ENETUNREACH": "no-route"}

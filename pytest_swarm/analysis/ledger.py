@@ -25,7 +25,7 @@ from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.kinds import UNVERSIONED, format_kinds
 from pytest_swarm.analysis.phases import Phase, phase_at
 from pytest_swarm.analysis.rejections import rejection_notes
-from swarm_loadgen.reading_limits import limit_notes
+from swarm_loadgen.reading_limits import limit_caveats
 from swarm_loadgen.record import ANSWERED, CLASSES, DUPLICATE, HTTP_ERROR, LOST_CLASSES, UNSENT, ClientRecord, Instant
 
 _LOG_LAG_SECONDS = 2.0  # how late a log line may arrive on a busy machine
@@ -258,11 +258,6 @@ class Ledger:
         return tuple(entry for entry in self.entries if entry.request_class == ANSWERED)
 
 
-def rate_bound(sent: int) -> str:
-    """The rule of three for independent losses. Losses in an update are not independent: see `share_bound`."""
-    return f"3/{sent}"
-
-
 def share_bound(runs: int) -> str:
     """Return the 95 % upper bound on the share of runs with losses, after this many runs without any."""
     return f"{math.ceil(100 * (1 - 0.05 ** (1 / runs)))}%"
@@ -322,7 +317,7 @@ def balance(
     counts = Counter(entry.request_class for entry in entries)
     _check_balance(entries, counts, requested)
     classes = {name: counts[name] for name in CLASSES}
-    caveats = (*limit_notes(each.reading_limit for each in records), *rejection_notes(counted, began))
+    caveats = (*limit_caveats(each.reading_limit for each in records), *rejection_notes(counted, began))
     return Ledger(
         entries, tuple(phases), requested, classes, changes=changes, broken_links=tuple(broken_links), caveats=caveats
     )

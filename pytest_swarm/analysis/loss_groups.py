@@ -39,16 +39,16 @@ class LossGroup:
         return f"{format_times(self.count)} {self.what}, {when}"
 
 
-def lines_of(losses: Iterable[Entry], since: float, *, with_stories: bool = False) -> list[str]:
+def format_losses(losses: Iterable[Entry], since: float, *, with_details: bool = False) -> list[str]:
     """Format the largest groups, with times relative to `since`, and optionally with request details."""
-    groups, lines = groups_of(losses), []
+    groups, lines = group_losses(losses), []
     for group in groups[:_GROUPS_SHOWN]:
-        lines += [group.line(since), *(f"    {details}" for details in group.examples if with_stories)]
+        lines += [group.line(since), *(f"    {details}" for details in group.examples if with_details)]
     rest = sum(group.count for group in groups[_GROUPS_SHOWN:])
     return [*lines, f"... and {rest} more"] if rest else lines
 
 
-def groups_of(losses: Iterable[Entry]) -> tuple[LossGroup, ...]:
+def group_losses(losses: Iterable[Entry]) -> tuple[LossGroup, ...]:
     """Return the groups, largest first."""
     similar = defaultdict(list)
     for entry in sorted(losses, key=lambda each: each.record.finished):

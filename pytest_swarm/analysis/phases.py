@@ -113,7 +113,7 @@ def phase_at(phases: Sequence[Phase], moment: float) -> Phase:
     return next((phase for phase in phases if moment < phase.finished), phases[-1])
 
 
-def until_they_serve(operations: Iterable[Operation], first_served: Mapping[str, float]) -> list[Operation]:
+def with_first_served(operations: Iterable[Operation], first_served: Mapping[str, float]) -> list[Operation]:
     """Add to each replacement when its new task first served a request, according to the service log.
 
     A task runs before it listens, and refuses requests until then. Such losses belong to its replacement, not to the

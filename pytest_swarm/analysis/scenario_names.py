@@ -22,7 +22,7 @@ def split_node_id(test: str) -> tuple[str, str, str]:
     return file, name, bracket + parameters
 
 
-def in_its_file(test: str) -> str:
+def name_with_file(test: str) -> str:
     """Drop the folders: `test_shop.py::test_update[stop-first]`."""
     file, name, parameters = split_node_id(test)
     return f"{file.rpartition('/')[2]}::{name}{parameters}" if name else test
@@ -35,7 +35,7 @@ def by_itself(test: str) -> str:
 
 
 def short_names(
-    tests: Iterable[str], forms: Sequence[Callable[[str], str]] = (in_its_file, by_itself)
+    tests: Iterable[str], forms: Sequence[Callable[[str], str]] = (name_with_file, by_itself)
 ) -> Mapping[str, str]:
     """Return a short name for each test: the last of these forms that is unique, or else the full id."""
     distinct = dict.fromkeys(tests)
@@ -48,7 +48,7 @@ def short_names(
 
 def folder_name(test: str) -> str:
     """Return a safe file name. A digest of the full id keeps it unique when characters are replaced or cut off."""
-    readable = re.sub(r"[^A-Za-z0-9_.-]+", "_", in_its_file(test))[:_READABLE_MAX].strip("_.-")
+    readable = re.sub(r"[^A-Za-z0-9_.-]+", "_", name_with_file(test))[:_READABLE_MAX].strip("_.-")
     digest = hashlib.sha256(test.encode(errors="surrogatepass")).hexdigest()[:_DIGEST_LENGTH]
     return f"{readable}-{digest}" if readable else digest
 

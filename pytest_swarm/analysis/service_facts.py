@@ -58,7 +58,7 @@ class ServiceFacts:
     is_proxied: bool = False
     proxy: Proxy | None = None
     proxy_version: tuple[int, ...] = ()
-    clings: bool = False
+    has_stale_upstreams: bool = False
     """Whether the proxy still used stale upstreams at the end, so that its responses prove nothing about new tasks."""
     name: str = "web"
     """The service's DNS name on its networks."""

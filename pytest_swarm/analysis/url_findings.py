@@ -50,14 +50,14 @@ def deploy_evidence(ledger: Ledger, pages: Sequence[ClientRecord], update: Opera
     has_cuts = any(held is not None and held.cuts for held in (ledger.websockets, ledger.streams))
     if ledger.lost or has_cuts or outage_of(ledger, update.started).is_long:
         return
-    has_changed = any(not each.is_of_data for each in ledger.changes) or history.have_changed()
+    has_changed = any(not each.is_data_only for each in ledger.changes) or history.have_changed()
     version = history.constant_version()
-    if history.were_cached() and not (has_changed or history.say_something_else()):
+    if history.were_cached() and not (has_changed or history.has_new_body()):
         yield Code.ONLY_CACHED()
     elif has_changed or update.replacements:
         if version:
             yield Code.SAME_VERSION(version=version)
-    elif history.say_something_else():
+    elif history.has_new_body():
         yield Code.ONLY_BODIES_CHANGED()
     elif not version and have_all_reconnected(pages, update.started):
         # A proxy that is reloaded in front of the old code does this, too.
@@ -71,5 +71,5 @@ def is_still_old_version(pages: Sequence[ClientRecord], began: float, moment: fl
     earlier = [each for each in pages if each.finished < moment]
     last = max(earlier, key=lambda each: each.scheduled, default=None)
     history = ResponseHistory(earlier, began)
-    has_changed = history.have_changed() or history.say_something_else()
+    has_changed = history.have_changed() or history.has_new_body()
     return last is not None and last.request_class == ANSWERED and not has_changed

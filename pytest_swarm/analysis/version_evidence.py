@@ -63,7 +63,7 @@ class ResponseHistory:
         """Whether the responses identify another version or server. `classify` compares their structure."""
         return any(map(self._has_changed, _IDENTITY))
 
-    def say_something_else(self) -> bool:
+    def has_new_body(self) -> bool:
         """Whether the body is new. That may also be new content from an unchanged service."""
         return any(map(self._has_changed, _BODY))
 

@@ -79,7 +79,7 @@ def _shared(image: Image, others: Iterable[Image]) -> int:
 @with_engine
 def _clean(host: docker.DockerClient, options: argparse.Namespace, progress: Progress) -> int:
     status = cleanup.prune(host, options)
-    users = [each.owner for each in cleanup.find_remains(host) if each.life is OwnerState.ALIVE or each.is_in_use]
+    users = [each.owner for each in cleanup.find_run_resources(host) if each.life is OwnerState.ALIVE or each.is_in_use]
     if users:
         # That process may be about to load an image, or to read a file of the cache.
         sys.stderr.write(f"the images and the cache were kept: process {users[0].process_id} uses them\n")

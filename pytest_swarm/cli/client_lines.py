@@ -5,12 +5,12 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.changes import some_of
+from pytest_swarm.analysis.changes import format_paths
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.resolution import milliseconds
-from swarm_loadgen.record import ANSWERED, MISSING_FILE, MISSING_OLD_FILE, UNSENT
+from swarm_loadgen.record import ANSWERED, MISSING_ASSET, MISSING_OLD_ASSET, UNSENT
 
 _APPLICATION_CLOSE = "closed-4"
 _PERIOD = 8
@@ -65,11 +65,11 @@ def asset_lines(assets: Sequence[Entry]) -> Iterator[str]:
         yield "the page has no script, style or image on its own host"
         return
     last = {entry.record.path: entry.record for entry in assets}
-    missing = sum(entry.record.error == MISSING_FILE for entry in assets)
+    missing = sum(entry.record.error == MISSING_ASSET for entry in assets)
     yield f"assets: {len(last)}, requested {len(assets)} times, missing {missing} times"
-    if old := list(dict.fromkeys(entry.record.path for entry in assets if entry.record.error == MISSING_OLD_FILE)):
+    if old := list(dict.fromkeys(entry.record.path for entry in assets if entry.record.error == MISSING_OLD_ASSET)):
         when = "for a while" if all(last[path].request_class == ANSWERED for path in old) else "until the end"
-        yield f"pages that were opened before the deploy could not load these assets {when}: {some_of(old)}"
+        yield f"pages that were opened before the deploy could not load these assets {when}: {format_paths(old)}"
 
 
 def held_lines(ledger: Ledger, *, only_cut: bool) -> Iterator[str]:

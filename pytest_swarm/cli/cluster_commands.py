@@ -118,7 +118,7 @@ def _ls(host: docker.DockerClient, options: argparse.Namespace, progress: Progre
 
     rows = []
     for found in persistent.find_all(host):
-        spec = found.likeness
+        spec = found.spec
         kind = (spec.engine, spec.managers) if spec is not None else ("", "")
         rows.append((found.name, kind[0], f"{found.running}/{len(found.nodes)}", kind[1], found.owner.run, found.user))
     headers = ("NAME", "ENGINE", "NODES", "MANAGERS", "RUN", "USED BY")
@@ -141,7 +141,7 @@ def _env(host: docker.DockerClient, options: argparse.Namespace, progress: Progr
     return 0
 
 
-def _address_here(found: persistent.Found, node: str) -> str:
+def _address_here(found: persistent.ClusterInfo, node: str) -> str:
     """Return the address of a node. Raises CommandError if it cannot be used from here."""
     address = found.address(node)
     if not address:
@@ -158,14 +158,14 @@ def _address_here(found: persistent.Found, node: str) -> str:
 def _load(host: docker.DockerClient, options: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.host.engine_client import connect_node
     from pytest_swarm.host.folders import cache_directory
-    from pytest_swarm.images.services import Source, as_archives, load_into_all, tag_in
+    from pytest_swarm.images.services import Source, archive_tag, as_archives, load_into_all
 
     found = persistent.find(host, options.name)
     for node in found.nodes:
         _address_here(found, node)
     path = Path(options.source)
     source: Source = path if path.exists() else options.source
-    tag = options.tag or (tag_in(path) if path.is_file() else options.source)
+    tag = options.tag or (archive_tag(path) if path.is_file() else options.source)
     if ":" not in tag.rpartition("/")[2]:
         tag = f"{tag}:latest"
     archives = as_archives({tag: source}, host, cache_directory(), progress)

@@ -13,7 +13,7 @@ from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.preflight import usable_node_image
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.host.engine_client import connect_host, meant_swarm
+from pytest_swarm.host.engine_client import connect_host, docker_host_warning
 from pytest_swarm.images.services import find_images
 from pytest_swarm.load.port_discovery import discover_port, find_entrance
 from pytest_swarm.load.settings import LoadSettings
@@ -58,7 +58,7 @@ def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployme
     options, progress, engine = session.options, session.progress, engine_named(session.options.engines[0])
     with contextlib.ExitStack() as resources:
         host = resources.enter_context(contextlib.closing(connect_host()))
-        notes(meant_swarm(host))
+        notes(docker_host_warning(host))
         files = [find_file(path) for path in config.files]
         node_image = usable_node_image(host, progress, [options.report_dir.resolve()] if options.report_dir else [])
         name = stack_name(files[0].parent)

@@ -79,7 +79,7 @@ def _announce(workload: LoadSettings, options: WatchOptions, undo: str, console:
     fixed, destination = fixed_rate(workload, options), workload.destination
     assert destination is not None
     rate = f"{fixed:g}" if fixed else f"{rate_selection.FIRST_RATE:g} to {rate_selection.HIGHEST_RATE:g}"
-    where = f" at {destination.host}:{destination.port}" if destination.is_elsewhere else ""
+    where = f" at {destination.host}:{destination.port}" if destination.has_explicit_host else ""
     extras = f"; {HELD_CLIENTS} WebSockets to {options.websocket.partition('?')[0]}" if options.websocket else ""
     extras += "; the page's assets" if workload.assets else ""
     console.note(

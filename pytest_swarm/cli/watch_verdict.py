@@ -14,7 +14,7 @@ from pytest_swarm.analysis.url_findings import is_still_old_version
 from pytest_swarm.cli.client_lines import asset_lines, format_duration, held_lines, keep_alive_lines
 from pytest_swarm.measure.result import SURVIVED, Result, Status, Undo
 from pytest_swarm.runtime.messages import Dialect
-from swarm_loadgen.record import MISSING_OLD_FILE
+from swarm_loadgen.record import MISSING_OLD_ASSET
 
 NAME_THE_VERSION = "let --undo name the version to restore, such as kubectl rollout undo --to-revision=N"
 _ADVICE = {
@@ -160,8 +160,8 @@ def _upload_lines(result: Result) -> Iterator[str]:
 
 def _loss_lines(ledger: Ledger, began: float) -> list[str]:
     """Old assets that are gone share one line, because they may be many."""
-    lines = loss_groups.lines_of((each for each in ledger.losses if each.record.error != MISSING_OLD_FILE), began)
-    old_assets = [each for each in ledger.losses if each.record.error == MISSING_OLD_FILE]
+    lines = loss_groups.format_losses((each for each in ledger.losses if each.record.error != MISSING_OLD_ASSET), began)
+    old_assets = [each for each in ledger.losses if each.record.error == MISSING_OLD_ASSET]
     return [*lines, f"{format_times(len(old_assets))} {old_assets[0].how}"] if old_assets else lines
 
 

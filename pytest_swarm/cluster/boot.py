@@ -26,7 +26,7 @@ from pytest_swarm.host.subnets import SUBNETS, dynamic_range, free_subnets, gate
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.runtime.signals import ending_before_interrupts
+from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 if TYPE_CHECKING:
@@ -133,7 +133,7 @@ def _create_network(plan: BootPlan) -> Network:
         pool = IPAMPool(subnet=str(subnet), iprange=str(dynamic_range(subnet)), gateway=gateway_of(subnet))
         try:
             # An interrupted request would still create the network, possibly after the cleanup.
-            with ending_before_interrupts():
+            with defer_interrupts():
                 return plan.host.networks.create(
                     plan.owner.name,
                     driver="bridge",

@@ -16,10 +16,10 @@ from pytest_swarm.cluster.folder import is_in_use, is_persistent, lock_cluster
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.host.entry_point import run_command, with_engine
 from pytest_swarm.host.folders import new_folder, owned_folders, remove_folders
-from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, Owner, OwnerState, life_of
+from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, Owner, OwnerState, owner_state
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.runtime.signals import ending_before_interrupts
+from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ def remove_owned(client: docker.DockerClient, owner: Owner) -> list[str]:
 
 
 @contextlib.contextmanager
-def owning(
+def owned_resources(
     client: docker.DockerClient, progress: Progress, *, keep: Callable[[], bool] = lambda: False
 ) -> Iterator[tuple[Owner, Path]]:
     """Yield a new owner and its folder. On exit, remove its resources unless the block succeeded and `keep()`."""
@@ -73,12 +73,12 @@ def owning(
         finally:
             if not kept:
                 progress("removing the cluster")
-                with ending_before_interrupts(), progress.durations.of("removing the cluster"):
+                with defer_interrupts(), progress.durations.of("removing the cluster"):
                     remove_owned(client, owner)
 
 
 @dataclasses.dataclass(frozen=True)
-class Remains:
+class RunResources:
     """A run, dead or alive, that still has resources. `is_persistent` marks a cluster of `cluster create`."""
 
     owner: Owner
@@ -86,7 +86,7 @@ class Remains:
     is_in_use: bool = False
     is_persistent: bool = False
 
-    def reason_to_stay(self, *, is_named: bool, standing: bool) -> str:
+    def reason_to_keep(self, *, is_named: bool, standing: bool) -> str:
         """Return why the resources must be kept, or "". `is_named`: the user named the run; `standing`: --all."""
         run, process = self.owner.run, f"process {self.owner.process_id}"
         if self.life is OwnerState.ALIVE:
@@ -103,7 +103,7 @@ class Remains:
         return ""
 
 
-def find_remains(client: docker.DockerClient) -> list[Remains]:
+def find_run_resources(client: docker.DockerClient) -> list[RunResources]:
     """Return every run that has resources on the engine or folders on this machine."""
     filters = {"label": LABEL}
     containers, networks = client.api.containers(all=True, filters=filters), client.api.networks(filters=filters)
@@ -113,7 +113,11 @@ def find_remains(client: docker.DockerClient) -> list[Remains]:
     used = {owner for owner, folder in folders if is_in_use(folder)}
     persistent = {owner for owner, folder in folders if owner not in used and is_persistent(folder)}
     owners = {Owner.parse(each[LABEL]) for each in labels} | {owner for owner, _ in folders}
-    runs = [Remains(owner, life_of(owner), owner in used, owner in persistent) for owner in owners if owner is not None]
+    runs = [
+        RunResources(owner, owner_state(owner), owner in used, owner in persistent)
+        for owner in owners
+        if owner is not None
+    ]
     return sorted(runs, key=lambda run: run.owner.label)
 
 
@@ -127,10 +131,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def prune(client: docker.DockerClient, options: argparse.Namespace) -> int:
     """Remove the resources of the named runs, or of all runs that are certainly dead. Returns the exit status."""
     removable = []
-    for run in find_remains(client):
+    for run in find_run_resources(client):
         if options.runs and run.owner.run not in options.runs:
             continue
-        reason = run.reason_to_stay(is_named=bool(options.runs), standing=options.all)
+        reason = run.reason_to_keep(is_named=bool(options.runs), standing=options.all)
         if not reason:
             removable.append(run)
         elif options.runs or run.life is not OwnerState.ALIVE:
@@ -158,7 +162,7 @@ def main(arguments: list[str] | None = None) -> int:
     return run_command(lambda: prune_command(options, silent), silent, "pytest-swarm-cleanup: ")
 
 
-def _prune_run(client: docker.DockerClient, run: Remains, *, dry_run: bool) -> int:
+def _prune_run(client: docker.DockerClient, run: RunResources, *, dry_run: bool) -> int:
     owner = run.owner
     state = "is gone" if run.life is OwnerState.DEAD else "is not visible from here"
     sys.stdout.write(f"run {owner.run} of process {owner.process_id}, which {state}\n")

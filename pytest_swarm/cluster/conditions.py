@@ -95,13 +95,13 @@ def node_is_empty(tasks: Sequence[ApiObject], node_id: str) -> Done[None] | NotY
     return Done(None)
 
 
-def old_tasks_noticed(tasks: Sequence[ApiObject], node_id: str, started: float) -> Done[None] | NotYet:
+def no_stale_tasks(tasks: Sequence[ApiObject], node_id: str, started: float) -> Done[None] | NotYet:
     """Check that no task from before a node's restart at `started` (Unix time) is still reported as running.
 
     A node that returns quickly is never marked as down, so the managers list its tasks as running until it reports.
     """
     running = [task for task in tasks if task.get("NodeID") == node_id and state_of(task) == "running"]
-    if stale := [task for task in running if moment_of(task["Status"]["Timestamp"]) < started]:
+    if stale := [task for task in running if parse_timestamp(task["Status"]["Timestamp"]) < started]:
         described = describe_tasks(stale, with_nodes=False)
         return NotYet(f"{len(stale)} tasks that ended with their node are still reported as running; {described}")
     return Done(None)
@@ -138,7 +138,7 @@ def nodes_down(nodes: Sequence[ApiObject]) -> frozenset[str]:
     return frozenset(node["ID"] for node in nodes if node["Status"]["State"] == "down")
 
 
-def moment_of(timestamp: str) -> float:
+def parse_timestamp(timestamp: str) -> float:
     """Convert an API timestamp, which has nanoseconds, to Unix time."""
     return datetime.datetime.fromisoformat(timestamp).timestamp()
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from swarm_loadgen.masking import Mask, printable, request_values
-from swarm_loadgen.placeholders import text_without_secrets, without_secrets
+from swarm_loadgen.placeholders import redact_text, redact_urls
 
 _SECRET_NAME = re.compile(r"pass|pwd|secret|token|key|credential|auth|private|salt|cookie|dsn", re.IGNORECASE)
 _FILE_VARIABLE = re.compile(r"[_-](file|path)$", re.IGNORECASE)
@@ -50,4 +50,4 @@ class OutputFilter:
 
     def __call__(self, text: str) -> str:
         """Remove known values and anything that looks like a secret: an existing swarm's secrets are unknown."""
-        return text_without_secrets(without_secrets(self.mask_known(text)))
+        return redact_text(redact_urls(self.mask_known(text)))

@@ -38,7 +38,7 @@ class Engine:
         """Return a line for pytest's header if this machine limits the engine."""
         if self.publish_mode() == "ingress":
             return None
-        return f"{why_missing()}, so Docker's routing mesh does not work: ports are published in host mode"
+        return f"{missing_ipvs_reason()}, so Docker's routing mesh does not work: ports are published in host mode"
 
 
 Orchestrator = functools.partial(
@@ -68,14 +68,14 @@ def has_ipvs() -> bool:
 
 
 @functools.cache
-def can_be_loaded() -> bool:
+def can_load_ipvs() -> bool:
     """Whether root could load IPVS."""
     return _modprobe("--dry-run", "--quiet")
 
 
-def why_missing() -> str:
+def missing_ipvs_reason() -> str:
     """Return why IPVS is unavailable, with the remedy if there is one."""
-    return "IPVS is not loaded (sudo modprobe ip_vs)" if can_be_loaded() else "this kernel has no IPVS"
+    return "IPVS is not loaded (sudo modprobe ip_vs)" if can_load_ipvs() else "this kernel has no IPVS"
 
 
 def _modprobe(*options: str) -> bool:

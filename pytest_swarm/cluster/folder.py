@@ -65,7 +65,7 @@ def changed_images(directory: Path, images: Mapping[str, Found]) -> dict[str, Fo
     return {tag: image for tag, image in images.items() if known.get(tag) != _fingerprint(image)}
 
 
-def note_images(directory: Path, images: Mapping[str, Found]) -> None:
+def record_images(directory: Path, images: Mapping[str, Found]) -> None:
     """Record that the cluster has these images."""
     known = read_state(directory / _IMAGES_FILE) | {tag: _fingerprint(image) for tag, image in images.items()}
     (directory / _IMAGES_FILE).write_text(json.dumps(known), encoding="utf-8")

@@ -22,7 +22,7 @@ from pytest_swarm.host.ownership import SERVICE_LABEL
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 REMOVAL_SECONDS = 60.0
-MARK = {SERVICE_LABEL: "stack"}
+STACK_LABELS = {SERVICE_LABEL: "stack"}
 _STATE_FILE = "stack.json"  # node ID -> the original values of the labels that a stack has changed
 _RECORD_PATHS = """
 cd /var/lib || exit
@@ -45,7 +45,7 @@ Labels = Mapping[str, str | None]  # None stands for an absent label
 _Removals = list[tuple[Callable[[str], object], str]]  # a function that removes a resource, and the resource's ID
 
 
-def marked(original: Mapping[str, Any]) -> dict[str, Any]:
+def with_stack_labels(original: Mapping[str, Any]) -> dict[str, Any]:
     """Return a stack's configuration with our label on everything that `docker stack deploy` creates from it."""
     configuration = copy.deepcopy(dict(original))
     for body in configuration["services"].values():
@@ -64,10 +64,10 @@ def marked(original: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _add_label(body: dict[str, Any]) -> None:
-    body["labels"] = {**(body.get("labels") or {}), **MARK}
+    body["labels"] = {**(body.get("labels") or {}), **STACK_LABELS}
 
 
-def note_stack(directory: Path, labels: Mapping[str, Labels]) -> None:
+def record_stack(directory: Path, labels: Mapping[str, Labels]) -> None:
     """Record that the cluster has a stack, and the original values of the node labels that it changes, by node ID."""
     originals = read_state(directory / _STATE_FILE)
     for node_id, before in labels.items():
@@ -76,7 +76,7 @@ def note_stack(directory: Path, labels: Mapping[str, Labels]) -> None:
     (directory / _STATE_FILE).write_text(json.dumps(originals), encoding="utf-8")
 
 
-def note_paths(node: Node, paths: Sequence[str]) -> None:
+def record_paths(node: Node, paths: Sequence[str]) -> None:
     """Record which of the paths are missing or empty folders on the node: only those can be restored."""
     node.run_command(["sh", "-c", _RECORD_PATHS, "sh", *paths])
 

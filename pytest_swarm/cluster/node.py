@@ -12,7 +12,7 @@ from pytest_swarm.cluster.engines import API_SOCKET, Engine
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.host.engine_client import API_MOUNT, connect_node
 from pytest_swarm.host.ownership import Owner
-from pytest_swarm.images.unpacked import SEEN_AT, Unpacked
+from pytest_swarm.images.unpacked import VOLUME_MOUNT, Unpacked
 from pytest_swarm.runtime.waiting import Done, NotYet
 
 if TYPE_CHECKING:
@@ -147,7 +147,7 @@ def start_node(plan: NodePlan) -> Node:
     volumes = {str(socket_directory): {"bind": API_MOUNT, "mode": "rw"}}
     if cluster.unpacked is not None:
         environment["SWARM_IMAGES"] = cluster.unpacked.archive
-        volumes[cluster.unpacked.volume] = {"bind": SEEN_AT, "mode": "ro"}
+        volumes[cluster.unpacked.volume] = {"bind": VOLUME_MOUNT, "mode": "ro"}
     container = cluster.host.containers.run(
         cluster.image,
         name=cluster.owner.name_of(plan.name),

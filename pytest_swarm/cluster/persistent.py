@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.boot import BootPlan, boot, node_names
-from pytest_swarm.cluster.cleanup import owning
+from pytest_swarm.cluster.cleanup import owned_resources
 from pytest_swarm.cluster.engines import engine_named
-from pytest_swarm.cluster.folder import is_in_use, mark_persistent, note_images
+from pytest_swarm.cluster.folder import is_in_use, mark_persistent, record_images
 from pytest_swarm.cluster.node import SOCKET_NAME
-from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, REUSE_LABEL, Owner, OwnerState, life_of
+from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, REUSE_LABEL, Owner, OwnerState, owner_state
 from pytest_swarm.images.services import Archive, load_into_all
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.progress import Progress
@@ -52,17 +52,17 @@ class ClusterSpec:
 
 
 @dataclasses.dataclass(frozen=True)
-class Found:
-    """A cluster as its labels describe it. `likeness` is None if the cluster is private to one session."""
+class ClusterInfo:
+    """A cluster as its labels describe it. `spec` is None if the cluster is private to one session."""
 
     owner: Owner
     network: Mapping[str, Any]
-    likeness: ClusterSpec | None
+    spec: ClusterSpec | None
     containers: tuple[Any, ...]
 
     @property
     def name(self) -> str:
-        return self.likeness.name if self.likeness is not None else self.owner.run
+        return self.spec.name if self.spec is not None else self.owner.run
 
     @property
     def directory(self) -> Path:
@@ -82,7 +82,7 @@ class Found:
     @property
     def user(self) -> str:
         """The process or session that uses the cluster, or ""."""
-        if life_of(self.owner) is OwnerState.ALIVE:
+        if owner_state(self.owner) is OwnerState.ALIVE:
             return f"process {self.owner.process_id}"
         return "a session" if is_in_use(self.directory) else ""
 
@@ -102,7 +102,7 @@ def spec_of(text: str) -> ClusterSpec | None:
         return None
 
 
-def find_all(host: docker.DockerClient) -> list[Found]:
+def find_all(host: docker.DockerClient) -> list[ClusterInfo]:
     """Return every cluster on this engine, sorted by name."""
     clusters = []
     for network in host.api.networks(filters={"label": LABEL}):
@@ -111,11 +111,11 @@ def find_all(host: docker.DockerClient) -> list[Found]:
         if owner is None or DIRECTORY_LABEL not in labels:
             continue
         containers = host.containers.list(all=True, filters={"label": f"{LABEL}={owner.label}"}, ignore_removed=True)
-        clusters.append(Found(owner, network, spec_of(labels.get(REUSE_LABEL, "")), tuple(containers)))
+        clusters.append(ClusterInfo(owner, network, spec_of(labels.get(REUSE_LABEL, "")), tuple(containers)))
     return sorted(clusters, key=lambda cluster: cluster.name)
 
 
-def find(host: docker.DockerClient, name: str) -> Found:
+def find(host: docker.DockerClient, name: str) -> ClusterInfo:
     """Return the cluster with this name or run ID. Raises NoSuchCluster."""
     clusters = find_all(host)
     matches = [cluster for cluster in clusters if name in (cluster.name, cluster.owner.run)]
@@ -130,20 +130,20 @@ def find(host: docker.DockerClient, name: str) -> Found:
 
 def create(
     host: docker.DockerClient, wanted: ClusterSpec, images: Mapping[str, Archive], progress: Progress, *, is_bare: bool
-) -> Found:
+) -> ClusterInfo:
     """Boot a persistent cluster and load the images into its nodes. A failed or interrupted boot is cleaned up.
 
     Raises NoSuchCluster if the name is taken, DeadlineExceeded, docker.errors.APIError and BadImage.
     """
     if any(cluster.name == wanted.name for cluster in find_all(host)):
         raise NoSuchCluster(f"there is a cluster {wanted.name!r} already: remove it, or choose another name")
-    with owning(host, progress, keep=lambda: True) as (owner, directory):
+    with owned_resources(host, progress, keep=lambda: True) as (owner, directory):
         booted = boot(wanted.plan(host, owner, directory, is_bare=is_bare), progress)
         with contextlib.ExitStack() as clients:
             for node in booted.nodes:
                 clients.callback(node.close)
             progress("loading the images into the nodes")
             load_into_all([node.client for node in booted.nodes], images)
-        note_images(directory, images)
+        record_images(directory, images)
         mark_persistent(directory)
     return find(host, wanted.name)

@@ -20,7 +20,7 @@ from docker.types import Mount
 from pytest_swarm.host.engine_client import DockerUnavailable, connect_host
 from pytest_swarm.host.entry_point import run_command
 from pytest_swarm.host.error_format import advice_for
-from pytest_swarm.host.folders import cache_directory, draft_folder
+from pytest_swarm.host.folders import cache_directory, staging_folder
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.host.short_lived import short_lived_container
 from pytest_swarm.images.locust import ensure_locust
@@ -59,7 +59,7 @@ def require_shared_files(client: docker.DockerClient, extra: Iterable[Path] = ()
     for parent in (Path(tempfile.gettempdir()), cache_directory(), *extra):
         parent.mkdir(parents=True, exist_ok=True)
         # A new subfolder, because the engine may have an unrelated folder at the parent's path.
-        with draft_folder(Owner.current(), parent) as folder:
+        with staging_folder(Owner.current(), parent) as folder:
             if not _engine_sees(client, folder):
                 raise DockerUnavailable(
                     f"the Docker Engine does not see the files in {parent}: run pytest on the engine's own machine, or "

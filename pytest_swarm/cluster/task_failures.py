@@ -15,7 +15,7 @@ from pytest_swarm.cluster.conditions import (
     is_running,
     is_updating,
     may_exit,
-    moment_of,
+    parse_timestamp,
     revision_of,
     slot_of,
     state_of,
@@ -89,7 +89,7 @@ def _dependencies_ready_at(tasks: Sequence[ApiObject], service_id: str) -> float
 
 
 def _changed_at(task: ApiObject) -> float:
-    return moment_of(task["Status"]["Timestamp"])
+    return parse_timestamp(task["Status"]["Timestamp"])
 
 
 def _error_of(task: ApiObject) -> str:

@@ -1,12 +1,17 @@
-"""Functions that other programs may call, by the names in `old_names.py`. The plugin itself uses none of them."""
+"""Functions that only older programs call, through `tables.py`."""
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_swarm.host.engine_client import same_engine
+from pytest_swarm.analysis.scenario_names import by_itself
+from pytest_swarm.host.engine_client import pinned_engine
+from pytest_swarm.images.sample_service import COMMAND
+from pytest_swarm.report.terminal import without_repetition
 
 if TYPE_CHECKING:
+    import docker
     from testcontainers.core.container import DockerContainer
     from testcontainers.core.network import Network
 
@@ -15,7 +20,7 @@ def new_network(name: str, parameters: dict[str, object]) -> Network:
     """Describe a network for testcontainers to create; `parameters` are those of docker-py's `networks.create`."""
     from testcontainers.core.network import Network
 
-    with same_engine() as settings:
+    with pinned_engine() as settings:
         network = Network(docker_client_kw=settings, docker_network_kw=parameters)
     network.name = name
     return network
@@ -24,3 +29,16 @@ def new_network(name: str, parameters: dict[str, object]) -> Network:
 def release_container_client(container: DockerContainer) -> None:
     """Close the connection that testcontainers opens for each container, and would close when it stops it."""
     container.get_docker_client().client.close()
+
+
+def import_archive(client: docker.DockerClient, name: str, archive: Path) -> None:
+    repository, _, version = name.partition(":")
+    client.api.import_image(str(archive), repository=repository, tag=version, changes=[f'CMD ["{COMMAND}"]'])
+
+
+def rate_bound(sent: int) -> str:
+    return f"3/{sent}"
+
+
+def scenario_of(test: str) -> str:
+    return by_itself(without_repetition(test))

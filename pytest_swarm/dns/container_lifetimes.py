@@ -14,7 +14,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.cluster.conditions import moment_of
+from pytest_swarm.cluster.conditions import parse_timestamp
 from pytest_swarm.dns.ledger import Life
 from pytest_swarm.host.engine_client import SERVICE_LABEL, TASK_LABEL, engine_errors
 
@@ -108,8 +108,8 @@ def _lifetimes_of(attrs: Mapping[str, Any]) -> Iterator[Life]:
     state = attrs["State"]
     if state["StartedAt"] == _NEVER:
         return
-    stopped = None if state["Running"] else moment_of(state["FinishedAt"])
+    stopped = None if state["Running"] else parse_timestamp(state["FinishedAt"])
     for endpoint in attrs["NetworkSettings"]["Networks"].values():
         # A stopped container's address remains only in its configuration.
         if address := (endpoint.get("IPAMConfig") or {}).get("IPv4Address") or endpoint.get("IPAddress"):
-            yield Life(address, attrs["Config"]["Labels"][TASK_LABEL], moment_of(state["StartedAt"]), stopped)
+            yield Life(address, attrs["Config"]["Labels"][TASK_LABEL], parse_timestamp(state["StartedAt"]), stopped)

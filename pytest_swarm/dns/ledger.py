@@ -141,7 +141,7 @@ def read_samples(watcher: str, text: str) -> tuple[Sample, ...]:
     return tuple(samples)
 
 
-def judge_answers(
+def check_responses(
     samples: Iterable[Sample], lives: Iterable[Life], serving: Iterable[Serving] = (), span: Span = Span()
 ) -> DnsLedger:
     """Find the bad responses and the gaps. `serving` lists the addresses that the last responses must contain."""

@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import Any
 
 from pytest_swarm.cluster.access import ClusterAccess
-from pytest_swarm.cluster.conditions import is_running, moment_of
+from pytest_swarm.cluster.conditions import is_running, parse_timestamp
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.submission import submit
 from pytest_swarm.dns.container_lifetimes import LifetimeRecorder
-from pytest_swarm.dns.ledger import DnsLedger, Life, Sample, Serving, Span, judge_answers, read_samples
+from pytest_swarm.dns.ledger import DnsLedger, Life, Sample, Serving, Span, check_responses, read_samples
 from pytest_swarm.host.engine_client import SERVICE_LABEL
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
@@ -81,7 +81,7 @@ class DnsWatch:
                 vips = [Life(address, f"the virtual IP on {network_id}", 0.0) for network_id, address in virtual]
                 lives = (*vips, *self._containers.finish())
                 self.lives = tuple(life for life in lives if is_within(network, life.address))
-                self._ledger = judge_answers(self.samples, self.lives, self._serving(network["Id"]), span)
+                self._ledger = check_responses(self.samples, self.lives, self._serving(network["Id"]), span)
 
     def _create_probe(self) -> str:
         source = Path(__file__).with_name("probe.py").read_text("utf-8")
@@ -147,7 +147,7 @@ class DnsWatch:
         elif self._local_name.removeprefix("tasks.") in self._names(self.service.inspect()):
             for task in self.service.tasks():
                 if is_running(task):
-                    since = moment_of(task["Status"]["Timestamp"])
+                    since = parse_timestamp(task["Status"]["Timestamp"])
                     for address in _addresses_on(network_id, task):
                         yield Serving(address, f"{self.service.name}.{task.get('Slot')}.{task['ID']}", since)
 

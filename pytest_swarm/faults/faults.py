@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.boot import prepare_node
-from pytest_swarm.cluster.conditions import old_tasks_noticed
+from pytest_swarm.cluster.conditions import no_stale_tasks
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.faults.fault import STOPPED, Fault, Kind, NodeIsDown
 from pytest_swarm.faults.inside_node import Process, process_id
@@ -203,7 +203,7 @@ class Faults:
             ids = self.cluster.node_ids()
         except (DockerException, OSError) as error:
             return NotYet(str(error))
-        results = (old_tasks_noticed(tasks, ids[name], started) for name, started in self._restarted_at.items())
+        results = (no_stale_tasks(tasks, ids[name], started) for name, started in self._restarted_at.items())
         return next((result for result in results if isinstance(result, NotYet)), Done(None))
 
     def find(self, target: Node, kind: Kind) -> Fault | None:

@@ -27,7 +27,7 @@ SWARMD = Process("swarmd", ("-f", "^python3 -m orchestrator$"))
 DOCKERD = Process("engine", ("-x", "dockerd"))
 
 
-def forget_faults(node: Node, directory: str) -> None:
+def undo_leftover_faults(node: Node, directory: str) -> None:
     """Undo any faults that a killed session left in a running node. `directory` holds the node's swarm state."""
     node.run_command(["nft", rule_set(node.name, (), {})])
     empty_disk(node, directory)

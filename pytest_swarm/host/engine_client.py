@@ -67,7 +67,7 @@ def connect_host() -> docker.DockerClient:
     return client
 
 
-def meant_swarm(client: docker.DockerClient) -> str:
+def docker_host_warning(client: docker.DockerClient) -> str:
     """Return a warning if DOCKER_HOST points to a swarm, which the user may have meant to test; otherwise ""."""
     address = os.environ.get("DOCKER_HOST", "")
     if not address or not (is_node(address) or client.info()["Swarm"]["LocalNodeState"] == "active"):
@@ -122,12 +122,12 @@ def new_container(image: str) -> DockerContainer:
     """Define a testcontainers container on the engine that `connect_host` uses."""
     from testcontainers.core.container import DockerContainer
 
-    with same_engine() as settings:
+    with pinned_engine() as settings:
         return DockerContainer(image, docker_client_kw=settings)
 
 
 @contextlib.contextmanager
-def same_engine() -> Iterator[dict[str, object]]:
+def pinned_engine() -> Iterator[dict[str, object]]:
     """Stop testcontainers from choosing another engine and from writing its choice to the environment.
 
     It prefers `~/.testcontainers.properties`, and would use a cluster node or a remote context if one is configured.

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from pytest_swarm.host.ownership import PREFIX, Owner
-from pytest_swarm.host.writable import naming_full_disk
+from pytest_swarm.host.writable import add_path_to_disk_full
 
 _OWNER_FILE = "owner"
 _CACHE = "pytest-swarm-rollout"
@@ -42,7 +42,7 @@ def new_folder(owner: Owner, parent: Path | None = None) -> Path:
     """Create a folder for the owner, by default in the temporary directory."""
     folder = Path(tempfile.mkdtemp(prefix=owner.name_of(""), dir=parent))
     try:
-        with naming_full_disk(folder.parent):
+        with add_path_to_disk_full(folder.parent):
             (folder / _OWNER_FILE).write_text(owner.label)
     except OSError:
         shutil.rmtree(folder)
@@ -51,11 +51,11 @@ def new_folder(owner: Owner, parent: Path | None = None) -> Path:
 
 
 @contextlib.contextmanager
-def draft_folder(owner: Owner, parent: Path | None = None) -> Iterator[Path]:
+def staging_folder(owner: Owner, parent: Path | None = None) -> Iterator[Path]:
     """Yield a staging folder, and remove it with its remaining contents afterwards."""
     folder = new_folder(owner, parent)
     try:
-        with naming_full_disk(folder.parent):
+        with add_path_to_disk_full(folder.parent):
             yield folder
     finally:
         shutil.rmtree(folder)

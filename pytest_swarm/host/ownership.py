@@ -123,7 +123,7 @@ def infer_state(owner: Owner, view: ProcessView) -> OwnerState:
     return OwnerState.ALIVE if owner.start_ticks == view.started else OwnerState.DEAD
 
 
-def life_of(owner: Owner) -> OwnerState:
+def owner_state(owner: Owner) -> OwnerState:
     """Determine whether the owner's process is alive."""
     started = start_ticks(owner.process_id)
     is_hidden = started is None and _exists(owner.process_id)

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.host.ownership import Owner
-from pytest_swarm.runtime.signals import ending_before_interrupts
+from pytest_swarm.runtime.signals import defer_interrupts
 
 if TYPE_CHECKING:
     import docker
@@ -22,7 +22,7 @@ def short_lived_container(
     options = {"network_mode": "none", "labels": Owner.current().labels} | options
     try:
         # An interrupted request would still create the container, and leak it.
-        with ending_before_interrupts():
+        with defer_interrupts():
             container = client.containers.create(image, command=list(command) or None, **options)
         yield container
     finally:

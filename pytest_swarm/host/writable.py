@@ -24,7 +24,7 @@ def write_atomically(path: Path, text: str) -> None:
     """Write a file. If the disk is full, the previous contents are preserved."""
     new = path.with_name(f"{path.name}.new")
     try:
-        with naming_full_disk(path):
+        with add_path_to_disk_full(path):
             new.write_text(text, encoding="utf-8")
         new.replace(path)
     finally:
@@ -32,7 +32,7 @@ def write_atomically(path: Path, text: str) -> None:
 
 
 @contextlib.contextmanager
-def naming_full_disk(path: Path) -> Iterator[None]:
+def add_path_to_disk_full(path: Path) -> Iterator[None]:
     """Add the path to a disk-full error: Python includes it only when opening a file fails."""
     try:
         yield

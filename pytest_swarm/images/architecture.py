@@ -19,7 +19,7 @@ _LIST_EMULATORS = "mount -t binfmt_misc none /mnt && ls /mnt"
 """The kernel lists its emulators only in a mounted binfmt_misc."""
 
 
-def require_processor(images: Mapping[str, Found], host: docker.DockerClient, node_image: str) -> None:
+def require_architecture(images: Mapping[str, Found], host: docker.DockerClient, node_image: str) -> None:
     """Raise BadImage for the first image whose CPU architecture is neither native nor emulated."""
     if not images:
         return

@@ -12,7 +12,7 @@ import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
 
-from pytest_swarm.runtime.one_line import cause_in
+from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.program import run_program
 
 SUITE = "trixie"
@@ -44,7 +44,7 @@ def stream_root_file_system(packages: Sequence[str], progress: Callable[[str], N
                 yield chunk
             if process.wait() != 0:
                 messages.seek(0)
-                raise BootstrapError(f"mmdebstrap failed: {cause_in(messages.read())}")
+                raise BootstrapError(f"mmdebstrap failed: {failure_line(messages.read())}")
         finally:
             watchdog.cancel()
             process.kill()
@@ -65,7 +65,7 @@ def _require_mmdebstrap(progress: Callable[[str], None]) -> None:
         except subprocess.TimeoutExpired:
             raise BootstrapError(f"{' '.join(command[:2])} timed out after {INSTALL_SECONDS:.0f} s") from None
         if result.returncode != 0:
-            raise BootstrapError(f"{' '.join(command)} failed: {cause_in(result.stderr)}")
+            raise BootstrapError(f"{' '.join(command)} failed: {failure_line(result.stderr)}")
 
 
 def host_mirrors() -> list[str]:

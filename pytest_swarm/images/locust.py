@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.host.short_lived import output_of
 from pytest_swarm.images.packages import DownloadError as DownloadError
-from pytest_swarm.images.packages import kept_package
+from pytest_swarm.images.packages import cached_package
 
 if TYPE_CHECKING:
     import docker
@@ -30,4 +30,4 @@ def ensure_locust(client: docker.DockerClient, image: str, owner: Owner, *, prog
         volumes = {str(packages): {"bind": LOCUST_MOUNT, "mode": "rw"}}
         output_of(client, image, arguments, entrypoint="python3", volumes=volumes, labels=owner.labels)
 
-    return kept_package("locust", progress, "Locust for the load container", compile_packages)
+    return cached_package("locust", progress, "Locust for the load container", compile_packages)

@@ -25,7 +25,7 @@ from docker.errors import APIError, BuildError, DockerException
 from docker.types import LogConfig, Mount
 from packaging.requirements import Requirement
 
-from pytest_swarm.host.folders import cache_directory, draft_folder
+from pytest_swarm.host.folders import cache_directory, staging_folder
 from pytest_swarm.host.ownership import LABEL, Owner
 from pytest_swarm.host.short_lived import short_lived_container
 from pytest_swarm.images.building import BUILD_SECONDS
@@ -34,7 +34,7 @@ from pytest_swarm.images.packages import LOCKED_VERSIONS, NODE_PYTHON, DownloadE
 from pytest_swarm.images.sample_service import ServiceImageError, build_archives
 from pytest_swarm.images.services import Progress, has_image, import_error
 from pytest_swarm.runtime.errors import ExpectedError
-from pytest_swarm.runtime.one_line import cause_in, one_line
+from pytest_swarm.runtime.one_line import failure_line, one_line
 from pytest_swarm.sources import ROOT
 
 DISTRIBUTION = "pytest-swarm-rollout"
@@ -141,7 +141,7 @@ def _ensure_dependencies(client: docker.DockerClient, tags: _Tags, progress: Pro
     if has_image(client, tags.dependencies):
         return
     ensure_base(client, tags, progress)
-    with draft_folder(Owner.current()) as draft:
+    with staging_folder(Owner.current()) as draft:
         packages = draft / "packages"
         progress("downloading the node's Python dependencies")
         download(node_requirements(), client.version()["Arch"], packages)
@@ -193,7 +193,7 @@ def _add_layer(
             container.put_archive("/", archive)
         container.start()
         if container.wait(timeout=BUILD_SECONDS)["StatusCode"] != 0:
-            raise ImageError(f"compiling for {tag} failed: {cause_in(container.logs())}")
+            raise ImageError(f"compiling for {tag} failed: {failure_line(container.logs())}")
         repository, _, version = tag.partition(":")
         container.commit(repository, version, changes=[f'ENTRYPOINT ["/{ENTRYPOINT}"]', _SET_LABEL])
 

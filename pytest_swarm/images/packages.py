@@ -19,10 +19,10 @@ from pathlib import Path
 
 from packaging.requirements import Requirement
 
-from pytest_swarm.host.folders import cache_directory, draft_folder
+from pytest_swarm.host.folders import cache_directory, staging_folder
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.runtime.errors import ExpectedError
-from pytest_swarm.runtime.one_line import cause_in
+from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.program import run_program
 
 # Debian trixie's Python, which may differ from the one that runs pytest.
@@ -39,7 +39,7 @@ class DownloadError(ExpectedError):
     """pip could not fetch the packages. The message is one line."""
 
 
-def kept_package(
+def cached_package(
     name: str, progress: Callable[[str], None], what: str, finish: Callable[[Path], None] = lambda folder: None
 ) -> Path:
     """Return the cached folder with a package and its dependencies. Raises DownloadError.
@@ -51,7 +51,7 @@ def kept_package(
     if not target.exists():
         progress(f"downloading {what}")
         # Stage and rename, so that an incomplete folder is never mistaken for a complete one.
-        with draft_folder(Owner.current(), cache_directory()) as draft:
+        with staging_folder(Owner.current(), cache_directory()) as draft:
             download([name], platform.machine(), draft / "packages")
             finish(draft / "packages")
             try:
@@ -98,4 +98,4 @@ def _run(command: list[str]) -> None:
     except subprocess.TimeoutExpired:
         raise DownloadError(f"pip timed out after {DOWNLOAD_SECONDS:.0f} s") from None
     if result.returncode != 0:
-        raise DownloadError(f"pip could not fetch the packages: {cause_in(result.stderr)}")
+        raise DownloadError(f"pip could not fetch the packages: {failure_line(result.stderr)}")

@@ -17,7 +17,7 @@ from pathlib import Path
 import docker
 
 from pytest_swarm.host.short_lived import short_lived_container
-from pytest_swarm.runtime.one_line import cause_in
+from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.sources import ROOT
 
 NAME = "docker-swarm-test"
@@ -64,12 +64,6 @@ def build_archives(
     return archives
 
 
-def import_archive(client: docker.DockerClient, name: str, archive: Path) -> None:
-    """Import one version into an engine, ready to run."""
-    repository, _, version = name.partition(":")
-    client.api.import_image(str(archive), repository=repository, tag=version, changes=list(IMPORT_CHANGES))
-
-
 def pack(
     client: docker.DockerClient,
     image: str,
@@ -86,7 +80,7 @@ def pack(
         container.put_archive("/tmp", archive_of(files))
         container.start()
         if container.wait(timeout=BUILD_SECONDS)["StatusCode"] != 0:
-            raise ServiceImageError(f"packing failed: {cause_in(container.logs())}")
+            raise ServiceImageError(f"packing failed: {failure_line(container.logs())}")
         chunks, _ = container.get_archive(PACKED)
         with tarfile.open(fileobj=io.BytesIO(b"".join(chunks))) as outer:
             packed = outer.extractfile(Path(PACKED).name)

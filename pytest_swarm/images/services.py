@@ -21,7 +21,7 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
-from pytest_swarm.host.folders import draft_folder
+from pytest_swarm.host.folders import staging_folder
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.images.building import Build as Build
 from pytest_swarm.images.building import BuildFailed, build_image
@@ -70,7 +70,7 @@ def as_archives(
     images: Mapping[str, Source], host: docker.DockerClient, cache: Path, progress: Progress
 ) -> dict[str, Archive]:
     """Return the archive of each image by name. Raises BadImage for the first unavailable one."""
-    return saved(find_images(images, host, progress), host, cache, progress)
+    return save_images(find_images(images, host, progress), host, cache, progress)
 
 
 def find_images(images: Mapping[str, Source], host: docker.DockerClient, progress: Progress) -> dict[str, Found]:
@@ -78,7 +78,7 @@ def find_images(images: Mapping[str, Source], host: docker.DockerClient, progres
     return {name: _find(name, source, host, progress) for name, source in images.items()}
 
 
-def saved(
+def save_images(
     images: Mapping[str, Found], host: docker.DockerClient, cache: Path, progress: Progress
 ) -> dict[str, Archive]:
     """Return the archive of each image. Uncached images are saved together, so shared layers are written once."""
@@ -149,7 +149,7 @@ def has_image(engine: docker.DockerClient, name: str) -> bool:
     return True
 
 
-def name_image(engine: docker.DockerClient, name: str, image_id: str) -> bool:
+def tag_image(engine: docker.DockerClient, name: str, image_id: str) -> bool:
     """Tag an image by its ID. Return False if the engine does not have it."""
     from docker.errors import APIError
 
@@ -223,7 +223,7 @@ def _split_tag(name: str) -> tuple[str, str]:
     return repository, version
 
 
-def tag_in(archive: Path) -> str:
+def archive_tag(archive: Path) -> str:
     """Return the first tag in a `docker save` archive, or else the file's base name. Raises BadImage."""
     try:
         with tarfile.open(archive) as files:
@@ -272,7 +272,7 @@ def stream_images(host: docker.DockerClient, image_ids: Sequence[str]) -> Iterat
 def _save(chunks: Iterable[bytes], targets: Sequence[Path], cache: Path) -> None:
     """Write one file, hard-linked at every target."""
     # Stage and rename, so that an incomplete file is never mistaken for a complete one.
-    with draft_folder(Owner.current(), cache) as draft:
+    with staging_folder(Owner.current(), cache) as draft:
         partial = draft / "images.tar"
         with partial.open("wb") as file:
             file.writelines(chunks)

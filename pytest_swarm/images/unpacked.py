@@ -16,12 +16,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.host.engine_client import API_MOUNT, connect_node
-from pytest_swarm.host.folders import draft_folder
+from pytest_swarm.host.folders import staging_folder
 from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, PREFIX, Owner
 from pytest_swarm.host.short_lived import output_of, short_lived_container
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.images import layer_links
-from pytest_swarm.images.services import Archive, BadImage, Found, keeps_ids, load_archive, saved, stream_images
+from pytest_swarm.images.services import Archive, BadImage, Found, keeps_ids, load_archive, save_images, stream_images
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -29,7 +29,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 if TYPE_CHECKING:
     import docker
 
-SEEN_AT = "/var/lib/swarm-images"
+VOLUME_MOUNT = "/var/lib/swarm-images"
 """Where nodes mount the volume."""
 VOLUME_KIND = "unpacked-images"
 """The value of the volume's label."""
@@ -106,7 +106,7 @@ def _unpack(
         _write_archive(host, node_image, index.volume, archive, sorted(set(ids.values())))
         index.archives.append(archive)
         write_atomically(cache / _INDEX, json.dumps(dataclasses.asdict(index)))
-    return Unpacked(index.volume, f"{SEEN_AT}/{archive}", ids)
+    return Unpacked(index.volume, f"{VOLUME_MOUNT}/{archive}", ids)
 
 
 def _fingerprint(image: Found) -> str:
@@ -148,7 +148,7 @@ def _engine(host: docker.DockerClient, node_image: str, volume: str) -> Iterator
     from pytest_swarm.images.node import node_run_options
 
     owner = Owner.current()
-    with draft_folder(owner) as folder:
+    with staging_folder(owner) as folder:
         options: dict[str, Any] = node_run_options() | {"mounts": [], "labels": owner.labels, "network_mode": "none"}
         with short_lived_container(
             host,
@@ -186,7 +186,7 @@ def _load(
         engine.api.load_image(stream_images(host, list(in_host)))
         ids = {key: str(engine.api.inspect_image(key)["Id"]) for key in in_host}
     rest = {key: image for key, image in images.items() if key not in ids}
-    for number, (key, archive) in enumerate(saved(rest, host, cache, progress).items() if rest else ()):
+    for number, (key, archive) in enumerate(save_images(rest, host, cache, progress).items() if rest else ()):
         name = f"{PREFIX}unpacked:{number}"
         load_archive(engine, name, archive)
         ids[key] = str(engine.api.inspect_image(name)["Id"])
@@ -195,5 +195,5 @@ def _load(
 
 def _write_archive(host: docker.DockerClient, node_image: str, volume: str, archive: str, image_ids: list[str]) -> None:
     program = Path(layer_links.__file__).read_text(encoding="utf-8")
-    arguments = ["-c", program, _ROOT, SEEN_AT, f"{_ROOT}/{archive}", *image_ids]
+    arguments = ["-c", program, _ROOT, VOLUME_MOUNT, f"{_ROOT}/{archive}", *image_ids]
     output_of(host, node_image, arguments, entrypoint="python3", volumes={volume: {"bind": _ROOT}})

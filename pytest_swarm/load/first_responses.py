@@ -56,29 +56,29 @@ def has_success(records: Iterable[ClientRecord]) -> bool:
     return any(record.request_class == ANSWERED for record in records)
 
 
-def warm_up_timeout(records: Iterable[ClientRecord], *, is_own: bool) -> float:
+def warm_up_timeout(records: Iterable[ClientRecord], *, has_locustfile: bool) -> float:
     """Return how long to wait for a success. A service that is starting refuses connections or returns 5xx.
 
-    `is_own`: the requests come from a user's Locust file, which may begin with one that is rejected on purpose.
+    `has_locustfile`: the requests come from a user's Locust file, which may begin with one that is rejected on purpose.
     """
     are_rejected = all(
         record.request_class == HTTP_ERROR and (0 < (record.status or 0) < 500 or record.error in _PERMANENT_ERRORS)
         for record in records
     )
-    return _REJECTED_SECONDS if are_rejected and not is_own else _STARTUP_SECONDS
+    return _REJECTED_SECONDS if are_rejected and not has_locustfile else _STARTUP_SECONDS
 
 
-def diagnose(records: Iterable[ClientRecord], *, is_own: bool) -> Message:
+def diagnose(records: Iterable[ClientRecord], *, has_locustfile: bool) -> Message:
     """Describe the most frequent failure in one line, with the setting to change."""
-    messages = [_diagnose_one(record, is_own) for record in records]
+    messages = [_diagnose_one(record, has_locustfile) for record in records]
     counts = Counter(map(str, messages))
     return max(messages, key=lambda message: counts[str(message)])
 
 
-def _diagnose_one(record: ClientRecord, is_own: bool) -> Message:
-    symptom, advice = _templates(record, is_own)
+def _diagnose_one(record: ClientRecord, has_locustfile: bool) -> Message:
+    symptom, advice = _templates(record, has_locustfile)
     return Message(
-        f"{symptom}; check the requests of the locustfile" if is_own else f"{symptom}; use {advice}",
+        f"{symptom}; check the requests of the locustfile" if has_locustfile else f"{symptom}; use {advice}",
         request=record.path if record.method == "GET" else f"{record.method} {record.path}",
         request_class=record.request_class,
         target=record.target,
@@ -88,7 +88,7 @@ def _diagnose_one(record: ClientRecord, is_own: bool) -> Message:
     )
 
 
-def _templates(record: ClientRecord, is_own: bool) -> tuple[str, str]:
+def _templates(record: ClientRecord, has_locustfile: bool) -> tuple[str, str]:
     status, error = record.status, record.error or ""
     if status is None:
         if error in _BY_ERROR:
@@ -105,7 +105,7 @@ def _templates(record: ClientRecord, is_own: bool) -> tuple[str, str]:
         return f"{symptom} without the expected {missing}", "{use.path}, or change " + setting
     if record.request_class != HTTP_ERROR:
         return symptom + ", but the response is incomplete: {request_class}", "{use.path}"
-    if status < 400 and record.detail and (is_own or error.startswith(GRPC_STATUS)):
+    if status < 400 and record.detail and (has_locustfile or error.startswith(GRPC_STATUS)):
         # The status is not the reason for the failure.
         return symptom + ": {detail}", "{use.path}"
     if 300 <= status < 400 and record.shape and record.shape.location:

@@ -18,7 +18,7 @@ from pytest_swarm.load.generator_config import STOP_FILE, build_config, builtin_
 from pytest_swarm.load.launcher import CONFIG_FILE, Launcher, copy_generator
 from pytest_swarm.load.locust_output import exit_reason, user_errors
 from pytest_swarm.load.node_targets import NodeTargets
-from pytest_swarm.load.record_reader import RecordReader as RecordReader
+from pytest_swarm.load.record_reader import RecordReader
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.runtime.errors import ExpectedError, SwarmError
 from pytest_swarm.runtime.messages import Message
@@ -84,7 +84,7 @@ class LoadGenerator:
     def __init__(
         self,
         targets: TargetSource,
-        place: Launcher,
+        launcher: Launcher,
         files: Path,
         settings: LoadSettings,
         run_id: str,
@@ -98,7 +98,7 @@ class LoadGenerator:
         self._last_record = (Instant(0.0), time.monotonic())
         """The end of the latest record, and when this process first saw it."""
         self._targets = targets
-        self._launcher = place
+        self._launcher = launcher
         self._files = files
         self._settings = settings
         self._run_id = run_id
@@ -114,7 +114,7 @@ class LoadGenerator:
         if not self._is_prepared:
             self._is_prepared = True
             copy_generator(self._files)
-            self._launcher.prepare(is_own_file=self._has_user_file)
+            self._launcher.prepare(has_locustfile=self._has_user_file)
 
     def start(self) -> None:
         """Start sending, and wait for the first responses. Raises LoadFailed, or InvalidRun if none succeeds."""
@@ -129,11 +129,11 @@ class LoadGenerator:
         (self._files / CONFIG_FILE).unlink(missing_ok=True)
 
     def has_ended(self) -> bool:
-        return self.has_account or not self._launcher.is_running()
+        return self.has_output or not self._launcher.is_running()
 
     def failure(self) -> str:
         """Return why a load that should be running has stopped measuring; empty while it works."""
-        if self.has_account:
+        if self.has_output:
             return f"the load generator reached its time limit of {self._settings.deadline:g} s"
         if failure := self._early_exit():
             return str(failure)
@@ -151,24 +151,24 @@ class LoadGenerator:
     def finish(self, after: float = AFTER_SECONDS) -> LoadOutput:
         """Wait until every request has ended. Raises LoadFailed. An open-ended load first runs for at least `after`."""
         timeout = self._settings.longest_request + _END_MARGIN_SECONDS
-        if self._settings.lasts_until_done:
+        if self._settings.is_open_ended:
             time.sleep(cooldown_for(self.reader.records(), after))
             self.stop_sending()
         else:
             timeout += self._settings.deadline
         wait_until(self._ended, what="the end of the load", timeout=timeout)
-        return self.account()
+        return self.output()
 
     def stop_sending(self) -> None:
         """Make an open-ended load finish its in-flight requests and write its summary."""
         (self._files / STOP_FILE).touch()
 
     @property
-    def has_account(self) -> bool:
+    def has_output(self) -> bool:
         """Whether every request has ended and is recorded."""
         return (self._results / SUMMARY_FILE).exists()
 
-    def account(self) -> LoadOutput:
+    def output(self) -> LoadOutput:
         """Return the output of a load that has ended."""
         self._is_finished = True
         summary = json.loads((self._results / SUMMARY_FILE).read_text())
@@ -182,7 +182,7 @@ class LoadGenerator:
             errors=tuple(self._user_errors()[:_MAX_ERRORS]),
         )
 
-    def account_so_far(self) -> LoadOutput:
+    def partial_output(self) -> LoadOutput:
         """Return the output so far, without the in-flight requests."""
         records = self.reader.records()
         return LoadOutput(records, len(records), 0, Control.of(self._control.records()))
@@ -201,7 +201,7 @@ class LoadGenerator:
         if settings.locustfile is None:
             return build_config(settings, builtin_workload(settings, self._url_clients), *run)
         path = f"{launcher.user}/{settings.locustfile.name}"
-        follows = isinstance(targets, NodeTargets) and targets.are_followed
+        follows = isinstance(targets, NodeTargets) and targets.follows_tasks
         return build_config(settings, user_workload(settings, path, targets.current[0], follows_tasks=follows), *run)
 
     def _warmed_up(self) -> Done[Exception | None] | NotYet:
@@ -213,14 +213,14 @@ class LoadGenerator:
         # A load that has already ended is evaluated like any other.
         if has_success(records) or not self._launcher.is_running():
             return Done(None)
-        if self._has_failed_for(warm_up_timeout(records, is_own=self._has_user_file)):
-            cause = diagnose(records, is_own=self._has_user_file)
+        if self._has_failed_for(warm_up_timeout(records, has_locustfile=self._has_user_file)):
+            cause = diagnose(records, has_locustfile=self._has_user_file)
             return Done(InvalidRun(Message("no request succeeded before the update: {cause}", cause=cause)))
         return NotYet(f"none of {len(records)} requests has succeeded")
 
     def _ended(self) -> Done[None] | NotYet:
         # A built-in load is complete with its summary. A user's file may still set Locust's exit code.
-        if (self._has_user_file or not self.has_account) and self._launcher.is_running():
+        if (self._has_user_file or not self.has_output) and self._launcher.is_running():
             return NotYet(f"{self.reader.counts().total()} requests have ended")
         if failure := self._early_exit():
             raise failure
@@ -228,7 +228,7 @@ class LoadGenerator:
 
     def _early_exit(self) -> LoadFailed | None:
         """Return the error if Locust has exited without a summary."""
-        if self._launcher.is_running() or self.has_account:
+        if self._launcher.is_running() or self.has_output:
             return None
         reason = self._full_disk()
         if not reason and self._launcher.exit_code() in _KILLED_EXIT_CODES:

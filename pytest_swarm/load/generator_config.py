@@ -35,7 +35,7 @@ def build_config(
 ) -> Config:
     """Build the configuration. `files` and `results` are folders as the generator sees them."""
     request = settings.request.with_user_agent(_user_agent())
-    can_be_stopped = settings.lasts_until_done or settings.locustfile is not None
+    can_be_stopped = settings.is_open_ended or settings.locustfile is not None
     return Config(
         workload=workload,
         route=Route(settings.method, settings.path, request, settings.body_bytes, settings.body_seconds),

@@ -24,7 +24,7 @@ class NoSuchHost(Exception):
     """The URL's host cannot be resolved."""
 
 
-def choose(found: Sequence[str], current: str) -> str:
+def choose_address(found: Sequence[str], current: str) -> str:
     """Keep the current address while DNS returns it, or returns nothing, as other clients do."""
     return current if current in found or not found else found[0]
 
@@ -74,7 +74,7 @@ class HostTarget:
         while not self._stopped.wait(_RESOLVE_SECONDS):
             found = self._resolve()
             kept = [each for each in self._addresses if each in found]
-            addresses = with_fallback([*kept, *found], choose(found, self.address))
+            addresses = with_fallback([*kept, *found], choose_address(found, self.address))
             if found and addresses != self._addresses and not self._stopped.is_set():
                 self.address, self._addresses = addresses[0], addresses
                 self._write(directory)

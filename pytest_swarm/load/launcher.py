@@ -64,11 +64,11 @@ class ContainerLauncher:
         self._locust_start: Future[None] | None = None
         self._has_stopped = False
 
-    def prepare(self, *, is_own_file: bool = False) -> None:
+    def prepare(self, *, has_locustfile: bool = False) -> None:
         """Start the containers in the background, so that Locust is imported while the caller deploys services."""
         self._control_start = self._threads.submit(self._control.start, self._files, self.files)
         # A user's file needs its folder and its environment before Locust starts.
-        if not is_own_file:
+        if not has_locustfile:
             self._locust_start = self._threads.submit(self._run, _command(self.files, preload=True), {}, None)
 
     def start_control(self) -> str:
@@ -147,8 +147,8 @@ class ProcessLauncher:
         self._locust: subprocess.Popen[bytes] | None = None
         self._control: subprocess.Popen[bytes] | None = None
 
-    def prepare(self, *, is_own_file: bool = False) -> None:
-        if not is_own_file:
+    def prepare(self, *, has_locustfile: bool = False) -> None:
+        if not has_locustfile:
             self._run_locust(_command(self.files, preload=True), {})
 
     def start_control(self) -> str:

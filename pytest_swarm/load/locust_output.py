@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from swarm_loadgen.placeholders import without_secrets
+from swarm_loadgen.placeholders import redact_urls
 
 _TRACEBACK = "Traceback (most recent call last):"
 _FRAME = re.compile(r'\s+File "([^"]+)", line (\d+)')
@@ -28,7 +28,7 @@ def exit_reason(output: str, folder: str) -> str:
     if errors := _errors(output, folder):
         return errors[-1][0]
     lines = output.strip().splitlines()
-    return without_secrets(lines[-1].strip())[:_MAX_LENGTH] if lines else "no output"
+    return redact_urls(lines[-1].strip())[:_MAX_LENGTH] if lines else "no output"
 
 
 def _errors(output: str, folder: str) -> list[tuple[str, bool]]:
@@ -50,5 +50,5 @@ def _errors(output: str, folder: str) -> list[tuple[str, bool]]:
                 user_frame = f"{frame[1].removeprefix(folder)}:{frame[2]}"
         elif in_traceback and line and not line[0].isspace():
             in_traceback = False
-            errors.append((f"{user_frame or last_frame}: {without_secrets(line)[:_MAX_LENGTH]}", bool(user_frame)))
+            errors.append((f"{user_frame or last_frame}: {redact_urls(line)[:_MAX_LENGTH]}", bool(user_frame)))
     return list(dict.fromkeys(errors))

@@ -38,12 +38,12 @@ class NodeTargets:
         self._lock = threading.Lock()
         self._subscription = contextlib.ExitStack()
         self.current: list[str] = []
-        self.are_followed = selection == "task-nodes" or entrance.deployment.publish_mode == "host"
+        self.follows_tasks = selection == "task-nodes" or entrance.deployment.publish_mode == "host"
 
     def start(self, directory: Path) -> None:
         """Write the file. If the targets follow the tasks, rewrite it on every change until `stop`."""
         names = [node.name for node in self._cluster.nodes]
-        if self.are_followed:
+        if self.follows_tasks:
             self._names = {node_id: name for name, node_id in self._cluster.node_ids().items()}
             names = self._serving(self._entrance.tasks()) or names
         elif isinstance(self._selection, tuple):
@@ -52,7 +52,7 @@ class NodeTargets:
             names = names[:1]
         self._path = directory / FILE_NAME
         self._write(names)
-        if self.are_followed:
+        if self.follows_tasks:
             self._subscription.enter_context(self._entrance.observer.follow(self._on_tasks))
 
     def stop(self) -> None:
@@ -86,7 +86,7 @@ def resolve_url(cluster: Swarm, entrance: Service, settings: LoadSettings) -> Lo
     target = settings.destination
     if target is None:
         return settings
-    if target.is_elsewhere:
+    if target.has_explicit_host:
         nodes = {name: node.name for node in cluster.nodes for name in (node.name, node.address)}
         if target.host not in nodes:
             template = "{name.connect_to} points to {host}: expected a node ({nodes}) or an empty host"

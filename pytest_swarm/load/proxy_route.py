@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
-from pytest_swarm.cluster.conditions import is_running, moment_of
+from pytest_swarm.cluster.conditions import is_running, parse_timestamp
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.host.short_lived import output_of
@@ -68,4 +68,4 @@ def host_header(settings: LoadSettings) -> str:
 def _changes(service: Service) -> list[float]:
     """Return when the service's specification last changed, and when each running task started."""
     started = [task["Status"]["Timestamp"] for task in service.tasks() if is_running(task)]
-    return [moment_of(stamp) for stamp in (service.inspect()["UpdatedAt"], *started)]
+    return [parse_timestamp(stamp) for stamp in (service.inspect()["UpdatedAt"], *started)]

@@ -19,7 +19,7 @@ from swarm_loadgen.request import SUCCESS_STATUSES, Request
 Targets = Literal["one-node", "all-nodes", "task-nodes"] | tuple[str, ...]
 Scheme = Literal["http", "https"]
 
-LONGEST_SECONDS = 3600.0
+MAX_LOAD_SECONDS = 3600.0
 """The time limit of an open-ended load, whatever happens to the cluster."""
 
 _CLOSED_ONLY = ("users", "requests", "failure_pause", "first_source_port", "deadline")
@@ -149,7 +149,7 @@ class LoadSettings:
     exclude_tags: Sequence[str] = ()
 
     @property
-    def lasts_until_done(self) -> bool:
+    def is_open_ended(self) -> bool:
         """Whether the load is open-ended."""
         return self.duration is None and (self.requests is None or self.locustfile is not None)
 
@@ -234,7 +234,7 @@ def _parse(values: dict[str, Any]) -> LoadSettings:
     if any(values.get(name) is not None for name in _OPEN_ONLY):
         return _open_load(values)
     if values.get("requests", 0) is None:
-        values.setdefault("deadline", LONGEST_SECONDS)
+        values.setdefault("deadline", MAX_LOAD_SECONDS)
     return LoadSettings(**values)
 
 
@@ -248,7 +248,7 @@ def _open_load(values: Mapping[str, Any]) -> LoadSettings:
     if not rate or rate < 0:
         raise validation.unexpected("rate", rate, "a number above 0 for an open load")
     _check_duration(duration)
-    settings = LoadSettings(**values, users=0, requests=None, deadline=LONGEST_SECONDS)
+    settings = LoadSettings(**values, users=0, requests=None, deadline=MAX_LOAD_SECONDS)
     if duration is None:
         return settings
     # The last request is due one interval before the end. Rounding makes 0.1 * 30 exactly 3.
@@ -263,7 +263,7 @@ def _locustfile_load(values: dict[str, Any]) -> LoadSettings:
     values["options"] = validation.read_options(values.get("options") or ())
     values |= {name: validation.read_tags(name, values[name]) for name in ("tags", "exclude_tags") if values.get(name)}
     # The number of requests is known only at the end, and must be at least 1.
-    return LoadSettings(**values, requests=1, deadline=values.get("duration") or LONGEST_SECONDS)
+    return LoadSettings(**values, requests=1, deadline=values.get("duration") or MAX_LOAD_SECONDS)
 
 
 def _check_duration(duration: float | None) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from pytest_swarm.load.validation import invalid, unexpected
-from swarm_loadgen.placeholders import url_without_secrets
+from swarm_loadgen.placeholders import redact_url
 
 DEFAULT_PORTS = {"http": 80, "https": 443}
 _HOST = re.compile(r"[A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\]")
@@ -38,7 +38,7 @@ class Destination(NamedTuple):
     port: int
     is_said: bool
     """Whether the URL or a rule names the port."""
-    is_elsewhere: bool = False
+    has_explicit_host: bool = False
     """Whether a rule names the host."""
 
 
@@ -47,7 +47,7 @@ def read_url(url: object) -> Url:
     if not isinstance(url, str):
         raise unexpected("url", url, _EXAMPLE)
     prefix = "" if "://" in url else "http://"
-    error = unexpected("url", url_without_secrets(prefix + url).removeprefix(prefix), _EXAMPLE)
+    error = unexpected("url", redact_url(prefix + url).removeprefix(prefix), _EXAMPLE)
     try:
         parts = urllib.parse.urlsplit(prefix + url)
         port, host = parts.port, parts.hostname or ""

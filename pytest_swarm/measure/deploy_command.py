@@ -152,7 +152,7 @@ class DeployCommand:
         try:
             failure = self._target.generator.failure()
             if self._is_stopping:
-                failure = "" if self._target.generator.has_account else failure
+                failure = "" if self._target.generator.has_output else failure
             elif self._may_undo:
                 self._broken = self._target.broken_now()
                 if is_final and not (self._broken or failure):
@@ -232,10 +232,10 @@ class DeployCommand:
         except OSError as error:
             self._load_failure = self._load_failure or one_line(error)
         timeout = self._target.workload.longest_request + _STOP_MARGIN_SECONDS
-        self._wait(lambda: generator.has_account or bool(self._load_failure), timeout)
+        self._wait(lambda: generator.has_output or bool(self._load_failure), timeout)
         deadline = time.monotonic() + _URGENT_DRAIN_SECONDS
-        while not generator.has_account and not self._load_failure and time.monotonic() < deadline:
+        while not generator.has_output and not self._load_failure and time.monotonic() < deadline:
             time.sleep(_POLL_SECONDS)
-        if not (generator.has_account or self._load_failure or self._is_urgent):
+        if not (generator.has_output or self._load_failure or self._is_urgent):
             self._load_failure = f"the load generator did not stop within {timeout:g} s"
-        return generator.has_account
+        return generator.has_output

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Sequence
 
 from pytest_swarm.analysis.task_lifetimes import Transition
-from pytest_swarm.load.generator import RecordReader
+from pytest_swarm.load.record_reader import RecordReader
 from swarm_loadgen.record import LOST_CLASSES, UNSENT
 
 _PERIOD_SECONDS = 0.5

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Sequence
 
 import psutil
 
-from swarm_loadgen.placeholders import without_secrets
+from swarm_loadgen.placeholders import redact_urls
 
 NOT_FOUND, NOT_EXECUTABLE = 127, 126
 """The exit statuses of a shell."""
@@ -62,7 +62,7 @@ def display_name(command: Sequence[str]) -> str:
     program, *rest = [word for word in command if not _ASSIGNMENT.match(word)] or ["the command"]
     second = rest[0] if rest and not _SCRIPT.fullmatch(program) and rest[0] not in os.environ.values() else ""
     is_named = _SUBCOMMAND.fullmatch(second) or _SCRIPT.fullmatch(second)
-    return without_secrets(f"{program} {second}" if is_named else program)[:_MAX_NAME_LENGTH]
+    return redact_urls(f"{program} {second}" if is_named else program)[:_MAX_NAME_LENGTH]
 
 
 def has_terminal() -> bool:

@@ -151,7 +151,7 @@ class Result:
         shown = (Severity.NOTE,) if has_caveats else (Severity.NOTE, Severity.CAVEAT)
         notes = [each.message.render(dialect) for each in self.findings if each.severity in shown]
         lines = [self.verdict(dialect), ledger.sum_line(), *notes, str(self.control), *map(str, self.causes)]
-        losses = loss_groups.lines_of(ledger.losses, ledger.began, with_stories=True)
+        losses = loss_groups.format_losses(ledger.losses, ledger.began, with_details=True)
         return "\n".join([*lines, *ledger.change_lines(), *losses])
 
 

@@ -8,7 +8,7 @@ import time
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.load.generator import AFTER_SECONDS
-from pytest_swarm.load.settings import LONGEST_SECONDS
+from pytest_swarm.load.settings import MAX_LOAD_SECONDS
 from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.runtime.waiting import DeadlineExceeded
@@ -38,5 +38,5 @@ class RollingUpdate:
 
 
 def update_timeout(service: Service) -> float:
-    """Return how many seconds an update may take. No load lasts longer than LONGEST_SECONDS."""
-    return min(service.longest_update(), LONGEST_SECONDS)
+    """Return how many seconds an update may take. No load lasts longer than MAX_LOAD_SECONDS."""
+    return min(service.longest_update(), MAX_LOAD_SECONDS)

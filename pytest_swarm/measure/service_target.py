@@ -14,7 +14,7 @@ from pytest_swarm.analysis.entry import ServerEvent
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.guards import Expectations, LoadOutput
 from pytest_swarm.analysis.ledger import Ledger, balance
-from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, until_they_serve
+from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
 from pytest_swarm.analysis.proxies import recognise, version_of
 from pytest_swarm.analysis.reachability import Route, route_findings
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
@@ -24,15 +24,15 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.load.generator import AFTER_SECONDS, LoadGenerator, user_folder
 from pytest_swarm.load.launcher import Launcher, files_of, has_local_network, launcher_for
-from pytest_swarm.load.node_targets import FILE_NAME, NodeTargets
+from pytest_swarm.load.node_targets import NodeTargets
 from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.live_status import LiveStatus
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, ServiceInfo
 from pytest_swarm.observers.connections import ConnectionFollower
-from pytest_swarm.observers.proxy_traffic import ArrivalCounter, wait_while_sent_to_ended
+from pytest_swarm.observers.proxy_traffic import ArrivalCounter, wait_for_stale_upstreams
 from pytest_swarm.observers.server_log import LogCollector, first_served
-from pytest_swarm.observers.service_inspection import facts_of, with_container
+from pytest_swarm.observers.service_inspection import add_container_facts, facts_from_spec
 from swarm_loadgen.record import ANSWERED
 
 _MIN_COOLDOWN_SECONDS = 1.0
@@ -82,7 +82,7 @@ class ServiceTarget:
         self._generator = self._new_generator(config)
         spec = service.inspect()["Spec"]
         self.policy = update_policy(spec)
-        self._facts = facts_of(spec, swarm.engine, is_proxied=self._is_proxied)
+        self._facts = facts_from_spec(spec, swarm.engine, is_proxied=self._is_proxied)
         self._logs = LogCollector(swarm.nodes if has_local_network(swarm) else (), service.id)
         # Behind a proxy, the client's connections end at the proxy.
         ports = [] if self._is_proxied else service.published_ports
@@ -135,9 +135,6 @@ class ServiceTarget:
         settings, files = self._workload, files_of(self.swarm, self._name)
         targets = NodeTargets(self.swarm, self.entrance, settings.targets, settings.port)
         launcher = self._prepared or launcher_for(self.swarm, self._name, files, config.results, user_folder(settings))
-        if settings.locustfile is not None and targets.are_followed:
-            environment = {**settings.env, "SWARM_TARGETS": f"{launcher.files}/{FILE_NAME}"}
-            settings = dataclasses.replace(settings, env=environment)
         is_prepared = self._prepared is not None
         return LoadGenerator(targets, launcher, files, settings, self.run_id, config.results, is_prepared=is_prepared)
 
@@ -164,7 +161,7 @@ class ServiceTarget:
             return self._generator.finish(cooldown_after(swarm.operations, task_changes, time.time())), Route(name)
         arrivals = ArrivalCounter(swarm, service)
         arrivals.start()
-        is_stale = wait_while_sent_to_ended(swarm, service, self._generator)
+        is_stale = wait_for_stale_upstreams(swarm, service, self._generator)
         output = self._generator.finish()
         is_dnsrr = service.deployment.endpoint_mode == "dnsrr"
         return output, Route(
@@ -201,12 +198,12 @@ class ServiceTarget:
         records, operations, workload = output.records, self.operations, self._workload
         started = min((each.scheduled for each in records), default=time.time())
         finished = max((each.finished for each in records), default=started)
-        phases = split_into_phases(started, finished, until_they_serve(operations, first_served(events)))
+        phases = split_into_phases(started, finished, with_first_served(operations, first_served(events)))
         led_to = self._connections.tasks_of(records) if self._connections is not None else {}
         ledger = balance(records, events, phases, output.requested, led_to)
         findings = list(route_findings(ledger, operations, route))
         if ledger.lost == ledger.sent > 0:
-            reason = diagnose([each.record for each in ledger.entries], is_own=workload.locustfile is not None)
+            reason = diagnose([each.record for each in ledger.entries], has_locustfile=workload.locustfile is not None)
             findings.insert(0, Code.ALL_FAILED(reason=reason))
         expected = Expectations(
             minimum_sent=workload.minimum_sent,
@@ -214,7 +211,7 @@ class ServiceTarget:
             output=output,
             minimum_rate=workload.minimum_rate,
             log_problems=self._logs.problems,
-            is_open_ended=workload.lasts_until_done,
+            is_open_ended=workload.is_open_ended,
         )
         deployment = self.service.deployment
         info = ServiceInfo(self.swarm.engine.name, deployment.image, deployment.replicas, self.policy)
@@ -230,10 +227,10 @@ class ServiceTarget:
             image = self.entrance.deployment.image
             proxy, version = recognise(image, servers[:_MAX_SERVER_HEADERS]), version_of(image)
             facts = dataclasses.replace(
-                facts, proxy=proxy, proxy_version=version, clings=bool(route.has_stale_upstreams)
+                facts, proxy=proxy, proxy_version=version, has_stale_upstreams=bool(route.has_stale_upstreams)
             )
         has_cookies = any(each.shape and each.shape.had_cookies for each in records)
         has_session = has_cookies or "authorization" in map(str.lower, self._workload.headers)
         facts = dataclasses.replace(facts, has_session=has_session)
-        facts = with_container(facts, self.swarm, self.service, self._workload.path)
+        facts = add_container_facts(facts, self.swarm, self.service, self._workload.path)
         return find_causes(ledger, lifetimes_of(self.service.transitions), facts)

@@ -88,7 +88,7 @@ class UrlTarget:
         self.end_deploy()
         if not self._is_stopping:
             self.generator.finish(self.options.after)
-        output = self.generator.account() if self.generator.has_account else self.generator.account_so_far()
+        output = self.generator.output() if self.generator.has_output else self.generator.partial_output()
         ran = change.undo
         undone = Operation("undo", ran.started, ran.finished, has_failed=bool(ran.failure)) if ran else None
         return self._observe(output, self._containers.stop(), undone)
@@ -108,7 +108,7 @@ class UrlTarget:
 
     def broken_in_the_end(self) -> list[Verdict]:
         """Return the limits that the verdict would report as broken."""
-        ledger = self._observe(self.generator.account_so_far()).ledger
+        ledger = self._observe(self.generator.partial_output()).ledger
         return undo.broken_in_the_end(self._config.budget, ledger, self._began)
 
     def _start_at_final_path(self, workload: LoadSettings) -> None:
@@ -237,7 +237,7 @@ class UrlTarget:
         held: dict[str, WebSockets] = {}
         for each in (self._websockets, self._streams):
             if each.exist:
-                whole_run = each.read(ended).without_usual(began).since(self._since)
+                whole_run = each.read(ended).without_periodic(began).since(self._since)
                 held[each.kind] = whole_run.since(began)
                 if count := len(whole_run.cuts) - len(held[each.kind].cuts):
                     findings.append(Code.CUT_BEFORE(connections=each.kind, count=count))

@@ -21,11 +21,11 @@ from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.load.launcher import has_local_network
-from pytest_swarm.load.settings import LONGEST_SECONDS
+from pytest_swarm.load.settings import MAX_LOAD_SECONDS
 from swarm_loadgen.record import ClientRecord
 
 # The size (in blocks of 512 bytes) and time limits end the recording even if this process dies.
-_LIMITS = f"ulimit -f 200000; timeout {int(LONGEST_SECONDS) + 600}"
+_LIMITS = f"ulimit -f 200000; timeout {int(MAX_LOAD_SECONDS) + 600}"
 _EVENT_DELAY_SECONDS = 0.3
 _ERRORS: tuple[type[Exception], ...] = (OSError, RuntimeError, ValueError)
 

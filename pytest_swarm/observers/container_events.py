@@ -70,12 +70,14 @@ class ContainerEvents:
         # A container that both started and stopped during the update was not a server.
         relevant = self._before | self._container_ids()
         events = _json_lines(self._file.read_text(encoding="utf-8", errors="replace"))
-        return replaced(each for each in events if set(each) >= _EVENT_KEYS and each["Actor"]["ID"] in relevant)
+        return pair_replacements(
+            each for each in events if set(each) >= _EVENT_KEYS and each["Actor"]["ID"] in relevant
+        )
 
     def _container_ids(self) -> Set[str]:
         containers = self._list(["ps", "--no-trunc"], "ID", "Ports", "Networks", "Labels")
-        ids = behind(self._port, containers)
-        return ids or behind(self._port, containers, self._list(["service", "ls"], "Name", "Ports"))
+        ids = containers_behind(self._port, containers)
+        return ids or containers_behind(self._port, containers, self._list(["service", "ls"], "Name", "Ports"))
 
     def _list(self, arguments: Sequence[str], *fields: str) -> list[dict[str, Any]]:
         # With all fields, Docker computes the size of each container, which takes seconds.
@@ -86,7 +88,7 @@ class ContainerEvents:
         return []
 
 
-def replaced(events: Iterable[Mapping[str, Any]]) -> list[Replacement]:
+def pair_replacements(events: Iterable[Mapping[str, Any]]) -> list[Replacement]:
     """Pair each stop with the next start of a container of the same name. An unpaired event has no duration."""
     replacements: list[Replacement] = []
     stopped: dict[str, float] = {}
@@ -100,7 +102,9 @@ def replaced(events: Iterable[Mapping[str, Any]]) -> list[Replacement]:
     return sorted(replacements, key=lambda each: each.started)[:_REPLACEMENTS_MAX]
 
 
-def behind(port: int, containers: Sequence[Mapping[str, Any]], services: Iterable[Mapping[str, Any]] = ()) -> Set[str]:
+def containers_behind(
+    port: int, containers: Sequence[Mapping[str, Any]], services: Iterable[Mapping[str, Any]] = ()
+) -> Set[str]:
     """Return the ids of the containers that publish the port or, like a proxy's backends, share a network with one.
 
     This excludes unrelated containers. `services` are swarm services, whose containers publish nothing themselves.

@@ -51,7 +51,7 @@ class Sample:
     connections: Connections
 
 
-def wait_while_sent_to_ended(cluster: Swarm, service: Service, traffic: LoadGenerator) -> bool | None:
+def wait_for_stale_upstreams(cluster: Swarm, service: Service, traffic: LoadGenerator) -> bool | None:
     """Wait until no proxy sends requests to the service's stopped tasks; return whether one still does at the timeout.
 
     Returns None if that is unknown: a node could not be read, too few requests completed, or the load ended.

@@ -10,7 +10,7 @@ import time
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.analysis.healthchecks import Command, checks_of
+from pytest_swarm.analysis.healthchecks import Command, candidate_checks
 from pytest_swarm.analysis.service_facts import INITS, SHELLS, ServiceFacts, server_named
 from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, image_of, stop_grace_seconds, update_policy
@@ -33,7 +33,7 @@ _BEFORE_COMMAND = re.compile(r"-\w*c|--|[^-].*|")
 _CAUGHT = re.compile(r"^SigCgt:\s*([0-9a-f]+)$", re.MULTILINE)
 
 
-def facts_of(spec: Mapping[str, Any], engine: Engine, *, is_proxied: bool) -> ServiceFacts:
+def facts_from_spec(spec: Mapping[str, Any], engine: Engine, *, is_proxied: bool) -> ServiceFacts:
     """Return the facts that the specification alone provides."""
     mounts = ((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Mounts") or ()
     endpoint = spec.get("EndpointSpec") or {}
@@ -76,7 +76,7 @@ def signal_name(given: str) -> str:
     return f"SIG{given.upper().removeprefix('SIG')}"
 
 
-def with_container(facts: ServiceFacts, cluster: Swarm, service: Service, path: str = "/") -> ServiceFacts:
+def add_container_facts(facts: ServiceFacts, cluster: Swarm, service: Service, path: str = "/") -> ServiceFacts:
     """Add facts from the image and a running container. Never runs a command in an existing swarm's containers."""
     with contextlib.suppress(*engine_errors(), KeyError, RuntimeError, ValueError):
         spec = service.inspect()["Spec"]
@@ -154,7 +154,7 @@ def _find_healthcheck(cluster: Cluster, task: Mapping[str, Any], port: int, path
     api, container = cluster.node_of(task).client.api, task["Status"]["ContainerStatus"]["ContainerID"]
     missing: set[str] = set()
     deadline = time.monotonic() + _ALL_CHECKS_SECONDS
-    for check in checks_of(port, path):
+    for check in candidate_checks(port, path):
         if check[0] in missing:
             continue
         if time.monotonic() > deadline:

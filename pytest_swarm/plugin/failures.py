@@ -24,12 +24,12 @@ def record_failure(session: Session, item: pytest.Item, report: pytest.TestRepor
     test = item.nodeid
     if not isinstance(cluster, Cluster) or test in {archive.test for archive in session.failure_archives}:
         return
-    if len(session.failure_archives) >= failure_archive.ARCHIVES_MAX:
-        session.failures_not_archived.append(f"{test}: {failure_archive.ARCHIVES_MAX} failures are archived already")
+    if len(session.failure_archives) >= failure_archive.MAX_ARCHIVES:
+        session.failures_not_archived.append(f"{test}: {failure_archive.MAX_ARCHIVES} failures are archived already")
         return
     session.progress("archiving the failure")
     try:
-        archive = failure_archive.take(cluster, test, session.failures_directory)
+        archive = failure_archive.write_failure_archive(cluster, test, session.failures_directory)
     except Exception as error:  # noqa: BLE001 - the test's own failure is what counts
         session.failures_not_archived.append(f"{test}: {error}")
     else:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeGuard, TypeVar, cast
 
 import pytest
 
-from pytest_swarm.host.engine_client import connect_host, meant_swarm
+from pytest_swarm.host.engine_client import connect_host, docker_host_warning
 from pytest_swarm.plugin.errors import as_failure
 from pytest_swarm.plugin.markers import LOADS_KEY, marked_budget
 from pytest_swarm.plugin.stash import session_of
@@ -50,7 +50,7 @@ def swarm_host(request: pytest.FixtureRequest) -> Iterator[docker.DockerClient]:
         yield cast("docker.DockerClient", None)
         return
     with as_failure(session), contextlib.closing(connect_host()) as client:
-        if note := meant_swarm(client):
+        if note := docker_host_warning(client):
             session.progress(note)
         yield client
 

@@ -23,7 +23,7 @@ from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.errors import ExpectedError, SwarmError
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.runtime.signals import ending_before_interrupts
+from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ class ExistingService(Service):
         command = self._changes.command(self.name, names)
         self._has_hold_policy = False
         try:
-            with ending_before_interrupts():
+            with defer_interrupts():
                 return submit(attempt, what=f"restoring {self.name}", timeout=CONVERGE_SECONDS)
         except api_errors(DeadlineExceeded) as error:
             raise NotRestored(f"{self.name} could not be restored ({one_line(error)}): run {command}") from None
@@ -151,7 +151,7 @@ class ExistingSwarm(Swarm):
 
     def __exit__(self, *exc_info: object) -> None:
         try:
-            with ending_before_interrupts():
+            with defer_interrupts():
                 self.reset()
         finally:
             self._stop_watching()

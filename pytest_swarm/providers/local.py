@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.boot import Booted, BootPlan, boot, wait_until_ready
-from pytest_swarm.cluster.cleanup import owning
+from pytest_swarm.cluster.cleanup import owned_resources
 from pytest_swarm.cluster.folder import lock_cluster
 from pytest_swarm.cluster.leftovers import remove_stacks
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.persistent import ClusterSpec, Found
+from pytest_swarm.cluster.persistent import ClusterInfo, ClusterSpec
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import Deployment, EndpointMode, Healthcheck, Order, service_spec
 from pytest_swarm.cluster.submission import api_errors
@@ -257,19 +257,19 @@ def running_cluster(
     keep: Callable[[], bool],
 ) -> Iterator[Cluster]:
     """Boot a cluster with the `unpacked` images. Remove it on exit unless `keep()`, and always after an error."""
-    with owning(host, progress, keep=keep) as (owner, directory):
+    with owned_resources(host, progress, keep=keep) as (owner, directory):
         plan = wanted.plan(host, owner, directory, unpacked=unpacked)
         with contextlib.closing(_boot(plan, progress)) as cluster:
             yield cluster
 
 
 @contextlib.contextmanager
-def staying_cluster(
+def persistent_cluster(
     host: docker.DockerClient, wanted: ClusterSpec, progress: Progress, unpacked: Unpacked | None
 ) -> Iterator[Cluster]:
     """Boot and lock a cluster for reuse. It is removed only if the boot fails."""
     with contextlib.ExitStack() as stack:
-        with owning(host, progress, keep=lambda: True) as (owner, directory):
+        with owned_resources(host, progress, keep=lambda: True) as (owner, directory):
             stack.enter_context(lock_cluster(directory))
             plan = wanted.plan(host, owner, directory, unpacked=unpacked)
             cluster = stack.enter_context(contextlib.closing(_boot(plan, progress)))
@@ -283,7 +283,7 @@ def _boot(plan: BootPlan, progress: Progress) -> Cluster:
 
 @contextlib.contextmanager
 def reused_cluster(
-    host: docker.DockerClient, wanted: ClusterSpec, claim: Found, progress: Progress
+    host: docker.DockerClient, wanted: ClusterSpec, claim: ClusterInfo, progress: Progress
 ) -> Iterator[Cluster]:
     """Attach to a cluster and remove what earlier sessions deployed. Raises CannotReuse if either step fails."""
     plan = wanted.plan(host, claim.owner, claim.directory)

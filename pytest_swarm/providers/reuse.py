@@ -18,9 +18,9 @@ from pytest_swarm.cluster.boot import Booted, BootPlan, BootTimes, prepare_node
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.folder import InUse, lock_cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.persistent import ClusterSpec, Found, find_all
+from pytest_swarm.cluster.persistent import ClusterInfo, ClusterSpec, find_all
 from pytest_swarm.cluster.submission import api_errors, submit
-from pytest_swarm.faults.inside_node import forget_faults
+from pytest_swarm.faults.inside_node import undo_leftover_faults
 from pytest_swarm.host.ownership import DIRECTORY_LABEL, SERVICE_LABEL
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import one_line
@@ -35,10 +35,10 @@ class CannotReuse(ExpectedError):
     """This session cannot use the cluster with that name."""
 
 
-def find(host: docker.DockerClient, wanted: ClusterSpec) -> Found | None:
+def find(host: docker.DockerClient, wanted: ClusterSpec) -> ClusterInfo | None:
     """Return the cluster with this name and engine, if any. Raises CannotReuse if its other properties differ."""
     for found in find_all(host):
-        spec = found.likeness
+        spec = found.spec
         if spec is None or (spec.name, spec.engine) != (wanted.name, wanted.engine):
             continue
         if differences := wanted.differences(spec):
@@ -51,7 +51,7 @@ def find(host: docker.DockerClient, wanted: ClusterSpec) -> Found | None:
 
 
 @contextlib.contextmanager
-def claimed(host: docker.DockerClient, wanted: ClusterSpec) -> Iterator[Found | None]:
+def claimed(host: docker.DockerClient, wanted: ClusterSpec) -> Iterator[ClusterInfo | None]:
     """Yield the result of `find`, locked for this session. Raises CannotReuse if another session has the lock."""
     with contextlib.ExitStack() as stack:
         found = find(host, wanted)
@@ -63,7 +63,7 @@ def claimed(host: docker.DockerClient, wanted: ClusterSpec) -> Iterator[Found | 
         yield found
 
 
-def attach(plan: BootPlan, cluster: Found, progress: Progress) -> Booted:
+def attach(plan: BootPlan, cluster: ClusterInfo, progress: Progress) -> Booted:
     """Connect to a cluster's nodes, restart stopped ones, and clear all faults. Raises CannotReuse if that fails."""
     progress("attaching to the cluster")
     remedy = f"remove it: pytest-swarm-cleanup {plan.owner.run}"
@@ -90,12 +90,12 @@ def revive(node: Node, engine: Engine, cancelled: threading.Event) -> None:
         node.container.unpause()
     elif node.container.status != "running":
         node.container.start()
-    forget_faults(node, engine.state_directory)
+    undo_leftover_faults(node, engine.state_directory)
     # A running node needs this too, if a session was interrupted while the node was starting.
     prepare_node(node, engine, cancelled)
 
 
-def _nodes(cluster: Found) -> tuple[Node, ...]:
+def _nodes(cluster: ClusterInfo) -> tuple[Node, ...]:
     """Return the cluster's nodes, and remove its other containers, such as an interrupted load generator."""
     from docker.errors import NotFound
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 DEADLINE_SECONDS = 20.0
 COMMAND_TIMEOUT_SECONDS = 10
 MAX_FILE_BYTES = 1024 * 1024
-ARCHIVES_MAX = 10  # per session; further failures usually have the same cause
+MAX_ARCHIVES = 10  # per session; further failures usually have the same cause
 DIGEST_LOG_LINES = 8
 
 COMMANDS: Mapping[str, str] = {
@@ -56,7 +56,9 @@ class FailureArchive:
     missing: tuple[str, ...]  # the files that could not be collected, each with the reason
 
 
-def take(cluster: Cluster, test: str, directory: Path, *, deadline: float = DEADLINE_SECONDS) -> FailureArchive:
+def write_failure_archive(
+    cluster: Cluster, test: str, directory: Path, *, deadline: float = DEADLINE_SECONDS
+) -> FailureArchive:
     """Collect from all nodes concurrently for at most `deadline` seconds, and write an archive named after the test.
 
     Raises OSError if the archive cannot be written.

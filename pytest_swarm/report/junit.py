@@ -11,7 +11,7 @@ from xml.etree import ElementTree
 from pytest_swarm.analysis.baseline import Figures
 from pytest_swarm.analysis.budget import figures_of, is_figure
 from pytest_swarm.analysis.findings import Severity
-from pytest_swarm.host.writable import naming_full_disk
+from pytest_swarm.host.writable import add_path_to_disk_full
 from swarm_loadgen.masking import printable
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ def write_junit(path: Path, command: str, name: str, run: Result, failure: str) 
     path.parent.mkdir(parents=True, exist_ok=True)
     # ElementTree writes control characters unescaped, and XML forbids them.
     text = printable(ElementTree.tostring(root, encoding="unicode"))
-    with naming_full_disk(path):
+    with add_path_to_disk_full(path):
         path.write_text(f"<?xml version='1.0' encoding='utf-8'?>\n{text}", encoding="utf-8")
 
 

@@ -17,7 +17,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.report.figure import COLOURS, figure_of, packed
 from pytest_swarm.report.model import Drawing, RunSummary, Summary
-from pytest_swarm.report.timeline import draw_up
+from pytest_swarm.report.timeline import build_timeline
 from swarm_loadgen.record import CLASSES
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ def write_page(directory: Path, summary: Summary, drawings: Sequence[Drawing]) -
 
 
 def draw(run: Result) -> Drawing:
-    timeline = draw_up(run.ledger, run.operations)
+    timeline = build_timeline(run.ledger, run.operations)
     return Drawing(origin=timeline.origin, figure=packed(figure_of(timeline)))
 
 

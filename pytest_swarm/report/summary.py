@@ -15,10 +15,10 @@ from pytest_swarm.analysis.entry import Entry, ServerEvent
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.ledger import Ledger
-from pytest_swarm.analysis.loss_groups import groups_of
+from pytest_swarm.analysis.loss_groups import group_losses
 from pytest_swarm.analysis.phases import Operation, Phase
 from pytest_swarm.analysis.resolution import shortest_gap_seen
-from pytest_swarm.analysis.scenario_names import folder_name, in_its_file
+from pytest_swarm.analysis.scenario_names import folder_name, name_with_file
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.report.model import (
     BootSeconds,
@@ -63,10 +63,10 @@ def write_summary(directory: Path, summary: Summary) -> Path:
 
 def summarize_run(run: Result) -> RunSummary:
     ledger, config, violations = run.ledger, run.config, run.messages(Severity.INVALID)
-    groups = groups_of(ledger.losses)[:_GROUPS_LISTED]
+    groups = group_losses(ledger.losses)[:_GROUPS_LISTED]
     return RunSummary(
         **_target_fields(run),
-        scenario=in_its_file(config.scenario),
+        scenario=name_with_file(config.scenario),
         test=config.scenario,
         load=config.name,
         folder=f"{folder_name(config.scenario)}/{config.name}",

@@ -13,7 +13,7 @@ from pytest_swarm.analysis.baseline import Comparison, Row
 from pytest_swarm.analysis.budget import format_figure, unit_of
 from pytest_swarm.analysis.kinds import format_kinds
 from pytest_swarm.analysis.ledger import share_bound
-from pytest_swarm.analysis.scenario_names import by_itself, short_names
+from pytest_swarm.analysis.scenario_names import short_names
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.report.model import ClusterSummary, FailureSummary, RunSummary, Summary
 from swarm_loadgen.record import CLASSES, DUPLICATE, LOST_CLASSES, UNSENT
@@ -29,7 +29,7 @@ _NODE_ID = re.compile(r"\S*\.py::\S*")
 _NUMBER = re.compile(r"-|<?[\d.]+[s%]?")
 
 
-def figure_lines(summary: Summary) -> Iterator[str]:
+def summary_lines(summary: Summary) -> Iterator[str]:
     """Yield the boot times, the tables and the details of each run."""
     yield from map(boot_line, summary.clusters)
     if summary.runs:
@@ -57,7 +57,7 @@ def repetition_table(runs: Iterable[RunSummary]) -> str:
     """Return a row for each test that ran more than once; an empty string if there is none."""
     groups: dict[tuple[str, str, str], list[RunSummary]] = defaultdict(list)
     for run in runs:
-        groups[run.engine or "", _without_repetition(run.test), run.load].append(run)
+        groups[run.engine or "", without_repetition(run.test), run.load].append(run)
     names = short_names(test for _, test, _ in groups)
     repeated = [(names[test], group) for (_, test, _), group in groups.items() if len(group) > 1]
     has_duplicates = any(run.classes.duplicate for _, group in repeated for run in group)
@@ -114,12 +114,7 @@ def entry_hints(cluster: Cluster) -> list[str]:
     ]
 
 
-def scenario_of(test: str) -> str:
-    """Return the test's name without its file and repetition number."""
-    return by_itself(_without_repetition(test))
-
-
-def _without_repetition(test: str) -> str:
+def without_repetition(test: str) -> str:
     return _REPETITION.sub("", test).replace("[]", "").replace("-]", "]")
 
 

@@ -93,7 +93,7 @@ class Timeline:
         return max((lane.first_row + lane.rows for lane in self.lanes), default=0)
 
 
-def draw_up(ledger: Ledger, operations: Sequence[Operation]) -> Timeline:
+def build_timeline(ledger: Ledger, operations: Sequence[Operation]) -> Timeline:
     """Lay out the requests of a run, and its operations clipped to the run."""
     records = [entry.record for entry in ledger.entries]
     origin = min((record.scheduled for record in records), default=0.0)

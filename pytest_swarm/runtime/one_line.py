@@ -13,7 +13,7 @@ _CAUSES = ("No space left on device", "connection broken by", "Failed to fetch",
 """How pip and apt mark the cause of a failure. Their last line only reports the consequence."""
 
 
-def cause_in(output: bytes) -> str:
+def failure_line(output: bytes) -> str:
     """Return the line of a program's output that explains why it failed."""
     lines = [line.strip() for line in output.decode(errors="replace").splitlines() if line.strip()]
     causes = (line for cause in _CAUSES for line in lines if cause in line)

@@ -26,7 +26,7 @@ def sigterm_as_interrupt() -> Iterator[None]:
 
 
 @contextmanager
-def ending_before_interrupts() -> Iterator[None]:
+def defer_interrupts() -> Iterator[None]:
     """Defer a signal until the block has ended. A second signal interrupts the block immediately."""
     pending: list[signal.Signals] = []
 

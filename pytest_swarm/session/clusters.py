@@ -8,14 +8,14 @@ from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
-from pytest_swarm.cluster.folder import changed_images, note_images
+from pytest_swarm.cluster.folder import changed_images, record_images
 from pytest_swarm.cluster.persistent import ClusterSpec
 from pytest_swarm.host.folders import cache_directory
-from pytest_swarm.images.architecture import require_processor
-from pytest_swarm.images.services import Found, name_image, saved
+from pytest_swarm.images.architecture import require_architecture
+from pytest_swarm.images.services import Found, save_images, tag_image
 from pytest_swarm.images.unpacked import Unpacked, unpack
 from pytest_swarm.providers.existing import ExistingSwarm, connect
-from pytest_swarm.providers.local import Cluster, reused_cluster, running_cluster, staying_cluster
+from pytest_swarm.providers.local import Cluster, persistent_cluster, reused_cluster, running_cluster
 from pytest_swarm.providers.reuse import claimed
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ def session_cluster(
     The cluster is removed at the end unless the options keep it; an error in the block counts as a failure for that.
     A cluster named `reuse` is booted only if it does not exist, and is always kept.
     """
-    require_processor(images, host, node_image)
+    require_architecture(images, host, node_image)
     options, progress = session.options, session.progress
     # Each worker of pytest-xdist has a cluster of its own.
     worker = os.environ.get("PYTEST_XDIST_WORKER")
@@ -68,7 +68,7 @@ def session_cluster(
         else:
             unpacked = unpack(images, host, node_image, cache_directory(), progress)
             booting = (
-                staying_cluster(host, spec, progress, unpacked)
+                persistent_cluster(host, spec, progress, unpacked)
                 if name
                 else running_cluster(host, spec, progress, unpacked, keep=is_kept)
             )
@@ -77,7 +77,7 @@ def session_cluster(
         try:
             distribute_images(cluster, images, unpacked)
             if name:
-                note_images(cluster.directory, images)
+                record_images(cluster.directory, images)
             yield cluster
         except BaseException as raised:
             session.any_failed |= isinstance(raised, Exception)
@@ -99,10 +99,10 @@ def distribute_images(cluster: Cluster, images: Mapping[str, Found], unpacked: U
     ids = unpacked.ids if unpacked else {}
     with ThreadPoolExecutor(len(cluster.nodes)) as pool:
         named = pool.map(
-            lambda node: {name for name in images if name_image(node.client, name, ids.get(name, ""))}, cluster.nodes
+            lambda node: {name for name in images if tag_image(node.client, name, ids.get(name, ""))}, cluster.nodes
         )
         everywhere = set(images).intersection(*named)
     if missing := {name: image for name, image in images.items() if name not in everywhere}:
         cluster.progress("loading the images into the nodes")
         with cluster.progress.durations.of("images: loading"):
-            cluster.load_archives(saved(missing, cluster.host, cache_directory(), cluster.progress))
+            cluster.load_archives(save_images(missing, cluster.host, cache_directory(), cluster.progress))

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from pytest_swarm.analysis.scenario_names import in_its_file, short_names
+from pytest_swarm.analysis.scenario_names import name_with_file, short_names
 from pytest_swarm.report.github import annotations_of
 from pytest_swarm.report.model import SCHEMA_VERSION, Outcome, Summary
 from pytest_swarm.report.summary import summarize_cluster, summarize_failure, summarize_run
@@ -72,7 +72,7 @@ def from_message(message: dict[str, Any]) -> Outcome:
 def joined(outcomes: Sequence[Outcome]) -> Outcome:
     """Join the outcomes of all processes, in their order."""
     runs = [run for each in outcomes for run in each.summary.runs]
-    names = short_names((run.test for run in runs), (in_its_file,))
+    names = short_names((run.test for run in runs), (name_with_file,))
     summary = Summary(
         schema_version=SCHEMA_VERSION,
         created=time.time(),

@@ -10,7 +10,7 @@ from pathlib import Path
 from pytest_swarm.report.github import append_summary, error_commands, step_summary
 from pytest_swarm.report.model import Outcome
 from pytest_swarm.report.summary import write_summary
-from pytest_swarm.report.terminal import comparison_lines, failure_lines, figure_lines, regression_lines
+from pytest_swarm.report.terminal import comparison_lines, failure_lines, regression_lines, summary_lines
 from pytest_swarm.session import baseline_store
 from pytest_swarm.session.outcome import joined, outcome_of
 from pytest_swarm.session.session import Session
@@ -27,7 +27,7 @@ def write_reports(session: Session, *, has_figures: bool = True) -> Iterator[str
     summary, baseline = outcome.summary, session.options.compare or ""
     errors: list[OSError] = []
     if has_figures:
-        yield from figure_lines(summary)
+        yield from summary_lines(summary)
     if (summary.clusters or summary.runs) and session.options.report_dir is not None:
         with _collecting(errors):
             for path in _write_files(outcome, session.options.report_dir):

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_swarm.analysis.baseline import Comparison, Figures, compare, with_whole_names
+from pytest_swarm.analysis.baseline import Comparison, Figures, compare, with_full_names
 from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.host.writable import write_problem
 from pytest_swarm.options import Options
@@ -80,7 +80,7 @@ def has_regressed(session: Session) -> bool:
     baseline = session.baseline
     ambiguous: tuple[str, ...] = ()
     if session.baseline_format == baseline_store.SHORT_NAMES_FORMAT:
-        baseline, ambiguous = with_whole_names(baseline, session.tests_with_loads)
+        baseline, ambiguous = with_full_names(baseline, session.tests_with_loads)
     comparison = compare(baseline, session.figures, session.options.compare_fail)
     session.comparison = dataclasses.replace(comparison, ambiguous=ambiguous)
     return bool(session.comparison.regressions)

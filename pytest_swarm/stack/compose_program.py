@@ -12,7 +12,7 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from pytest_swarm.images.packages import DownloadError, kept_package
+from pytest_swarm.images.packages import DownloadError, cached_package
 from pytest_swarm.runtime.program import run_program
 from pytest_swarm.stack.translation import BadStack
 
@@ -39,7 +39,7 @@ def compose_command(progress: Callable[[str], None]) -> list[str]:
     if installed := next((file for file in _installed() if _checksum_of(file) == checksum), None):
         return [str(installed)]
     try:
-        program = kept_package(_PACKAGE, progress, "Docker Compose, which reads the file") / "bin" / _FILE
+        program = cached_package(_PACKAGE, progress, "Docker Compose, which reads the file") / "bin" / _FILE
     except DownloadError as error:
         raise BadStack(f"{error}; Docker Compose is needed to read the file: {remedy}") from None
     if _checksum_of(program) != checksum:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.confidential import values_in_file
-from pytest_swarm.cluster.leftovers import MARK, marked, note_paths, note_stack
+from pytest_swarm.cluster.leftovers import STACK_LABELS, record_paths, record_stack, with_stack_labels
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
@@ -126,7 +126,7 @@ def deploy(cluster: StackCluster, plan: StackPlan, timeout: float = CONVERGE_SEC
     """
     with cluster.progress.durations.of(f"deploying {plan.name}"):
         cluster.confidential.update(plan.confidential, _secret_values(plan))
-        note_stack(cluster.directory, {})
+        record_stack(cluster.directory, {})
         if plan.mounts or plan.empty:
             archive = _archive(plan.mounts)
             with ThreadPoolExecutor(len(cluster.nodes)) as pool:
@@ -134,7 +134,7 @@ def deploy(cluster: StackCluster, plan: StackPlan, timeout: float = CONVERGE_SEC
         existing = {each["Name"] for each in cluster.api.networks()} if plan.networks else ()
         for network in plan.networks:
             if network not in existing:  # a reused cluster may already have it
-                cluster.api.create_network(network, driver="overlay", attachable=True, labels=MARK)
+                cluster.api.create_network(network, driver="overlay", attachable=True, labels=STACK_LABELS)
         _label_nodes(cluster, plan)
         _run_stack_deploy(cluster.nodes[0], plan)
         found = cluster.api.services(filters={"label": f"{NAMESPACE_LABEL}={plan.name}"})
@@ -164,14 +164,14 @@ def _secret_values(plan: StackPlan) -> Iterator[str]:
 def _provide_mounts(node: Node, archive: bytes, plan: StackPlan) -> None:
     folders = sorted(str(each.path) for each in plan.empty if not each.is_file)
     files = [str(each.path) for each in plan.empty if each.is_file]
-    note_paths(node, [*map(str, plan.mounts), *folders, *files])
+    record_paths(node, [*map(str, plan.mounts), *folders, *files])
     node.container.put_archive("/", archive)
     node.run_command(["sh", "-c", _CREATE_PATHS, "sh", *folders, "--", *files])
 
 
 def _run_stack_deploy(manager: Node, plan: StackPlan) -> None:
     """Upload the configuration, secrets and configs, and deploy them. None of them stays on the manager's disk."""
-    plan = dataclasses.replace(plan, configuration=marked(plan.configuration))
+    plan = dataclasses.replace(plan, configuration=with_stack_labels(plan.configuration))
     manager.container.put_archive("/", stack_archive(plan))
     status, output = manager.container.exec_run(["sh", "-c", _DEPLOY, "sh", f"/{_FOLDER}", plan.name])
     if status != 0:
@@ -249,6 +249,6 @@ def _label_nodes(cluster: StackCluster, plan: StackPlan) -> None:
         labels = node["Spec"].get("Labels") or {}
         previous[node["ID"]] = {name: labels.get(name) for name in added}
         specs.append({**node["Spec"], "Labels": labels | added})
-    note_stack(cluster.directory, previous)
+    record_stack(cluster.directory, previous)
     for node, spec in zip(nodes, specs, strict=True):
         cluster.api.update_node(node["ID"], node["Version"]["Index"], spec)

@@ -16,7 +16,7 @@ import pytest
 
 from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.dns.ledger import DnsLedger, Life, Sample, Span, judge_answers
+from pytest_swarm.dns.ledger import DnsLedger, Life, Sample, Span, check_responses
 from pytest_swarm.dns.watcher import LINGER_SECONDS
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
@@ -84,7 +84,7 @@ class PartTold:
 
     @property
     def ledger(self) -> DnsLedger:
-        return judge_answers(self.samples, self.lives, span=self.span)
+        return check_responses(self.samples, self.lives, span=self.span)
 
 
 def write_down(book: Book, swarm: Cluster, change: str, told: Heard, began: float) -> None:

@@ -7,12 +7,13 @@ balanced when a load is over, so it slows no request; what that takes is told be
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import pytest
@@ -20,8 +21,11 @@ from tabulate import tabulate
 
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
+from pytest_swarm.load.generator_config import build_config, user_workload
+from pytest_swarm.load.settings import LoadSettings
+from swarm_loadgen.config import ClosedLoad, Config
 from tests.benchmarks.fast_server import FastServer, fast_server
-from tests.unit.pytest_swarm.locust_runs import CLOSED, records_in
+from tests.unit.pytest_swarm.locust_runs import ROOT, config_for, records_in
 
 pytestmark = pytest.mark.benchmark
 
@@ -31,7 +35,6 @@ LEAST_RATIO = 0.8
 RUN_SECONDS_MAX = 120.0
 BARE = Path(__file__).with_name("bare_locust.py")
 THEIRS = Path(__file__).with_name("other_clients.py")
-OBSERVED = CLOSED.with_name("observed.py")
 
 Sender = Callable[[str, str, Path], None]
 """Sends all requests: to an address, with a control target's address, and a folder for the records."""
@@ -42,11 +45,11 @@ def test_our_load_beside_bare_locust(tmp_path: Path, capsys: pytest.CaptureFixtu
     extra = ["--requests", str(REQUESTS), *(["--keep-alive"] if keep_alive else [])]
 
     def bare(target: str, _control: str, _records: Path) -> None:
-        _locust([BARE], ["--target", target, *extra])
+        _locust(BARE, ["--target", target, *extra])
 
     def ours(target: str, control: str, records: Path) -> None:
-        arguments = ["--targets", target, "--control", control, "--records", str(records), "--stagger", "0"]
-        _locust([CLOSED], [*arguments, *extra])
+        config = config_for(records, target, control=control, requests=REQUESTS, keep_alive=keep_alive)
+        _launch(dataclasses.replace(config, workload=ClosedLoad(10, 0.2, None, stagger=0.0)))
 
     _compare(tmp_path, capsys, bare, ours)
 
@@ -59,11 +62,12 @@ def test_their_locustfile_with_and_without_our_records(
         return [user, "--total", str(REQUESTS), "--targets", target, "--patience", "5"]
 
     def alone(target: str, _control: str, _records: Path) -> None:
-        _locust([THEIRS], arguments(target))
+        _locust(THEIRS, arguments(target))
 
     def observed(target: str, control: str, records: Path) -> None:
-        environment = {"SWARM_RECORDS": str(records), "SWARM_RUN_ID": "run", "SWARM_CONTROL": control}
-        _locust([THEIRS, OBSERVED], arguments(target), environment)
+        settings = LoadSettings(locustfile=THEIRS, options=arguments(target))
+        workload = user_workload(settings, str(THEIRS), target)
+        _launch(build_config(settings, workload, "run", control, str(records), str(records)))
 
     _compare(tmp_path, capsys, alone, observed)
 
@@ -109,16 +113,25 @@ def _seconds_to_balance(directory: Path) -> float:
     return seconds
 
 
-def _locust(files: Sequence[Path], arguments: Sequence[str], environment: Mapping[str, str] | None = None) -> None:
-    command = [sys.executable, "-m", "locust", "--headless", "--only-summary", "--exit-code-on-error", "0"]
-    command += ["-f", ",".join(map(str, files)), "-u", "10", "-r", "10", *arguments]
+def _locust(file: Path, arguments: Sequence[str]) -> None:
+    options = ["--headless", "--only-summary", "--exit-code-on-error", "0", "-u", "10", "-r", "10"]
+    _python(["-m", "locust", *options, "-f", str(file), *arguments])
+
+
+def _launch(config: Config) -> None:
+    file = Path(config.results, "config.json")
+    file.write_text(config.to_json())
+    _python(["-m", "swarm_loadgen.launch", str(file)])
+
+
+def _python(arguments: Sequence[str]) -> None:
     result = subprocess.run(
-        command,
+        [sys.executable, *arguments],
         capture_output=True,
         text=True,
         timeout=RUN_SECONDS_MAX,
         check=False,
-        cwd=CLOSED.parents[2],
-        env={**os.environ, "PYTHONPATH": str(CLOSED.parents[2]), **(environment or {})},
+        cwd=ROOT,
+        env={**os.environ, "PYTHONPATH": str(ROOT)},
     )
     assert result.returncode == 0, result.stdout + result.stderr

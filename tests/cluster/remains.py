@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.cluster.cleanup import find_remains
+from pytest_swarm.cluster.cleanup import find_run_resources
 from pytest_swarm.host.ownership import LABEL, PREFIX, Owner
 
 if TYPE_CHECKING:
@@ -45,5 +45,5 @@ def find_dead_owners(client: docker.DockerClient, *, standing: bool = False) -> 
 
     Those of a cluster that `cluster create` made are among them only with `standing`.
     """
-    remains = find_remains(client)
-    return [each.owner for each in remains if not each.reason_to_stay(is_named=False, standing=standing)]
+    remains = find_run_resources(client)
+    return [each.owner for each in remains if not each.reason_to_keep(is_named=False, standing=standing)]

@@ -10,7 +10,7 @@ import pytest
 from pytest_swarm import Load
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
-from pytest_swarm.report.timeline import draw_up
+from pytest_swarm.report.timeline import build_timeline
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, QUICK
 
 pytestmark = pytest.mark.cluster
@@ -41,6 +41,6 @@ def test_a_service_without_a_log_has_lanes_and_versions(swarm: Cluster, load: Lo
 
     assert run.versions == {f"{IMAGE}:1", NEXT_IMAGE}, run.explain()
     assert not any("names a version" in each for each in run.unproven)
-    lanes = draw_up(run.ledger, run.operations).lanes
+    lanes = build_timeline(run.ledger, run.operations).lanes
     assert len(lanes) == 4, lanes
     assert all(lane.node and lane.task.startswith("web.") for lane in lanes), lanes

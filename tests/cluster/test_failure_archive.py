@@ -12,7 +12,7 @@ import pytest
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Healthcheck
 from pytest_swarm.providers.local import Cluster
-from pytest_swarm.report.failure_archive import take
+from pytest_swarm.report.failure_archive import write_failure_archive
 
 pytestmark = pytest.mark.cluster
 
@@ -28,7 +28,7 @@ def test_the_archive_shows_logs_rules_names_and_the_consensus(
     )
 
     with swarm.pause(swarm.nodes[-1]):
-        archive = take(swarm, "test_it", tmp_path)
+        archive = write_failure_archive(swarm, "test_it", tmp_path)
 
     with tarfile.open(archive.path) as tar:
         files = {

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm import Load, LoadRun
-from pytest_swarm.analysis.advice import ABOUT_VERSIONS, Cause
+from pytest_swarm.analysis.advice import VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.providers.local import Cluster
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, command_of, overlay_network
 
@@ -93,7 +93,7 @@ def test_a_release_that_breaks_another_version_is_named(
 
     found = {finding.cause: finding.count for finding in run.causes}
     if is_careful:
-        assert found.keys().isdisjoint(ABOUT_VERSIONS), run.explain()
+        assert found.keys().isdisjoint(VERSION_SKEW_CAUSES), run.explain()
         assert not run.ledger.changes
         # Docker's swarm mode loses some by itself.
         assert run.lost == 0 or run.cluster.engine.name == "docker", run.explain()

@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import Any
 
 from pytest_swarm.host.engine_client import connect_host
-from pytest_swarm.host.folders import cache_directory, draft_folder
+from pytest_swarm.host.folders import cache_directory, staging_folder
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.host.short_lived import short_lived_container
 from pytest_swarm.images.node import layer_tags, node_run_options
 from pytest_swarm.images.services import stream_images
 from pytest_swarm.runtime.errors import ExpectedError
-from pytest_swarm.runtime.one_line import cause_in
+from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.progress import Progress
 
 SHARED = "/shared"
@@ -55,7 +55,7 @@ def ensure_disk(progress: Progress) -> Path:
             return target
         progress("making a disk with the nodes' images for the guest")
         owner = Owner.current()
-        with draft_folder(owner, cache_directory()) as draft:
+        with staging_folder(owner, cache_directory()) as draft:
             with (draft / "images.tar").open("wb") as file:
                 file.writelines(stream_images(host, tags))
             options: dict[str, Any] = node_run_options() | {"labels": owner.labels, "network_mode": "none"}
@@ -66,7 +66,7 @@ def ensure_disk(progress: Progress) -> Path:
             ) as container:
                 container.start()
                 if container.wait(timeout=SECONDS)["StatusCode"] != 0:
-                    raise NoDisk(f"the guest's disk could not be made: {cause_in(container.logs())}")
+                    raise NoDisk(f"the guest's disk could not be made: {failure_line(container.logs())}")
             for earlier in cache_directory().glob("guest-*.ext4"):
                 earlier.unlink()
             (draft / "disk").rename(target)

@@ -20,10 +20,10 @@ from pathlib import Path
 import psutil
 
 from pytest_swarm.host.entry_point import run_command
-from pytest_swarm.host.folders import cache_directory, draft_folder
+from pytest_swarm.host.folders import cache_directory, staging_folder
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.runtime.errors import ExpectedError
-from pytest_swarm.runtime.one_line import cause_in
+from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.progress import Progress
 from tests.benchmarks.mesh.disk import ensure_disk
 from tests.benchmarks.mesh.kernel import ensure_kernel
@@ -54,7 +54,7 @@ def run(folder: Path, command: Sequence[str], progress: Progress) -> int:
     folder = folder.resolve()
     folder.mkdir(parents=True, exist_ok=True)
     disk = ensure_disk(progress)
-    with draft_folder(Owner.current(), cache_directory()) as draft:
+    with staging_folder(Owner.current(), cache_directory()) as draft:
         (folder / "command").write_text(_script(folder, command))
         (folder / "output").write_bytes(b"")
         (folder / "status").unlink(missing_ok=True)
@@ -84,7 +84,7 @@ def run(folder: Path, command: Sequence[str], progress: Progress) -> int:
         with contextlib.suppress(OSError, ValueError):
             return int((folder / "status").read_text())
     last_words = (folder / "console").read_bytes().partition(POWER_OFF)[0]
-    raise GuestError(f"the guest ended too early: {cause_in(last_words)} (see {folder / 'console'})")
+    raise GuestError(f"the guest ended too early: {failure_line(last_words)} (see {folder / 'console'})")
 
 
 def _script(folder: Path, command: Sequence[str]) -> str:

@@ -15,11 +15,11 @@ import tarfile
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from pytest_swarm.host.folders import cache_directory, draft_folder
+from pytest_swarm.host.folders import cache_directory, staging_folder
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.images.debian_base import host_mirrors
 from pytest_swarm.runtime.errors import ExpectedError
-from pytest_swarm.runtime.one_line import cause_in
+from pytest_swarm.runtime.one_line import failure_line
 
 OPTIONS = Path(__file__).with_name("kernel.config")
 NEEDED = {
@@ -60,7 +60,7 @@ def ensure_kernel(progress: Callable[[str], None]) -> Path:
     if target.exists():
         return target
     _require_tools()
-    with draft_folder(Owner.current(), cache_directory()) as draft:
+    with staging_folder(Owner.current(), cache_directory()) as draft:
         progress("downloading Linux from Debian")
         archive = _download(draft)
         progress("building a kernel that runs as a process: about ten minutes, only this once")
@@ -130,5 +130,5 @@ def _run(command: Sequence[str], folder: Path, settings: Mapping[str, str]) -> s
     )
     if done.returncode != 0:
         errors = [line for line in done.stderr.splitlines() if b"error:" in line]
-        raise NoKernel(f"{' '.join(command[:3])} failed: {cause_in(next(iter(errors), done.stderr))}")
+        raise NoKernel(f"{' '.join(command[:3])} failed: {failure_line(next(iter(errors), done.stderr))}")
     return done.stdout.decode(errors="replace")

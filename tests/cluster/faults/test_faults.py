@@ -7,7 +7,7 @@ import time
 import pytest
 from docker import DockerClient
 
-from pytest_swarm.cluster.conditions import moment_of
+from pytest_swarm.cluster.conditions import parse_timestamp
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
@@ -236,6 +236,6 @@ def ahead(swarm: Cluster) -> float:
     asked = time.time()
     made = swarm.api.create_config("clock", b"x")
     answered = time.time()
-    created = moment_of(swarm.api.inspect_config(made["ID"])["CreatedAt"])
+    created = parse_timestamp(swarm.api.inspect_config(made["ID"])["CreatedAt"])
     swarm.api.remove_config(made["ID"])
     return created - (asked + answered) / 2

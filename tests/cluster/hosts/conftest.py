@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.cluster.cleanup import owning
+from pytest_swarm.cluster.cleanup import owned_resources
 from pytest_swarm.images.debian_package import build
 from pytest_swarm.plugin.stash import session_of
 from tests.cluster.hosts.plain_hosts import Host, Hosts, plain_hosts, visitors
@@ -29,7 +29,7 @@ def hosts(
     request: pytest.FixtureRequest, swarm_host: docker.DockerClient, swarm_images: dict[str, Path]
 ) -> Iterator[Hosts]:
     with (
-        owning(swarm_host, session_of(request.config).progress) as (owner, _),
+        owned_resources(swarm_host, session_of(request.config).progress) as (owner, _),
         plain_hosts(swarm_host, owner, swarm_images) as made,
     ):
         yield made

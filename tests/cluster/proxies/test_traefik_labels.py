@@ -20,7 +20,7 @@ from urllib.error import URLError
 import pytest
 import yaml
 
-from pytest_swarm.analysis.advice import Cause, advice_on
+from pytest_swarm.analysis.advice import Cause, advice_for_cause
 from pytest_swarm.analysis.proxies import TRAEFIK, version_of
 from pytest_swarm.analysis.service_facts import ServiceFacts
 from pytest_swarm.host.folders import cache_directory
@@ -123,6 +123,6 @@ def test_traefik_sends_to_the_service_s_own_address(version: str, is_known: bool
         2, "stop-first", has_healthcheck=True, proxy=TRAEFIK, proxy_version=version_of(image), labels=frozenset(own)
     )
 
-    _, lines = advice_on(Cause.PROXY, facts, 1.0)
+    _, lines = advice_for_cause(Cause.PROXY, facts, 1.0)
 
     assert asked_by_traefik(program, {**own, **yaml.safe_load(lines)["deploy"]["labels"]}) == OWN_ADDRESS

@@ -1,22 +1,22 @@
 """A fabricated rolling update for the tests of the report: three tasks on three nodes, each replaced under load."""
 
 from __future__ import annotations
-from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, ServiceInfo, Undo, evaluate
-from pytest_swarm.analysis.findings import Code, RunFinding
-from pathlib import Path
-from pytest_swarm.load.settings import LoadSettings
 
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
 from pytest_swarm.cluster.boot import BootTimes
 from pytest_swarm.cluster.service_spec import update_policy
+from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.measure.result import MeasureConfig, Result, ServiceInfo
 from pytest_swarm.plugin.options import resolve
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session

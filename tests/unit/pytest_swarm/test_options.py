@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.plugin.options import resolve
 from pytest_swarm.options import Options
+from pytest_swarm.plugin.options import resolve
 
 LOST = "swarm_loss_budget"
 

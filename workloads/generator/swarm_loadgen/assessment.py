@@ -8,8 +8,8 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import AnyStr
 
-from swarm_loadgen.browser_rules import cors_rejection, redirect_fault
-from swarm_loadgen.content import Body, Recent
+from swarm_loadgen.browser_rules import cors_rejection, redirect_rejection
+from swarm_loadgen.content import Body, BodyCache
 from swarm_loadgen.fingerprints import FingerprintSampler
 from swarm_loadgen.masking import Mask, printable
 from swarm_loadgen.reading_limits import SAMPLED
@@ -28,7 +28,7 @@ _CACHE_HIT = re.compile(r"(?<![a-z])(?:hit|stale|updating)(?![a-z])", re.IGNOREC
 _CACHE_STATUS_HIT = re.compile(r";\s*hit(?:=\?1)?\s*(?:[;,]|$)")
 """Cache-Status (RFC 9211) needs a separate pattern, because its `fwd=stale` means that the origin was contacted."""
 _FINGERPRINTS = FingerprintSampler()
-_SEARCH_CACHE = Recent[bool]()
+_SEARCH_CACHE = BodyCache[bool]()
 
 
 @dataclasses.dataclass(frozen=True)
@@ -135,7 +135,7 @@ def _browser_rejection(record: ClientRecord, response: Response, request: Reques
     sent = {name.lower(): value for name, value in request.headers.items()}
     url = f"{request.scheme}://{sent.get('host', record.target)}{response.path}"
     method, status, headers = response.method, response.status, response.headers
-    reason = redirect_fault(url, method, status, headers, response.cookie)
+    reason = redirect_rejection(url, method, status, headers, response.cookie)
     return reason or cors_rejection(url, method, sent, status, headers)
 
 

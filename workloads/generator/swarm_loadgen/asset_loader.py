@@ -11,12 +11,12 @@ from collections.abc import Callable, Sequence
 import gevent
 
 from swarm_loadgen.assessment import Response
-from swarm_loadgen.assets import Asset, PageAssets, assets_of
-from swarm_loadgen.browser_rules import integrity_fault, media_type_fault, redirect_fault
-from swarm_loadgen.content import Recent
+from swarm_loadgen.assets import Asset, PageAssets, find_assets
+from swarm_loadgen.browser_rules import integrity_rejection, media_type_rejection, redirect_rejection
+from swarm_loadgen.content import BodyCache
 from swarm_loadgen.masking import Mask
-from swarm_loadgen.reading_limits import MANY_ASSETS, MOST_PAGE_BYTES
-from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_FILE, MISSING_OLD_FILE, ClientRecord
+from swarm_loadgen.reading_limits import MANY_ASSETS, MAX_PAGE_BYTES
+from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_ASSET, MISSING_OLD_ASSET, ClientRecord
 from swarm_loadgen.run import Run
 from swarm_loadgen.server_text import keyed_hash, safe_path
 from swarm_loadgen.shapes import UNDECODABLE
@@ -30,7 +30,7 @@ _PER_VISIT = 50
 _IN_EVERY_VISIT = 25
 """If a page has more assets than a visit loads, every visit loads this many, and the others take turns."""
 _MISSING_STATUSES = (404, 410)
-_REFERRER = {MISSING_FILE: "an asset of the page", MISSING_OLD_FILE: "an asset of the page that was already open"}
+_REFERRER = {MISSING_ASSET: "an asset of the page", MISSING_OLD_ASSET: "an asset of the page that was already open"}
 
 
 class AssetLoader:
@@ -48,7 +48,7 @@ class AssetLoader:
         self._last_visit: dict[str, int] = {}
         """The visit in which each path was last requested."""
         self._last_page: tuple[object, PageAssets] = (None, PageAssets())
-        self._integrity = Recent[str]()
+        self._integrity = BodyCache[str]()
 
     def visit(self, response: Response | None) -> None:
         """Start to load the assets of a page, unless the last visit is too recent."""
@@ -66,10 +66,10 @@ class AssetLoader:
             if page.mixed_content:
                 # Browsers do not request it, and the page's record is already written: a second request takes the loss.
                 self._get(response.path, self._check_page)
-            self._load(page.assets, MISSING_FILE, page)
+            self._load(page.assets, MISSING_ASSET, page)
             old = [each for each in self._open_tab if each.path not in paths]
             if time.monotonic() >= self._next_open_tab:
-                self._load(old, MISSING_OLD_FILE, page)
+                self._load(old, MISSING_OLD_ASSET, page)
                 self._next_open_tab = time.monotonic() + _OPEN_TAB_PAUSE_SECONDS
             self._last_visit = {each.path: self._last_visit.get(each.path, 0) for each in (*page.assets, *old)}
         finally:
@@ -80,9 +80,9 @@ class AssetLoader:
         body = response.open_body()
         policy = ", ".join(response.headers.get_all("Content-Security-Policy", []))
         if self._last_page[0] != (body.key, policy):
-            text = body.text(body.content(is_required=True).data[:MOST_PAGE_BYTES])
+            text = body.text(body.content(is_required=True).data[:MAX_PAGE_BYTES])
             pause = functools.partial(gevent.sleep, _PARSE_PAUSE_SECONDS)
-            self._last_page = (body.key, policy), assets_of(text, self._run.url, policy, pause)
+            self._last_page = (body.key, policy), find_assets(text, self._run.url, policy, pause)
         return self._last_page[1]
 
     def _load(self, assets: Sequence[Asset], missing_error: str, page: PageAssets) -> None:
@@ -127,8 +127,8 @@ class AssetLoader:
         """Return why a browser would reject the asset; empty if it would not."""
         if response.status != 200:
             url = self._run.origin + asset.path
-            return redirect_fault(url, "GET", response.status, response.headers, response.cookie, use=asset.use)
-        fault = media_type_fault(asset.use, response.headers, is_quirks_mode=asset.is_quirks_mode)
+            return redirect_rejection(url, "GET", response.status, response.headers, response.cookie, use=asset.use)
+        fault = media_type_rejection(asset.use, response.headers, is_quirks_mode=asset.is_quirks_mode)
         if fault or not asset.integrity or not response.is_complete:
             return fault
         body = response.open_body()
@@ -136,7 +136,7 @@ class AssetLoader:
         if (known := self._integrity.get(key)) is not None:
             return known
         content = body.content(is_required=True)
-        return "" if content.limit else self._integrity.keep(key, integrity_fault(asset.integrity, content.data))
+        return "" if content.limit else self._integrity.keep(key, integrity_rejection(asset.integrity, content.data))
 
 
 def _reported_path(path: str, mask: Mask) -> str:

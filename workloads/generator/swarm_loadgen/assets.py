@@ -41,7 +41,7 @@ class PageAssets:
     mixed_content: str = ""  # the `use` of the first asset that a browser blocks as mixed content
 
 
-def assets_of(page: str, address: str, policy: str = "", pause: Callable[[], object] = lambda: None) -> PageAssets:
+def find_assets(page: str, address: str, policy: str = "", pause: Callable[[], object] = lambda: None) -> PageAssets:
     """Return the assets of a page, given its URL (`address`) and its Content-Security-Policy (`policy`).
 
     `pause` is called every few tags, so that the caller can let other work run.

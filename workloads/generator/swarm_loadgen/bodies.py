@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-MOST_BODY_BYTES = 8 * 1024 * 1024
+MAX_BODY_BYTES = 8 * 1024 * 1024
 """A larger body is still received completely, but only a prefix and a suffix are retained."""
 _PREFIX_BYTES = 512 * 1024  # far below the limit, because hundreds of large responses may be in flight
 _SUFFIX_BYTES = 64 * 1024
@@ -27,13 +27,13 @@ class BodyBuffer:
             self._suffix = (self._suffix + chunk[-_SUFFIX_BYTES:])[-_SUFFIX_BYTES:]
         else:
             self._data += chunk
-            if len(self._data) > MOST_BODY_BYTES:
+            if len(self._data) > MAX_BODY_BYTES:
                 self._data, self._suffix = self._data[:_PREFIX_BYTES], bytes(self._data[-_SUFFIX_BYTES:])
         self.size += len(chunk)
 
     @property
     def is_partial(self) -> bool:
-        return self.size > MOST_BODY_BYTES
+        return self.size > MAX_BODY_BYTES
 
     @property
     def data(self) -> bytes:

@@ -56,7 +56,9 @@ def is_insecure(url: str) -> bool:
         return True
 
 
-def redirect_fault(url: str, method: str, status: int, headers: Message, cookie: str, *, use: str | None = None) -> str:
+def redirect_rejection(
+    url: str, method: str, status: int, headers: Message, cookie: str, *, use: str | None = None
+) -> str:
     """Check a redirect. `cookie` is the request's Cookie header; `use` is None for a page."""
     locations = {each.strip() for each in headers.get_all("Location", [])} if status in _REDIRECTS else set()
     if len(locations) > 1:
@@ -100,7 +102,7 @@ def cors_rejection(url: str, method: str, sent: Mapping[str, str], status: int, 
     return "fails the CORS preflight: a header is not allowed" if missing and "*" not in names else ""
 
 
-def media_type_fault(use: str, headers: Message, *, is_quirks_mode: bool) -> str:
+def media_type_rejection(use: str, headers: Message, *, is_quirks_mode: bool) -> str:
     types = [each.partition(";")[0].strip() for each in _split_list(_header(headers, "Content-Type").lower())]
     media_type = next((each for each in reversed(types) if "/" in each and each != "*/*"), "")
     is_strict = _split_list(_header(headers, "X-Content-Type-Options").lower())[:1] == ["nosniff"]
@@ -110,7 +112,7 @@ def media_type_fault(use: str, headers: Message, *, is_quirks_mode: bool) -> str
     return f"is a {use}, but its media type is not JavaScript" if is_checked and not is_javascript(media_type) else ""
 
 
-def integrity_fault(integrity: str, content: bytes) -> str:
+def integrity_rejection(integrity: str, content: bytes) -> str:
     """Check the content against an `integrity` attribute. Only the strongest algorithm in it counts."""
     hashes = [(name.lower(), value) for name, value in _INTEGRITY.findall(integrity)]
     if not hashes:

@@ -38,9 +38,9 @@ class ClientFactory:
         number = next(self._numbers)
         name, settings = f"u{number}", self._settings(number)
         if for_assets:
-            settings = dataclasses.replace(settings, contains="", until="", begins_only=False)
+            settings = dataclasses.replace(settings, contains="", until="", reads_only_start=False)
         elif detect_streams and self._config.route.method == "GET" and not settings.until:
-            settings = dataclasses.replace(settings, finds_streams=True)
+            settings = dataclasses.replace(settings, allows_endless_response=True)
         if self.http2_only or (keep_alive and self.http2_keep_alive):
             client = self._http2_client(name, settings, is_shared=keep_alive)
         else:
@@ -78,7 +78,7 @@ class ClientFactory:
             read_timeout=config.read_timeout,
             keep_alive=config.keep_alive,
             keeps_cookies=config.cookies,
-            begins_only=self.is_streaming,
+            reads_only_start=self.is_streaming,
             source_port=None if first_port is None else first_port + number,
         )
 

@@ -12,9 +12,9 @@ import time
 import types
 from typing import Any
 
-from swarm_loadgen.bodies import MOST_BODY_BYTES, BodyBuffer
+from swarm_loadgen.bodies import MAX_BODY_BYTES, BodyBuffer
 from swarm_loadgen.failures import MAX_HEADER_BYTES, HeadersTooLarge
-from swarm_loadgen.stalls import CLOCK, call_ignoring_stalls, let_others_run
+from swarm_loadgen.stalls import CLOCK, call_ignoring_stalls, yield_to_greenlets
 
 _CHUNK_BYTES = 256 * 1024
 _CHUNKS_PER_YIELD = 8
@@ -80,10 +80,10 @@ class StrictResponse(http.client.HTTPResponse):
             http.client.parse_headers(self.fp)
 
     def read_into(self, body: BodyBuffer) -> None:
-        if self.length is not None and self.length <= MOST_BODY_BYTES:
+        if self.length is not None and self.length <= MAX_BODY_BYTES:
             body.add(self.read())
             return
-        while chunk := self.next_piece():
+        while chunk := self.next_chunk():
             body.add(chunk)
         self._require_complete()
 
@@ -96,7 +96,7 @@ class StrictResponse(http.client.HTTPResponse):
         while not (until_expected and body.has_expected) and (left := CLOCK.left_until(deadline)):
             self._socket.settimeout(left)
             try:
-                chunk = self.next_piece()
+                chunk = self.next_chunk()
             except TimeoutError:
                 break
             if not chunk:
@@ -105,11 +105,11 @@ class StrictResponse(http.client.HTTPResponse):
             body.add(chunk)
         return False
 
-    def next_piece(self) -> bytes:
+    def next_chunk(self) -> bytes:
         """Return the next chunk of the body; empty at its end."""
         self._chunks_read += 1
         if not self._chunks_read % _CHUNKS_PER_YIELD:
-            let_others_run()
+            yield_to_greenlets()
         # Chunk sizes and trailers are read as lines, too.
         self._guard.bytes_left = MAX_HEADER_BYTES
         chunk = self.read1(_CHUNK_BYTES)

@@ -104,7 +104,7 @@ class Body:
         return data.decode(self.charset, errors="replace")
 
 
-class Recent(Generic[T]):
+class BodyCache(Generic[T]):
     """A small FIFO cache for results per body. Most responses to the same request are identical."""
 
     def __init__(self) -> None:

@@ -10,7 +10,7 @@ import re
 import time
 from collections.abc import Iterable
 
-from swarm_loadgen.content import Recent, decompress
+from swarm_loadgen.content import BodyCache, decompress
 from swarm_loadgen.reading_limits import ALWAYS_READ_BYTES
 from swarm_loadgen.server_text import keyed_hash
 
@@ -25,7 +25,7 @@ _WORD = re.compile(r"(?:version|build|release|revision)\W{1,6}[\w.-]+|[\w./+-]+(
 _VERSION = re.compile(r"\b(?:version|build|release|revision)\W", re.IGNORECASE)
 _ASSET = re.compile(r"\.(?:js|mjs|css)(?:\?|$)")
 _TOKEN_LENGTH = 16
-_CACHE = Recent[str]()
+_CACHE = BodyCache[str]()
 
 
 class FingerprintSampler:

@@ -27,7 +27,7 @@ from swarm_loadgen.failures import HeadersTooLarge, classify
 from swarm_loadgen.http_client import SingleShotClient
 from swarm_loadgen.record import CUT, NOT_OPENED, OPENED, WebSocketEvent
 from swarm_loadgen.record_files import RecordFile
-from swarm_loadgen.stalls import CLOCK, let_others_run
+from swarm_loadgen.stalls import CLOCK, yield_to_greenlets
 from swarm_loadgen.targets import Targets
 from swarm_loadgen.websocket_reading import open_bounded
 
@@ -47,6 +47,10 @@ _HANDSHAKE_HEADERS = frozenset(
 
 class NotOpened(Exception):
     """The message is the reason. It never quotes the response, which may contain secrets."""
+
+    def __init__(self, reason: str, status: int | None = None) -> None:
+        super().__init__(reason)
+        self.status = status
 
 
 class HeldConnections:
@@ -68,7 +72,7 @@ class HeldConnections:
                 held = self._connect()
             except NotOpened as reason:
                 if not is_failing:
-                    self._record(number, NOT_OPENED, str(reason))
+                    self._record(number, NOT_OPENED, str(reason), reason.status)
                 is_failing = True
                 gevent.sleep(_RECONNECT_SECONDS)
                 continue
@@ -83,8 +87,8 @@ class HeldConnections:
                 # Avoid a reconnect storm on a server that closes every connection at once.
                 gevent.sleep(_RECONNECT_SECONDS)
 
-    def _record(self, number: int, event: str, how: str = "") -> None:
-        self._records.write_line(dataclasses.asdict(WebSocketEvent(number, time.time(), event, how)))
+    def _record(self, number: int, event: str, how: str = "", status: int | None = None) -> None:
+        self._records.write_line(dataclasses.asdict(WebSocketEvent(number, time.time(), event, how, status)))
         self._records.flush()
 
 
@@ -98,7 +102,7 @@ def open_stream(client: SingleShotClient, targets: Targets, route: Route) -> Hel
         connection.request("GET", route.path, headers=dict(route.request.headers))
         response = cast(StrictResponse, connection.getresponse())
         if response.status not in route.request.expect:
-            raise NotOpened(f"returns {response.status}")
+            raise NotOpened(f"returns {response.status}", response.status)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for name, value in _TCP_KEEPALIVE.items():
             if hasattr(socket, name):
@@ -123,7 +127,7 @@ class HeldStream:
     def wait_for_disconnect(self) -> str:
         """Return how the stream ended."""
         try:
-            while self.response.next_piece():
+            while self.response.next_chunk():
                 pass
         except (http.client.HTTPException, ValueError):
             return _DROPPED
@@ -162,7 +166,7 @@ def open_websocket(
         if options.websocket_message:
             websocket.send(options.websocket_message)
     except Exception as error:  # noqa: BLE001 - the library fails in many ways on a bad handshake
-        raise NotOpened(_reason(error)) from None
+        raise NotOpened(_reason(error), getattr(error, "status_code", None)) from None
     return HeldWebSocket(websocket, timeout, options.websocket_heartbeat)
 
 
@@ -188,7 +192,7 @@ class HeldWebSocket:
                     # Browsers close a WebSocket whose text is not UTF-8.
                     frame.data.decode()
                 last_frame = CLOCK.now()
-                let_others_run()
+                yield_to_greenlets()
             except WebSocketTimeoutException:
                 if last_frame is not None and CLOCK.now() - last_frame > self._timeout:
                     return _SILENT

@@ -24,7 +24,7 @@ from h2.settings import Settings as Http2Settings
 
 from swarm_loadgen.bodies import BodyBuffer
 from swarm_loadgen.failures import MAX_HEADER_BYTES, HeadersTooLarge, NotProcessed, StreamEndedByServer
-from swarm_loadgen.stalls import CLOCK, let_others_run
+from swarm_loadgen.stalls import CLOCK, yield_to_greenlets
 
 ALPN_PROTOCOL = "h2"
 _RECEIVE_BYTES = 65536
@@ -121,7 +121,7 @@ class Http2Connection:
                         self._handle_event(event)
                 for exchange in list(self._exchanges.values()):
                     exchange.updated.set()
-                let_others_run()
+                yield_to_greenlets()
             self._fail_all(http.client.RemoteDisconnected("the server closed the connection"))
         except (OSError, http.client.HTTPException) as error:
             self._fail_all(error)

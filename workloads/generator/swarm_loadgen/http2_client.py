@@ -36,7 +36,9 @@ class Http2Client(SingleShotClient):
 
     def __init__(self, name: str, settings: Settings, authority: str, shared: SharedConnections | None = None) -> None:
         # Endless responses are detected only in HTTP/1.1.
-        settings = dataclasses.replace(settings, protocols=(ALPN_PROTOCOL,), finds_streams=False, begins_only=False)
+        settings = dataclasses.replace(
+            settings, protocols=(ALPN_PROTOCOL,), allows_endless_response=False, reads_only_start=False
+        )
         super().__init__(name, settings)
         self._authority = authority
         self._shared = shared

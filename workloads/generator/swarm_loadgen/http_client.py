@@ -20,7 +20,7 @@ from swarm_loadgen.bodies import BodyBuffer
 from swarm_loadgen.config import OR_ADDRESS
 from swarm_loadgen.connection import Connection, StrictResponse
 from swarm_loadgen.cookies import CookieJar, parse_cookies, replaced_cookies
-from swarm_loadgen.failures import record_failure, record_own_failure
+from swarm_loadgen.failures import record_failure, record_generator_failure
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.request import Request
 from swarm_loadgen.server_text import safe_detail
@@ -59,8 +59,8 @@ class Settings(Request):
     protocols: tuple[str, ...] = ("http/1.1",)
     """The protocols offered in ALPN. A server that supports none of them would otherwise just close the connection."""
     keeps_cookies: bool = False
-    finds_streams: bool = False  # an endless response is good; its record stays in the stage `body`
-    begins_only: bool = False  # a response is good as soon as it starts; the client does not wait for the rest
+    allows_endless_response: bool = False  # an endless response is good; its record stays in the stage `body`
+    reads_only_start: bool = False  # a response is good as soon as it starts; the client does not wait for the rest
 
 
 class SingleShotClient:
@@ -72,7 +72,7 @@ class SingleShotClient:
         self._open: dict[tuple[str, int], Connection] = {}
         self._cookies: CookieJar | None = None
         self.response: Response | None = None  # the most recent one
-        self.is_listening = False  # a response has started that may be endless
+        self.is_streaming = False  # a response has started that may be endless
         self.is_kept = False  # this client uses keep-alive although others in the load do not
 
     def close(self) -> None:
@@ -195,7 +195,7 @@ class SingleShotClient:
         try:
             assess(record, self.response, self._remaining_checks(received, response.headers))
         except Exception as error:  # noqa: BLE001 - the record reports it
-            record_own_failure(record, error, self._settings.mask)
+            record_generator_failure(record, error, self._settings.mask)
         record.body_bytes = received.size
         if not has_ended:
             record.stage = "body"
@@ -209,10 +209,10 @@ class SingleShotClient:
         """Read as much of the body as the settings require. Return it, and whether it ended."""
         settings = self._settings
         body = self._new_body(response.headers)
-        if settings.begins_only:
+        if settings.reads_only_start:
             return body, response.read_for(body, settings.read_timeout, until_expected=True)
-        if settings.finds_streams and response.length is None and response.status in settings.expect:
-            self.is_listening = True
+        if settings.allows_endless_response and response.length is None and response.status in settings.expect:
+            self.is_streaming = True
             is_event_stream = response.headers.get("Content-Type", "").lower().startswith("text/event-stream")
             seconds = _EVENT_STREAM_SECONDS if is_event_stream else settings.read_timeout
             return body, response.read_for(body, seconds, until_expected=False)

@@ -15,9 +15,9 @@ from typing import Any
 from locust.exception import CatchResponseError
 
 from swarm_loadgen.assessment import held_seconds
-from swarm_loadgen.failures import classify, name_of
+from swarm_loadgen.failures import classify, error_name
 from swarm_loadgen.masking import Mask, printable
-from swarm_loadgen.placeholders import url_without_secrets, without_secrets
+from swarm_loadgen.placeholders import redact_url, redact_urls
 from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, REFUSED, TIMED_OUT, TRUNCATED, ClientRecord, Shape
 from swarm_loadgen.shapes import shape_of
 
@@ -39,7 +39,7 @@ def record_of_event(event: Mapping[str, Any], request_id: str, target: str, run_
     record = ClientRecord(request_id, target, started, 0.0, reused=None, timed=milliseconds is not None)
     record.finished, record.finished_monotonic = started + seconds, seconds
     name = str(event.get("name"))
-    record.method, record.path = str(event.get("request_type")), url_without_secrets(name)
+    record.method, record.path = str(event.get("request_type")), redact_url(name)
     record.body_bytes = event.get("response_length") or 0
     response, reported = event.get("response"), event.get("exception")
     _record_head(record, response)
@@ -50,7 +50,7 @@ def record_of_event(event: Mapping[str, Any], request_id: str, target: str, run_
         detail += "; the locustfile reports it as a success"
     is_good = record.request_class == ANSWERED
     mask = Mask() if is_good else mask_of(response)
-    if detail := detail and without_secrets(detail, str(event.get("url")), name):
+    if detail := detail and redact_urls(detail, str(event.get("url")), name):
         record.detail = " ".join(printable(mask(detail)).split())
     record.stage = _STAGES.get(record.request_class, "head")
     record.shape = _shape_of(response, mask, is_good=is_good)
@@ -115,13 +115,13 @@ def _outcome(exception: object) -> tuple[str, str | None, str]:
     causes = list(_causes(exception))[::-1]
     for cause in causes:
         if isinstance(cause, OSError) and _is_from_socket(cause):
-            return classify(cause, "head")[0], name_of(cause), detail
+            return classify(cause, "head")[0], error_name(cause), detail
     for request_class, part in _ERROR_NAMES.items():
         if any(part in type(cause).__name__ for cause in causes):
             return request_class, name, detail
     for cause in causes:
         if isinstance(cause, http.client.HTTPException):
-            return classify(cause, "head")[0], name_of(cause), detail
+            return classify(cause, "head")[0], error_name(cause), detail
     return HTTP_ERROR, name, detail
 
 

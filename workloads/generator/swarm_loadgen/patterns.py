@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 
-LOGIN, ERROR_PLACE, ERROR_TITLE, SESSION_COOKIE = "login", "error-place", "error-title", "session-cookie"
+LOGIN, ERROR_LOCATION, ERROR_TITLE, SESSION_COOKIE = "login", "error-place", "error-title", "session-cookie"
 
 ERROR_MEMBERS = frozenset({"error", "errors", "exception", "errormessage", "error_message"})
 """The lowercase names of JSON members that report an error, unless they are empty."""
@@ -50,9 +50,9 @@ _ERROR_TITLES = tuple(
 _ERROR_PATH = re.compile(r"/(?:maintenance|unavailable|error)(?=$|[/._?-])", re.IGNORECASE)
 
 
-def signs_of_location(location: str) -> set[str]:
-    """Return LOGIN if a redirect leads to a login page, and ERROR_PLACE if it leads to an error page."""
-    return {sign for sign, pattern in ((LOGIN, _LOGIN), (ERROR_PLACE, _ERROR_PATH)) if pattern.search(location)}
+def classify_location(location: str) -> set[str]:
+    """Return LOGIN if a redirect leads to a login page, and ERROR_LOCATION if it leads to an error page."""
+    return {sign for sign, pattern in ((LOGIN, _LOGIN), (ERROR_LOCATION, _ERROR_PATH)) if pattern.search(location)}
 
 
 def is_error_title(title: str) -> bool:

@@ -52,7 +52,7 @@ def path_without_ids(path: str) -> str:
 
 def location_without_secrets(location: str) -> str:
     """Return the target of a redirect without its query, its ids and tokens, and parameters such as `;jsessionid`."""
-    url = url_without_secrets(location[:_MAX_LOCATION_LENGTH])
+    url = redact_url(location[:_MAX_LOCATION_LENGTH])
     origin = found[0] if (found := _ORIGIN.match(url)) else ""
     parts = _PATH_PARAMETER.sub("", url.removeprefix(origin)).split("/")
     return origin + "/".join(
@@ -60,7 +60,7 @@ def location_without_secrets(location: str) -> str:
     )
 
 
-def text_without_secrets(text: str) -> str:
+def redact_text(text: str) -> str:
     """Mask personal data, tokens and passwords in the text of a page or an error."""
     text = _JWT.sub("*", _ADDRESS.sub("*", _NAMED_SECRET.sub(r"\1*", text)))
     return _LONG_WORD.sub(_mask_token, _LONG_NUMBER.sub("*", text))
@@ -70,18 +70,18 @@ def _mask_token(word: re.Match[str]) -> str:
     return "*" if sum(map(str.isdigit, word[0])) >= _MIN_TOKEN_DIGITS else word[0]
 
 
-def without_secrets(text: str, *urls: str) -> str:
+def redact_urls(text: str, *urls: str) -> str:
     """Remove credentials and queries from all URLs and bare paths in the text.
 
     Pass the URLs that are known to occur as `urls`: the end of an unknown URL with spaces can only be guessed.
     """
     for url in urls:
-        text = text.replace(url, url_without_secrets(url))
+        text = text.replace(url, redact_url(url))
     return _BARE_QUERY.sub("", _QUERY.sub(r"\1", _USERINFO.sub("", text)))
 
 
-def url_without_secrets(url: str) -> str:
+def redact_url(url: str) -> str:
     """Redact a text that is a single URL, such as a request name. Everything after `?` is its query."""
     path = url.partition("?")[0]
     fragment = _FRAGMENT.fullmatch(path)
-    return without_secrets(fragment[1] if fragment else path)
+    return redact_urls(fragment[1] if fragment else path)

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 ALWAYS_READ_BYTES = 256 * 1024
 MAX_DECODED_BYTES = 32 * 1024 * 1024
-MOST_PAGE_BYTES = 8 * 1024 * 1024
+MAX_PAGE_BYTES = 8 * 1024 * 1024
 MAX_JSON_BYTES = 4 * 1024 * 1024
 MAX_ASSETS = 2000
 
@@ -15,7 +15,7 @@ SAMPLED, TOO_LARGE, LARGE_PAGE, LARGE_JSON, MANY_ASSETS = "sampled", "decompress
 
 _NOTES = {
     TOO_LARGE: f"decompressed responses exceed the limit of {MAX_DECODED_BYTES >> 20} MiB: the rest was not checked",
-    LARGE_PAGE: f"pages exceed the limit of {MOST_PAGE_BYTES >> 20} MiB: only their start and end were checked",
+    LARGE_PAGE: f"pages exceed the limit of {MAX_PAGE_BYTES >> 20} MiB: only their start and end were checked",
     LARGE_JSON: f"responses exceed the limit of {MAX_JSON_BYTES >> 20} MiB for JSON: their members were not compared",
     MANY_ASSETS: f"the page exceeds the limit of {MAX_ASSETS} assets: the others were not requested",
     SAMPLED: f"responses over {ALWAYS_READ_BYTES >> 10} KiB arrived too fast to check each one completely, so errors "
@@ -23,7 +23,7 @@ _NOTES = {
 }
 
 
-def limit_notes(limits: Iterable[str | None]) -> list[str]:
+def limit_caveats(limits: Iterable[str | None]) -> list[str]:
     reached = set(limits)
     if reached & {TOO_LARGE, LARGE_PAGE, LARGE_JSON}:
         # A lower rate would not help.

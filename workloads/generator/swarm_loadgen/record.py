@@ -31,8 +31,8 @@ ONLY_HTTP2 = "only-http2"  # an HTTP/1.1 request reached a server that supports 
 ENDED_STREAM = "ended-stream"  # an HTTP/2 server reset the stream, as gRPC servers do for other requests
 HEADERS_TOO_LARGE = "headers-too-large"  # the response headers exceed the size that browsers accept
 GRPC_STATUS = "grpc-"  # a prefix, followed by a gRPC status other than 0
-MISSING_FILE = "missing-file"  # an asset that the page references does not exist
-MISSING_OLD_FILE = "missing-old-file"  # an asset of the first page no longer exists, which breaks a tab left open
+MISSING_ASSET = "missing-file"  # an asset that the page references does not exist
+MISSING_OLD_ASSET = "missing-old-file"  # an asset of the first page no longer exists, which breaks a tab left open
 SIGNED_OUT = "signed-out"  # unlike earlier responses, this one requires a login or starts a new session
 BAD_CERTIFICATE = "SSLCertVerificationError"  # the client rejected the server's certificate
 ERROR_PAGE = "error-page"  # unlike earlier responses, this one shows an error despite its good status
@@ -146,6 +146,7 @@ class WebSocketEvent:
     moment: float  # seconds since the epoch
     event: str  # OPENED, CUT, or NOT_OPENED for the first of consecutive failed attempts
     how: str = ""  # how the connection ended, such as `closed-1001` or `reset`, or why it did not open
+    status: int | None = None  # of a response that refused the connection
 
 
 @dataclasses.dataclass(frozen=True)

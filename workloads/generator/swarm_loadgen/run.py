@@ -21,7 +21,7 @@ from swarm_loadgen.clients import ClientFactory, has_http2
 from swarm_loadgen.config import METHODS_WITH_BODY, REQUESTS_FILE, STREAMS_FILE, WEBSOCKETS_FILE, Config, UrlClients
 from swarm_loadgen.control import ControlProbe
 from swarm_loadgen.deadline import Deadline
-from swarm_loadgen.failures import record_failure, record_own_failure
+from swarm_loadgen.failures import record_failure, record_generator_failure
 from swarm_loadgen.http_client import Moment, Settings, SingleShotClient
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ANSWERED, UNSENT, ClientRecord
@@ -102,7 +102,7 @@ class Run:
         try:
             check(record)
         except Exception as error:  # noqa: BLE001 - the record names it
-            record_own_failure(record, error, self.request.mask)
+            record_generator_failure(record, error, self.request.mask)
         self._record(record)
 
     def record_unsent(self, number: int, due: Moment, reason: str) -> None:

@@ -8,7 +8,7 @@ import os
 import re
 
 from swarm_loadgen.masking import Mask, printable
-from swarm_loadgen.placeholders import location_without_secrets, text_without_secrets, without_secrets
+from swarm_loadgen.placeholders import location_without_secrets, redact_text, redact_urls
 
 _MAX_TEXT_LENGTH = 100
 _MAX_DETAIL_LENGTH = 200
@@ -76,7 +76,7 @@ def shorten(text: str, length: int) -> str:
 
 
 def _redacted_line(text: str) -> str:
-    return _one_line(text_without_secrets(without_secrets(text)))
+    return _one_line(redact_text(redact_urls(text)))
 
 
 def _sanitize(text: str, mask: Mask) -> str:

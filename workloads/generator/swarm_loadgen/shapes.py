@@ -9,11 +9,11 @@ import re
 
 from swarm_loadgen import patterns
 from swarm_loadgen import reading_limits as limits
-from swarm_loadgen.content import READ_QUOTA, Body, Content, Recent
+from swarm_loadgen.content import READ_QUOTA, Body, BodyCache, Content
 from swarm_loadgen.json_shape import error_message, json_shape
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.page_shape import error_in_page, is_cut_off, session_controls
-from swarm_loadgen.placeholders import url_without_secrets
+from swarm_loadgen.placeholders import redact_url
 from swarm_loadgen.record import Shape
 from swarm_loadgen.server_text import safe_location, safe_media_type, safe_name, safe_text
 
@@ -43,7 +43,7 @@ class Description:
     reading_limit: str = ""
 
 
-_CACHE = Recent[Description]()
+_CACHE = BodyCache[Description]()
 
 
 def shape_of(
@@ -63,8 +63,8 @@ def describe(
     found = _describe_body(body, is_good, mask)
     shown = safe_location(location, mask) if location else ""
     cookies = {name: safe_name(name, mask) for name in replaced[:_MAX_COOKIES]}
-    unmasked = url_without_secrets(location[:_MAX_LOCATION_LENGTH])
-    hidden = patterns.signs_of_location(unmasked) - patterns.signs_of_location(shown)
+    unmasked = redact_url(location[:_MAX_LOCATION_LENGTH])
+    hidden = patterns.classify_location(unmasked) - patterns.classify_location(shown)
     if any(name != safe and patterns.is_session_cookie(name) for name, safe in cookies.items()):
         hidden.add(patterns.SESSION_COOKIE)
     shape = dataclasses.replace(
@@ -84,7 +84,7 @@ def _describe_body(body: Body, is_good: bool, mask: Mask) -> Description:
     is_page, is_json = "html" in media_type, media_type.endswith("json")
     # Other bodies are read only to verify that they can be decompressed.
     content = body.content() if is_page or is_json or body.encoding else body.start
-    if is_page and len(content.data) > limits.MOST_PAGE_BYTES and not content.limit:
+    if is_page and len(content.data) > limits.MAX_PAGE_BYTES and not content.limit:
         content = dataclasses.replace(content, limit=limits.LARGE_PAGE)
     found = _describe_json(body, content, is_good, mask) if is_json else None
     if found is None:

@@ -77,6 +77,6 @@ def call_ignoring_stalls(sock: socket.socket, operation: Callable[..., Result], 
             sock.settimeout(timeout)
 
 
-def let_others_run() -> None:
+def yield_to_greenlets() -> None:
     """Yield to other greenlets. A read never yields while a fast server keeps the socket buffer full."""
     time.sleep(0)

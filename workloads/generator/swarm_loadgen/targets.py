@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TypeVar
 
 Target = tuple[str, int]
-CROWD = 100
+BACKOFF_IN_FLIGHT = 100
 """More in-flight requests than this mean that the service no longer responds."""
 _BACKOFF_RATE = 20.0
 """The adaptive rate for such a service: more requests would show nothing new."""
@@ -44,7 +44,7 @@ class Pace:
     def interval(self, in_flight: int) -> float:
         """Return the seconds until the next request is due. Raises OSError or ValueError."""
         rate = self._rate()
-        return 1 / (min(rate, _BACKOFF_RATE) if self._is_adaptive and in_flight > CROWD else rate)
+        return 1 / (min(rate, _BACKOFF_RATE) if self._is_adaptive and in_flight > BACKOFF_IN_FLIGHT else rate)
 
     def skipped(self, behind: float) -> float:
         """Return how much of a delay is not made up for. An adaptive load skips a long one to avoid a burst."""

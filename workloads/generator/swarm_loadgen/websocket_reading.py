@@ -8,7 +8,7 @@ from typing import Any
 from websocket import WebSocket, WebSocketBadStatusException, frame_buffer
 
 from swarm_loadgen.failures import MAX_HEADER_BYTES, HeadersTooLarge
-from swarm_loadgen.stalls import call_ignoring_stalls, let_others_run
+from swarm_loadgen.stalls import call_ignoring_stalls, yield_to_greenlets
 
 _MAX_FRAME_BYTES = 65536  # the payload of a larger frame is discarded as it arrives
 
@@ -51,6 +51,6 @@ class _BoundedFrameBuffer(frame_buffer):
             return super().recv_strict(bufsize)
         while self._discarded < bufsize:
             self._discarded += len(self.recv(min(_MAX_FRAME_BYTES, bufsize - self._discarded)))
-            let_others_run()
+            yield_to_greenlets()
         self._discarded = 0
         return b""

@@ -8,7 +8,7 @@ import re
 import pytest
 import yaml
 
-from pytest_swarm.analysis.advice import ABOUT_VERSIONS, Cause, Trait, advice_on
+from pytest_swarm.analysis.advice import VERSION_SKEW_CAUSES, Cause, Trait, advice_for_cause
 from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.service_facts import ServiceFacts, server_named
 
@@ -17,7 +17,7 @@ FACTS = ServiceFacts(replicas=1, order="stop-first", has_healthcheck=False, targ
 
 @pytest.mark.parametrize("cause", Cause)
 def test_each_cause_has_a_unique_code_a_message_and_advice(cause: Cause) -> None:
-    finding = Finding(cause, 2, (), *advice_on(cause, FACTS, 1.0))
+    finding = Finding(cause, 2, (), *advice_for_cause(cause, FACTS, 1.0))
 
     assert re.fullmatch(r"[a-z]+(-[a-z]+)*", finding.code)
     assert [each for each in Cause if each.code == finding.code] == [cause]
@@ -34,8 +34,8 @@ def test_programs_still_match_on_the_value() -> None:
 def test_version_skew_quotes_a_response_but_not_every_quote_is_version_skew() -> None:
     quoting = {cause for cause in Cause if Trait.QUOTES_RESPONSE in cause.traits}
 
-    assert quoting - ABOUT_VERSIONS == {Cause.OVERLOADED, Cause.OWN_FAILURE, Cause.UNEXPLAINED}
-    assert quoting > ABOUT_VERSIONS
+    assert quoting - VERSION_SKEW_CAUSES == {Cause.OVERLOADED, Cause.OWN_FAILURE, Cause.UNEXPLAINED}
+    assert quoting > VERSION_SKEW_CAUSES
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,7 @@ def test_version_skew_quotes_a_response_but_not_every_quote_is_version_skew() ->
     [(10.0, 5.2, "stop_grace_period: 11s"), (10.0, 4.0, ""), (60.0, 5.2, ""), (60.0, 40.0, "stop_grace_period: 80s")],
 )
 def test_more_time_is_advised_only_where_it_would_be_more(grace: float, slowest: float, lines: str) -> None:
-    advice, advised = advice_on(Cause.STOPPED_BUSY, dataclasses.replace(FACTS, grace_seconds=grace), slowest)
+    advice, advised = advice_for_cause(Cause.STOPPED_BUSY, dataclasses.replace(FACTS, grace_seconds=grace), slowest)
 
     assert advised == lines
     assert ("and raise its grace period" in advice) == bool(lines)
@@ -76,11 +76,11 @@ def test_a_server_gets_the_signal_at_which_it_finishes_its_requests(
 ) -> None:
     facts = dataclasses.replace(FACTS, server=server_named(program), stop_signal=stop_signal)
 
-    advice, lines = advice_on(Cause.STOPPED_BUSY, facts, 2.0)
+    advice, lines = advice_for_cause(Cause.STOPPED_BUSY, facts, 2.0)
 
     assert yaml.safe_load(lines) == advised
     assert (advised or {"stop_signal": stop_signal})["stop_signal"] in advice
-    _, lines = advice_on(Cause.STOPPED_BUSY, facts, 8.0)
+    _, lines = advice_for_cause(Cause.STOPPED_BUSY, facts, 8.0)
     assert yaml.safe_load(lines) == {**(advised or {}), "stop_grace_period": "16s"}
 
 
@@ -89,23 +89,23 @@ def test_php_fpm_needs_a_setting_beside_the_signal(stop_signal: str) -> None:
     """Without it, its workers get SIGTERM right after SIGQUIT."""
     facts = dataclasses.replace(FACTS, server=server_named("php-fpm"), stop_signal=stop_signal)
 
-    advice, _ = advice_on(Cause.STOPPED_BUSY, facts, 2.0)
+    advice, _ = advice_for_cause(Cause.STOPPED_BUSY, facts, 2.0)
 
     assert "`process_control_timeout = 4s` under [global]" in advice
 
 
 def test_a_service_behind_a_shell_never_hears_of_its_end() -> None:
-    advice, _ = advice_on(Cause.STOPPED_BUSY, dataclasses.replace(FACTS, is_behind_shell=True), 2.0)
+    advice, _ = advice_for_cause(Cause.STOPPED_BUSY, dataclasses.replace(FACTS, is_behind_shell=True), 2.0)
 
     assert advice.startswith("A shell starts the service and does not forward SIGTERM: use `exec` there.")
 
 
 def test_a_healthcheck_belongs_to_start_first_where_nothing_waits_for_the_new_task() -> None:
-    _, lines = advice_on(Cause.ONE_REPLICA, FACTS, 1.0)
+    _, lines = advice_for_cause(Cause.ONE_REPLICA, FACTS, 1.0)
     assert set(yaml.safe_load(lines)) == {"deploy", "healthcheck"}
 
     for waits in ({"awaits_listening": True}, {"has_healthcheck": True}):
-        advice, lines = advice_on(Cause.ONE_REPLICA, dataclasses.replace(FACTS, **waits), 1.0)
+        advice, lines = advice_for_cause(Cause.ONE_REPLICA, dataclasses.replace(FACTS, **waits), 1.0)
         assert yaml.safe_load(lines) == {"deploy": {"update_config": {"order": "start-first"}}}
         assert advice == "Start the new task first:"
 
@@ -115,26 +115,29 @@ def test_start_first_is_advised_with_what_it_takes() -> None:
 
     assert (
         "if two tasks can safely share its volumes"
-        in advice_on(Cause.ONE_REPLICA, dataclasses.replace(facts, shares_data=True), 1.0)[0]
+        in advice_for_cause(Cause.ONE_REPLICA, dataclasses.replace(facts, shares_data=True), 1.0)[0]
     )
-    assert "`mode: ingress`" in advice_on(Cause.ONE_REPLICA, dataclasses.replace(facts, has_host_ports=True), 1.0)[0]
+    assert (
+        "`mode: ingress`"
+        in advice_for_cause(Cause.ONE_REPLICA, dataclasses.replace(facts, has_host_ports=True), 1.0)[0]
+    )
 
 
 def test_a_healthcheck_is_advised_as_it_was_tried() -> None:
     check = ("wget", "-q", "-O", "/dev/null", "http://127.0.0.1:8080/orders")
 
-    _, lines = advice_on(Cause.NOT_LISTENING, dataclasses.replace(FACTS, check=check), 1.0)
+    _, lines = advice_for_cause(Cause.NOT_LISTENING, dataclasses.replace(FACTS, check=check), 1.0)
     assert yaml.safe_load(lines)["healthcheck"]["test"] == ["CMD", *check]
 
-    advice, _ = advice_on(Cause.NOT_LISTENING, FACTS, 1.0)
+    advice, _ = advice_for_cause(Cause.NOT_LISTENING, FACTS, 1.0)
     assert advice == "Add a healthcheck (the image needs curl):"
 
-    advice, lines = advice_on(Cause.NOT_LISTENING, dataclasses.replace(FACTS, check=()), 1.0)
+    advice, lines = advice_for_cause(Cause.NOT_LISTENING, dataclasses.replace(FACTS, check=()), 1.0)
     assert ("No program in the image can reach 127.0.0.1:8080: install curl" in advice, lines) == (True, "")
 
 
 def test_an_unknown_proxy_may_be_nginx() -> None:
-    advice, lines = advice_on(Cause.PROXY, FACTS, 1.0)
+    advice, lines = advice_for_cause(Cause.PROXY, FACTS, 1.0)
 
     assert advice.endswith("nginx re-resolves a name that is in a variable:")
     assert "set $to http://api:8080;" in lines

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.analysis.baseline import Comparison, Figures, Tolerance, compare, parse_tolerances, with_whole_names
+from pytest_swarm.analysis.baseline import Comparison, Figures, Tolerance, compare, parse_tolerances, with_full_names
 from pytest_swarm.analysis.budget import BadBudget, figures_of
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
@@ -131,7 +131,7 @@ OLD_KEY = "test_rollout.py::test_update load1"
 
 
 def test_a_short_name_of_an_old_baseline_is_the_only_test_of_that_name() -> None:
-    named, ambiguous = with_whole_names({OLD_KEY: THEN}, ["orders/test_rollout.py::test_update", "orders/other.py::t"])
+    named, ambiguous = with_full_names({OLD_KEY: THEN}, ["orders/test_rollout.py::test_update", "orders/other.py::t"])
 
     assert named == {"orders/test_rollout.py::test_update load1": THEN}
     assert ambiguous == ()
@@ -140,7 +140,7 @@ def test_a_short_name_of_an_old_baseline_is_the_only_test_of_that_name() -> None
 def test_a_gate_does_not_guess_whose_an_old_run_was() -> None:
     tests = ["orders/test_rollout.py::test_update", "payments/test_rollout.py::test_update"]
 
-    named, ambiguous = with_whole_names({OLD_KEY: THEN}, tests)
+    named, ambiguous = with_full_names({OLD_KEY: THEN}, tests)
     comparison = dataclasses.replace(compare(named, {}, parse_tolerances("lost:0")), ambiguous=ambiguous)
 
     assert named == {}

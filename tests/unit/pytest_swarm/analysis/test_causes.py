@@ -249,7 +249,7 @@ def test_a_cause_is_found_by_what_happened_to_the_tasks(
 
 
 @pytest.mark.parametrize(
-    ("last_answer", "clings", "causes"),
+    ("last_answer", "has_stale_upstreams", "causes"),
     [
         (46.9, False, [Cause.PROXY]),
         (56.0, True, [Cause.PROXY]),
@@ -258,10 +258,10 @@ def test_a_cause_is_found_by_what_happened_to_the_tasks(
     ids=["nobody answers any more", "others answer for the old task again", "new tasks answer"],
 )
 def test_a_proxy_that_has_given_up_is_no_sign_that_new_tasks_do_not_listen(
-    last_answer: float, clings: bool, causes: list[Cause]
+    last_answer: float, has_stale_upstreams: bool, causes: list[Cause]
 ) -> None:
     """Others answered for the old task, until it waited in vain; then it said at once that it has no task."""
-    behind = dataclasses.replace(TWO, is_proxied=True, clings=clings)
+    behind = dataclasses.replace(TWO, is_proxied=True, has_stale_upstreams=has_stale_upstreams)
     waited = dataclasses.replace(record(2, "http-error", at=43.0, seconds=4.0), status=502)
     at_once = [
         dataclasses.replace(lost("http-error", 47.0 + number, status=502), request_id=f"late-{number}")

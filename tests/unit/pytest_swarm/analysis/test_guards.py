@@ -1,11 +1,11 @@
 """A run that proves nothing is found out, however green it looks."""
 
 from __future__ import annotations
-from pytest_swarm.analysis.findings import Code, RunFinding
 
 import dataclasses
 from collections.abc import Sequence
 
+from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput, blind_spots, verdict, violations
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
@@ -223,7 +223,12 @@ def test_what_the_client_of_somebody_else_s_locust_file_hides_is_said() -> None:
     ledger = balance(GOOD, [], PHASES, len(GOOD))
     notes = list(blind_spots(ledger, expectations(0, True, 0, CLEAN, clients=("FastHttpUser", "HttpUser", "MqttUser"))))
 
-    assert [each.code for each in notes] == ["client-retries", "client-never-times-out", "client-unknown", "no-request-ids"]
+    assert [each.code for each in notes] == [
+        "client-retries",
+        "client-never-times-out",
+        "client-unknown",
+        "no-request-ids",
+    ]
     assert str(notes[2]) == "it is unknown which failures the client of MqttUser hides from Locust"
 
 
@@ -238,7 +243,9 @@ def test_a_run_that_is_not_valid_proves_nothing() -> None:
 def test_an_open_ended_load_that_misses_a_phase_needs_a_higher_rate() -> None:
     expected = dataclasses.replace(expectations(2, 0, 0, CLEAN), is_open_ended=True)
 
-    assert violated(balance(GOOD[:2], [], PHASES, 2), expected) == ["no request in phase 'after': raise the request rate"]
+    assert violated(balance(GOOD[:2], [], PHASES, 2), expected) == [
+        "no request in phase 'after': raise the request rate"
+    ]
 
 
 def test_errors_that_a_locust_file_calls_good_are_told_of() -> None:

@@ -14,10 +14,10 @@ import pytest
 import yaml
 
 from orchestrator.model.node import NodeRole
-from pytest_swarm.analysis.healthchecks import checks_of, compose_lines, default_check
+from pytest_swarm.analysis.healthchecks import candidate_checks, compose_lines, default_check
 from tests.unit.manager.port import self_signed
 
-COUNT = len(list(checks_of(80, "/")))
+COUNT = len(list(candidate_checks(80, "/")))
 
 
 @pytest.fixture(scope="module")
@@ -61,40 +61,44 @@ def passes(check: Sequence[str]) -> bool:
 
 @pytest.mark.parametrize("index", range(COUNT))
 def test_a_check_passes_only_while_the_service_responds(index: int, secure: ssl.SSLContext) -> None:
-    words = " ".join(list(checks_of(80, "/"))[index])
+    words = " ".join(list(candidate_checks(80, "/"))[index])
     context = secure if "https://" in words else None
     with server(200, context) as port:
-        check = list(checks_of(port, "/"))[index]
+        check = list(candidate_checks(port, "/"))[index]
         if shutil.which(check[0]) is None:
             pytest.skip(f"this machine has no {check[0]}")
         assert passes(check)
     assert not passes(check)
 
     with server(503, context) as port:
-        check = list(checks_of(port, "/"))[index]
+        check = list(candidate_checks(port, "/"))[index]
         assert passes(check) is ("://" not in words)
 
 
 def test_no_check_leaves_the_address_to_the_program() -> None:
     """For `localhost`, BusyBox's wget asks only `::1`, where a server on 0.0.0.0 does not listen."""
-    for check in [*checks_of(80, "/"), default_check(80, speaks_http=True), default_check(9000, speaks_http=False)]:
+    for check in [
+        *candidate_checks(80, "/"),
+        default_check(80, speaks_http=True),
+        default_check(9000, speaks_http=False),
+    ]:
         assert "127.0.0.1" in " ".join(check)
         assert "localhost" not in " ".join(check)
 
 
 def test_what_clients_request_comes_first() -> None:
-    first, *_ = checks_of(80, "/ready/~1?verbose")
+    first, *_ = candidate_checks(80, "/ready/~1?verbose")
 
     assert first == ("curl", "-f", "http://127.0.0.1:80/ready/~1")
 
 
 def test_a_path_that_would_need_quotes_is_left_out() -> None:
-    assert not any("it's" in " ".join(check) for check in checks_of(80, "/it's"))
+    assert not any("it's" in " ".join(check) for check in candidate_checks(80, "/it's"))
 
 
 def test_a_compose_file_has_the_same_command() -> None:
     """It takes one dollar for a variable."""
-    for check in [*checks_of(80, "/ready"), ("sh", "-c", 'test "$HOME"')]:
+    for check in [*candidate_checks(80, "/ready"), ("sh", "-c", 'test "$HOME"')]:
         test = yaml.safe_load(compose_lines(check))["healthcheck"]["test"]
 
         assert [word.replace("$$", "$") for word in test] == ["CMD", *check]

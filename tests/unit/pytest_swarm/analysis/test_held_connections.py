@@ -17,16 +17,16 @@ def held(*lives: tuple[float, str], away: float = 0.1) -> WebSockets:
 
 def test_what_ends_at_the_same_age_in_the_same_way_as_before_is_usual() -> None:
     found = held((3.0, "closed-4408"), (3.2, "closed-4408"), (1.0, "closed-4408"), (3.0, "closed-1001"))
-    told = found.without_usual(began=5.0)
+    told = found.without_periodic(began=5.0)
     assert [round(cut.age, 3) for cut in told.by_itself] == [3.0, 3.2]
     assert [(round(cut.age, 3), cut.how) for cut in told.cuts] == [(1.0, "closed-4408"), (3.0, "closed-1001")]
 
 
 def test_two_updates_in_a_row_are_no_habit_of_the_server() -> None:
     found = held((3.0, "closed-1001"), (3.0, "closed-1001"))
-    assert found.without_usual(began=2.0) == found
+    assert found.without_periodic(began=2.0) == found
 
 
 def test_a_client_that_does_not_reconnect_soon_was_cut() -> None:
     found = held((3.0, "closed-4408"), (3.0, "closed-4408"), away=2.0)
-    assert found.without_usual(began=4.0) == found
+    assert found.without_periodic(began=4.0) == found

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 
 from pytest_swarm.analysis.ledger import balance
-from pytest_swarm.analysis.loss_groups import groups_of
+from pytest_swarm.analysis.loss_groups import group_losses
 from pytest_swarm.analysis.phases import split_into_phases
 from swarm_loadgen.record import ERROR_PAGE
 from tests.unit.pytest_swarm.books import record
@@ -17,7 +17,7 @@ def test_losses_of_many_orders_are_one_group() -> None:
         for number in range(1, 4)
     ]
 
-    (group,) = groups_of(balance(records, [], split_into_phases(0.0, 9.0, []), 3).losses)
+    (group,) = group_losses(balance(records, [], split_into_phases(0.0, 9.0, []), 3).losses)
 
     assert (group.what, group.count) == ("/orders/*: status 500", 3)
 
@@ -25,6 +25,6 @@ def test_losses_of_many_orders_are_one_group() -> None:
 def test_an_error_page_is_reported_with_how_it_was_known() -> None:
     page = dataclasses.replace(record(1, "http-error", at=1.0), status=200, error=ERROR_PAGE, detail='it shows "Gone"')
 
-    (group,) = groups_of(balance([page], [], split_into_phases(0.0, 9.0, []), 1).losses)
+    (group,) = group_losses(balance([page], [], split_into_phases(0.0, 9.0, []), 1).losses)
 
     assert group.what == '/: error page with a success status (it shows "Gone")'

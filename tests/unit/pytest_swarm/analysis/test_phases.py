@@ -13,7 +13,7 @@ from pytest_swarm.analysis.phases import (
     phase_at,
     slots_replaced_at,
     split_into_phases,
-    until_they_serve,
+    with_first_served,
 )
 
 
@@ -55,7 +55,7 @@ def test_slots_are_named_while_they_are_replaced() -> None:
 def test_a_slot_is_replaced_until_its_new_task_serves(first_served: dict[str, float], refused: list[str]) -> None:
     """A service that listens 3 s after it starts refuses what comes while the next slot is being replaced."""
     slots = (Replacement("slot 1", 1.0, 2.0, "new1"), Replacement("slot 2", 2.0, 3.0, "new2"))
-    (update,) = until_they_serve([Operation("update", 0.0, 9.0, slots)], first_served)
+    (update,) = with_first_served([Operation("update", 0.0, 9.0, slots)], first_served)
     phase = split_into_phases(0.0, 9.0, [update])[1]
 
     assert slots_replaced_at(phase, 4.5) == refused

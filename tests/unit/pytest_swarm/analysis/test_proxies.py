@@ -7,7 +7,7 @@ import dataclasses
 import pytest
 import yaml
 
-from pytest_swarm.analysis.advice import advice_on
+from pytest_swarm.analysis.advice import advice_for_cause
 from pytest_swarm.analysis.causes import Cause, ServiceFacts, find_causes
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
@@ -90,7 +90,7 @@ def test_traefik_reads_the_label_that_is_advised(image: str, versions: list[tupl
         2, "stop-first", has_healthcheck=True, proxy=TRAEFIK, proxy_version=version_of(image), labels=frozenset({own})
     )
 
-    _, lines = advice_on(Cause.PROXY, facts, 1.0)
+    _, lines = advice_for_cause(Cause.PROXY, facts, 1.0)
 
     advised = set(yaml.safe_load(lines)["deploy"]["labels"])
     assert all(reads_label(version, {own, *advised}) for version in versions)
@@ -101,14 +101,14 @@ def test_traefik_keeps_a_service_that_has_the_newer_labels() -> None:
         2, "stop-first", has_healthcheck=True, proxy=TRAEFIK, labels=frozenset({"traefik.swarm.network"})
     )
 
-    _, lines = advice_on(Cause.PROXY, facts, 1.0)
+    _, lines = advice_for_cause(Cause.PROXY, facts, 1.0)
 
     assert "traefik.swarm.lbswarm" in lines
 
 
 def test_traefik_needs_an_address_of_the_service() -> None:
     """With the label, `listServices` drops a service in the mode `dnsrr`."""
-    _, lines = advice_on(
+    _, lines = advice_for_cause(
         Cause.PROXY, ServiceFacts(2, "stop-first", has_healthcheck=True, proxy=TRAEFIK, is_dnsrr=True), 1.0
     )
 
@@ -120,6 +120,6 @@ def test_nginx_keeps_its_protocol() -> None:
         2, "stop-first", has_healthcheck=True, proxy=NGINX, server=PHP_FPM, name="app", target_port=9000
     )
 
-    _, lines = advice_on(Cause.PROXY, facts, 1.0)
+    _, lines = advice_for_cause(Cause.PROXY, facts, 1.0)
 
     assert lines.endswith("set $to app:9000;\nfastcgi_pass $to;")

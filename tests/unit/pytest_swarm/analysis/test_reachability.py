@@ -1,8 +1,6 @@
 """A run that lost nothing because nothing happened to the service says so, wherever its verdict stands."""
 
 from __future__ import annotations
-from pytest_swarm.analysis.findings import Code, RunFinding
-from pytest_swarm.report.model import FindingSummary
 
 from collections.abc import Sequence
 from types import SimpleNamespace
@@ -10,17 +8,18 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.guards import verdict
+from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
 from pytest_swarm.analysis.reachability import Arrivals, Route, is_reached, route_findings
 from pytest_swarm.observers.proxy_traffic import ArrivalCounter, packets_in
 from pytest_swarm.report.github import step_summary
 from pytest_swarm.report.junit import properties_of
+from pytest_swarm.report.model import FindingSummary
 from pytest_swarm.report.page import Chapter
-from pytest_swarm.session.outcome import summarize
 from pytest_swarm.report.summary import summarize_run
 from pytest_swarm.report.terminal import run_table
+from pytest_swarm.session.outcome import summarize
 from tests.unit.pytest_swarm.books import finished, record
 from tests.unit.pytest_swarm.rollouts import books, load_run, session_of
 

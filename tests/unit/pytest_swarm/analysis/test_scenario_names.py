@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_swarm.analysis.scenario_names import by_itself, folder_name, in_its_file, short_names
+from pytest_swarm.analysis.scenario_names import by_itself, folder_name, name_with_file, short_names
 
 ORDERS = "tests/orders/test_rollout.py::test_update"
 PAYMENTS = "tests/payments/test_rollout.py::test_update"
@@ -20,7 +20,7 @@ PAYMENTS = "tests/payments/test_rollout.py::test_update"
     ],
 )
 def test_parameters_are_never_cut(test: str, with_file: str, alone: str) -> None:
-    assert (in_its_file(test), by_itself(test)) == (with_file, alone)
+    assert (name_with_file(test), by_itself(test)) == (with_file, alone)
 
 
 def test_a_short_name_is_unique() -> None:

@@ -151,7 +151,11 @@ def said(fates: dict[float, str], **changes: object) -> list[str]:
     records = ten_a_second(25, fates)
     verdicts = broken_now(Budget.parse("lost=0"), records, Operation("update", BEGAN, 12.5), Instant(12.5))
     undone = dataclasses.replace(Undo("./back.sh", verdicts[:1], 12.5, 12.6, 13.6), **changes)
-    return list(undo_lines(undone, balance(records, [], split_into_phases(0, 25, [Operation("undo", 12.6, 13.6)]), len(records)), BEGAN))
+    return list(
+        undo_lines(
+            undone, balance(records, [], split_into_phases(0, 25, [Operation("undo", 12.6, 13.6)]), len(records)), BEGAN
+        )
+    )
 
 
 def test_users_felt_it_from_the_first_loss_to_the_first_good_answer() -> None:

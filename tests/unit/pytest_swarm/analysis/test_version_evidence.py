@@ -36,7 +36,7 @@ def test_a_new_version_is_seen_at_any_rate(rate: int) -> None:
     records = answers(new_after(6.5), rate)
     seen = ResponseHistory(records, BEGAN)
     assert seen.have_changed()
-    assert seen.say_something_else()
+    assert seen.has_new_body()
     assert not seen.are_mixed(6.0)
 
 

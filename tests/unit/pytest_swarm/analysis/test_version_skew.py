@@ -21,7 +21,7 @@ from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.analysis.service_facts import ServiceFacts
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from pytest_swarm.analysis.version_skew import skew_causes
-from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_OLD_FILE, SIGNED_OUT, ClientRecord, Shape
+from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_OLD_ASSET, SIGNED_OUT, ClientRecord, Shape
 
 BEGAN = 2.0
 TIMES = 10
@@ -222,7 +222,7 @@ def test_a_service_that_has_too_much_to_do_is_no_clash_of_versions() -> None:
 
 
 def test_a_file_of_the_page_from_before_is_no_error_of_the_new_version() -> None:
-    assert set(causes_of(broken, 0, is_known=True, error=MISSING_OLD_FILE)) == {Cause.FILE_UNKNOWN}
+    assert set(causes_of(broken, 0, is_known=True, error=MISSING_OLD_ASSET)) == {Cause.FILE_UNKNOWN}
 
 
 @pytest.mark.parametrize("is_known", [True, False], ids=["tasks known", "behind a proxy"])

@@ -28,4 +28,4 @@ def _run_locust(place: ProcessLauncher, arguments: Sequence[str], environment: M
     command = Path(arguments[-1])
     path = {"PYTHONPATH": os.pathsep.join([place.files, place.user])}
     results = Path(place.results)
-    place._locust = ForkedLocust([str(command)], results, path | dict(environment), place._log, is_prepared=True)  # type: ignore[assignment]
+    place._locust = ForkedLocust([str(command)], results, path | dict(environment), place._log)  # type: ignore[assignment]

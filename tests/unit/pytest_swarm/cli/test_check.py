@@ -84,7 +84,11 @@ def run_check(outcome: Result | Exception, *options: str) -> tuple[int, Reporter
             FAILED,
             ["the update of web to shop:2 by Docker's swarm mode failed after 10.0 s: 2 of 300 lost so far", CRASH],
         ),
-        (InvalidRun(Message("/?path=x returns 404; {use_it}", use_it=USE_PATH)), FAILED, ["/?path=x returns 404; use --path"]),
+        (
+            InvalidRun(Message("/?path=x returns 404; {use_it}", use_it=USE_PATH)),
+            FAILED,
+            ["/?path=x returns 404; use --path"],
+        ),
     ],
     ids=["passed", "caveat", "lost", "unproven", "unproven and lost", "crashed", "no successful response"],
 )
@@ -161,7 +165,8 @@ def test_two_versions_side_by_side_need_two_replicas() -> None:
 
 
 @pytest.mark.parametrize(
-    ("failure", "text"), [("", " and rolled back to shop:1 in 1.0 s: "), (CRASH, ", and the rollback to shop:1 failed ")]
+    ("failure", "text"),
+    [("", " and rolled back to shop:1 in 1.0 s: "), (CRASH, ", and the rollback to shop:1 failed ")],
 )
 def test_the_verdict_includes_the_rollback(failure: str, text: str) -> None:
     operations = (Operation("update", 0.0, 1.0), Operation("update", 6.0, 7.0))

@@ -13,7 +13,7 @@ from docker.errors import APIError
 from pytest_swarm.cli import main
 from pytest_swarm.cli.clean import Image, removable
 from pytest_swarm.cluster import cleanup
-from pytest_swarm.cluster.cleanup import Remains
+from pytest_swarm.cluster.cleanup import RunResources
 from pytest_swarm.host import entry_point
 from pytest_swarm.host.ownership import LABEL, Owner, OwnerState
 from pytest_swarm.images.unpacked import VOLUME_KIND
@@ -93,7 +93,7 @@ def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def engine(monkeypatch: pytest.MonkeyPatch) -> Engine:
     engine = Engine()
     monkeypatch.setattr(entry_point, "connect_host", lambda: engine)
-    monkeypatch.setattr(cleanup, "find_remains", lambda host: [])
+    monkeypatch.setattr(cleanup, "find_run_resources", lambda host: [])
     return engine
 
 
@@ -125,8 +125,8 @@ def test_a_dry_run_removes_nothing(engine: Engine, cache: Path, capsys: pytest.C
 def test_while_a_run_goes_on_its_images_and_files_stay(
     engine: Engine, cache: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    alive = Remains(Owner.current(), OwnerState.ALIVE)
-    monkeypatch.setattr(cleanup, "find_remains", lambda host: [alive])
+    alive = RunResources(Owner.current(), OwnerState.ALIVE)
+    monkeypatch.setattr(cleanup, "find_run_resources", lambda host: [alive])
     before = names(cache)
 
     assert main.main(["clean"]) == 0

@@ -13,10 +13,10 @@ from typing import Any
 import docker
 import pytest
 
-from pytest_swarm.measure import rolling_update
 from pytest_swarm.cli.main import main
 from pytest_swarm.load import probe
 from pytest_swarm.load.generator import LoadFailed
+from pytest_swarm.measure import rolling_update
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.providers.existing import connect
 from pytest_swarm.runtime.progress import Progress

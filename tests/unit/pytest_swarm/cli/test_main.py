@@ -42,7 +42,7 @@ def test_a_wrong_word_is_a_usage_error(words: str, complaint: str, capsys: pytes
 
 def test_a_check_does_not_wait_for_pytest() -> None:
     """Its import takes as long as all others of the command together."""
-    program = "import sys, pytest_swarm.cli.main, pytest_swarm.cli.check, pytest_swarm.cli.watch; print('_pytest' in sys.modules)"
+    program = "import sys; from pytest_swarm.cli import check, main, watch; print('_pytest' in sys.modules)"
 
     printed = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
 

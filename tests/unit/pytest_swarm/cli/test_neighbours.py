@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pytest_swarm.observers.container_events import behind
+from pytest_swarm.observers.container_events import containers_behind
 
 
 def container(name: str, ports: str = "", networks: str = "bridge", labels: str = "") -> dict[str, Any]:
@@ -18,13 +18,13 @@ def test_those_behind_a_proxy_share_its_network() -> None:
         container("database", "5432/tcp", "inner"),
         container("else", "0.0.0.0:8080->80/tcp"),
     ]
-    assert behind(80, containers) == {"proxy", "shop"}
-    assert behind(8080, containers) == {"else"}
-    assert behind(443, containers) == set()
+    assert containers_behind(80, containers) == {"proxy", "shop"}
+    assert containers_behind(8080, containers) == {"else"}
+    assert containers_behind(443, containers) == set()
 
 
 def test_a_range_of_ports_is_published_as_a_whole() -> None:
-    assert behind(8005, [container("web", "127.0.0.1:8000-8010->8000-8010/tcp")]) == {"web"}
+    assert containers_behind(8005, [container("web", "127.0.0.1:8000-8010->8000-8010/tcp")]) == {"web"}
 
 
 def test_the_containers_of_swarm_mode_publish_nothing_themselves() -> None:
@@ -34,4 +34,4 @@ def test_the_containers_of_swarm_mode_publish_nothing_themselves() -> None:
         container("else.1", "80/tcp", "ingress", labels.format("else")),
     ]
     services = [{"Name": "shop_web", "Ports": "*:8080->80/tcp"}, {"Name": "else", "Ports": "*:81->80/tcp"}]
-    assert behind(8080, containers, services) == {"web.1"}
+    assert containers_behind(8080, containers, services) == {"web.1"}

@@ -19,8 +19,8 @@ import pytest
 import pytest_swarm.load.generator
 import pytest_swarm.measure.url_target
 from pytest_swarm.analysis.kinds import describe_kind
-from pytest_swarm.measure.url_target import KEEP_ALIVE_EVERY
 from pytest_swarm.cli.main import main
+from pytest_swarm.measure.url_target import KEEP_ALIVE_EVERY
 from tests.unit.pytest_swarm.scripted_server import refusing_port, scripted_server
 
 PLANTED = ["reset", "short-body", "error", "close", "wrong-page"] * 4
@@ -149,7 +149,7 @@ class Restarting:
 
 
 def test_nothing_is_updated_that_does_not_answer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(pytest_swarm.load.generator, "warm_up_timeout", lambda records, is_own: 0.1)
+    monkeypatch.setattr(pytest_swarm.load.generator, "warm_up_timeout", lambda records, has_locustfile: 0.1)
     with refusing_port() as port:
         status = watch(port, command=["touch", "updated"])
 

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.measure.url_target import KEEP_ALIVE_EVERY
 from pytest_swarm.cli.main import main
+from pytest_swarm.measure.url_target import KEEP_ALIVE_EVERY
 from tests.unit.pytest_swarm.scripted_server import scripted_server
 
 

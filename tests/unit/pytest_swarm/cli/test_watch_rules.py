@@ -1,16 +1,6 @@
 """What a watch decides: how fast it asks, what it could have seen, and what it says."""
 
 from __future__ import annotations
-from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, ServiceInfo, Undo, evaluate
-from pytest_swarm.cli.main import _parser
-from pytest_swarm.cli.reporting import exit_status
-from pytest_swarm.cli.watch_verdict import verdict_lines
-from pytest_swarm.measure.url_target import UrlTarget
-from pytest_swarm.measure.url_workload import WatchOptions
-from pytest_swarm.observers.held_connections import HeldConnections
-from pytest_swarm.runtime.console import Console
-from pytest_swarm.runtime.errors import message_of
-from pytest_swarm.runtime.progress import Progress
 
 import dataclasses
 import random
@@ -22,22 +12,32 @@ from typing import Any
 import pytest
 
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput
+from pytest_swarm.analysis.guards import Control, LoadOutput
 from pytest_swarm.analysis.ledger import classify
-from pytest_swarm.analysis.phases import Replacement, split_into_phases
+from pytest_swarm.analysis.phases import Replacement
 from pytest_swarm.analysis.resolution import shortest_seen
 from pytest_swarm.analysis.url_findings import as_sent
+from pytest_swarm.cli.main import _parser
+from pytest_swarm.cli.reporting import exit_status
+from pytest_swarm.cli.watch_verdict import verdict_lines
 from pytest_swarm.load.first_responses import diagnose
-from pytest_swarm.load.host_target import choose
+from pytest_swarm.load.host_target import choose_address
 from pytest_swarm.load.rate_selection import rate_for, settle_rate
 from pytest_swarm.load.settings import BadLoad, parse_settings
 from pytest_swarm.measure.process import display_name
-from pytest_swarm.observers.container_events import replaced
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Result, Undo, evaluate
+from pytest_swarm.measure.url_target import UrlTarget
+from pytest_swarm.measure.url_workload import WatchOptions
+from pytest_swarm.observers.container_events import pair_replacements
+from pytest_swarm.observers.held_connections import HeldConnections
 from pytest_swarm.report.junit import properties_of
 from pytest_swarm.report.summary import summarize_run
 from pytest_swarm.report.terminal import run_lines
-from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_OLD_FILE, REFUSED, TIMED_OUT, ClientRecord
-from swarm_loadgen.targets import CROWD, Pace
+from pytest_swarm.runtime.console import Console
+from pytest_swarm.runtime.errors import message_of
+from pytest_swarm.runtime.progress import Progress
+from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_OLD_ASSET, REFUSED, TIMED_OUT, ClientRecord
+from swarm_loadgen.targets import BACKOFF_IN_FLIGHT, Pace
 
 
 def record(due: float, seconds: float = 0.01, fate: str = ANSWERED, *, late: float = 0.0) -> ClientRecord:
@@ -137,7 +137,12 @@ def test_a_new_text_alone_is_not_called_an_update() -> None:
 
 
 def test_the_headline_has_what_went_wrong_with_the_undo() -> None:
-    run = run_of([record(n / 10) for n in range(250)], exit_status=3, has_survived=True, undo=Undo("./back.sh", [], 21.0, 21.0, 22.0, "failed with status 4"))
+    run = run_of(
+        [record(n / 10) for n in range(250)],
+        exit_status=3,
+        has_survived=True,
+        undo=Undo("./back.sh", [], 21.0, 21.0, 22.0, "failed with status 4"),
+    )
     headline = lines_of(run)[0]
     assert "; its undo failed with status 4; the deploy could not be ended before the undo" in headline
 
@@ -195,7 +200,7 @@ def test_losses_begin_when_the_first_lost_request_was_sent() -> None:
 
 
 def test_many_old_files_hide_no_other_loss() -> None:
-    gone = {"request_class": HTTP_ERROR, "status": 404, "error": MISSING_OLD_FILE}
+    gone = {"request_class": HTTP_ERROR, "status": 404, "error": MISSING_OLD_ASSET}
     files = [dataclasses.replace(record(15 + n / 100), path=f"/{'abcdefgh'[n % 8]}.js", **gone) for n in range(40)]
     pages = [record(n / 10, fate=REFUSED if n == 120 else ANSWERED) for n in range(250)]
     records = [dataclasses.replace(each, request_id=f"w-{n:04}") for n, each in enumerate([*files, *pages])]
@@ -259,11 +264,15 @@ def test_a_command_is_shown_without_what_may_be_secret(command, name, monkeypatc
 def test_advice_is_in_the_words_of_the_command() -> None:
     records = [record(1.0)]
     records[0].request_class, records[0].status = HTTP_ERROR, 404
-    assert diagnose(records, is_own=False).render(WATCH) == "/ answers 404; use another URL"
+    assert diagnose(records, has_locustfile=False).render(WATCH) == "/ answers 404; use another URL"
     records[0].status = 401
-    assert diagnose(records, is_own=False).render(WATCH) == "/ answers 401; use --header"
+    assert diagnose(records, has_locustfile=False).render(WATCH) == "/ answers 401; use --header"
     records[0].status = 308
-    assert diagnose(records, is_own=False).render(WATCH).endswith("use another URL, or --expect 308 if that is right")
+    assert (
+        diagnose(records, has_locustfile=False)
+        .render(WATCH)
+        .endswith("use another URL, or --expect 308 if that is right")
+    )
 
 
 @pytest.mark.parametrize(
@@ -282,9 +291,9 @@ def test_so_is_what_makes_no_load(words: dict[str, Any], said: str) -> None:
 
 
 def test_an_address_is_kept_as_long_as_the_name_has_it() -> None:
-    assert choose(["10.0.0.2", "10.0.0.1"], "10.0.0.1") == "10.0.0.1"
-    assert choose(["10.0.0.2"], "10.0.0.1") == "10.0.0.2"
-    assert choose([], "10.0.0.1") == "10.0.0.1"
+    assert choose_address(["10.0.0.2", "10.0.0.1"], "10.0.0.1") == "10.0.0.1"
+    assert choose_address(["10.0.0.2"], "10.0.0.1") == "10.0.0.2"
+    assert choose_address([], "10.0.0.1") == "10.0.0.1"
 
 
 def test_a_service_that_hangs_is_asked_less_often(tmp_path: Path) -> None:
@@ -292,11 +301,11 @@ def test_a_service_that_hangs_is_asked_less_often(tmp_path: Path) -> None:
     file.write_text("250")
     pace = Pace(file)
     assert pace.interval(0) == 1 / 250
-    assert pace.interval(CROWD + 1) == 1 / 20
+    assert pace.interval(BACKOFF_IN_FLIGHT + 1) == 1 / 20
     (tmp_path / "new").write_text("50")
     (tmp_path / "new").rename(file)
     assert pace.interval(0) == 1 / 50
-    assert Pace(100.0).interval(CROWD + 1) == 1 / 100
+    assert Pace(100.0).interval(BACKOFF_IN_FLIGHT + 1) == 1 / 100
 
 
 def test_a_container_that_took_the_name_of_another_has_replaced_it() -> None:
@@ -304,4 +313,8 @@ def test_a_container_that_took_the_name_of_another_has_replaced_it() -> None:
         return {"Action": action, "Actor": {"ID": "0" * 64, "Attributes": {"name": name}}, "timeNano": second * 10**9}
 
     events = [event("die", "web-1", 3), event("start", "web-1", 5), event("start", "green", 6), event("die", "blue", 7)]
-    assert replaced(events) == [Replacement("web-1", 3, 5), Replacement("green", 6, 6), Replacement("blue", 7, 7)]
+    assert pair_replacements(events) == [
+        Replacement("web-1", 3, 5),
+        Replacement("green", 6, 6),
+        Replacement("blue", 7, 7),
+    ]

@@ -13,10 +13,10 @@ import pytest
 from docker.errors import APIError, NotFound
 
 from pytest_swarm.cluster import cleanup
-from pytest_swarm.cluster.cleanup import Remains
+from pytest_swarm.cluster.cleanup import RunResources
 from pytest_swarm.cluster.folder import lock_cluster, mark_persistent
 from pytest_swarm.host import entry_point
-from pytest_swarm.host.folders import cache_directory, draft_folder, new_folder
+from pytest_swarm.host.folders import cache_directory, new_folder, staging_folder
 from pytest_swarm.host.ownership import LABEL, Owner, OwnerState
 from pytest_swarm.images.node import node_run_options
 from tests.cluster.remains import find_dead_owners
@@ -170,17 +170,17 @@ def test_a_standing_clusters_folder_stays() -> None:
 @pytest.mark.parametrize(
     ("remains", "is_left", "is_left_when_named"),
     [
-        (Remains(DEAD, OwnerState.DEAD), False, False),
-        (Remains(DEAD, OwnerState.UNKNOWN), True, False),
-        (Remains(DEAD, OwnerState.ALIVE), True, True),
-        (Remains(DEAD, OwnerState.DEAD, is_in_use=True), True, True),
-        (Remains(DEAD, OwnerState.UNKNOWN, is_in_use=True), True, True),
-        (Remains(DEAD, OwnerState.DEAD, is_persistent=True), True, True),
+        (RunResources(DEAD, OwnerState.DEAD), False, False),
+        (RunResources(DEAD, OwnerState.UNKNOWN), True, False),
+        (RunResources(DEAD, OwnerState.ALIVE), True, True),
+        (RunResources(DEAD, OwnerState.DEAD, is_in_use=True), True, True),
+        (RunResources(DEAD, OwnerState.UNKNOWN, is_in_use=True), True, True),
+        (RunResources(DEAD, OwnerState.DEAD, is_persistent=True), True, True),
     ],
 )
-def test_only_dead_runs_are_removed_by_default(remains: Remains, is_left: bool, is_left_when_named: bool) -> None:
-    assert bool(remains.reason_to_stay(is_named=False, standing=False)) is is_left
-    assert bool(remains.reason_to_stay(is_named=True, standing=False)) is is_left_when_named
+def test_only_dead_runs_are_removed_by_default(remains: RunResources, is_left: bool, is_left_when_named: bool) -> None:
+    assert bool(remains.reason_to_keep(is_named=False, standing=False)) is is_left
+    assert bool(remains.reason_to_keep(is_named=True, standing=False)) is is_left_when_named
 
 
 def test_the_run_of_another_machine_is_listed_and_kept_unless_named(
@@ -223,9 +223,9 @@ def test_a_run_whose_folder_is_held_stays_though_it_is_named(
 def test_a_run_holds_its_folder_while_it_lasts() -> None:
     engine = cast(docker.DockerClient, Engine(is_empty=True))
 
-    with cleanup.owning(engine, lambda _: None, keep=lambda: True) as (owner, folder):  # type: ignore[arg-type]
-        assert [(each.owner, each.is_in_use) for each in cleanup.find_remains(engine)] == [(owner, True)]
-    assert [each.is_in_use for each in cleanup.find_remains(engine)] == [False]
+    with cleanup.owned_resources(engine, lambda _: None, keep=lambda: True) as (owner, folder):  # type: ignore[arg-type]
+        assert [(each.owner, each.is_in_use) for each in cleanup.find_run_resources(engine)] == [(owner, True)]
+    assert [each.is_in_use for each in cleanup.find_run_resources(engine)] == [False]
     assert folder.exists()
 
 
@@ -257,7 +257,7 @@ def test_a_folder_that_cannot_be_removed_is_reported(
 
 
 def test_a_draft_goes_with_what_is_left_in_it() -> None:
-    with draft_folder(Owner.current(), cache_directory()) as draft:
+    with staging_folder(Owner.current(), cache_directory()) as draft:
         (draft / "packages").mkdir()
         (draft / "packages" / "half").touch()
 

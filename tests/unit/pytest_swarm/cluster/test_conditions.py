@@ -10,10 +10,10 @@ from pytest_swarm.cluster.conditions import (
     AT_REST,
     ROLLED_BACK,
     OperationFailed,
+    no_stale_tasks,
     node_is_empty,
     nodes_down,
     nodes_ready,
-    old_tasks_noticed,
     service_converged,
 )
 from pytest_swarm.runtime.waiting import Done, NotYet
@@ -233,6 +233,6 @@ def test_a_task_from_before_its_node_started_cannot_run(state: str, at: str, nod
     old = task("old", state, node_id=node_id)
     old["Status"]["Timestamp"] = at
 
-    answer = old_tasks_noticed([old], "a", 100.0)
+    answer = no_stale_tasks([old], "a", 100.0)
 
     assert isinstance(answer, Done) is noticed

@@ -25,7 +25,7 @@ def fresh() -> Iterator[None]:
 
 def _forget() -> None:
     engines.has_ipvs.cache_clear()
-    engines.can_be_loaded.cache_clear()
+    engines.can_load_ipvs.cache_clear()
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ import pytest
 from docker.errors import APIError
 
 from pytest_swarm.cluster import leftovers
-from pytest_swarm.cluster.leftovers import MARK, marked, note_paths, note_stack, remove_stacks
+from pytest_swarm.cluster.leftovers import STACK_LABELS, record_paths, record_stack, remove_stacks, with_stack_labels
 from pytest_swarm.host.engine_client import SERVICE_LABEL as SERVICE_ID_LABEL
 
 
@@ -24,22 +24,22 @@ def test_all_that_a_stack_makes_is_marked() -> None:
         "configs": {"site": {"file": "/site"}},
     }
 
-    stack = marked(written)
+    stack = with_stack_labels(written)
 
-    assert stack["services"]["web"]["deploy"]["labels"] == {"a": "b", **MARK}
-    assert stack["services"]["db"]["deploy"]["labels"] == MARK
+    assert stack["services"]["web"]["deploy"]["labels"] == {"a": "b", **STACK_LABELS}
+    assert stack["services"]["db"]["deploy"]["labels"] == STACK_LABELS
     assert stack["networks"] == {
-        "default": {"labels": MARK},
-        "front": {"labels": {"a": "b", **MARK}},
+        "default": {"labels": STACK_LABELS},
+        "front": {"labels": {"a": "b", **STACK_LABELS}},
         "traefik": {"external": True},
     }
     # Without a label, nobody would know whose the data is.
     assert stack["volumes"] == {
-        "data": {"labels": MARK},
-        "old": {"name": "old", "labels": MARK},
-        "named": {"name": "x", "labels": MARK},
+        "data": {"labels": STACK_LABELS},
+        "old": {"name": "old", "labels": STACK_LABELS},
+        "named": {"name": "x", "labels": STACK_LABELS},
     }
-    assert stack["configs"] == {"site": {"file": "/site", "labels": MARK}}
+    assert stack["configs"] == {"site": {"file": "/site", "labels": STACK_LABELS}}
     assert written["volumes"]["data"] is None
 
 
@@ -52,7 +52,7 @@ class Things:
         self.refusals = 1
 
     def list(self, filters: dict[str, str]) -> list[dict[str, str]]:
-        assert filters == {"label": next(iter(MARK))}
+        assert filters == {"label": next(iter(STACK_LABELS))}
         return [{self.key: name} for name in self.names]
 
     def remove(self, name: str) -> None:
@@ -105,10 +105,10 @@ def test_the_next_stack_finds_a_cluster_without_the_last_one(tmp_path: Path) -> 
         inspect_node=lambda node_id: node,
         update_node=lambda *words: updates.append(words),
     )
-    note_stack(folder, {})
-    note_stack(folder, {"a1": {"disk": "hdd", "new": None}})
+    record_stack(folder, {})
+    record_stack(folder, {"a1": {"disk": "hdd", "new": None}})
     # A second stack finds the first one's.
-    note_stack(folder, {"a1": {"disk": "ssd"}})
+    record_stack(folder, {"a1": {"disk": "ssd"}})
 
     remove_stacks(api, [machine], folder)
 
@@ -141,7 +141,7 @@ def test_data_on_a_node_is_removed_where_nothing_was_before(
     before(path)
     there = sorted(tmp_path.rglob("*"))
 
-    note_paths(machine, [str(path), str(path / "more")])
+    record_paths(machine, [str(path), str(path / "more")])
     write(path / "of" / "db")
     machine.run_command(["sh", "-c", leftovers._REMOVE_PATHS])
 

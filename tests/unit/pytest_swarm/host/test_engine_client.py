@@ -223,6 +223,6 @@ def test_a_swarm_in_docker_host_gets_a_warning(
     monkeypatch.setenv("DOCKER_HOST", address)
     client: Any = MagicMock(info=lambda: {"Swarm": {"LocalNodeState": state}})
 
-    note = engine_client.meant_swarm(client)
+    note = engine_client.docker_host_warning(client)
 
     assert note.endswith(f"to test that swarm, add --swarm-host={address}") if is_noted else not note

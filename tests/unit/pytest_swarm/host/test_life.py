@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from pytest_swarm.host import ownership
-from pytest_swarm.host.ownership import Owner, OwnerState, ProcessView, infer_state, life_of
+from pytest_swarm.host.ownership import Owner, OwnerState, ProcessView, infer_state, owner_state
 
 OWNER = Owner("0badcafe", 12, 345, "boot", "4026531836")
 OLD = dataclasses.replace(OWNER, namespace="")
@@ -55,20 +55,20 @@ def test_a_process_is_alive_until_it_has_ended() -> None:
         assert process.stdout is not None
         owner = Owner.parse(process.stdout.readline().decode().strip())
         assert owner is not None
-        assert life_of(owner) is OwnerState.ALIVE
+        assert owner_state(owner) is OwnerState.ALIVE
         process.kill()
 
-    assert life_of(owner) is OwnerState.DEAD
+    assert owner_state(owner) is OwnerState.DEAD
 
 
 def test_a_process_that_is_hidden_may_be_alive(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ownership, "start_ticks", lambda process_id: None)
 
-    assert life_of(dataclasses.replace(Owner.current(), process_id=os.getppid())) is OwnerState.UNKNOWN
+    assert owner_state(dataclasses.replace(Owner.current(), process_id=os.getppid())) is OwnerState.UNKNOWN
 
 
 def test_an_old_label_is_looked_for_among_all_processes() -> None:
     old = dataclasses.replace(Owner.current(), namespace="")
 
-    assert life_of(old) is OwnerState.ALIVE
-    assert life_of(dataclasses.replace(old, process_id=2**22 + 1)) is OwnerState.UNKNOWN, "it has another id here"
+    assert owner_state(old) is OwnerState.ALIVE
+    assert owner_state(dataclasses.replace(old, process_id=2**22 + 1)) is OwnerState.UNKNOWN, "it has another id here"

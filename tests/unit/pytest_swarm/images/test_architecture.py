@@ -12,7 +12,7 @@ import pytest
 from docker.errors import ContainerError
 
 from pytest_swarm.images import architecture as module
-from pytest_swarm.images.architecture import require_processor
+from pytest_swarm.images.architecture import require_architecture
 from pytest_swarm.images.sample_service import add_file
 from pytest_swarm.images.services import Archive, BadImage
 
@@ -47,10 +47,10 @@ def test_an_image_for_another_processor(
     images = {"cache:1": Archive(Path("cache.tar"), is_saved=True), "shop:2": image}
 
     if not is_refused:
-        require_processor(images, host, "node:1")
+        require_architecture(images, host, "node:1")
         return
     with pytest.raises(BadImage) as refused:
-        require_processor(images, host, "node:1")
+        require_architecture(images, host, "node:1")
     assert refused.value.reason == (
         f"the image shop:2 is for {wanted}, but this machine is {own}: pull or build it with --platform linux/{own}"
     )

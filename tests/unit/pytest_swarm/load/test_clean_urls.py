@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from swarm_loadgen.placeholders import url_without_secrets, without_secrets
+from swarm_loadgen.placeholders import redact_url, redact_urls
 
 
 @pytest.mark.parametrize(
@@ -27,7 +27,7 @@ from swarm_loadgen.placeholders import url_without_secrets, without_secrets
     ],
 )
 def test_logins_and_queries_are_cut(text: str, expected: str) -> None:
-    assert without_secrets(text) == expected
+    assert redact_urls(text) == expected
 
 
 @pytest.mark.parametrize(
@@ -41,8 +41,8 @@ def test_logins_and_queries_are_cut(text: str, expected: str) -> None:
     ],
 )
 def test_a_query_is_cut_to_its_end_where_that_is_known(url: str, expected: str) -> None:
-    assert url_without_secrets(url) == expected
-    assert without_secrets(f"URL {url}: code=404", url) == f"URL {expected}: code=404"
+    assert redact_url(url) == expected
+    assert redact_urls(f"URL {url}: code=404", url) == f"URL {expected}: code=404"
 
 
 @pytest.mark.parametrize("text", ["/", "/a?b ", "'", "?", "/a?b='", "a"])
@@ -50,6 +50,6 @@ def test_a_long_text_takes_no_long_time(text: str) -> None:
     """An error may show a whole page. What takes the square of its length would take half a minute here."""
     began = time.process_time()
 
-    without_secrets(text * 40_000)
+    redact_urls(text * 40_000)
 
     assert time.process_time() - began < 10.0

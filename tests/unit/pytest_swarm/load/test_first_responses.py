@@ -46,19 +46,20 @@ def ended(fate: str, status: int | None = None, **more: Any) -> ClientRecord:
     ],
 )
 def test_the_diagnosis_names_the_failure_and_the_fix(seen: ClientRecord, message: str) -> None:
-    assert str(diagnose([ended("timed-out"), seen, seen], is_own=False)) == message
+    assert str(diagnose([ended("timed-out"), seen, seen], has_locustfile=False)) == message
 
 
 def test_no_keyword_is_blamed_for_a_user_s_locust_file() -> None:
     assert (
-        str(diagnose([ended("http-error", 401)], is_own=True)) == "/ returns 401; check the requests of the locustfile"
+        str(diagnose([ended("http-error", 401)], has_locustfile=True))
+        == "/ returns 401; check the requests of the locustfile"
     )
 
 
 def test_a_failure_that_the_user_s_file_declares_is_reported() -> None:
     judged = ended("http-error", 200, error="AssertionError", detail="AssertionError: back to work")
 
-    assert str(diagnose([judged], is_own=True)) == (
+    assert str(diagnose([judged], has_locustfile=True)) == (
         "/ returns 200: AssertionError: back to work; check the requests of the locustfile"
     )
 
@@ -70,7 +71,7 @@ def test_a_front_end_respells_settings_but_not_text_from_the_server() -> None:
 
     redirect = ended("http-error", 308, shape=Shape(location="/{use.path}/path="))
 
-    assert diagnose([redirect], is_own=False).render(Flags()) == (
+    assert diagnose([redirect], has_locustfile=False).render(Flags()) == (
         "/ returns 308 to /{use.path}/path=; use --path, or --expect 308 if that is correct"
     )
 
@@ -79,9 +80,9 @@ def test_a_starting_service_gets_more_time_than_one_that_rejects_the_request() -
     wrong, starting = [ended("http-error", 307)] * 2, [ended("http-error", 307), ended("http-error", 503)]
 
     assert (
-        warm_up_timeout(wrong, is_own=False)
-        < warm_up_timeout(starting, is_own=False)
-        == warm_up_timeout(wrong, is_own=True)
+        warm_up_timeout(wrong, has_locustfile=False)
+        < warm_up_timeout(starting, has_locustfile=False)
+        == warm_up_timeout(wrong, has_locustfile=True)
     )
     assert not has_success(wrong)
     assert has_success([*wrong, ended("answered", 200)])

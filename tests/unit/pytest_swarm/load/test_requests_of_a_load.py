@@ -130,7 +130,7 @@ def test_a_url_names_its_host_to_the_proxy(
     else:
         assert {record.error for record in records} == {"SSLCertVerificationError"}
         assert f"certificate of 127.0.0.1:{port} is not valid for the URL; use insecure=True" in str(
-            diagnose(records, is_own=False)
+            diagnose(records, has_locustfile=False)
         )
 
 

@@ -9,7 +9,7 @@ from typing import Any, get_type_hints
 import pytest
 
 from pytest_swarm.load.generator_config import build_config, builtin_workload, user_workload
-from pytest_swarm.load.settings import LONGEST_SECONDS, BadLoad, LoadOptions, LoadSettings, parse_settings
+from pytest_swarm.load.settings import MAX_LOAD_SECONDS, BadLoad, LoadOptions, LoadSettings, parse_settings
 from pytest_swarm.load.validation import check_path
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.messages import Dialect
@@ -68,8 +68,8 @@ def test_an_open_load_runs_after_a_second_s_worth_of_requests() -> None:
 def test_a_load_without_an_end_lasts_until_the_change_is_over(keywords: dict[str, Any]) -> None:
     settings = parse_settings(keywords)
 
-    assert settings.lasts_until_done
-    assert settings.deadline == LONGEST_SECONDS
+    assert settings.is_open_ended
+    assert settings.deadline == MAX_LOAD_SECONDS
     assert parse_settings({"requests": None, "deadline": 60}).deadline == 60
     assert config(**keywords).stop_file == "/files/stop"
     if "locustfile" not in keywords:
@@ -78,7 +78,7 @@ def test_a_load_without_an_end_lasts_until_the_change_is_over(keywords: dict[str
 
 @pytest.mark.parametrize("keywords", [{}, {"rate": 20, "duration": 9}, {"locustfile": "f.py", "duration": 9}], ids=str)
 def test_a_load_with_an_end_is_not_stopped(keywords: dict[str, Any]) -> None:
-    assert not parse_settings(keywords).lasts_until_done
+    assert not parse_settings(keywords).is_open_ended
 
 
 @pytest.mark.parametrize(

@@ -1,9 +1,6 @@
 """A load on a cluster that is nothing but a name: all around it are fakes that write down what is done."""
 
 from __future__ import annotations
-from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, ServiceInfo, Undo, evaluate
-from pytest_swarm.measure.measurement import Measurement
-from pytest_swarm.measure.service_target import ServiceTarget
 
 import contextlib
 import dataclasses
@@ -17,12 +14,15 @@ import pytest
 
 import pytest_swarm.load.launcher
 import pytest_swarm.measure.service_target
+from pytest_swarm import LoadRun
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.service_spec import Deployment
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.load.settings import LoadSettings
-from pytest_swarm import LoadRun
+from pytest_swarm.measure.measurement import Measurement
+from pytest_swarm.measure.result import MeasureConfig
+from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.runtime.progress import Progress
 from swarm_loadgen.record import ClientRecord
 

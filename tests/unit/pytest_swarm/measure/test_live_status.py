@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from pytest_swarm.analysis.task_lifetimes import Transition
-from pytest_swarm.load.generator import RecordReader
+from pytest_swarm.load.record_reader import RecordReader
 from pytest_swarm.measure.live_status import LiveStatus
 from tests.unit.pytest_swarm.books import record
 

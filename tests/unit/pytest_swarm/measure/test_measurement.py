@@ -1,8 +1,6 @@
 """What a load's run says of it: the verdict, the budget and the doubts."""
 
 from __future__ import annotations
-from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, ServiceInfo, Undo, evaluate
-from pytest_swarm.measure.series import Series
 
 import json
 from collections.abc import Sequence
@@ -11,10 +9,12 @@ from typing import Any
 
 import pytest
 
+from pytest_swarm import BudgetBroken, InvalidRun, Load, LoadRun
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.load.settings import BadLoad, parse_settings
-from pytest_swarm import BudgetBroken, InvalidRun, Load, LoadRun
+from pytest_swarm.measure.result import MeasureConfig
+from pytest_swarm.measure.series import Series
 from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
 
 
@@ -89,7 +89,9 @@ def test_a_test_that_asserts_on_lost_is_told_that_nothing_was_replaced(stage: St
     run = updated(stage, ["answered"] * 3)
 
     assert run.lost == 0
-    assert run.explain().startswith("unproven: the update replaced no task: this image was already running (0 of 3 lost)\n")
+    assert run.explain().startswith(
+        "unproven: the update replaced no task: this image was already running (0 of 3 lost)\n"
+    )
 
 
 def test_a_run_within_its_budget_passes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,10 +11,11 @@ from pathlib import Path
 import pytest
 
 import pytest_swarm.load.generator
+from pytest_swarm import InvalidRun, LoadFailed
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.load.generator import cooldown_for
-from pytest_swarm.load.settings import COMMAND_FILE, parse_settings
-from pytest_swarm import InvalidRun, LoadFailed
+from pytest_swarm.load.launcher import CONFIG_FILE
+from pytest_swarm.load.settings import parse_settings
 from pytest_swarm.measure.service_target import cooldown_after
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from swarm_loadgen.record import ClientRecord
@@ -52,16 +53,14 @@ def test_what_the_container_gets_needs_nothing_else_of_the_plugin(stage: Stage) 
 def test_no_two_loads_share_a_request_id(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A service of a wider scope, and one on a cluster that is used again, logs the requests of all its loads."""
     prefixes = set()
-    monkeypatch.setattr(
-        "pytest_swarm.load.launcher._tell_prepared", lambda _, words: prefixes.add(words[words.index("--run-id") + 1])
-    )
+    monkeypatch.setattr("pytest_swarm.load.launcher._write_config", lambda _, config: prefixes.add(config.run_id))
     for number in range(3):
         stage = Stage(tmp_path / str(number), monkeypatch)
         stage.results.mkdir()
         (stage.results / "requests.jsonl").write_text(ANSWERED_LINE)
         with contextlib.suppress(KeyError), stage.run:
             # It may have a query with a secret.
-            assert list(stage.results.rglob(COMMAND_FILE)) == []
+            assert list(stage.results.rglob(CONFIG_FILE)) == []
             raise KeyError
 
     assert len(prefixes) == 3
@@ -82,19 +81,19 @@ def test_a_load_that_cannot_start_leaves_nothing_running(stage: Stage) -> None:
 
 @pytest.mark.parametrize(
     ("fate", "status", "said"),
-    [("http-error", 307, "/ answers 307; use path="), ("refused", None, "nobody listens at n1:8080; use port=")],
+    [("http-error", 307, "/ returns 307; use path="), ("refused", None, "connection refused by n1:8080; use port=")],
 )
 def test_a_load_that_gets_no_answer_stops_before_the_change(
     stage: Stage, monkeypatch: pytest.MonkeyPatch, fate: str, status: int | None, said: str
 ) -> None:
-    monkeypatch.setattr(pytest_swarm.load.generator, "warm_up_timeout", lambda lines, is_own: 0.2)
+    monkeypatch.setattr(pytest_swarm.load.generator, "warm_up_timeout", lambda lines, has_locustfile: 0.2)
     stage.end(fate, status=status)
     stage.container.status = "running"
 
     with pytest.raises(InvalidRun) as failure, stage.run:
         pytest.fail("the change has begun")
 
-    assert str(failure.value).startswith(f"no good answer came before the update: {said}")
+    assert str(failure.value).startswith(f"no request succeeded before the update: {said}")
     assert sorted(stage.deeds[-3:]) == ENDED
 
 

@@ -16,7 +16,7 @@ from pytest_swarm.observers.proxy_traffic import (
     is_used_between,
     stale_addresses,
     stale_connections,
-    wait_while_sent_to_ended,
+    wait_for_stale_upstreams,
 )
 
 
@@ -106,7 +106,7 @@ class Load:
         monkeypatch.setattr("pytest_swarm.observers.proxy_traffic.time", clock)
 
     def wait(self) -> bool | None:
-        return wait_while_sent_to_ended(self.cluster, self.service, self.traffic)
+        return wait_for_stale_upstreams(self.cluster, self.service, self.traffic)
 
     def _sleep(self, seconds: float) -> None:
         self.now += seconds

@@ -10,7 +10,13 @@ import pytest
 
 from pytest_swarm.analysis.service_facts import PHP_FPM, ServiceFacts, server_named
 from pytest_swarm.cluster.engines import engine_named
-from pytest_swarm.observers.service_inspection import facts_of, listening_ports, process_of, signal_name, with_container
+from pytest_swarm.observers.service_inspection import (
+    add_container_facts,
+    facts_from_spec,
+    listening_ports,
+    process_of,
+    signal_name,
+)
 
 FACTS = ServiceFacts(replicas=2, order="stop-first", has_healthcheck=False, target_port=80, name="api")
 SOCKETS = """  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
@@ -84,7 +90,7 @@ def test_a_port_counts_where_others_reach_it() -> None:
 def test_a_healthcheck_is_tried_before_it_is_advised(
     programs: tuple[str, ...], passing: str, check: str | None
 ) -> None:
-    facts = with_container(FACTS, *swarm_of(Container(programs, passing, {}), {7: NGINX}), "/orders")
+    facts = add_container_facts(FACTS, *swarm_of(Container(programs, passing, {}), {7: NGINX}), "/orders")
 
     assert facts.target_port == 8080
     assert facts.check is not None
@@ -94,8 +100,8 @@ def test_a_healthcheck_is_tried_before_it_is_advised(
 def test_none_is_tried_where_nobody_listens() -> None:
     container = Container(("curl",), "", {})
 
-    facts = with_container(FACTS, *swarm_of(container, {7: NGINX}, sockets="none"))
-    published = with_container(FACTS, *swarm_of(container, {7: NGINX}, sockets="none", published=(443,)))
+    facts = add_container_facts(FACTS, *swarm_of(container, {7: NGINX}, sockets="none"))
+    published = add_container_facts(FACTS, *swarm_of(container, {7: NGINX}, sockets="none", published=(443,)))
 
     assert (facts.listens, facts.check) == (False, None)
     assert (published.listens, published.target_port) == (True, 80)
@@ -105,7 +111,7 @@ def test_the_healthcheck_and_the_stop_signal_may_be_those_of_the_image() -> None
     """The engine writes them into the container."""
     config = {"Healthcheck": {"Test": ["CMD", "true"]}, "StopSignal": "SIGQUIT"}
 
-    facts = with_container(FACTS, *swarm_of(Container((), "", config), {7: NGINX}))
+    facts = add_container_facts(FACTS, *swarm_of(Container((), "", config), {7: NGINX}))
 
     assert (facts.has_healthcheck, facts.stop_signal) == (True, "SIGQUIT")
     assert facts.server is server_named("nginx")
@@ -123,7 +129,7 @@ def test_the_healthcheck_and_the_stop_signal_may_be_those_of_the_image() -> None
     ids=["a script", "a script that catches SIGTERM", "a script below tini", "nginx"],
 )
 def test_a_shell_that_passes_no_signal_on_is_seen(processes: dict[int, str], is_behind_shell: bool) -> None:
-    facts = with_container(FACTS, *swarm_of(Container((), "", {}), processes))
+    facts = add_container_facts(FACTS, *swarm_of(Container((), "", {}), processes))
 
     assert facts.is_behind_shell is is_behind_shell
 
@@ -132,7 +138,7 @@ def test_a_server_that_does_nothing_at_its_signal_is_another_one() -> None:
     """BusyBox's `httpd` has Apache's name."""
     busybox = {7: "SigCgt:\t0000000000000000\nhttpd\0-f\0"}
 
-    assert with_container(FACTS, *swarm_of(Container((), "", {}), busybox)).server is None
+    assert add_container_facts(FACTS, *swarm_of(Container((), "", {}), busybox)).server is None
 
 
 def test_a_process_is_read_from_the_kernels_files() -> None:
@@ -151,7 +157,7 @@ def test_nothing_is_run_in_the_containers_of_others() -> None:
     api = SimpleNamespace(inspect_image=lambda name: {"Config": image})
     _, service = swarm_of(Container((), "", {}), {})
 
-    facts = with_container(FACTS, SimpleNamespace(network=None, api=api), service)
+    facts = add_container_facts(FACTS, SimpleNamespace(network=None, api=api), service)
 
     assert facts == dataclasses.replace(FACTS, stop_signal="SIGQUIT", server=PHP_FPM)
 
@@ -171,7 +177,7 @@ def test_a_server_is_known_by_the_command_that_starts_it(command: list[str], ser
     api = SimpleNamespace(inspect_image=lambda name: {"Config": {"Entrypoint": command}})
     _, service = swarm_of(Container((), "", {}), {})
 
-    facts = with_container(FACTS, SimpleNamespace(network=None, api=api), service)
+    facts = add_container_facts(FACTS, SimpleNamespace(network=None, api=api), service)
 
     assert facts.server is (server_named(server) if server else None)
 
@@ -190,7 +196,7 @@ def test_the_specification_tells_what_start_first_needs() -> None:
         "Mode": {"Replicated": {"Replicas": 1}},
     }
 
-    facts = facts_of(spec, engine_named("orchestrator"), is_proxied=False)
+    facts = facts_from_spec(spec, engine_named("orchestrator"), is_proxied=False)
 
     assert (facts.name, facts.target_port, facts.stop_signal) == ("db", 5000, "SIGINT")
     assert facts.shares_data
@@ -199,5 +205,5 @@ def test_the_specification_tells_what_start_first_needs() -> None:
     assert facts.awaits_listening
     assert "traefik.docker.network" in facts.labels
     spec["Labels"]["swarm.readiness"] = "off"
-    assert not facts_of(spec, engine_named("orchestrator"), is_proxied=False).awaits_listening
-    assert not facts_of(spec, engine_named("docker"), is_proxied=False).awaits_listening
+    assert not facts_from_spec(spec, engine_named("orchestrator"), is_proxied=False).awaits_listening
+    assert not facts_from_spec(spec, engine_named("docker"), is_proxied=False).awaits_listening

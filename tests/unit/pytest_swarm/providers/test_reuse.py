@@ -14,7 +14,7 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_swarm.cluster.engines import Orchestrator
-from pytest_swarm.cluster.folder import InUse, changed_images, is_in_use, lock_cluster, note_images
+from pytest_swarm.cluster.folder import InUse, changed_images, is_in_use, lock_cluster, record_images
 from pytest_swarm.cluster.node import BootPlan, Node
 from pytest_swarm.cluster.persistent import ClusterSpec
 from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, SERVICE_LABEL, Owner
@@ -41,8 +41,8 @@ def host(*labels: dict[str, str]) -> Any:
     return SimpleNamespace(api=SimpleNamespace(networks=lambda filters: networks), containers=containers)
 
 
-def labels_of(likeness: ClusterSpec) -> dict[str, str]:
-    return {LABEL: OWNER.label, DIRECTORY_LABEL: "/tmp/swarm-x", **likeness.labels}
+def labels_of(spec: ClusterSpec) -> dict[str, str]:
+    return {LABEL: OWNER.label, DIRECTORY_LABEL: "/tmp/swarm-x", **spec.labels}
 
 
 def test_the_cluster_of_that_name_and_engine_is_found() -> None:
@@ -102,12 +102,12 @@ def test_an_image_is_loaded_again_when_its_content_has_changed(tmp_path: Path) -
     archives: dict[str, Any] = {"shop:1": Archive(one, is_saved=False), "shop:2": Archive(two, is_saved=True)}
 
     assert changed_images(tmp_path, archives) == archives
-    note_images(tmp_path, archives)
+    record_images(tmp_path, archives)
     assert changed_images(tmp_path, archives) == {}
     two.write_bytes(b"3")
     assert changed_images(tmp_path, archives) == {"shop:2": archives["shop:2"]}
     # An image of the local engine is known by its id, before and after it is saved.
-    note_images(tmp_path, {"shop:3": Archive(two, is_saved=True, image_id="sha256:3")})
+    record_images(tmp_path, {"shop:3": Archive(two, is_saved=True, image_id="sha256:3")})
     assert changed_images(tmp_path, {"shop:3": SimpleNamespace(id="sha256:3")}) == {}  # type: ignore[dict-item]
 
 

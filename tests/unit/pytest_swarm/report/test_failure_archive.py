@@ -11,7 +11,7 @@ from typing import Any
 
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.report import failure_archive
-from pytest_swarm.report.failure_archive import cut_to_size, digest, take
+from pytest_swarm.report.failure_archive import cut_to_size, digest, write_failure_archive
 
 LEADING = {
     "leads": True,
@@ -69,11 +69,13 @@ def contents(path: Path) -> dict[str, str]:
 
 
 def test_an_archive_has_each_node_s_logs_rules_and_view_and_the_swarm_s(tmp_path: Path) -> None:
-    archive = take(fake_cluster(), "test_it.py::test_update[a/b]", tmp_path / "failures")
+    archive = write_failure_archive(fake_cluster(), "test_it.py::test_update[a/b]", tmp_path / "failures")
 
     assert archive.path.parent == tmp_path / "failures"
     assert archive.path.name.startswith("test_it.py_test_update_a_b-")
-    assert take(fake_cluster(), "test_it.py::test_update[a_b]", archive.path.parent).path != archive.path
+    assert (
+        write_failure_archive(fake_cluster(), "test_it.py::test_update[a_b]", archive.path.parent).path != archive.path
+    )
     assert archive.missing == ()
     files = contents(archive.path)
     assert {f"n1/{name}" for name in failure_archive.COMMANDS} <= files.keys()
@@ -87,7 +89,7 @@ def test_an_archive_has_each_node_s_logs_rules_and_view_and_the_swarm_s(tmp_path
 
 
 def test_an_unreachable_api_is_listed_as_missing(tmp_path: Path) -> None:
-    archive = take(fake_cluster(down=True), "test_it", tmp_path)
+    archive = write_failure_archive(fake_cluster(down=True), "test_it", tmp_path)
 
     assert archive.missing == tuple(
         f"n1/{name}: the node's API is unreachable because of an injected fault"
@@ -99,7 +101,7 @@ def test_an_unreachable_api_is_listed_as_missing(tmp_path: Path) -> None:
 
 
 def test_the_debug_endpoint_is_not_requested_from_docker(tmp_path: Path) -> None:
-    archive = take(fake_cluster(engine="docker"), "test_it", tmp_path)
+    archive = write_failure_archive(fake_cluster(engine="docker"), "test_it", tmp_path)
 
     assert "n1/swarm.json" not in contents(archive.path)
     assert archive.missing == ()
@@ -110,7 +112,7 @@ def test_a_slow_source_does_not_delay_the_archive(tmp_path: Path) -> None:
     answer = threading.Event()
     cluster.nodes[0].container.logs = lambda **_: b"late" if answer.wait(10) else b""
     try:
-        archive = take(cluster, "test_it", tmp_path, deadline=0.1)
+        archive = write_failure_archive(cluster, "test_it", tmp_path, deadline=0.1)
     finally:
         answer.set()
 

@@ -1,23 +1,18 @@
 """What GitHub shows: a summary below its limit, and at most ten annotations that it can parse."""
 
 from __future__ import annotations
-from pytest_swarm.analysis.findings import Code, RunFinding
 
 from collections.abc import Sequence
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any, cast
 
 import pytest
 from markdown_it import MarkdownIt
 
+from pytest_swarm import Result
 from pytest_swarm.analysis.baseline import compare, parse_tolerances
-from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.analysis.guards import Control
+from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm.cluster.service_spec import update_policy
-from pytest_swarm import Result
 from pytest_swarm.report.github import SUMMARY_BYTES_MAX, annotations_of, append_summary, error_commands, step_summary
 from pytest_swarm.report.model import RunSummary
 from pytest_swarm.report.summary import summarize_run

@@ -11,15 +11,15 @@ from pathlib import Path
 import jsonschema
 import pytest
 
+from pytest_swarm import Result
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm import Result
 from pytest_swarm.report.figure import COLOURS, HELD, figure_of
 from pytest_swarm.report.page import draw, write_page
-from pytest_swarm.session.outcome import summarize
 from pytest_swarm.report.summary import SCHEMA_FILE, summarize_run, write_summary
 from pytest_swarm.report.terminal import run_lines
-from pytest_swarm.report.timeline import draw_up
+from pytest_swarm.report.timeline import build_timeline
+from pytest_swarm.session.outcome import summarize
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.drawings import a_loss, any_drawing
 from tests.unit.pytest_swarm.rollouts import load_run, session_of
@@ -73,7 +73,7 @@ def test_the_page_has_a_colour_and_a_legend_for_them(tmp_path: Path) -> None:
     page = write_page(tmp_path, summarize(session_of(run)), [draw(run)]).read_text()
 
     assert f'<label style="--colour: {COLOURS[HELD]}"><input type="checkbox" value="held" checked>' in page
-    figure = figure_of(draw_up(run.ledger, run.operations))
+    figure = figure_of(build_timeline(run.ledger, run.operations))
     assert figure["colours"][HELD] == COLOURS[HELD]
     waits = zip(figure["bars"][HELD]["left"], figure["bars"][HELD]["right"], strict=True)
     assert [round(right - left, 3) for left, right in waits] == [0.4, 1.2]

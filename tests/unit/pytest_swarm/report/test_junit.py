@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Any, cast
-
-from pytest_swarm.analysis.budget import Budget, figures_of
+from pytest_swarm import Result
+from pytest_swarm.analysis.budget import figures_of
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm import Result
 from pytest_swarm.report.junit import figures_in, properties_of
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import load_run

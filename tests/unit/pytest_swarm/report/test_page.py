@@ -1,7 +1,6 @@
 """The page: everything on it is escaped, and nothing on it is fetched."""
 
 from __future__ import annotations
-from pytest_swarm.analysis.findings import Code, RunFinding
 
 import base64
 import dataclasses
@@ -17,15 +16,15 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_swarm.analysis.phases import Operation
 from pytest_swarm import Result
+from pytest_swarm.analysis.findings import Code
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.plugin import conclude
 from pytest_swarm.report import page
 from pytest_swarm.report.figure import lane_label
 from pytest_swarm.report.page import Drawing, draw, write_page
-from pytest_swarm.session.outcome import summarize
 from pytest_swarm.report.timeline import Lane
-from pytest_swarm.session.outcome import from_message, joined, outcome_of, to_message
-from pytest_swarm.plugin import conclude
+from pytest_swarm.session.outcome import from_message, joined, outcome_of, summarize, to_message
 from pytest_swarm.session.reports import write_reports
 from tests.unit.pytest_swarm.drawings import a_loss, any_drawing
 from tests.unit.pytest_swarm.rollouts import books, load_run, session_of

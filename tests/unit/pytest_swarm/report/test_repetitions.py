@@ -8,8 +8,9 @@ from typing import cast
 
 import pytest
 
+from pytest_swarm.compat.removed import scenario_of
 from pytest_swarm.report.model import RunSummary
-from pytest_swarm.report.terminal import repetition_table, scenario_of
+from pytest_swarm.report.terminal import repetition_table
 
 
 def run(

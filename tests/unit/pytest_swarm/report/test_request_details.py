@@ -7,7 +7,7 @@ from typing import Any
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.report.figure import RequestDetails
-from pytest_swarm.report.timeline import draw_up
+from pytest_swarm.report.timeline import build_timeline
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import books
 
@@ -18,7 +18,7 @@ _TASK = "web.2.nk3id8cs7epkf7pm1wfsp41ea"
 def details_by_id(requests: int = 300) -> tuple[dict[str, dict[str, Any]], list[str]]:
     """Each request's row by its id, with its texts filled in; and all texts."""
     ledger, update = books(requests, _COUNTS)
-    timeline = draw_up(ledger, [update])
+    timeline = build_timeline(ledger, [update])
     details = RequestDetails(timeline.origin)
     columns = details.columns(timeline.bars)
     texts = list(details.texts)
@@ -56,7 +56,7 @@ def test_a_duplicate_names_both_places() -> None:
 def test_a_service_without_a_log_is_not_blamed() -> None:
     ledger = balance([record(1, "refused")], [], split_into_phases(0.0, 1.0, []), 1)
     details = RequestDetails(0.0)
-    columns = details.columns(draw_up(ledger, []).bars)
+    columns = details.columns(build_timeline(ledger, []).bars)
 
     assert [list(details.texts)[number] for number in columns["server"]] == ["keeps no log of its requests"]
 

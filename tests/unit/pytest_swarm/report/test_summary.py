@@ -1,29 +1,25 @@
 """summary.json keeps to the schema that the package ships."""
 
 from __future__ import annotations
-from pytest_swarm.analysis.findings import Code, RunFinding
 
 import json
 import math
 from collections.abc import Mapping
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
 
 import jsonschema
 import pytest
 
-from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.analysis.guards import Control
+from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import TaskCounts, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
-from pytest_swarm.cluster.service_spec import update_policy
 from pytest_swarm.plugin.options import resolve
 from pytest_swarm.report.model import SCHEMA_VERSION
-from pytest_swarm.session.outcome import summarize
 from pytest_swarm.report.summary import SCHEMA_FILE, write_summary
 from pytest_swarm.report.terminal import boot_line, run_lines, run_table
 from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.session.outcome import summarize
 from pytest_swarm.session.session import Session
 from swarm_loadgen.record import CLASSES
 from tests.summary_schema import schema

@@ -10,16 +10,16 @@ from msgspec.structs import replace
 
 from pytest_swarm.analysis.baseline import compare, parse_tolerances
 from pytest_swarm.report.model import BootSeconds, CauseSummary, ClassCounts, FailureSummary, Summary
-from pytest_swarm.session.outcome import summarize
 from pytest_swarm.report.terminal import (
     WIDTH,
     cause_lines,
     comparison_lines,
     failure_lines,
-    figure_lines,
     regression_lines,
     run_table,
+    summary_lines,
 )
+from pytest_swarm.session.outcome import summarize
 from tests.unit.pytest_swarm.drawings import a_loss
 from tests.unit.pytest_swarm.rollouts import session_of
 
@@ -56,7 +56,7 @@ def test_the_summary_fits_the_width(name: str, count: int) -> None:
     )
     summary.clusters[0].boot_seconds = BootSeconds(*[120.0] * 5)
 
-    assert widest(figure_lines(summary)) <= WIDTH == 100
+    assert widest(summary_lines(summary)) <= WIDTH == 100
 
 
 def test_the_table_has_only_the_classes_that_occurred() -> None:
@@ -67,7 +67,7 @@ def test_the_table_has_only_the_classes_that_occurred() -> None:
 
 
 def test_the_details_omit_zero_classes_and_name_the_test_once() -> None:
-    text = "\n".join(figure_lines(summary_of("test_shop.py::test_it")))
+    text = "\n".join(summary_lines(summary_of("test_shop.py::test_it")))
 
     assert "sent 60 = 59 answered + 1 reset\n" in text
     assert text.count("test_shop.py::test_it") == 1
@@ -87,7 +87,7 @@ def test_paths_are_not_wrapped() -> None:
     summary = summary_of("test_shop.py::test_it", unproven=[f"the locustfile failed in {LONG_PATH} at its start"])
     failure = FailureSummary("test_it", LONG_PATH, [], "")
 
-    assert LONG_PATH in "\n".join(figure_lines(summary))
+    assert LONG_PATH in "\n".join(summary_lines(summary))
     assert all(LONG_PATH in line for line in failure_lines([failure], [f"cannot write {LONG_PATH}"]))
 
 

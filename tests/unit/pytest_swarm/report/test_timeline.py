@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
-from pytest_swarm.report.timeline import FAULT, OPERATION, PART, Timeline, draw_up, pack
+from pytest_swarm.report.timeline import FAULT, OPERATION, PART, Timeline, build_timeline, pack
 from tests.unit.pytest_swarm.books import finished, received, record
 from tests.unit.pytest_swarm.rollouts import STARTED, books
 
@@ -20,7 +20,7 @@ from tests.unit.pytest_swarm.rollouts import STARTED, books
 def drawn(records: list[ClientRecord], events: list[ServerEvent], operations: list[Operation]) -> Timeline:
     end = max(each.finished for each in records)
     ledger = balance(records, events, split_into_phases(0.0, end, operations), len(records))
-    return draw_up(ledger, operations)
+    return build_timeline(ledger, operations)
 
 
 def test_a_request_lies_in_the_lane_of_the_task_that_had_it_first() -> None:
@@ -63,7 +63,7 @@ def test_without_a_log_the_answer_names_the_task() -> None:
 
 def test_a_node_keeps_its_tasks_together_in_the_order_they_came() -> None:
     ledger, update = books(300)
-    lanes = draw_up(ledger, [update]).lanes
+    lanes = build_timeline(ledger, [update]).lanes
 
     assert [lane.node for lane in lanes] == ["n1", "n1", "n2", "n2", "n3", "n3"]
     assert [lane.task.split(".")[2][0] for lane in lanes] == ["o", "n"] * 3
@@ -96,7 +96,7 @@ def test_operations_are_bands_cut_to_the_run_with_their_parts_below() -> None:
     fault = Operation("n2 killed", 3.0, math.inf, is_fault=True)
     records = [record(number, at=float(number)) for number in range(10)]
 
-    bands = drawn(records, [], []).bands, draw_up(_ledger(records), [update, fault]).bands
+    bands = drawn(records, [], []).bands, build_timeline(_ledger(records), [update, fault]).bands
 
     assert bands[0] == ()
     assert [(band.name, band.started, band.finished, band.row, band.kind) for band in bands[1]] == [
@@ -108,13 +108,15 @@ def test_operations_are_bands_cut_to_the_run_with_their_parts_below() -> None:
 
 
 def test_what_lies_outside_the_run_is_no_band() -> None:
-    assert draw_up(_ledger([record(1)]), [Operation("scale", 5.0, 6.0), Operation("drain", -2.0, -1.0)]).bands == ()
+    assert (
+        build_timeline(_ledger([record(1)]), [Operation("scale", 5.0, 6.0), Operation("drain", -2.0, -1.0)]).bands == ()
+    )
 
 
 def test_bins_count_what_ended_in_them_and_time_what_was_answered() -> None:
     records = [record(number, at=number / 10, seconds=0.05 * number) for number in range(1, 101)]
     records[49] = dataclasses.replace(records[49], request_class="reset")
-    bins = draw_up(_ledger(records), []).bins
+    bins = build_timeline(_ledger(records), []).bins
 
     assert {each.seconds for each in bins} == {0.5}
     assert sum(rate * each.seconds for each in bins for rate in each.rates.values()) == pytest.approx(100)
@@ -124,7 +126,7 @@ def test_bins_count_what_ended_in_them_and_time_what_was_answered() -> None:
 
 
 def test_a_bin_without_an_answer_has_no_percentile() -> None:
-    bins = draw_up(_ledger([record(1, seconds=0.05), record(2, "reset", at=1.0, seconds=0.05)]), []).bins
+    bins = build_timeline(_ledger([record(1, seconds=0.05), record(2, "reset", at=1.0, seconds=0.05)]), []).bins
 
     assert bins[0].p50 == 0.05
     assert bins[0].rates == pytest.approx({"answered": 10.0})
@@ -134,14 +136,14 @@ def test_a_bin_without_an_answer_has_no_percentile() -> None:
 
 
 def test_an_empty_run_is_an_empty_picture() -> None:
-    timeline = draw_up(balance([], [], split_into_phases(0.0, 0.0, []), 0), [])
+    timeline = build_timeline(balance([], [], split_into_phases(0.0, 0.0, []), 0), [])
 
     assert (timeline.lanes, timeline.bars, timeline.rows, timeline.seconds) == ((), (), 0, 0.0)
 
 
 def test_moments_are_told_from_the_first_request_on() -> None:
     ledger, update = books(300)
-    timeline = draw_up(ledger, [update])
+    timeline = build_timeline(ledger, [update])
 
     assert timeline.origin == STARTED
     assert min(bar.started for bar in timeline.bars) == pytest.approx(0.0, abs=1e-6)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_swarm.runtime.one_line import cause_in
+from pytest_swarm.runtime.one_line import failure_line
 
 CLOSED_INDEX = b"""
 WARNING: Retrying (Retry(total=0)) after connection broken by 'NewConnectionError("refused")': /simple/msgspec/
@@ -36,4 +36,4 @@ E: Sub-process env returned an error code (1)
     ],
 )
 def test_the_cause_comes_before_what_came_of_it(output: bytes, beginning: str) -> None:
-    assert cause_in(output).startswith(beginning)
+    assert failure_line(output).startswith(beginning)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from pytest_swarm.runtime.signals import ending_before_interrupts, sigterm_as_interrupt
+from pytest_swarm.runtime.signals import defer_interrupts, sigterm_as_interrupt
 
 
 @pytest.fixture(autouse=True)
@@ -43,7 +43,7 @@ def test_what_must_not_be_cut_short_ends_first(number: signal.Signals) -> None:
     deeds: list[int] = []
 
     def remove_everything(interrupts: int) -> None:
-        with ending_before_interrupts():
+        with defer_interrupts():
             for _ in range(interrupts):
                 signal.raise_signal(number)
             deeds.append(interrupts)

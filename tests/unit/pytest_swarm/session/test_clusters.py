@@ -70,7 +70,9 @@ def test_one_to_reuse_gets_what_it_lacks_and_stays(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(module, "reused_cluster", cluster_of("taken up"))
     monkeypatch.setattr(module, "unpack", lambda *_: None)
     monkeypatch.setattr(module, "require_processor", lambda *_: None)
-    monkeypatch.setattr(module, "distribute_images", lambda cluster, images, unpacked: distribute_imagesed.append(list(images)))
+    monkeypatch.setattr(
+        module, "distribute_images", lambda cluster, images, unpacked: distribute_imagesed.append(list(images))
+    )
     host: Any = None
 
     with (

@@ -228,7 +228,7 @@ def test_what_needs_other_machines_is_replaced() -> None:
 
 
 def test_docker_s_engine_without_ipvs_publishes_on_hosts(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(engines, "can_be_loaded", lambda: True)
+    monkeypatch.setattr(engines, "can_load_ipvs", lambda: True)
     web = {"image": "web:1", "ports": [{"target": 80, "published": 8080, "mode": "ingress"}]}
     found = plan({"services": {"web": web, "db": {"image": "db:1"}}}, mode="host")
 

@@ -22,7 +22,7 @@ from locust.env import Environment
 from locust.exception import StopUser
 
 from swarm_loadgen.asset_loader import AssetLoader
-from swarm_loadgen.bodies import MOST_BODY_BYTES
+from swarm_loadgen.bodies import MAX_BODY_BYTES
 from swarm_loadgen.clients import ClientFactory, has_http2
 from swarm_loadgen.config import SAFE_METHODS, OpenLoad
 from swarm_loadgen.http_client import Moment, SingleShotClient
@@ -107,7 +107,7 @@ class Scheduler(User):
         if not self._has_success:
             # A hundred requests without a response show no more than a few.
             return run.budget.in_flight > _LOAD.rate
-        is_download = _URL_CLIENTS is not None and run.last_body_bytes > MOST_BODY_BYTES
+        is_download = _URL_CLIENTS is not None and run.last_body_bytes > MAX_BODY_BYTES
         return is_download and run.budget.in_flight > _MAX_DOWNLOADS
 
     def _send(self, number: int, due: Moment) -> None:
@@ -164,7 +164,7 @@ def _send_first_request(run: Run, in_flight: Group) -> bool:
         retry = functools.partial(_switch_to_http2, run.clients)
         pending = in_flight.spawn(run.send, client, number, None, retry, at_full_speed=True)
         first_byte_deadline = time.monotonic() + _FIRST_BYTE_SECONDS
-        while not pending.ready() and (client.is_listening or time.monotonic() < first_byte_deadline):
+        while not pending.ready() and (client.is_streaming or time.monotonic() < first_byte_deadline):
             gevent.sleep(_POLL_SECONDS)
         if not pending.ready():
             return False

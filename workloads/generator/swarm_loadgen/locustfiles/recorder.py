@@ -21,7 +21,7 @@ from swarm_loadgen.http_client import Settings
 from swarm_loadgen.locust_events import mask_of, record_of_event
 from swarm_loadgen.locustfiles import CONFIG
 from swarm_loadgen.masking import printable
-from swarm_loadgen.placeholders import url_without_secrets, without_secrets
+from swarm_loadgen.placeholders import redact_url, redact_urls
 from swarm_loadgen.record_files import FLUSH_SECONDS, RecordFile, write_summary
 from swarm_loadgen.targets import Targets
 from swarm_loadgen.task_routing import follow_tasks
@@ -118,14 +118,14 @@ def _mask_reports(environment: Environment) -> None:
     log_request, log_error, log_exception = stats.log_request, stats.log_error, runner.log_exception
 
     def masked_request(method: str, name: str, response_time: int, content_length: int) -> None:
-        log_request(method, url_without_secrets(str(name)), response_time, content_length)
+        log_request(method, redact_url(str(name)), response_time, content_length)
 
     def masked_error(method: str, name: str, error: Exception | str | None) -> None:
-        text = without_secrets(StatsError.parse_error(error), str(name))
-        log_error(method, url_without_secrets(str(name)), printable(mask_of(current.get("response"))(text)))
+        text = redact_urls(StatsError.parse_error(error), str(name))
+        log_error(method, redact_url(str(name)), printable(mask_of(current.get("response"))(text)))
 
     def masked_exception(node_id: str, msg: str, formatted_tb: str) -> None:
-        log_exception(node_id, without_secrets(msg), without_secrets(formatted_tb))
+        log_exception(node_id, redact_urls(msg), redact_urls(formatted_tb))
 
     stats.log_request, stats.log_error, runner.log_exception = masked_request, masked_error, masked_exception  # type: ignore[method-assign]
 

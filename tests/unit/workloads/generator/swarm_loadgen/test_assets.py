@@ -9,7 +9,7 @@ from collections.abc import Callable
 import brotli
 import pytest
 
-from swarm_loadgen.assets import assets_of
+from swarm_loadgen.assets import find_assets
 from swarm_loadgen.config import READABLE_ENCODINGS
 from swarm_loadgen.content import decompress
 from swarm_loadgen.reading_limits import MAX_ASSETS
@@ -26,7 +26,7 @@ PAGE = """
 
 
 def files_of(page: str, address: str) -> list[str]:
-    return [each.path for each in assets_of(page, address).assets]
+    return [each.path for each in find_assets(page, address).assets]
 
 
 def test_only_files_of_the_same_origin_that_a_browser_loads() -> None:
@@ -44,7 +44,7 @@ def test_a_base_says_where_files_are() -> None:
 
 
 def test_a_long_page_is_not_a_load_test() -> None:
-    found = assets_of("".join(f"<img src={n}.png>" for n in range(50_000)), "http://shop.example/")
+    found = find_assets("".join(f"<img src={n}.png>" for n in range(50_000)), "http://shop.example/")
 
     assert (len(found.assets), found.has_more) == (MAX_ASSETS, True)
 
@@ -52,7 +52,7 @@ def test_a_long_page_is_not_a_load_test() -> None:
 def test_a_long_page_is_parsed_with_pauses() -> None:
     pauses = []
 
-    found = assets_of(f"{'<p>' * 100_000}<img src=a.png>", "http://shop.example/", pause=lambda: pauses.append(None))
+    found = find_assets(f"{'<p>' * 100_000}<img src=a.png>", "http://shop.example/", pause=lambda: pauses.append(None))
 
     assert [each.path for each in found.assets] == ["/a.png"]
     assert len(pauses) > 1
@@ -63,7 +63,7 @@ def test_tags_are_read_as_a_browser_reads_them() -> None:
     <img src="data:{"A" * 100_000}"><IMG alt="a > b" title=it's SRC='a.png?x=1&amp;y=2' src=second.png>
     <link rel=preload href=b.css><link rel=stylesheet href=b.css integrity=sha256-x><script type=module src=c.js>"""
 
-    assert [(each.path, each.use, each.integrity) for each in assets_of(page, "http://shop.example/").assets] == [
+    assert [(each.path, each.use, each.integrity) for each in find_assets(page, "http://shop.example/").assets] == [
         ("/a.png?x=1&y=2", "", ""),
         ("/b.css", "stylesheet", "sha256-x"),
         ("/c.js", "module", ""),
@@ -82,8 +82,8 @@ def test_tags_are_read_as_a_browser_reads_them() -> None:
     ],
 )
 def test_mixed_content_is_found(page: str, policy: str, blocked: str) -> None:
-    assert assets_of(page, "https://shop.example/", policy).mixed_content == blocked
-    assert assets_of(page, "http://shop.example/", policy).mixed_content == ""
+    assert find_assets(page, "https://shop.example/", policy).mixed_content == blocked
+    assert find_assets(page, "http://shop.example/", policy).mixed_content == ""
 
 
 def without_frame(page: bytes) -> bytes:

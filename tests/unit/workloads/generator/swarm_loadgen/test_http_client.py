@@ -194,4 +194,6 @@ def test_a_server_that_speaks_only_http2_is_known_by_its_first_frame(settings: b
         outcome = SingleShotClient("u", Settings()).send("r1", "127.0.0.1", port)
 
     assert (outcome.request_class, outcome.error) == ("http-error", "only-http2")
-    assert diagnose([outcome], is_own=False).startswith(f"127.0.0.1:{port} speaks only HTTP/2, as gRPC does; use ")
+    assert str(diagnose([outcome], has_locustfile=False)).startswith(
+        f"127.0.0.1:{port} supports only HTTP/2, as gRPC does; use "
+    )

@@ -71,10 +71,10 @@ def test_an_impossible_length_is_a_truncated_response(rest: bytes) -> None:
     ],
     ids=["length", "chunked", "until-closed"],
 )
-@pytest.mark.parametrize("finds_streams", [False, True])
-def test_a_large_body_is_counted_but_not_held(head: bytes, end: bytes, finds_streams: bool) -> None:
+@pytest.mark.parametrize("allows_endless_response", [False, True])
+def test_a_large_body_is_counted_but_not_held(head: bytes, end: bytes, allows_endless_response: bool) -> None:
     with within_memory(16 * MIB):
-        record = record_of(OK, head, *FILLER, end, finds_streams=finds_streams)
+        record = record_of(OK, head, *FILLER, end, allows_endless_response=allows_endless_response)
 
     assert (record.request_class, record.stage, record.body_bytes) == ("answered", "done", 48 * MIB)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarm_loadgen.placeholders import path_without_ids, text_without_secrets
+from swarm_loadgen.placeholders import path_without_ids, redact_text
 
 
 @pytest.mark.parametrize(
@@ -40,4 +40,4 @@ def test_paths_have_no_ids(path: str, common: str) -> None:
     ],
 )
 def test_texts_have_no_secrets(text: str, left: str) -> None:
-    assert text_without_secrets(text) == left
+    assert redact_text(text) == left

@@ -10,7 +10,7 @@ import brotli
 import pytest
 
 from swarm_loadgen.content import ReadQuota, decompress
-from swarm_loadgen.reading_limits import MAX_DECODED_BYTES, MAX_JSON_BYTES, MOST_PAGE_BYTES
+from swarm_loadgen.reading_limits import MAX_DECODED_BYTES, MAX_JSON_BYTES, MAX_PAGE_BYTES
 from swarm_loadgen.record import ANSWERED
 from tests.unit.workloads.generator.swarm_loadgen.deploys import Reply, deploy, document, page, record_of
 
@@ -56,7 +56,7 @@ def test_json_beyond_the_limit_is_not_compared() -> None:
 
 
 def test_only_the_start_and_the_end_of_a_huge_page_are_read() -> None:
-    ledger = deploy(page("x"), page(f"{' ' * MOST_PAGE_BYTES}<b>Fatal error</b>: x"))
+    ledger = deploy(page("x"), page(f"{' ' * MAX_PAGE_BYTES}<b>Fatal error</b>: x"))
 
     assert list(ledger.kinds) == ["http-error-error-page"]
     assert "the limit of 8 MiB" in ledger.caveats[0]

@@ -9,7 +9,7 @@ import hashlib
 import brotli
 import pytest
 
-from swarm_loadgen.browser_rules import integrity_fault, media_type_fault
+from swarm_loadgen.browser_rules import integrity_rejection, media_type_rejection
 from tests.unit.workloads.generator.swarm_loadgen.deploys import COUNT, Reply, deploy, message_of, page
 
 ALL_REJECTED = {"http-error-rejected": COUNT}
@@ -119,7 +119,7 @@ def test_a_failed_preflight_is_a_loss(methods: str, names: str) -> None:
 def test_the_media_type_of_an_asset(use: str, media_type: str, options: str, is_rejected: bool) -> None:
     headers = message_of([f"Content-Type: {media_type}", f"X-Content-Type-Options: {options}"])
 
-    assert bool(media_type_fault(use, headers, is_quirks_mode=False)) is is_rejected
+    assert bool(media_type_rejection(use, headers, is_quirks_mode=False)) is is_rejected
 
 
 def test_only_the_strongest_integrity_hash_counts() -> None:
@@ -127,6 +127,6 @@ def test_only_the_strongest_integrity_hash_counts() -> None:
         f"{name}-{base64.b64encode(hashlib.new(name, b'x').digest()).decode()}" for name in ("sha256", "sha512")
     )
 
-    assert not integrity_fault(f"sha256-wrong sha512-other {strong}?option", b"x")
-    assert not integrity_fault("md5-unknown", b"x")
-    assert integrity_fault(f"{weak} sha384-wrong", b"x")
+    assert not integrity_rejection(f"sha256-wrong sha512-other {strong}?option", b"x")
+    assert not integrity_rejection("md5-unknown", b"x")
+    assert integrity_rejection(f"{weak} sha384-wrong", b"x")
