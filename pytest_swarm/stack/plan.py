@@ -148,7 +148,8 @@ def _publish_on_hosts(services: Mapping[str, Any]) -> list[str]:
         body.setdefault("deploy", {})["endpoint_mode"] = "dnsrr"
     names = " and ".join(service for service, body in services.items() if body.get("ports")) or "no service"
     return [
-        f"{missing_ipvs_reason()}, so Docker's routing mesh is unavailable: {names} publishes in host mode; a proxy that "
+        f"{missing_ipvs_reason()}, so Docker's routing mesh is unavailable: {names} publishes in host mode; a proxy "
+        "that "
         "resolves a name only once loses requests here that it would not lose on your servers"
     ]
 
