@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 
 from tabulate import tabulate
 
+from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.deployment import Deploying, Deployment
 from pytest_swarm.cli.reporting import FAILED, PASSED, UNPROVEN, Reporter
@@ -89,15 +90,18 @@ def _try(trial: Trial, image: str, deployment: Deployment, config: CheckConfig, 
     except (InvalidRun, LoadFailed, DeadlineExceeded) as error:
         trial.problem = message_of(error, config.dialect).partition("\n")[0]
         return
+    if result.change.failure:
+        trial.problem = result.change.failure.partition("\n")[0]
+        return
     session.runs.append(result)
     trial.lost += result.ledger.lost
     trial.sent += result.ledger.sent
     trial.seconds.append(result.ledger.operations_seconds)
-    trial.is_unproven = result.status is Status.UNPROVEN
+    trial.is_unproven = bool(result.messages(Severity.UNPROVEN))
     if result.status is Status.OVER_BUDGET:
         trial.problem = "; ".join(map(str, result.broken))
     elif result.status is not Status.PASSED:
-        trial.problem = result.change.failure.partition("\n")[0] or result.verdict(config.dialect)
+        trial.problem = result.verdict(config.dialect)
 
 
 def _table(trials: Sequence[Trial]) -> str:

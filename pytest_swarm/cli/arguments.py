@@ -16,8 +16,8 @@ T = TypeVar("T")
 Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
 _DEFAULTS = {"report_dir": "swarm-report", "loss_budget": "lost=0"}
 """A command always writes a report, and has a budget."""
-_ANY_NAME = ("save", "compare")
-"""Commands have always accepted any baseline name."""
+_BASELINE_NAMES = ("save", "compare")
+"""Unlike pytest, commands accept any name for these."""
 
 
 def argument(parse: Callable[[str], T]) -> Callable[[str], T]:
@@ -37,6 +37,13 @@ def argument(parse: Callable[[str], T]) -> Callable[[str], T]:
 count = argument(positive)
 
 
+def not_empty(text: str) -> str:
+    """Reject an empty value: an unset shell variable would silently turn the option off."""
+    if not text.strip():
+        raise argparse.ArgumentTypeError("expected a value, not an empty string")
+    return text
+
+
 def duration(text: str) -> float:
     with contextlib.suppress(ValueError):
         return parse_seconds(text)
@@ -49,7 +56,7 @@ def add_options(command: argparse._ActionsContainer, group: str) -> None:
         default = _DEFAULTS.get(option.field)
         shown = default or option.default_text
         text = option.help.replace("%", "%%") + (f" (default: {shown})" if shown else "")
-        parse = str if option.field in _ANY_NAME else argument(option.parse)
+        parse = not_empty if option.field in _BASELINE_NAMES else argument(option.parse)
         value: dict[str, Any] = (
             {"type": parse, "metavar": option.metavar} if option.metavar else {"action": "store_true"}
         )

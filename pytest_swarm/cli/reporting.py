@@ -36,7 +36,7 @@ class Reporter:
         self.console = console
         self._command = command
         self._junit = junit
-        self._failure = ""
+        self._verdict = ""
         load_baseline(self.session)
         if junit is not None and (problem := write_problem(junit.parent)):
             raise UsageError(f"--junitxml is {str(junit)!r}: {problem}")
@@ -54,8 +54,8 @@ class Reporter:
             session.figures[f"{result.config.scenario} {name}"] = figures
         status = status or FAILED if has_regressed(session) else status
         session.any_failed = session.has_failed = status != PASSED
+        self._verdict = "\n".join(verdict)
         if session.has_failed:
-            self._failure = "\n".join(verdict)
             self.console.stop_being_quiet()
         return status
 
@@ -78,5 +78,6 @@ class Reporter:
     def _write_junit(self) -> Iterator[str]:
         if self._junit is not None and self.session.runs:
             (result,) = self.session.runs
-            write_junit(self._junit, self._command, result.address or result.config.scenario, result, self._failure)
+            failure = self._verdict if self.session.has_failed else ""
+            write_junit(self._junit, self._command, result.address or result.config.scenario, result, failure)
             yield f"written: {self._junit}"

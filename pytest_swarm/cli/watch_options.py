@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from pytest_swarm.cli.arguments import Commands, add_report_options, duration
+from pytest_swarm.cli.arguments import Commands, add_report_options, duration, not_empty
 from pytest_swarm.cli.dialects import UrlDialect
 from pytest_swarm.cli.request_options import add_request_options
 from pytest_swarm.runtime.progress import Progress
@@ -27,11 +27,11 @@ def add_watch_command(commands: Commands) -> None:
     add("--rate", type=float, metavar="N", help="requests per second (default: 20 to 250, depending on the latency)")
     add("--after", type=duration, metavar="TIME", help="how long to send requests after the command (default: 5s)")
     add("--timeout", type=duration, metavar="TIME", help="request timeout (default: 10s)")
-    add("--websocket", metavar="PATH", help="also hold WebSockets open at this path, such as /cable")
+    add("--websocket", type=not_empty, metavar="PATH", help="also hold WebSockets open at this path, such as /cable")
     add("--websocket-message", metavar="TEXT", help="message that each WebSocket sends after it connects")
     add("--websocket-heartbeat", metavar="TEXT", help="message that each WebSocket sends every 5 s")
     add = add_report_options(watch).add_argument
-    add("--undo", type=_undo, metavar="COMMAND", help="shell command that rolls back as soon as the budget breaks")
+    add("--undo", type=not_empty, metavar="COMMAND", help="shell command that rolls back as soon as the budget breaks")
     add("-q", "--quiet", action="store_true", help="if the run passes, print only the verdict and what changed")
     watch.set_defaults(run=_run, dialect=UrlDialect(watch))
 
@@ -41,10 +41,3 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.cli.watch import watch
 
     return watch(args, progress)
-
-
-def _undo(text: str) -> str:
-    """Reject an empty command: an unset shell variable would silently turn the rollback off."""
-    if not text.strip():
-        raise argparse.ArgumentTypeError("expected a command such as ./rollback.sh, not an empty string")
-    return text

@@ -41,7 +41,8 @@ class OldNames(importlib.abc.MetaPathFinder, importlib.abc.Loader):
         if not (name in MOVED or name in RENAMED) or path is None or not any(_is_ours(Path(each)) for each in path):
             return None
         current = importlib.machinery.PathFinder.find_spec(name, path)
-        if current is None or current.origin is None:
+        # A moved package still has modules with the old file names: they must not be loaded a second time.
+        if current is None or current.origin is None or (name in MOVED and not current.submodule_search_locations):
             return importlib.machinery.ModuleSpec(name, self)
         if current.loader is not None:
             _alias_after_loading(current.loader)

@@ -1,4 +1,4 @@
-"""Functions that only older programs call, through `tables.py`."""
+"""What only older programs use, through `tables.py`."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pytest_swarm.analysis.scenario_names import by_itself
+from pytest_swarm.faults.fault import STOPPED, Kind
 from pytest_swarm.host.engine_client import pinned_engine
 from pytest_swarm.images.sample_service import COMMAND
 from pytest_swarm.report.terminal import without_repetition
@@ -14,6 +15,8 @@ if TYPE_CHECKING:
     import docker
     from testcontainers.core.container import DockerContainer
     from testcontainers.core.network import Network
+
+DOWN = STOPPED | {Kind.PROCESS}
 
 
 def new_network(name: str, parameters: dict[str, object]) -> Network:

@@ -238,7 +238,12 @@ RENAMED = {
     "pytest_swarm.analysis.guards": {"unproven": "blind_spots"},
     "pytest_swarm.analysis.kinds": {"Circumstances": "ClientRecord"},
     "pytest_swarm.analysis.ledger": {"rate_bound": "pytest_swarm.compat.removed"},
-    "pytest_swarm.cli.main": {"CommandError": "pytest_swarm.host.entry_point"},
+    "pytest_swarm.cli.main": {
+        "CommandError": "pytest_swarm.host.entry_point",
+        "DEFAULT_NAME": "pytest_swarm.cli.cluster_commands",
+        "INTERRUPTED": "pytest_swarm.host.entry_point",
+    },
+    "pytest_swarm.cluster.boot": {"MANAGEMENT_PORT": "_MANAGEMENT_PORT", "NODE_ANSWERS_SECONDS": "_NODE_START_SECONDS"},
     "pytest_swarm.cluster.cleanup": {"find_dead_owners": "tests.cluster.remains", "owning": "owned_resources"},
     "pytest_swarm.cluster.conditions": {"old_tasks_noticed": "no_stale_tasks", "moment_of": "parse_timestamp"},
     "pytest_swarm.cluster.folder": {
@@ -247,19 +252,26 @@ RENAMED = {
         "is_standing": "is_persistent",
     },
     "pytest_swarm.cluster.persistent": {"Found": "ClusterInfo"},
+    "pytest_swarm.cluster.preflight": {"TRIAL": "_PROBE_SCRIPT", "TRIAL_SECONDS": "_PROBE_SECONDS"},
     "pytest_swarm.dns.container_lifetimes": {
         "epoch": "pytest_swarm.cluster.conditions:parse_timestamp",
         "ContainerLives": "LifetimeRecorder",
     },
-    "pytest_swarm.dns.ledger": {"Fault": "BadAnswer", "balance": "check_responses"},
+    "pytest_swarm.dns.ledger": {
+        "Fault": "BadAnswer",
+        "balance": "check_responses",
+        "SILENT_SECONDS": "MAX_PAUSE_SECONDS",
+        "KNOWN_SECONDS": "PROPAGATION_SECONDS",
+    },
     "pytest_swarm.dns.probe": {
         "question": "encode_query",
         "after_name": "skip_name",
         "read": "parse_response",
         "exchange": "query_udp",
         "exchange_whole": "query_tcp",
+        "ANSWER_SECONDS": "TIMEOUT_SECONDS",
     },
-    "pytest_swarm.faults.fault": {"Book": "FaultRegistry"},
+    "pytest_swarm.faults.fault": {"Book": "FaultRegistry", "DOWN": "pytest_swarm.compat.removed"},
     "pytest_swarm.faults.inside_node": {"forget_faults": "undo_leftover_faults"},
     "pytest_swarm.host.engine_client": {
         "new_network": "pytest_swarm.compat.removed",
@@ -282,6 +294,7 @@ RENAMED = {
         "LoadFailed": "pytest_swarm.load.generator",
         "InvalidRun": "pytest_swarm.load.generator",
         "BudgetBroken": "pytest_swarm.plugin.run",
+        "Location": "pytest_swarm.measure.result",
     },
     "pytest_swarm.plugin.markers": {"require_judgement": "require_completed_load"},
     "pytest_swarm.plugin.workers": {
@@ -295,9 +308,18 @@ RENAMED = {
         "note_images": "pytest_swarm.cluster.folder:record_images",
         "Likeness": "pytest_swarm.cluster.persistent:ClusterSpec",
     },
-    "pytest_swarm.report.failure_archive": {"take": "write_failure_archive"},
+    "pytest_swarm.report.failure_archive": {
+        "take": "write_failure_archive",
+        "COMMAND_SECONDS": "COMMAND_TIMEOUT_SECONDS",
+        "FILE_BYTES_MAX": "MAX_FILE_BYTES",
+        "ARCHIVES_MAX": "MAX_ARCHIVES",
+        "LAST_LINES": "DIGEST_LOG_LINES",
+    },
     "pytest_swarm.report.figure": {"figure_item": "figure_of", "Stories": "RequestDetails"},
-    "pytest_swarm.report.summary": {"summarize": "pytest_swarm.session.outcome"},
+    "pytest_swarm.report.summary": {
+        "summarize": "pytest_swarm.session.outcome",
+        "SCHEMA_VERSION": "pytest_swarm.report.model",
+    },
     "pytest_swarm.report.terminal": {"scenario_of": "pytest_swarm.compat.removed"},
     "pytest_swarm.report.timeline": {"draw_up": "build_timeline"},
     "pytest_swarm.session.reports": {"conclude": "pytest_swarm.plugin"},
@@ -306,14 +328,20 @@ RENAMED = {
         "results_directory": "pytest_swarm.measure.measurement",
     },
     "swarm_loadgen.control": {"ControlWatch": "ControlProbe"},
+    "swarm_loadgen.control_target": {"PORT": "pytest_swarm.load.launcher:_CONTROL_PORT"},
     "swarm_loadgen.http_client": {
         "Outcome": "ClientRecord",
         "name_of": "swarm_loadgen.failures:error_name",
         "classify": "swarm_loadgen.failures",
     },
     "swarm_loadgen.locustfiles.open_load": {"Timetable": "Scheduler"},
-    "swarm_loadgen.locustfiles.recorder": {"Observer": "Recorder"},
+    "swarm_loadgen.locustfiles.recorder": {"Observer": "Recorder", "fate_of": "swarm_loadgen.locust_events:outcome_of"},
     "swarm_loadgen.record_files": {"write_account": "write_summary"},
     "swarm_loadgen.targets": {"parse_targets": "parse_target"},
+    "workloads.blocking.server": {
+        "LONGEST_HEAD": "MAX_HEAD_BYTES",
+        "LONGEST_BODY": "MAX_BODY_BYTES",
+        "STREAM_PIECES": "STREAM_CHUNKS",
+    },
 }
 """Current module -> old name in it -> NAME in the same module, MODULE with the same name, or MODULE:NAME."""

@@ -29,7 +29,7 @@ class NodeTargets:
     """Maintains the targets file for a published port (default: the first). Raises BadLoad for any other port."""
 
     def __init__(self, cluster: Swarm, entrance: Service, selection: Targets, port: int | None = None) -> None:
-        self._port = _published_port(entrance, port)
+        self._port = published_port(entrance, port)
         self._cluster = cluster
         self._entrance = entrance
         self._selection = selection
@@ -101,13 +101,14 @@ def port_of(target: Destination, ports: Sequence[int], service: str) -> int:
     """Return the published port that a URL refers to. Raises BadLoad if there is none, or it is ambiguous."""
     if target.port in ports or not ports:
         return target.port
-    if len(ports) == 1 and not target.is_said:
+    if len(ports) == 1 and not target.has_explicit_port:
         return ports[0]
     template = "the URL points to port {port}, but {service} publishes {ports}: choose one with {use.port}"
     raise BadLoad(Message(template, port=target.port, service=service, ports=" and ".join(map(str, ports))))
 
 
-def _published_port(entrance: Service, port: int | None) -> int:
+def published_port(entrance: Service, port: int | None) -> int:
+    """Return the port, or by default the first published one. Raises BadLoad if it is not published."""
     ports = entrance.published_ports
     if not ports:
         raise BadLoad(f"the service {entrance.name} publishes no port: deploy it with publish={{8080: 8080}}")

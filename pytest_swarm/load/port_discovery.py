@@ -69,7 +69,7 @@ def discover_port(
     if not ports or (port is not None and port not in ports):
         raise BadStack(f"{entrance.name} publishes {' and '.join(map(str, ports)) or 'no TCP port'}: {_USE_THROUGH}")
     destination = settings.destination
-    if port is None and destination is not None and (destination.is_said or destination.port in ports):
+    if port is None and destination is not None and (destination.has_explicit_port or destination.port in ports):
         port = port_of(destination, ports, entrance.name)
     candidates = ports if port is None else [port]
     needs_route = is_proxied or host_header(settings)

@@ -36,7 +36,7 @@ class Destination(NamedTuple):
 
     host: str
     port: int
-    is_said: bool
+    has_explicit_port: bool
     """Whether the URL or a rule names the port."""
     has_explicit_host: bool = False
     """Whether a rule names the host."""

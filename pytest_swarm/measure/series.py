@@ -8,7 +8,7 @@ from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import ContainerLauncher, copy_generator, files_of, has_local_network
-from pytest_swarm.load.node_targets import resolve_url
+from pytest_swarm.load.node_targets import published_port, resolve_url
 from pytest_swarm.load.settings import BadLoad, LoadSettings
 from pytest_swarm.load.validation import read_body
 from pytest_swarm.measure.measurement import Measurement
@@ -38,6 +38,7 @@ class Series:
         """Return the next measurement. Raises BadLoad."""
         require_locustfile(workload)
         workload = resolve_url(self._swarm, through or service, workload)
+        published_port(through or service, workload.port)
         body = None if workload.body is None else read_body(workload.body)
         sent = request_values(workload.headers, body, workload.path)
         self._swarm.confidential.update(sent, secret_values(workload.env.items()))

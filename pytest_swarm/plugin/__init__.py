@@ -16,13 +16,14 @@ import pytest
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.options import Options
-from pytest_swarm.plugin import errors, failures, locust_plugin, markers, options, workers
+from pytest_swarm.plugin import errors, failures, fixtures, locust_plugin, markers, options, workers
 from pytest_swarm.plugin.stash import SESSION_KEY, session_of
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session, has_regressed, load_baseline
 
 _EXITS_WITHOUT_FAILURE = (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
-pytest_plugins = ("pytest_swarm.plugin.fixtures",)
+_FIXTURES_NAME = "pytest_swarm.fixtures"
+"""Projects may name this plugin in `pytest_plugins` or with -p."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -36,6 +37,8 @@ class StepReport:
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
     options.register(parser)
+    if not pluginmanager.is_registered(fixtures):
+        pluginmanager.register(fixtures, _FIXTURES_NAME)
     locust_plugin.block(parser, pluginmanager)
 
 

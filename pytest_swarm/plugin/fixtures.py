@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -192,18 +193,28 @@ def _configure(request: pytest.FixtureRequest, root: Path, name: str) -> Measure
 
 
 def _recording(request: pytest.FixtureRequest, fixture: Measuring) -> Iterator[Measuring]:
-    """Yield the fixture, and add its results to the session afterwards."""
+    """Yield the fixture, and add its figures to the test's report afterwards."""
     request.node.stash.setdefault(LOADS_KEY, []).append(fixture)
     yield fixture
     results = [run.result for run in fixture.runs if run.has_ended]
-    session_of(request.config).runs.extend(results)
     # Not record_property: under `-W error`, its warning about the JUnit family fails the test.
     request.node.user_properties.extend(properties_of(results))
 
 
 @pytest.fixture(autouse=True)
 def _swarm_isolation(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Restore the shared cluster after each test. Services of fixtures with a wider scope stay.
+    """Restore the shared cluster after each test, and then add the test's results to the session."""
+    try:
+        yield from _isolate(request)
+    finally:
+        runs = [run for fixture in request.node.stash.get(LOADS_KEY, []) for run in fixture.runs if run.has_ended]
+        # A fault may have outlasted its run, and has an end only now.
+        results = (dataclasses.replace(run.result, operations=tuple(run.operations)) for run in runs)
+        session_of(request.config).runs.extend(results)
+
+
+def _isolate(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Remove what a test did to the shared cluster. Services of fixtures with a wider scope stay.
 
     After the last test, only the faults are healed, so that a kept cluster shows the rest.
     """

@@ -11,6 +11,7 @@ from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.load.generator import InvalidRun
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.measurement import Measurement
@@ -87,6 +88,11 @@ class Run:
     def ledger(self) -> Ledger:
         """Every request and its outcome. Raises RuntimeError while the load is running."""
         return self.result.ledger
+
+    @property
+    def operations(self) -> list[Operation]:
+        """The deploy, as an operation."""
+        return list(self.result.operations)
 
     @property
     def lost(self) -> int:

@@ -1,4 +1,4 @@
-"""Redacts the values in a failure archive that may be secrets, and keeps the names. Pure.
+"""Redacts the values in a failure archive that may be secrets, and keeps the names.
 
 Services receive secrets through environment variables, arguments, labels and driver options. Logs may repeat them, so
 the values of all environment variables are also redacted in every other text.

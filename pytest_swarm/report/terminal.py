@@ -61,7 +61,9 @@ def repetition_table(runs: Iterable[RunSummary]) -> str:
     names = short_names(test for _, test, _ in groups)
     repeated = [(names[test], group) for (_, test, _), group in groups.items() if len(group) > 1]
     has_duplicates = any(run.classes.duplicate for _, group in repeated for run in group)
-    return _table([_repetition_row(name, group, has_duplicates) for name, group in repeated], "test", ["max lost"])
+    return _table(
+        [_repetition_row(name, group, has_duplicates) for name, group in repeated], "test", ["max lost", "update"]
+    )
 
 
 def run_lines(run: RunSummary) -> list[str]:

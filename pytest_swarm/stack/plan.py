@@ -149,8 +149,7 @@ def _publish_on_hosts(services: Mapping[str, Any]) -> list[str]:
     names = " and ".join(service for service, body in services.items() if body.get("ports")) or "no service"
     return [
         f"{missing_ipvs_reason()}, so Docker's routing mesh is unavailable: {names} publishes in host mode; a proxy "
-        "that "
-        "resolves a name only once loses requests here that it would not lose on your servers"
+        "that resolves a name only once loses requests here that it would not lose on your servers"
     ]
 
 

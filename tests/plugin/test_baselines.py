@@ -48,12 +48,13 @@ def test_a_session_that_lost_more_than_the_baseline_fails(project: pytest.Pytest
 
     same = run(project, "ran('answered')", "--swarm-compare=main", "--swarm-compare-fail=lost:0,slowest:10%")
     assert same.ret == 0
-    same.stdout.fnmatch_lines(["compared with baseline main:", "*::test_it load1*slowest*1 s*1 s*10 %*"])
+    same.stdout.fnmatch_lines(["compared with baseline main:", "*::test_it load1", "*slowest*1 s*1 s*10 %*"])
 
     worse = run(project, "ran('reset')", "--swarm-compare=main", "--swarm-compare-fail=lost:0")
     assert worse.ret == pytest.ExitCode.TESTS_FAILED
     worse.assert_outcomes(passed=1)
-    worse.stdout.fnmatch_lines(["*lost*0*1*+1*REGRESSION*", "REGRESSION: *::test_it load1: lost was 0, is 1"])
+    worse.stdout.fnmatch_lines(["*lost*0*1*+1*REGRESSION*", "REGRESSION: *::test_it load1:*"])
+    assert "load1: lost was 0, is 1" in " ".join(worse.stdout.str().split())
 
     shown = run(project, "ran('reset')", "--swarm-compare=main")
     assert shown.ret == 0
@@ -101,7 +102,7 @@ def test_a_gate_that_compares_nothing_fails(project: pytest.Pytester) -> None:
 def test_an_invalid_run_is_no_baseline(project: pytest.Pytester) -> None:
     result = run(project, "ran('answered', violations=['too thin'])", "--swarm-save=main")
 
-    result.stdout.fnmatch_lines(["not saved: this session has no valid run to keep as baseline main"])
+    result.stdout.fnmatch_lines(["not saved: there is no valid run to save as baseline main"])
     assert not (project.path / ".swarm").exists()
 
 

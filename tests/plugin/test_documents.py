@@ -130,7 +130,7 @@ def test_the_fixtures_and_markers_of_the_examples_exist(
             continue
         # Each in a folder of its own: some are a conftest.py.
         folder = pytester.mkdir(example.name)
-        if "swarm_images" in example.source:
+        if "swarm_images" in example.source and "def test_" not in example.source:
             (folder / "conftest.py").write_text(f"import pytest\n{example.source}")
             (folder / "test_it.py").write_text("def test_images(swarm_images): pass")
         else:
@@ -168,7 +168,7 @@ def test_a_command_is_taken(
     program, arguments = Path(words[0]).name, words[1:]
     in_checkout = any((CHECKOUT / word.partition("::")[0]).exists() for word in arguments)
     if program == "pytest" and not in_checkout:
-        pytester.makepyfile("def test_one(): pass")
+        pytester.makepyfile(test_update="def test_one(): pass")
         # In this process, for there are many of them and most of such a run is imports.
         result = pytester.runpytest_inprocess(*arguments, "--collect-only", "-q", "-p", "no:cacheprovider")
         assert result.ret == pytest.ExitCode.OK, result.outlines + result.errlines
@@ -186,12 +186,23 @@ def test_a_command_is_taken(
         return
     elif program == "make":
         # Looked up, for even a dry run runs the lines that call make themselves.
-        assert set(arguments) <= set(re.findall(r"^(\w+):", (CHECKOUT / "Makefile").read_text(), re.M))
+        assert set(arguments) <= set(re.findall(r"^([\w-]+):", (CHECKOUT / "Makefile").read_text(), re.M))
         return
     elif program == "swarmd":
         assert status_of_help(swarmd.main, arguments) == 0
         return
-    elif program in {"docker", "dockerd", "pip", "python3", "apt-get", "systemctl", "curl", "ufw", "firewall-cmd"}:
+    elif program in {
+        "docker",
+        "dockerd",
+        "source",
+        "pip",
+        "python3",
+        "apt-get",
+        "systemctl",
+        "curl",
+        "ufw",
+        "firewall-cmd",
+    }:
         return  # somebody else's
     else:
         pytest.fail(f"{example.name} tells to type {program}, and no test knows how to check that")
@@ -296,7 +307,7 @@ def test_the_faults_of_the_table_exist() -> None:
 
 
 def test_every_cause_of_a_loss_is_explained() -> None:
-    assert set(first_column(CHECKOUT / "docs/report.md", "cause")) == {cause.value for cause in Cause}
+    assert set(first_column(CHECKOUT / "docs/report.md", "cause")) == {cause.code for cause in Cause}
 
 
 @pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.stem)
@@ -324,7 +335,7 @@ def test_every_python_name_in_a_sentence_exists(path: Path) -> None:
 
     owners = {
         "swarm": {*dir(Cluster), *names_of("providers/local", "Cluster")},
-        "run": {*names_of("measure/load", "LoadRun"), *(field.name for field in dataclasses.fields(LoadRun))},
+        "run": {*names_of("plugin/load", "LoadRun"), *names_of("plugin/run", "Run")},
         "ledger": {*dir(Ledger), *dir(DnsLedger), *(field.name for field in dataclasses.fields(DnsLedger))},
         "watch": {*dir(DnsWatch), "samples"},
         "fault": {*dir(Fault), *names_of("faults/fault", "Fault")},

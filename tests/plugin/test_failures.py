@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
 
-from pytest_swarm import failure_archive
+from pytest_swarm.report import failure_archive
 from pytest_swarm.report.failure_archive import FailureArchive
 
 CONFTEST = """
@@ -31,6 +32,10 @@ CONFTEST = """
 """
 
 
+def unwrapped(result: pytest.RunResult) -> str:
+    return " ".join(result.stdout.str().split())
+
+
 def take(cluster: object, test: str, directory: Path) -> FailureArchive:
     """Write an empty archive, unless the test says otherwise."""
     if "unwritable" in test:
@@ -43,7 +48,7 @@ def take(cluster: object, test: str, directory: Path) -> FailureArchive:
 
 @pytest.fixture
 def project(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> pytest.Pytester:
-    monkeypatch.setattr(failure_archive, "take", take)
+    monkeypatch.setattr(failure_archive, "write_failure_archive", take)
     pytester.makeconftest(CONFTEST)
     return pytester
 
@@ -84,7 +89,7 @@ def test_an_archive_that_cannot_be_written_is_said(project: pytest.Pytester) -> 
     result = project.runpytest_inprocess("--swarm-report-dir=out")
 
     result.assert_outcomes(failed=1)
-    result.stdout.fnmatch_lines(["failure not archived: *::test_unwritable: no space left on device"])
+    assert re.search(r"failure not archived: \S*::test_unwritable: no space left on device", unwrapped(result))
 
 
 def test_only_so_many_are_archived(project: pytest.Pytester) -> None:
@@ -102,9 +107,8 @@ def test_only_so_many_are_archived(project: pytest.Pytester) -> None:
 
     result.assert_outcomes(failed=12)
     assert len(list((project.path / "out" / "failures").iterdir())) == 10
-    result.stdout.fnmatch_lines(
-        ["failure archived: *", "failure not archived: *test_breaks?10?: 10 failures are archived already"]
-    )
+    result.stdout.fnmatch_lines(["failure archived: *", "failure not archived: *"])
+    assert "test_breaks[10]: 10 failures are archived already" in unwrapped(result)
 
 
 @pytest.mark.parametrize(("answer", "shown"), [("NotYet('2 of 3 run')", False), ("1 / 0", True)])

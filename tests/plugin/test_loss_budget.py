@@ -49,6 +49,7 @@ FAKE_LOAD = """
     @pytest.fixture(autouse=True)
     def fake_runs(monkeypatch):
         monkeypatch.setattr(series, "ServiceTarget", Target)
+        monkeypatch.setattr(series, "published_port", lambda *_: 80)
 """
 
 
@@ -81,10 +82,10 @@ def test_a_marker_wins_for_the_keys_it_names(project: pytest.Pytester) -> None:
                 pass
             print(f"allowed: {run.budget}")
     """
-    result = run(project, source, "-s", "--swarm-loss-budget=lost=0,p99=2s")
+    result = run(project, source, "-s", "--swarm-loss-budget=lost=0,longest_gap=2s")
 
     result.assert_outcomes(passed=1)
-    result.stdout.fnmatch_lines(["*allowed: lost=3, p99=2 s, reset=7, refused=0*"])
+    result.stdout.fnmatch_lines(["*allowed: lost=3, longest_gap=2 s, reset=7, refused=0*"])
 
 
 @pytest.mark.parametrize(

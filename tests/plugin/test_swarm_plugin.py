@@ -27,7 +27,7 @@ def test_the_help_names_every_option(project: pytest.Pytester) -> None:
 
     assert result.ret == 0
     result.stdout.fnmatch_lines(
-        ["*--swarm-nodes=N*", "*--swarm-managers=N*", "*--swarm-engine=NAME,...*", "*--swarm-report-dir=PATH*"]
+        ["*--swarm-nodes=N*", "*--swarm-managers=N*", "*--swarm-engine=NAME,...*", "*--swarm-report-dir=DIR*"]
     )
 
 
@@ -40,7 +40,9 @@ def test_a_cluster_test_is_skipped_with_the_reason(project: pytest.Pytester) -> 
     result = project.runpytest_inprocess("-rs")
 
     result.assert_outcomes(skipped=1)
-    result.stdout.fnmatch_lines([f"*no Docker Engine answers at {NO_DOCKER}: install one *, or set DOCKER_HOST"])
+    result.stdout.fnmatch_lines(
+        [f"*cannot connect to the Docker Engine at {NO_DOCKER}: install one *, or set DOCKER_HOST"]
+    )
 
 
 def test_who_asks_for_nodes_gets_a_failure(project: pytest.Pytester) -> None:
@@ -49,7 +51,7 @@ def test_who_asks_for_nodes_gets_a_failure(project: pytest.Pytester) -> None:
     result.assert_outcomes(errors=1)
     # The line alone: no traceback stands between the heading and it.
     result.stdout.fnmatch_lines(
-        ["*ERROR at setup of test_it*", f"no Docker Engine answers at {NO_DOCKER}: *"], consecutive=True
+        ["*ERROR at setup of test_it*", f"cannot connect to the Docker Engine at {NO_DOCKER}: *"], consecutive=True
     )
     result.stdout.no_fnmatch_line("*Traceback*")
 
@@ -99,7 +101,7 @@ def test_a_folder_that_cannot_be_written_is_told_at_once(
     result = project.runpytest_inprocess(*arguments)
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
-    result.stderr.fnmatch_lines([f"ERROR: --swarm-{option} is 'taken/out': */taken is no folder"])
+    result.stderr.fnmatch_lines([f"ERROR: --swarm-{option} is 'taken/out': */taken is not a folder"])
     result.stderr.no_fnmatch_line("*Traceback*")
 
 
@@ -112,7 +114,9 @@ def test_a_home_that_cannot_be_written_is_one_line(project: pytest.Pytester, mon
     result = project.runpytest_inprocess()
 
     result.assert_outcomes(errors=1)
-    result.stdout.fnmatch_lines(["images cannot be kept in */taken is no folder; set XDG_CACHE_HOME to a folder *"])
+    result.stdout.fnmatch_lines(
+        ["images cannot be cached in */taken is not a folder; set XDG_CACHE_HOME to a writable folder"]
+    )
     result.stdout.no_fnmatch_line("*Traceback*")
 
 
@@ -133,7 +137,7 @@ def test_a_swarm_that_the_environment_names_is_said(
 
     result = project.runpytest_inprocess(*arguments)
 
-    said = f"swarm: the one at {NO_DOCKER}, which runs already; without faults; named by SWARM_HOST (environment)"
+    said = f"swarm: the existing swarm at {NO_DOCKER}; without faults; set by SWARM_HOST (environment)"
     assert result.stdout.lines.count(said) == 1
 
 
@@ -174,7 +178,7 @@ def test_the_clean_up_says_when_there_is_no_engine(
     monkeypatch.setenv("DOCKER_HOST", NO_DOCKER)
 
     assert main([]) == 1
-    assert capsys.readouterr().err.startswith("pytest-swarm-cleanup: no Docker Engine answers at")
+    assert capsys.readouterr().err.startswith("pytest-swarm-cleanup: cannot connect to the Docker Engine at")
 
 
 def test_each_test_runs_on_every_engine_and_each_engine_has_its_turn(pytester: pytest.Pytester) -> None:
@@ -184,7 +188,7 @@ def test_each_test_runs_on_every_engine_and_each_engine_has_its_turn(pytester: p
         import types
 
         import pytest
-        from pytest_swarm import fixtures
+        from pytest_swarm.session import clusters
 
 
         @pytest.fixture(scope="session")
@@ -207,7 +211,7 @@ def test_each_test_runs_on_every_engine_and_each_engine_has_its_turn(pytester: p
 
         def pytest_configure(config):
             patch = pytest.MonkeyPatch()
-            patch.setattr(fixtures, "_running", running)
+            patch.setattr(clusters, "session_cluster", running)
             config.add_cleanup(patch.undo)
         """
     )
@@ -244,3 +248,11 @@ def test_each_test_runs_on_every_engine_and_each_engine_has_its_turn(pytester: p
         "scale on docker",
         "removed docker",
     ]
+
+
+@pytest.mark.parametrize("arguments", [["-p", "pytest_swarm.fixtures"], []])
+def test_a_project_may_name_the_fixtures_as_a_plugin(pytester: pytest.Pytester, run_apart, arguments) -> None:
+    pytester.makeconftest('pytest_plugins = ["pytest_swarm.fixtures"]')
+    pytester.makepyfile("def test_it(swarm_images): assert swarm_images == {}")
+
+    run_apart(*arguments).assert_outcomes(passed=1)

@@ -41,9 +41,13 @@ def full_disk(tmp_path: Path) -> Iterator[Path]:
 @pytest.mark.parametrize(
     ("version", "answer", "sentence"),
     [
-        (PODMAN, (404, {"message": "Not Found"}), "Podman 5.4.2 answers at *: install Docker Engine *"),
+        (
+            PODMAN,
+            (404, {"message": "Not Found"}),
+            "* is Podman 5.4.2, which cannot run cluster nodes: install Docker Engine *",
+        ),
         (DOCKER, (500, {"message": FULL}), f"*{FULL}; free some disk space, for example with swarm-rollout clean *"),
-        (DOCKER, None, "the connection to the Docker Engine broke: *; see whether it runs *"),
+        (DOCKER, None, "the connection to the Docker Engine broke: *; check that it is running *"),
     ],
     ids=["podman", "full", "gone"],
 )
@@ -106,7 +110,7 @@ def test_an_engine_that_is_gone_after_the_test_is_one_sentence(pytester: pytest.
     result = pytester.runpytest_inprocess()
 
     result.assert_outcomes(passed=2, errors=2)
-    sentence = "the connection to the Docker Engine broke: Connection aborted; see whether it runs *"
+    sentence = "the connection to the Docker Engine broke: Connection aborted; check that it is running *"
     for test in ("test_it", "test_last"):
         result.stdout.fnmatch_lines([f"*ERROR at teardown of {test} *", sentence], consecutive=True)
 
@@ -123,7 +127,7 @@ def test_a_report_that_finds_no_room_fails_the_session(pytester: pytest.Pytester
     result.stdout.fnmatch_lines(
         [
             "and remove it with: pytest-swarm-cleanup *",
-            f"not all reports are written: {full_disk}/summary.json: No space left on device; free some disk space*",
+            f"some reports were not written: {full_disk}/summary.json: No space left on device; free some disk space*",
         ]
     )
     assert [path.name for path in full_disk.iterdir()] == ["filling"]

@@ -11,7 +11,7 @@ CONFTEST = """
     from types import SimpleNamespace
 
     import pytest
-    from pytest_swarm import failure_archive
+    from pytest_swarm.report import failure_archive
     from pytest_swarm.cluster.boot import BootTimes
     from pytest_swarm.providers.local import Cluster
     from pytest_swarm.report.failure_archive import FailureArchive
@@ -38,7 +38,7 @@ CONFTEST = """
         return FailureArchive(test, directory / "it.tar.gz", "n1: leads in term 4", ())
 
 
-    failure_archive.take = take
+    failure_archive.write_failure_archive = take
 
 
     @pytest.fixture(scope="session")
@@ -67,7 +67,7 @@ def test_what_the_workers_had_is_in_one_report(
 
     result.assert_outcomes(failed=8)
     lines = result.stdout.str().splitlines()
-    assert sum(line.startswith("orchestrator: 1 nodes Ready 10.00 s") for line in lines) == 2
+    assert sum(line.startswith("orchestrator: 1 nodes Ready in 10.00 s") for line in lines) == 2
     assert sum(line.startswith("failure archived: ") for line in lines) == 8
     summary = json.loads((pytester.path / "out" / "summary.json").read_text())
     assert [len(summary[key]) for key in ("clusters", "runs", "failures")] == [2, 0, 8]
@@ -82,4 +82,4 @@ def test_without_workers_nothing_is_missing(
     result = run_apart("-p", "no:xdist")
 
     result.assert_outcomes(passed=1)
-    result.stdout.fnmatch_lines(["orchestrator: 1 nodes Ready 10.00 s *"])
+    result.stdout.fnmatch_lines(["orchestrator: 1 nodes Ready in 10.00 s *"])

@@ -72,8 +72,7 @@ def test_a_loss_budget_is_settled_as_a_whole() -> None:
         (
             {},
             {"SWARM_ENGINE": "k8s"},
-            "SWARM_ENGINE (environment) is 'k8s': "
-            "expected one of orchestrator, docker, or several of them with commas between",
+            "SWARM_ENGINE (environment) is 'k8s': expected one of orchestrator, docker, or several separated by commas",
         ),
         (
             {},
@@ -89,7 +88,7 @@ def test_a_loss_budget_is_settled_as_a_whole() -> None:
         (
             {"swarm_reuse": "dev", "swarm_keep": "never"},
             {},
-            "--swarm-keep is 'never', but --swarm-reuse keeps the cluster for the next session: leave one of them out",
+            "--swarm-keep is 'never', but --swarm-reuse keeps the cluster: remove one of them",
         ),
         (
             {"swarm_managers": "5"},

@@ -45,7 +45,7 @@ def record_of_event(event: Mapping[str, Any], request_id: str, target: str, run_
     _record_head(record, response)
     # The user's file decides whether a response is good, but a request without any response is always lost.
     failure = _transport_error(response)
-    record.request_class, record.error, detail = _outcome(failure or reported)
+    record.request_class, record.error, detail = outcome_of(failure or reported)
     if failure and not reported:
         detail += "; the locustfile reports it as a success"
     is_good = record.request_class == ANSWERED
@@ -97,7 +97,7 @@ def _transport_error(response: object) -> BaseException | None:
     return error if isinstance(error, BaseException) and getattr(response, "status_code", None) == 0 else None
 
 
-def _outcome(exception: object) -> tuple[str, str | None, str]:
+def outcome_of(exception: object) -> tuple[str, str | None, str]:
     """Return the request class, the error name and the detail for the exception of an event.
 
     Clients wrap a socket error several times, and the innermost one decides. A failure that the user's file declares

@@ -115,7 +115,7 @@ def test_what_is_saved_can_be_loaded(tmp_path: Path) -> None:
 def test_a_baseline_that_is_not_there(tmp_path: Path) -> None:
     baseline_store.save(tmp_path, "main", "orchestrator", {})
 
-    with pytest.raises(BadBaseline, match=r"there is no .*/old.json; there are: main; save one with --swarm-save=old"):
+    with pytest.raises(BadBaseline, match=r"there is no .*/old.json; available: main; save one with --swarm-save=old"):
         baseline_store.load(tmp_path, "old")
 
 
@@ -123,7 +123,7 @@ def test_a_baseline_that_is_not_there(tmp_path: Path) -> None:
 def test_a_file_that_is_no_baseline(tmp_path: Path, content: str) -> None:
     (tmp_path / "main.json").write_text(content)
 
-    with pytest.raises(BadBaseline, match=r"main.json (cannot be read|is no baseline of this version)"):
+    with pytest.raises(BadBaseline, match=r"main.json (cannot be read|is not a baseline that this version can read)"):
         baseline_store.load(tmp_path, "main")
 
 
@@ -153,5 +153,5 @@ def test_a_gate_does_not_guess_whose_an_old_run_was() -> None:
 def test_what_holds_no_runs_is_no_baseline(tmp_path: Path, runs: str) -> None:
     (tmp_path / "main.json").write_text(f'{{"format": 2, "runs": {runs}}}')
 
-    with pytest.raises(BadBaseline, match="is no baseline of this version"):
+    with pytest.raises(BadBaseline, match="is not a baseline that this version can read"):
         baseline_store.load(tmp_path, "main")

@@ -74,7 +74,10 @@ def test_a_service_that_nobody_asked_proves_nothing(way: Route, expected: list[s
         (NAMELESS, [finished(1)]),
         ([record(1, version="1"), record(2, version="2")], []),
         (
-            [record(1, version=None), ClientRecord("run-2", "n1:80", 1.0, 0.0, request_class="http-error", status=502)],
+            [
+                record(1, version=None),
+                ClientRecord("run-2", "n1:80", 3.0, 0.0, request_class="http-error", status=502, finished=3.1),
+            ],
             [],
         ),
     ],

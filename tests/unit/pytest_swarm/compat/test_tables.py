@@ -1,56 +1,58 @@
-"""Programs that were written for an earlier version go on working: every public name of it is where it was."""
+"""Programs for an earlier version keep working: each of its public names can still be imported."""
 
 from __future__ import annotations
 
-import importlib
 import io
+import json
 import re
+import subprocess
+import sys
 import tarfile
 from collections.abc import Iterator
 
-import pytest_swarm.compat.tables
+from pytest_swarm.compat.tables import RENAMED
 from tests import earlier_code
 
 PACKAGES = ("orchestrator", "pytest_swarm", "workloads")
-NOT_FOR_IMPORT = ("__main__", "workloads.locustfiles")
-"""Commands, and what only Locust's process may import."""
-
-
 PUBLIC = re.compile(r"^(?:async def|def|class) ([A-Za-z]\w*)", re.MULTILINE)
-"""The functions and classes that a module defines. The sources never change, and parsing them finds the same names."""
+"""The functions and classes of a module. The old sources never change, and parsing them finds the same names."""
+LOCUST_HOOKS = {"add_arguments"}
+"""Only Locust called these, to declare options that the configuration file has replaced."""
+
+# In a separate process, because importing Locust patches the interpreter.
+FIND_MISSING = """
+import importlib, json, sys
+import locust, pytest_swarm
+for module, names in json.load(sys.stdin):
+    found = importlib.import_module(module)
+    assert not hasattr(found, "never_there"), module
+    sys.stdout.writelines(f"{module}.{name}\\n" for name in names if not hasattr(found, name))
+"""
 
 
-def earlier_modules() -> Iterator[tuple[str, str]]:
-    """The name and the source of each."""
+def earlier_names() -> Iterator[tuple[str, list[str]]]:
     for package in PACKAGES:
         with tarfile.open(fileobj=io.BytesIO(earlier_code.source_at(earlier_code.OLDEST, package))) as tar:
             for member in tar:
                 file = tar.extractfile(member)
-                if file is not None and member.name.endswith(".py"):
-                    path = f"{package}/{member.name}"
-                    yield path.removesuffix(".py").removesuffix("/__init__").replace("/", "."), file.read().decode()
+                if file is not None and member.name.endswith(".py") and "__main__" not in member.name:
+                    module = f"{package}/{member.name}".removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+                    hooks = LOCUST_HOOKS if module.startswith("workloads.locustfiles") else ()
+                    yield module, [name for name in PUBLIC.findall(file.read().decode()) if name not in hooks]
 
 
-def test_every_public_name_is_where_it_was() -> None:
-    pytest_swarm.compat.finder.install()
-    modules = dict(earlier_modules())
+def test_every_old_name_and_every_alias_can_be_imported() -> None:
+    modules = [*earlier_names(), *((module, list(names)) for module, names in RENAMED.items())]
     assert len(modules) > 300
-    missing = []
-    for module, source in modules.items():
-        if any(part in module for part in NOT_FOR_IMPORT):
-            continue
-        try:
-            found = importlib.import_module(module)
-        except ImportError as error:
-            missing.append(f"{module}: {error}")
-            continue
-        missing += [f"{module}.{name}" for name in PUBLIC.findall(source) if not hasattr(found, name)]
 
-    assert not missing, "\n".join(missing)
+    done = subprocess.run(
+        [sys.executable, "-c", FIND_MISSING],
+        input=json.dumps(modules),
+        cwd=earlier_code.CHECKOUT,
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
 
-
-def test_what_has_another_name_now_answers_to_the_old_one() -> None:
-    pytest_swarm.compat.finder.install()
-    for module, names in pytest_swarm.compat.tables.RENAMED.items():
-        assert all(hasattr(importlib.import_module(module), name) for name in names)
-        assert not hasattr(importlib.import_module(module), "never_there")
+    assert (done.returncode, done.stdout) == (0, ""), done.stderr

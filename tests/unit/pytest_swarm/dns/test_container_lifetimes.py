@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 from docker.errors import APIError, NotFound
 
+from pytest_swarm.cluster.conditions import parse_timestamp
 from pytest_swarm.dns import container_lifetimes
-from pytest_swarm.dns.container_lifetimes import LifetimeRecorder, moment_of
+from pytest_swarm.dns.container_lifetimes import LifetimeRecorder
 from pytest_swarm.dns.ledger import Life
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
@@ -94,8 +95,8 @@ def wait_for(condition: Callable[[], bool], what: str) -> None:
 def test_existing_containers_come_from_the_listing(engine: Engine) -> None:
     engine.present = {"old": shown("old", "10.0.1.5", died=DIED), "new": shown("new", "10.0.1.6")}
     assert set(started(engine).finish()) == {
-        Life("10.0.1.5", "web.1.old", moment_of(BORN), moment_of(DIED)),
-        Life("10.0.1.6", "web.1.new", moment_of(BORN)),
+        Life("10.0.1.5", "web.1.old", parse_timestamp(BORN), parse_timestamp(DIED)),
+        Life("10.0.1.6", "web.1.new", parse_timestamp(BORN)),
     }
 
 
@@ -104,7 +105,7 @@ def test_one_that_is_removed_meanwhile_is_remembered_with_its_end(engine: Engine
     lives = started(engine)
     engine.present.clear()
     engine.tell("die", "old", at=1000.25)
-    assert lives.finish() == (Life("10.0.1.5", "web.1.old", moment_of(BORN), 1000.25),)
+    assert lives.finish() == (Life("10.0.1.5", "web.1.old", parse_timestamp(BORN), 1000.25),)
 
 
 def test_one_that_only_lived_meanwhile_is_remembered(engine: Engine) -> None:
@@ -115,7 +116,7 @@ def test_one_that_only_lived_meanwhile_is_remembered(engine: Engine) -> None:
     engine.present.clear()
     engine.tell("die", "brief", at=1000.0)
     engine.tell("start", "gone before anyone asked")
-    assert lives.finish() == (Life("10.0.1.7", "web.1.brief", moment_of(BORN), 1000.0),)
+    assert lives.finish() == (Life("10.0.1.7", "web.1.brief", parse_timestamp(BORN), 1000.0),)
 
 
 def test_an_error_misses_no_event(engine: Engine) -> None:

@@ -34,7 +34,9 @@ def test_it_is_calm_when_a_pause_is_no_chance(fates: str, since: float | None) -
 
 @pytest.mark.parametrize(("since", "share"), [(0.0, "2 of 6"), (3.0, "1 of 3"), (5.0, "2 of 6"), (99.0, "2 of 6")])
 def test_trouble_is_told_of_a_time_that_had_some(since: float, share: str) -> None:
-    assert describe_instability(records(".x..x."), since).startswith(f"{share} requests were lost before the command")
+    assert str(describe_instability(records(".x..x."), since)).startswith(
+        f"{share} requests were lost before the deploy"
+    )
 
 
 @pytest.mark.parametrize(

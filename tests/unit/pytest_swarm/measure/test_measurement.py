@@ -40,7 +40,7 @@ def test_a_run_that_breaks_its_budget_fails_with_its_losses(tmp_path: Path, monk
     lines = str(failure.value).splitlines()
     assert lines[0] == "the loss budget is broken: refused: allowed 0, seen 1"
     assert lines[1] == "1 of 1 lost"
-    assert lines[-1].strip().startswith("load1-000001: nobody listened after 1.000 s in phase steady")
+    assert lines[-1].strip().startswith("load1-000001: connection refused after 1.000 s in phase steady")
 
 
 def test_a_run_beside_which_the_control_target_failed_is_invalid(stage: Stage) -> None:
@@ -140,3 +140,11 @@ def test_a_load_that_ends_too_early_to_see_what_a_proxy_does_later_says_so(
     assert run.verdict.endswith(f"; {run.doubt}")
     assert run.doubt in run.unproven
     assert run.explain().count(run.doubt) == 1
+
+
+def test_a_port_that_is_not_published_is_rejected_by_the_call(stage: Stage) -> None:
+    load = Load(Series(stage.run.cluster, lambda name: MeasureConfig("test", stage.results)))
+
+    with pytest.raises(BadLoad, match="port is 9: expected one that the service publishes, 8080"):
+        load(stage.run.service, port=9)
+    assert load.runs == []

@@ -178,7 +178,7 @@ def test_ctrl_c_waits_for_no_node_that_starts_again(monkeypatch: pytest.MonkeyPa
             return ""
 
     monkeypatch.setattr(reuse, "_nodes", lambda cluster: (Starting("n1"), Starting("n2")))
-    monkeypatch.setattr(reuse, "forget_faults", lambda *_: None)
+    monkeypatch.setattr(reuse, "undo_leftover_faults", lambda *_: None)
     nobody: Any = None
     plan = BootPlan(nobody, OWNER, tmp_path, "node:1", Orchestrator(), ["n1", "n2"], 1)
 

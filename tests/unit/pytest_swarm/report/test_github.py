@@ -47,7 +47,7 @@ def test_a_bad_run_is_unfolded_with_its_losses() -> None:
     text = step_summary(summarized(run("reset", violations=["too thin"])), None)
 
     assert "❌" in text
-    assert "invalid: too thin\nover budget: lost: allowed 0, seen 1\nonce /: the connection was reset" in text
+    assert "invalid: too thin\nover budget: lost: allowed 0, seen 1\nonce /: connection reset" in text
 
 
 HOSTILE = "![x](https://evil/y.png) `a` *b* _c_ <img src=z> | ``` \n</pre> # d"
@@ -97,10 +97,11 @@ def test_a_short_summary_is_written_whole(tmp_path: Path) -> None:
 
 
 def test_a_broken_budget_is_annotated_at_its_test() -> None:
-    assert error_commands(annotations_of([run(), run("reset")])) == [
+    (annotation,) = error_commands(annotations_of([run(), run("reset", scenario="test_it[100%]")]))
+    assert annotation.startswith(
         "::error file=tests/test_shop.py,line=7,title=loss budget broken::"
-        "test_it[a|b] load1: lost: allowed 0, seen 1%0A100 %25 of it%0Athe story"
-    ]
+        "test_it[100%25] load1: lost: allowed 0, seen 1%0A1 of 1 lost%0Asent 1 = 1 reset%0A"
+    )
     assert error_commands(annotations_of([run("reset", violations=["too thin"])]))[0].startswith(
         "::error file=tests/test_shop.py,line=7,title=invalid load::test_it[a|b] load1: too thin%0A"
     )

@@ -65,7 +65,7 @@ def test_the_summary_has_them_only_where_there_are_any(tmp_path: Path) -> None:
 def test_the_story_of_a_lost_one_tells_of_it() -> None:
     (loss,) = run_with(1.2).ledger.losses
 
-    assert ": answered 503 after 2.200 s, 1.200 s of them held, in phase " in loss.story()
+    assert ": status 503 after 2.200 s (1.200 s held) in phase " in loss.story()
 
 
 def test_the_page_has_a_colour_and_a_legend_for_them(tmp_path: Path) -> None:

@@ -80,8 +80,8 @@ def test_verdict_and_books_stand_on_top(tmp_path: Path) -> None:
 
     assert "1 of 60 requests lost" in text
     assert "over budget: lost: allowed 0, seen 1" in text
-    assert any(line.startswith("sent 60 = 59 answered + 0 http-error") for line in text)
-    assert any(line.startswith("run-000030: the connection was reset after 0.950 s in phase update") for line in text)
+    assert any(line.startswith("sent 60 = 59 answered + 1 reset") for line in text)
+    assert any(line.startswith("run-000030: connection reset after 0.950 s in phase update") for line in text)
 
 
 @pytest.mark.parametrize(
@@ -108,7 +108,7 @@ def test_an_invalid_run_is_not_good(tmp_path: Path) -> None:
     page = words_of(tmp_path, run)
 
     assert [attributes["class"] for tag, attributes in page.tags if tag == "details"] == ["run bad"]
-    assert "nothing is proved: too thin" in page.text
+    assert "invalid run: too thin" in page.text
 
 
 def test_a_fault_without_an_end_is_said_to_have_none(tmp_path: Path) -> None:

@@ -31,7 +31,7 @@ def details_by_id(requests: int = 300) -> tuple[dict[str, dict[str, Any]], list[
 def test_a_loss_is_told_from_both_sides() -> None:
     row = details_by_id()[0]["run-000145"]
 
-    assert row["outcome"] == "the connection was reset in phase update (while replacing slot 2)"
+    assert row["outcome"] == "connection reset in phase update (while replacing slot 2)"
     assert row["client"] == "to 198.18.0.2:8080 on a fresh connection"
     assert row["response"] == "EOF"
     assert row["server"] == f"had received but not finished it on task {_TASK} at node n2"

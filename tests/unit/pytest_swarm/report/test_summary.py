@@ -84,10 +84,10 @@ def test_the_schema_is_that_of_the_types() -> None:
 
 
 def test_the_table_has_a_row_for_each_run(session: Session) -> None:
-    header, _, row = run_table(summarize(session)).splitlines()
+    header, _, name, row = run_table(summarize(session)).splitlines()
 
-    assert header.split()[:5] == ["engine", "scenario", "policy", "sent", "answered"]
-    assert row.split()[:6] == ["orchestrator", "test_update[stop-first]", "stop-first", "3", "2", "1"]
+    assert header.split()[:4] == ["engine", "sent", "lost", "reset"]
+    assert (name, row.split()[:4]) == ("test_update[stop-first]", ["orchestrator", "3", "1", "1"])
 
 
 def test_a_limit_is_listed_with_what_was_seen(session: Session) -> None:
@@ -102,7 +102,6 @@ def test_a_limit_is_listed_with_what_was_seen(session: Session) -> None:
 def test_the_boot_is_told_step_by_step(session: Session) -> None:
     (cluster,) = summarize(session).clusters
 
-    assert boot_line(cluster) == (
-        "orchestrator: 4 nodes Ready 4.50 s after the first container start: "
-        "containers 1.00, API 2.00, join 1.00, Ready 0.50"
+    assert (
+        boot_line(cluster) == "orchestrator: 4 nodes Ready in 4.50 s (containers 1.00, API 2.00, join 1.00, Ready 0.50)"
     )

@@ -41,7 +41,7 @@ def widest(lines: Any) -> int:
 @NAMES
 @pytest.mark.parametrize("count", [0, 1_234_567])
 def test_the_summary_fits_the_width(name: str, count: int) -> None:
-    cause = CauseSummary("a task was stopped " * 9, 1, [], "", "")
+    cause = CauseSummary("", 1, [], "", "", message="a task was stopped " * 9)
     summary = summary_of(
         *(f"test_shop.py::{name}[run{number}]" for number in (1, 2)),
         classes=ClassCounts(*[count] * 9),

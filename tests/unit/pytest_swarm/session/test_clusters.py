@@ -66,10 +66,10 @@ def test_one_to_reuse_gets_what_it_lacks_and_stays(monkeypatch: pytest.MonkeyPat
         return lambda *_: booted.append(how) or contextlib.nullcontext(cluster)
 
     monkeypatch.setattr(module, "claimed", lambda host, wanted: contextlib.nullcontext(claim))
-    monkeypatch.setattr(module, "staying_cluster", cluster_of("booted"))
+    monkeypatch.setattr(module, "persistent_cluster", cluster_of("booted"))
     monkeypatch.setattr(module, "reused_cluster", cluster_of("taken up"))
     monkeypatch.setattr(module, "unpack", lambda *_: None)
-    monkeypatch.setattr(module, "require_processor", lambda *_: None)
+    monkeypatch.setattr(module, "require_architecture", lambda *_: None)
     monkeypatch.setattr(
         module, "distribute_images", lambda cluster, images, unpacked: distribute_imagesed.append(list(images))
     )

@@ -44,7 +44,7 @@ def test_a_program_with_another_checksum_is_never_run(tmp_path: Path, monkeypatc
     script(program, f": >{tmp_path}/was-run")
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(compose_program, "_installed", lambda: [program])
-    monkeypatch.setattr(compose_program, "kept_package", lambda *_: tmp_path / "package")
+    monkeypatch.setattr(compose_program, "cached_package", lambda *_: tmp_path / "package")
 
     with pytest.raises(BadStack, match=r"does not have the SHA-256 of Docker Compose [\d.]+ and was not run: remove"):
         image_in_file(tmp_path)

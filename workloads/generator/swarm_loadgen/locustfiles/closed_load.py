@@ -10,18 +10,21 @@ from locust import User, events, task
 from locust.env import Environment
 from locust.exception import StopUser
 
+from swarm_loadgen import locustfiles
 from swarm_loadgen.config import ClosedLoad
-from swarm_loadgen.locustfiles import CONFIG
 from swarm_loadgen.record import ANSWERED
 from swarm_loadgen.run import Run
 
-_LOAD = cast(ClosedLoad, CONFIG.workload)
 _USER_NUMBERS = itertools.count()
+
+
+def _load() -> ClosedLoad:
+    return cast(ClosedLoad, locustfiles.CONFIG.workload)
 
 
 @events.test_start.add_listener  # type: ignore[untyped-decorator]
 def start_run(environment: Environment, **_: Any) -> None:
-    SingleShotUser.run_state = Run(CONFIG, environment)
+    SingleShotUser.run_state = Run(locustfiles.CONFIG, environment)
 
 
 class SingleShotUser(User):
@@ -30,7 +33,7 @@ class SingleShotUser(User):
     def on_start(self) -> None:
         self.client = self.run_state.clients.new()
         # Users that send in lockstep would leave most of an update without a request.
-        gevent.sleep(_LOAD.stagger * next(_USER_NUMBERS) / _LOAD.users)
+        gevent.sleep(_load().stagger * next(_USER_NUMBERS) / _load().users)
 
     def on_stop(self) -> None:
         self.client.close()
@@ -42,4 +45,4 @@ class SingleShotUser(User):
             raise StopUser
         if self.run_state.send(self.client, number).request_class != ANSWERED:
             # A refused connection takes no time: without a pause, one second of refusals would use up the budget.
-            gevent.sleep(_LOAD.failure_pause)
+            gevent.sleep(_load().failure_pause)

@@ -21,19 +21,17 @@ from locust import User, events, task
 from locust.env import Environment
 from locust.exception import StopUser
 
+from swarm_loadgen import locustfiles
 from swarm_loadgen.asset_loader import AssetLoader
 from swarm_loadgen.bodies import MAX_BODY_BYTES
 from swarm_loadgen.clients import ClientFactory, has_http2
 from swarm_loadgen.config import SAFE_METHODS, OpenLoad
 from swarm_loadgen.http_client import Moment, SingleShotClient
-from swarm_loadgen.locustfiles import CONFIG
 from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, ONLY_HTTP2, RESET, ClientRecord
 from swarm_loadgen.run import Run
 from swarm_loadgen.stalls import CLOCK
 from swarm_loadgen.targets import Pace
 
-_LOAD = cast(OpenLoad, CONFIG.workload)
-_URL_CLIENTS = _LOAD.url_clients
 _MAX_IN_FLIGHT = 2000
 """Each request needs a connection and a greenlet. If the service hangs, rate * timeout requests pile up."""
 _MIN_SESSIONS = 10
@@ -49,11 +47,15 @@ _PAUSE_SECONDS = 0.05
 _POLL_SECONDS = 0.01
 
 
+def _load() -> OpenLoad:
+    return cast(OpenLoad, locustfiles.CONFIG.workload)
+
+
 @events.test_start.add_listener  # type: ignore[untyped-decorator]
 def start_run(environment: Environment, **_: Any) -> None:
-    Scheduler.run_state = Run(CONFIG, environment)
-    if _URL_CLIENTS and _URL_CLIENTS.websocket:
-        Scheduler.run_state.hold_websockets(_URL_CLIENTS)
+    Scheduler.run_state = Run(locustfiles.CONFIG, environment)
+    if (url_clients := _load().url_clients) and url_clients.websocket:
+        Scheduler.run_state.hold_websockets(url_clients)
 
 
 class Scheduler(User):
@@ -75,12 +77,13 @@ class Scheduler(User):
     @task
     def send_on_schedule(self) -> None:
         run = self.run_state
-        pace = Pace(Path(_URL_CLIENTS.rate_file) if _URL_CLIENTS else _LOAD.rate)
+        url_clients = _load().url_clients
+        pace = Pace(Path(url_clients.rate_file) if url_clients else _load().rate)
         parent = os.getppid()
-        self._has_success = not _URL_CLIENTS or _send_first_request(run, self._in_flight)
+        self._has_success = not url_clients or _send_first_request(run, self._in_flight)
         # Clients are created only now, because the first response may have determined their protocol.
-        self._assets = AssetLoader(run) if _LOAD.assets else None
-        if CONFIG.cookies:
+        self._assets = AssetLoader(run) if _load().assets else None
+        if locustfiles.CONFIG.cookies:
             # Clients with cookies take turns: a single client would have only one session to lose.
             self._idle += [run.clients.new() for _ in range(_MIN_SESSIONS)]
         due = Moment.now()
@@ -106,19 +109,21 @@ class Scheduler(User):
         run = self.run_state
         if not self._has_success:
             # A hundred requests without a response show no more than a few.
-            return run.budget.in_flight > _LOAD.rate
-        is_download = _URL_CLIENTS is not None and run.last_body_bytes > MAX_BODY_BYTES
+            return run.budget.in_flight > _load().rate
+        is_download = _load().url_clients is not None and run.last_body_bytes > MAX_BODY_BYTES
         return is_download and run.budget.in_flight > _MAX_DOWNLOADS
 
     def _send(self, number: int, due: Moment) -> None:
         run = self.run_state
         late = time.monotonic() - due.monotonic
-        if late > _LOAD.late_after:
+        if late > _load().late_after:
             run.record_unsent(number, due, f"not sent: {late:.3f} s behind schedule")
             return
         keep_alive = self._keep_alive_client(number)
         # The most recently used client has the connection that is least likely to have been closed as idle.
-        client = keep_alive or (self._idle.pop(0 if CONFIG.cookies else -1) if self._idle else run.clients.new())
+        client = keep_alive or (
+            self._idle.pop(0 if locustfiles.CONFIG.cookies else -1) if self._idle else run.clients.new()
+        )
         stalled = CLOCK.stalled()
         record = run.send(client, number, due, lambda record: keep_alive if _hit_idle_close(record, stalled) else None)
         self._has_success |= record.request_class == ANSWERED
@@ -128,7 +133,7 @@ class Scheduler(User):
 
     def _keep_alive_client(self, number: int) -> SingleShotClient | None:
         """Return the keep-alive client that has been idle longest, if this request is to use one and one is free."""
-        every = _URL_CLIENTS.keep_alive_every if _URL_CLIENTS else 0
+        every = url_clients.keep_alive_every if (url_clients := _load().url_clients) else 0
         if not every or number % every or self.run_state.clients.is_streaming:
             return None
         if self._keep_alive_count < _MAX_KEEP_ALIVE:

@@ -15,11 +15,11 @@ from locust.env import Environment
 from locust.runners import Runner
 from locust.stats import StatsError
 
+from swarm_loadgen import locustfiles
 from swarm_loadgen.config import REQUESTS_FILE, UserLocustfile
 from swarm_loadgen.control import ControlProbe
 from swarm_loadgen.http_client import Settings
 from swarm_loadgen.locust_events import mask_of, record_of_event
-from swarm_loadgen.locustfiles import CONFIG
 from swarm_loadgen.masking import printable
 from swarm_loadgen.placeholders import redact_url, redact_urls
 from swarm_loadgen.record_files import FLUSH_SECONDS, RecordFile, write_summary
@@ -42,19 +42,19 @@ class Recorder:
     def __init__(self, environment: Environment) -> None:
         self._environment = environment
         self._runner = cast(Runner, environment.runner)
-        self._records = RecordFile(Path(CONFIG.results, REQUESTS_FILE))
-        self._control = ControlProbe(CONFIG, Settings())
+        self._records = RecordFile(Path(locustfiles.CONFIG.results, REQUESTS_FILE))
+        self._control = ControlProbe(locustfiles.CONFIG, Settings())
         self._greenlets = [gevent.spawn(self._flush_forever)]
         self._started = time.time()
         self._finished = self._in_flight = 0
         self._is_closed = False
-        if CONFIG.stop_file:
+        if locustfiles.CONFIG.stop_file:
             gevent.spawn(self._quit_at_stop_file)
 
     def on_request(self, **event: Any) -> None:
         if not self._is_closed:
             self._finished += 1
-            request_id = f"{CONFIG.run_id}-{self._finished:06d}"
+            request_id = f"{locustfiles.CONFIG.run_id}-{self._finished:06d}"
             self._records.write(record_of_event(event, request_id, str(self._environment.host), self._started))
 
     def on_stopping(self, **_: Any) -> None:
@@ -68,13 +68,13 @@ class Recorder:
         self._records.close()
         self._control.stop()
         kinds = sorted({_client_kind(each) for each in self._environment.user_classes})
-        write_summary(Path(CONFIG.results), self._finished, self._in_flight, clients=kinds)
+        write_summary(Path(locustfiles.CONFIG.results), self._finished, self._in_flight, clients=kinds)
 
     def _count_in_flight(self) -> None:
         self._in_flight = len(self._runner.user_greenlets)
 
     def _quit_at_stop_file(self) -> None:
-        while not Path(CONFIG.stop_file).exists():
+        while not Path(locustfiles.CONFIG.stop_file).exists():
             gevent.sleep(FLUSH_SECONDS)
         self._runner.quit()
 
@@ -132,8 +132,8 @@ def _mask_reports(environment: Environment) -> None:
 
 @events.test_start.add_listener  # type: ignore[untyped-decorator]
 def start(environment: Environment, **_: Any) -> None:
-    if cast(UserLocustfile, CONFIG.workload).follows_tasks:
-        follow_tasks(str(environment.host), Targets(Path(CONFIG.targets_file)))
+    if cast(UserLocustfile, locustfiles.CONFIG.workload).follows_tasks:
+        follow_tasks(str(environment.host), Targets(Path(locustfiles.CONFIG.targets_file)))
     _mask_reports(environment)
     recorder = Recorder(environment)
     for manager in (clients.ResponseContextManager, fasthttp.ResponseContextManager):

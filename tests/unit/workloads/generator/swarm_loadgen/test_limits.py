@@ -12,6 +12,7 @@ import pytest
 
 from pytest_swarm.analysis.kinds import describe_kind, kind_of
 from swarm_loadgen import http_client
+from swarm_loadgen.config import UrlClients
 from swarm_loadgen.held_connections import NotOpened, open_websocket
 from swarm_loadgen.http_client import Settings, SingleShotClient
 from swarm_loadgen.masking import Mask
@@ -160,7 +161,9 @@ def test_our_own_fault_is_not_a_loss(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def websocket_to(port: int) -> Any:
     client = SingleShotClient("u", Settings())
-    return open_websocket(client, Targets([("127.0.0.1", port)]), f"ws://127.0.0.1:{port}/", {}, 30.0)
+    return open_websocket(
+        client, Targets([("127.0.0.1", port)]), f"ws://127.0.0.1:{port}/", {}, 30.0, UrlClients("", 0)
+    )
 
 
 @pytest.mark.parametrize(

@@ -99,7 +99,7 @@ def test_their_requests_are_on_record(tmp_path: Path, base: str) -> None:
     assert ledger.counts["answered"] == expected["ok"] + expected["held"]
     assert [entry.record.held_seconds for entry in ledger.held] == [0.25] * expected["held"]
     assert {record.request_class for record in records_in(tmp_path / "control.jsonl")} == {"answered"}
-    assert "on a connection its client does not tell of" in ledger.losses[0].story()
+    assert "connection" not in ledger.losses[0].story()
 
 
 @pytest.mark.parametrize("base", ["HttpUser", "FastHttpUser"])
