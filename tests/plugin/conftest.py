@@ -11,8 +11,9 @@ from importlib import metadata
 import docker  # noqa: F401
 import pytest
 
-# Inner runs patch this module. If only the first of them imported it, later ones would patch what nobody uses.
-import pytest_swarm.plugin.load  # noqa: F401
+# Inner runs patch these modules. If only the first run imported them, later ones would patch a stale copy.
+import pytest_swarm.plugin.load
+import pytest_swarm.session.clusters  # noqa: F401
 from tests import apart
 
 # Loaded by every pytest in this environment, asked for by none of the inner ones: two thirds of what such a run takes.

@@ -19,7 +19,7 @@ FAKE_LOAD = """
 
 
     class Target:
-        run_id = "run"
+        run_id, operations = "run", ()
 
         def __init__(self, swarm, service, name, through, prepared):
             self.swarm, self.service, self.entrance = swarm, service, service

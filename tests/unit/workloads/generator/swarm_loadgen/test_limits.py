@@ -6,6 +6,7 @@ import contextlib
 import socket
 import tracemalloc
 from collections.abc import Iterable
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -17,7 +18,6 @@ from swarm_loadgen.held_connections import NotOpened, open_websocket
 from swarm_loadgen.http_client import Settings, SingleShotClient
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ClientRecord
-from swarm_loadgen.targets import Targets
 from tests.unit.workloads.generator.swarm_loadgen.test_http_client import raw_server, read_until
 
 OK = b"HTTP/1.1 200 OK\r\n"
@@ -162,7 +162,12 @@ def test_our_own_fault_is_not_a_loss(monkeypatch: pytest.MonkeyPatch) -> None:
 def websocket_to(port: int) -> Any:
     client = SingleShotClient("u", Settings())
     return open_websocket(
-        client, Targets([("127.0.0.1", port)]), f"ws://127.0.0.1:{port}/", {}, 30.0, UrlClients("", 0)
+        client,
+        SimpleNamespace(next=lambda: ("127.0.0.1", port)),
+        f"ws://127.0.0.1:{port}/",
+        {},
+        30.0,
+        UrlClients("", 0),
     )
 
 
@@ -187,13 +192,13 @@ def test_websocket_messages_are_not_held(frames: list[bytes], how: str, monkeypa
                 pass
 
     with raw_server(serve) as port, within_memory(4 * MIB), contextlib.closing(websocket_to(port)) as held:
-        assert held.until_cut() == how
+        assert held.wait_for_disconnect() == how
 
 
 @pytest.mark.parametrize(
     ("pieces", "reason"),
     [
-        ([OK, b"Content-Length: 99999999999999999999\r\n\r\n", *FILLER[:2]], "answers 200"),
+        ([OK, b"Content-Length: 99999999999999999999\r\n\r\n", *FILLER[:2]], "returns 200"),
         ([OK, b"Link: ", FILLER[0]], "limit of 256 KiB"),
     ],
     ids=["body", "headers"],
