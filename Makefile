@@ -155,7 +155,7 @@ soak-kernel: clusters
 soak-lasting: images
 	$(CLUSTER) -m soak tests/benchmarks/test_lasting.py
 
-# Compare both engines: lost requests, DNS answers, and cost. Takes 45 minutes. BENCH=full tries all pairs of settings
+# Compare both engines: lost requests, DNS responses, and cost. Takes 45 minutes. BENCH=full tries all pairs of settings
 # and takes hours.
 bench: images
 	@rm -f $(BENCH_REPORT)/rows.jsonl
@@ -179,14 +179,14 @@ bench-proxies: images
 	done; exit $$status
 
 # What the usual ways to deploy on one machine lose, each TIMES times: tests/benchmarks/DEPLOYS.md. DEPLOY=nginx measures
-# only that one. With all it takes an hour. REMARK says in the page what else there is to say of the machine.
+# only that one. With all it takes an hour. REMARK adds a note on the machine to the page.
 bench-deploys: images
 	@TIMES=$(TIMES) REMARK='$(REMARK)' $(BOTH) tests/benchmarks/deploys $(if $(DEPLOY),-k '$(DEPLOY)'); status=$$?; \
 	.venv/bin/python -m tests.benchmarks.deploys.page && exit $$status
 
 # Compare both engines on a kernel with IPVS, where Docker's swarm mode has its routing mesh: tests/benchmarks/MESH.md.
-# PART=article measures only that. A run that is cut off keeps the rows that it had. REMARK says in the page what else
-# there is to say of the machine.
+# PART=article measures only that. A run that is cut off keeps the rows that it had. REMARK adds a note on the
+# machine to the page.
 bench-mesh: images
 	@echo "All four parts take two hours; the article's run is the first, and takes 35 minutes."
 	@.venv/bin/python -m tests.benchmarks.mesh.downloads
