@@ -3,7 +3,7 @@
 SHELL := /bin/bash
 NODES ?= 4
 REPORT ?= swarm-report
-# Only the plugins that are named. To load all that are installed takes seconds of every process.
+# Load only the named plugins: autoloading all installed ones adds seconds to every process.
 PYTEST_ALONE := .venv/bin/pytest --disable-plugin-autoload -p swarm_rollout -p pytest_timeout
 PYTEST := $(PYTEST_ALONE) -p hypothesispytest -q
 # No test on a cluster uses Hypothesis.
@@ -21,8 +21,9 @@ CHANGES := $(addprefix tests/cluster/test_, $(addsuffix .py, planned_changes fai
   healthcheck source_ports traffic_shapes edge http_ingress)) tests/cluster/proxies/test_updates.py tests/cluster/proxies/test_advice.py
 FAULTS ?= 20
 MESH_PROXIES := (traefik or nginx) and first and not volume and not two
+# Runs a command on a guest kernel that has IPVS.
 GUEST := .venv/bin/python -m tests.benchmarks.mesh.guest
-# Its status after Ctrl-C. The shell would go on with the next part.
+# The guest's exit status after Ctrl-C. `bench-mesh` checks it, or its loop would continue with the next part.
 INTERRUPTED := 130
 MESH := mesh-article mesh-changes mesh-proxies mesh-names
 
@@ -31,7 +32,7 @@ MESH := mesh-article mesh-changes mesh-proxies mesh-names
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/pytest-swarm-rollout
 export MYPY_CACHE_DIR ?= $(CACHE)/types
 
-# So is what Hypothesis knows of Unicode and of our constants. To find that out takes five seconds of every process.
+# Hypothesis's cache of Unicode data and our constants is shared too: rebuilding it costs each process five seconds.
 export HYPOTHESIS_STORAGE_DIRECTORY ?= $(CACHE)/hypothesis
 # Otherwise Hypothesis imports trio, which no test uses.
 export HYPOTHESIS_NO_PLUGINS := 1
@@ -39,18 +40,18 @@ export HYPOTHESIS_NO_PLUGINS := 1
 # With this variable set, every test process would compile all modules again. That takes a fifth of the checks' time.
 unexport PYTHONDONTWRITEBYTECODE
 
-# The gate runs in parallel parts, one for each group of folders, which end at about the same time. The workers of a
-# single pytest would each collect all tests, which costs a quarter more.
+# The gate (`make test`) runs in parallel parts of about equal duration, one for each group of folders. With xdist
+# alone, every worker would collect all tests, which takes a quarter longer.
 PARTS := parts-commands parts-load parts-plugin parts-api parts-others parts-whole
-# These wait for most of their time.
+# These tests mostly wait, so they run on several xdist workers.
 COMMANDS := tests/unit/pytest_swarm/cli
 LOAD := $(addprefix tests/unit/,pytest_swarm/load pytest_swarm/measure pytest_swarm/test_ruler.py workloads)
 PLUGIN := tests/unit/pytest_swarm
 API := tests/fuzz tests/unit/api tests/unit/executor tests/unit/raft
 CLUSTERS := clusters-shared clusters-own
-# What boots small clusters of its own. All else shares one.
+# Tests that boot their own small clusters. All others share one.
 OWN := $(addprefix tests/cluster/test_, cluster_command.py fresh_project.py interruption.py)
-# Only the files with such tests: to import all others takes seconds of each process.
+# The test files that use a given marker. Collecting the other files would add seconds to each process.
 MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' tests/cluster tests/seed)
 GATE = $(call MARKED,gate)
 
@@ -96,7 +97,7 @@ parts-whole: environment
 clusters: images
 	@$(MAKE) --no-print-directory --output-sync=target -j 2 $(CLUSTERS)
 
-# Three nodes are the fewest that elect another leader. `clusters-own` has workers.
+# Three nodes are the minimum for a leader failover. Worker nodes are covered by `clusters-own`.
 clusters-shared: NODES := 3
 clusters-shared: images
 	$(CLUSTER) -q -m gate --durations=5 $(filter-out $(OWN), $(GATE))
@@ -105,7 +106,8 @@ clusters-own: WITHIN_REPORT := /own
 clusters-own: images
 	$(CLUSTER) -q -m gate --durations=5 $(filter $(OWN), $(GATE))
 
-# The article's scenarios: update, scaling, DNS and leader failover. The same as `pytest --swarm-nodes=4`.
+# The scenarios of the article "I tried the Docker swarm" (see README.md): update, scaling, DNS and leader failover.
+# The same as `pytest --swarm-nodes=4`.
 article: images
 	$(CLUSTER)
 
@@ -113,7 +115,7 @@ article: images
 clusters-all: images
 	$(CLUSTER) tests/cluster tests/seed tests/recorded
 
-# Tests on clusters that others in the gate mostly cover, and ten times as many of its random histories and requests.
+# The cluster tests that mostly overlap with the gate's, and ten times the gate's simulation and fuzz cases.
 # CI runs them once a week.
 weekly: images
 	SIMULATION_TIMES=10 FUZZ_TIMES=10 $(PYTEST) -p schemathesis tests/simulation tests/fuzz
@@ -145,13 +147,13 @@ soak-faults: images
 soak-clusters: images
 	CHURN_ROUNDS=50 $(CLUSTER) -m "soak or not soak" tests/cluster tests/seed tests/recorded
 
-# The gate's tests on clusters once more, on the kernel of `make bench-mesh`. It has no network, so they run here first and
-# download what they need. It is also too slow for 50 requests a second through Traefik.
+# The gate's cluster tests again, on the guest kernel. The guest has no network, so they first run on the host to
+# download what they need. PROXY_RATE is lowered because the guest is too slow for 50 requests a second through Traefik.
 soak-kernel: clusters
 	@$(GUEST) $(REPORT)/kernel env UV_OFFLINE=1 PROXY_RATE=25 \
 	  make --no-print-directory --keep-going $(CLUSTERS) REPORT=$(REPORT)/kernel
 
-# An hour of updates, after which no node may need more than after the first ten minutes. LASTING_SECONDS=600 shortens it.
+# An hour of updates; no node's resource usage may grow after the first ten minutes. LASTING_SECONDS=600 shortens it.
 soak-lasting: images
 	$(CLUSTER) -m soak tests/benchmarks/test_lasting.py
 
@@ -170,27 +172,27 @@ bench-parts: images
 	$(CLUSTER) -m benchmark \
 	  $(addprefix tests/benchmarks/test_,agents.py kept_connections.py overhead.py replaced_tasks.py ruler.py scale.py)
 
-# What changes lose behind Traefik, nginx, haproxy and Caddy, with each engine: a part of tests/benchmarks/RESULTS.md.
-# PROXY=traefik measures only that one. A run that is cut off keeps the rows that it had.
+# Requests lost behind Traefik, nginx, haproxy and Caddy, with each engine: a part of tests/benchmarks/RESULTS.md.
+# PROXY=traefik measures only that one. An interrupted run keeps its results so far.
 bench-proxies: images
 	@status=0; for proxy in $(or $(PROXY),traefik nginx haproxy caddy); do \
 	  REMARK='$(REMARK)' $(BOTH) tests/cluster/proxies/test_comparison.py -k "$$proxy" || status=$$?; \
 	  .venv/bin/python -m tests.cluster.proxies.page; \
 	done; exit $$status
 
-# What the usual ways to deploy on one machine lose, each TIMES times: tests/benchmarks/DEPLOYS.md. DEPLOY=nginx measures
-# only that one. With all it takes an hour. REMARK adds a note on the machine to the page.
+# Requests lost by common single-machine deploy methods, each run TIMES times: tests/benchmarks/DEPLOYS.md. Takes an
+# hour; DEPLOY=nginx measures only that one. REMARK adds a note about the machine to the page.
 bench-deploys: images
 	@TIMES=$(TIMES) REMARK='$(REMARK)' $(BOTH) tests/benchmarks/deploys $(if $(DEPLOY),-k '$(DEPLOY)'); status=$$?; \
 	.venv/bin/python -m tests.benchmarks.deploys.page && exit $$status
 
 # Compare both engines on a kernel with IPVS, where Docker's swarm mode has its routing mesh: tests/benchmarks/MESH.md.
-# PART=article measures only that. A run that is cut off keeps the rows that it had. REMARK adds a note on the
+# PART=article measures only that part. An interrupted run keeps its results so far. REMARK adds a note about the
 # machine to the page.
 bench-mesh: images
 	@echo "All four parts take two hours; the article's run is the first, and takes 35 minutes."
 	@.venv/bin/python -m tests.benchmarks.mesh.downloads
-	@# A guest that cannot run must not cost the rows of the last run.
+	@# Check that the guest boots before deleting the previous results.
 	@$(GUEST) $(MESH_REPORT)/trial true
 	@status=0; for part in $(or $(PART),article changes proxies names); do \
 	  rm -rf $(MESH_REPORT)/$$part; \
@@ -227,12 +229,12 @@ environment:
 lock: environment
 	@.ci/lock-versions
 
-# Write what is made from the code: docs/reference.md, and the schema of summary.json.
+# Regenerate docs/reference.md and the schema of summary.json from the code.
 reference: environment
 	@.venv/bin/python -m tests.summary_schema
 	@.venv/bin/python -m tests.reference
 
-# Build swarmd as a Debian package, for machines of one's own: docs/own-machines.md.
+# Build swarmd as a Debian package, to install on your own machines: docs/own-machines.md.
 package: environment
 	@.venv/bin/python -m pytest_swarm.images.debian_package dist
 

@@ -44,7 +44,7 @@ class BootTimes:
     """The duration of each boot step in seconds, from the first container start until all nodes were Ready."""
 
     containers: float
-    answering: float
+    answering: float  # until every node's API responded
     joined: float
     ready: float
 

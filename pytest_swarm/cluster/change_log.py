@@ -28,7 +28,7 @@ class Restoration:
 
 
 class ChangeLog:
-    """The values that we sent for each setting, and the specification that had the value before them."""
+    """For each setting, the values that we sent and the specification that holds its original value."""
 
     def __init__(self) -> None:
         self._sent: dict[str, set[str]] = {}
@@ -46,7 +46,7 @@ class ChangeLog:
             values.add(value)
 
     def restore(self, current: Spec, names: Collection[str]) -> Restoration:
-        """Give the named settings their original values, where they still have one of ours."""
+        """Restore the named settings to their original values, unless another client has changed them since."""
         spec, conflicts = current, []
         for name, original in self._originals.items():
             value = _settings(current)[name]
@@ -80,6 +80,6 @@ def _with_setting(spec: Spec, name: str, original: Spec) -> Spec:
     result = {**spec, "UpdateConfig": {**merged, key: values[key]} if key in values else merged}
     if update_policy(result) != update_policy(original):
         return result
-    # The original's own form, without the defaults that the manager has added to ours.
+    # The policies are equivalent: use the original verbatim, without the defaults that the manager has added.
     del result["UpdateConfig"]
     return result if config is None else {**result, "UpdateConfig": config}

@@ -87,7 +87,7 @@ class RunResources:
     is_persistent: bool = False
 
     def reason_to_keep(self, *, is_named: bool, standing: bool) -> str:
-        """Return why the resources must be kept, or "". `is_named`: the user named the run; `standing`: --all."""
+        """Return why the resources must be kept, or "". `is_named`: the user named the run; `standing`: used --all."""
         run, process = self.owner.run, f"process {self.owner.process_id}"
         if self.life is OwnerState.ALIVE:
             return f"{process} uses it"

@@ -130,7 +130,7 @@ def slot_of(task: ApiObject) -> object:
 
 
 def revision_of(template: ApiObject) -> tuple[object, int]:
-    """Return the parts of a task template that trigger a replacement and decide whether a task starts."""
+    """Return the parts of a task template that identify its revision: changing one replaces the tasks."""
     return template["ContainerSpec"], int(template.get("ForceUpdate") or 0)
 
 
@@ -211,7 +211,7 @@ def _iteration_of(task_or_status: ApiObject) -> int:
 def _completed_slots(
     service: ApiObject, tasks: Sequence[ApiObject], image: str | None, superseded: Collection[str]
 ) -> int:
-    """Count the slots whose task exited successfully, was allowed to, and has no live successor."""
+    """Count the slots whose task exited successfully and is not restarted (see `may_exit`)."""
     if not may_exit(service):
         return 0
     revision = revision_of(service["Spec"]["TaskTemplate"])

@@ -13,7 +13,7 @@ from swarm_loadgen.placeholders import redact_text, redact_urls
 _SECRET_NAME = re.compile(r"pass|pwd|secret|token|key|credential|auth|private|salt|cookie|dsn", re.IGNORECASE)
 _FILE_VARIABLE = re.compile(r"[_-](file|path)$", re.IGNORECASE)
 _URL_PASSWORD = re.compile(r"://[^\s/@:]*:([^\s/@]+)@")
-_ASSIGNED = re.compile(r"[=:]\s*(.+)")
+_ASSIGNED_VALUE = re.compile(r"[=:]\s*(.+)")
 
 
 def secret_values(variables: Iterable[tuple[str, str]]) -> Iterator[str]:
@@ -28,7 +28,11 @@ def values_in_file(content: bytes) -> Iterator[str]:
     """Yield the parts of a secret's file that a program may print: its lines, and the values of its settings."""
     yield from request_values({}, content, "")
     for line in content.decode(errors="replace").splitlines():
-        yield from (line, *_URL_PASSWORD.findall(line), *(each.strip("\"', ") for each in _ASSIGNED.findall(line)))
+        yield from (
+            line,
+            *_URL_PASSWORD.findall(line),
+            *(each.strip("\"', ") for each in _ASSIGNED_VALUE.findall(line)),
+        )
 
 
 class OutputFilter:

@@ -63,7 +63,7 @@ def engine_named(name: str) -> Engine:
 
 @functools.cache
 def has_ipvs() -> bool:
-    """Whether the kernel has IPVS. Tries to load it, as Docker does on a host: a node cannot, and it takes root."""
+    """Whether the kernel has IPVS. Tries to load the module (as root only), because a node's engine cannot."""
     return IPVS_TABLE.exists() or (_modprobe("--quiet") and IPVS_TABLE.exists())
 
 

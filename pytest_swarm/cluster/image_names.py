@@ -9,7 +9,7 @@ def satisfies(actual: str, wanted: str) -> bool:
 
 
 def version_names(old: str, new: str) -> tuple[str, ...]:
-    """The names of both versions of an update, or none if nothing shows that they differ.
+    """Return display names for the old and the new image, or () if they cannot be told apart.
 
     A digest is shown only where the tags do not distinguish the versions.
     """

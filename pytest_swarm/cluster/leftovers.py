@@ -22,8 +22,9 @@ from pytest_swarm.host.ownership import SERVICE_LABEL
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 REMOVAL_SECONDS = 60.0
-STACK_LABELS = {SERVICE_LABEL: "stack"}
+STACK_LABELS = {SERVICE_LABEL: "stack"}  # marks what a stack created
 _STATE_FILE = "stack.json"  # node ID -> the original values of the labels that a stack has changed
+# Lists the empty folders in `stack-filled`, and the topmost missing part of each missing path in `stack-made`.
 _RECORD_PATHS = """
 cd /var/lib || exit
 for path; do

@@ -113,7 +113,7 @@ class Node:
     def read_command(self, command: list[str]) -> str:
         """Run a read-only command that always prints something, and retry it if the output is empty.
 
-        An engine sometimes ends a command before its output arrives, which would read as "no connections" or "no
+        `exec_run` sometimes returns before its output arrives, which would be mistaken for "no connections" or "no
         requests". Raises RuntimeError if the command fails or never prints anything.
         """
         for _ in range(_READ_ATTEMPTS):

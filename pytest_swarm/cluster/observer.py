@@ -1,6 +1,6 @@
 """Polls a service's tasks and records each state change.
 
-A poll costs the managers and this process ten milliseconds, so the fast rate is used only while there is a follower.
+A poll costs the managers and this process ten milliseconds, so the fast rate is used only inside `follow`.
 """
 
 from __future__ import annotations

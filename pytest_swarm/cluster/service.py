@@ -101,7 +101,7 @@ class Service:
         docker.errors.APIError if the service has no previous specification.
         """
         if (before := self._spec_before_hold) is not None:
-            # The swarm's previous specification is only the one from the middle of the hold.
+            # An update with a hold sends two specifications, so the swarm's PreviousSpec already has the new image.
             return self._apply("rollback", lambda _: before, pinned_image_of(before), timeout)
         previous = self.inspect().get("PreviousSpec")
         image = pinned_image_of(previous) if previous is not None else None
@@ -242,7 +242,7 @@ class Service:
         superseded: Collection[str] = (),
         after_submit: Callable[[], None] = lambda: None,
     ) -> Operation:
-        """Submit a change, or the API's rollback for None, wait for convergence, and record the operation."""
+        """Submit a change (None: the API's rollback), wait for convergence, and record the operation."""
         self._spec_before_hold = None
         old_image = ""
 

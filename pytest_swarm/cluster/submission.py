@@ -52,7 +52,7 @@ def send_spec(
     registry_auth: str | None = None,
     **parameters: str,
 ) -> None:
-    """Send a service's specification unchanged, as `docker service update` does. Raises docker.errors.APIError.
+    """Send a service's specification verbatim, as `docker service update` does. Raises docker.errors.APIError.
 
     docker-py's `update_service` fills in defaults first, which Docker's swarm mode treats as a change to every task:
     even scaling would replace them all. `parameters` go into the query string. Without `registry_auth`, the nodes use

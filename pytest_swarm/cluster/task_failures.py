@@ -22,9 +22,9 @@ from pytest_swarm.cluster.conditions import (
 )
 
 _FATAL_ERRORS = ("executable file not found", "no such image", "no such file or directory", "invalid mount config")
-_FATAL_ATTEMPTS = 2
+_FATAL_ATTEMPTS = 2  # how many tasks must fail with the same fatal error
 _CRASH_LOOP_FAILURES = 3  # identical failures in one slot; the managers keep five tasks per slot
-_DEPENDENCY_SECONDS = 60.0  # how long after another service (a database) starts a task may still fail because of it
+_DEPENDENCY_SECONDS = 60.0  # how long a dependency, such as a database, may take to be ready once it is running
 _EXITED_CLEANLY = "exit code 0; if it should run only once, set deploy.restart_policy.condition to on-failure"
 
 

@@ -20,7 +20,7 @@ _PLUGIN = Path(__file__).parents[1]
 
 
 class OwnPackages(importlib.abc.MetaPathFinder):
-    """Finds the packages that run in containers. It comes last, so a user's package of that name wins."""
+    """Finds the packages that run in containers. It is last in sys.meta_path, so a user's package wins."""
 
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
@@ -31,8 +31,8 @@ class OwnPackages(importlib.abc.MetaPathFinder):
 class OldNames(importlib.abc.MetaPathFinder, importlib.abc.Loader):
     """Finds modules by their old names, and lets them resolve the old names of their contents.
 
-    It comes first: an updated checkout keeps the folders of old packages for their compiled files, and Python takes
-    such a folder for a package.
+    It is first in sys.meta_path: in an updated checkout, the folder of an old package survives because of its
+    `__pycache__`, and Python would import it as a namespace package.
     """
 
     def find_spec(

@@ -1,4 +1,4 @@
-"""What only older programs use, through `tables.py`."""
+"""Names that the plugin no longer uses, kept for code that still imports them through `tables.py`."""
 
 from __future__ import annotations
 

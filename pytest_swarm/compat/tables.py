@@ -1,4 +1,4 @@
-"""The import paths of version bcf1e54 that have changed since. Names that were added later need no entry."""
+"""The import paths that have changed since commit bcf1e54. Names that were added later need no entry."""
 
 MOVED = {
     "orchestrator.addresses": "orchestrator.node.addresses",
@@ -180,18 +180,18 @@ MOVED = {
     "workloads.locustfiles.targets": "swarm_loadgen.targets",
     "workloads.packing": "pytest_swarm.images.sample_service",
 }
-"""Old name -> present name of a module. Where a package now has the old name, it answers for the module.
+"""Old module name -> current name. If a package now has the old name, it forwards lookups to the current module.
 
-Those in `tests` are found in a checkout only: what tests alone use is not installed.
+Modules that moved to `tests` exist only in a checkout, because `tests` is not installed.
 """
 
-_ANSWERS = (
+_RESPONSE_CLASSES = (
     "Actor", "ClusterInfo", "ContainerStatus", "Endpoint", "EngineDescription", "Event", "FileObject", "IPAMConfig",
     "IPAMOptions", "Info", "JobStatus", "JoinTokens", "ManagerStatus", "Network", "NetworkAttachment", "NetworkSpec",
     "Node", "NodeDescription", "NodeStatus", "Peer", "PluginDescription", "PortStatus", "Service", "ServiceStatus",
     "TLSInfo", "Task", "TaskStatus", "UpdateStatus", "Version", "VirtualIP",
 )  # fmt: skip
-"""Objects that the API only writes. One function makes them all, of the same fields."""
+"""Former classes of API responses. One function, `docker_object`, replaces them all and takes the same fields."""
 
 RENAMED = {
     "orchestrator.admission.network_admission": {"NetworkWish": "orchestrator.earlier"},
@@ -209,9 +209,9 @@ RENAMED = {
         "orchestrator.earlier",
     ),
     "orchestrator.api.handlers.files": {"filters_of": "orchestrator.api.list_filters"},
-    "orchestrator.api.wire.common": dict.fromkeys(_ANSWERS, "docker_object"),
-    "orchestrator.api.wire.service": dict.fromkeys(_ANSWERS, "orchestrator.api.wire.common"),
-    "orchestrator.api.wire.swarm": dict.fromkeys(_ANSWERS, "orchestrator.api.wire.common"),
+    "orchestrator.api.wire.common": dict.fromkeys(_RESPONSE_CLASSES, "docker_object"),
+    "orchestrator.api.wire.service": dict.fromkeys(_RESPONSE_CLASSES, "orchestrator.api.wire.common"),
+    "orchestrator.api.wire.swarm": dict.fromkeys(_RESPONSE_CLASSES, "orchestrator.api.wire.common"),
     "orchestrator.assignments.names": dict.fromkeys(("common_names", "names_for"), "orchestrator.earlier"),
     "orchestrator.assignments.network_configuration": dict.fromkeys(
         ("balanced_services", "configuration_for"), "orchestrator.earlier"
@@ -344,4 +344,4 @@ RENAMED = {
         "STREAM_PIECES": "STREAM_CHUNKS",
     },
 }
-"""Current module -> old name in it -> NAME in the same module, MODULE with the same name, or MODULE:NAME."""
+"""Current module -> old attribute name -> its new location: NAME (renamed), MODULE (moved) or MODULE:NAME (both)."""

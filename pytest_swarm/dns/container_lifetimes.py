@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 POLL_SECONDS = 0.5
 _EVENTS_SECONDS = 5.0
 _JOIN_SECONDS = 10.0
-_NEVER = "0001-01-01T00:00:00Z"
+_NEVER = "0001-01-01T00:00:00Z"  # the StartedAt of a container that never started
 
 
 class LifetimeRecorder:

@@ -1,6 +1,6 @@
 """Checks DNS responses against the lifetimes of a service's containers. Pure.
 
-A client may cache a response until its TTL expires.
+A *watcher* sends the queries from one node. A client may cache a response until its TTL expires.
 
 - A response is *stale* from the moment that one of its containers stops until its TTL expires.
 - A response is *wrong* if it contains an address that no container on the network had at that time or earlier.
@@ -61,7 +61,7 @@ class Serving:
 
 @dataclasses.dataclass(frozen=True)
 class Span:
-    """The period in which `watchers` had to send queries. Without `ended`, it ends with each one's last response."""
+    """The period in which the `watchers` were to send queries. Without `ended`, it ends at their last responses."""
 
     watchers: tuple[str, ...] = ()
     began: float = 0.0
@@ -177,20 +177,20 @@ def _evaluate_watcher(
         longest_gap=max(gaps, default=0.0),
         changes=len(changed),
         last_change=max(changed, default=None),
-        shortest_warning=min(_warnings(samples, lives), default=None),
+        shortest_warning=min(_lead_times(samples, lives), default=None),
         faults=_in_order([*(fault for _, fault in stale), *wrong, *incomplete]),
     )
 
 
 def _sum(by_watcher: Mapping[str, DnsLedger]) -> DnsLedger:
     ledgers = by_watcher.values()
-    warnings = [ledger.shortest_warning for ledger in ledgers if ledger.shortest_warning is not None]
+    lead_times = [ledger.shortest_warning for ledger in ledgers if ledger.shortest_warning is not None]
     added = ("samples", "stale_seconds", "stale_answers", "wrong_answers", "incomplete_answers", "gaps", "changes")
     return DnsLedger(
         **{name: sum(getattr(ledger, name) for ledger in ledgers) for name in added},
         longest_gap=max((ledger.longest_gap for ledger in ledgers), default=0.0),
         last_change=max((each.last_change for each in ledgers if each.last_change is not None), default=None),
-        shortest_warning=min(warnings, default=None),
+        shortest_warning=min(lead_times, default=None),
         faults=_in_order([fault for ledger in ledgers for fault in ledger.faults]),
         by_watcher=by_watcher,
     )
@@ -262,7 +262,7 @@ def _gaps(samples: Sequence[Sample], span: Span) -> Iterator[float]:
         yield ended - (last if start is None else start)
 
 
-def _warnings(samples: Sequence[Sample], lives: Mapping[str, Sequence[Life]]) -> Iterator[float]:
+def _lead_times(samples: Sequence[Sample], lives: Mapping[str, Sequence[Life]]) -> Iterator[float]:
     """For each container that exited, yield the seconds since the last response with its address."""
     for address, known in lives.items():
         returned = [sample.answered for sample in samples if address in sample.addresses]

@@ -4,7 +4,7 @@
     <sent at> <received at> <code> <smallest TTL> <address>,<address>,...
 
 Times are seconds since the epoch. The code is the DNS response code (0 = NOERROR, 3 = NXDOMAIN), or -1 if no response
-arrived within a second. The probe uses little of the standard library, so that it runs in any image with Python.
+arrived within a second. The probe imports few modules, so that it runs in any image with Python.
 """
 
 import socket
@@ -24,7 +24,7 @@ def encode_query(number: int, name: str) -> bytes:
 
 
 def skip_name(data: bytes, at: int) -> int:
-    """Return the offset after the name that starts at this one."""
+    """Return the offset after the name that starts at offset `at`."""
     while data[at]:
         if data[at] >= 0xC0:
             return at + 2

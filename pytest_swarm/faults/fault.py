@@ -34,7 +34,7 @@ class NodeIsDown(SwarmError, ValueError):
 
 
 STOPPED = frozenset([Kind.KILLED, Kind.PAUSED])
-"""Nothing runs on the node."""
+"""The kinds of fault during which nothing runs on the node."""
 OVERDUE_SECONDS = 1.0
 """The retry interval for healing an expired fault while its node is down."""
 

@@ -71,7 +71,7 @@ class Faults:
                 return
         self.cluster.wait_ready(RECOVER_SECONDS)
         wait_until(self._leader_known, what="every manager to know the leader", timeout=RECOVER_SECONDS)
-        wait_until(self._old_tasks_noticed, what="the tasks that ended with a node", timeout=RECOVER_SECONDS)
+        wait_until(self._no_stale_tasks, what="the tasks that ended with a node", timeout=RECOVER_SECONDS)
         with self._lock:
             self._restarted_at.clear()
             self._is_settled = not self._active
@@ -191,11 +191,11 @@ class Faults:
             node.run_command(["nft", rule_set(node.name, cuts, addresses)])
 
     def _leader_known(self) -> Done[None] | NotYet:
-        """The leader reaches every manager by now, but one that was cut off may not have heard from it yet."""
+        """Check that every manager knows the leader. One that was cut off may be reachable before it does."""
         results = [node.knows_leader() for node in self.cluster.nodes]
         return next((result for result in results if isinstance(result, NotYet)), Done(None))
 
-    def _old_tasks_noticed(self) -> Done[None] | NotYet:
+    def _no_stale_tasks(self) -> Done[None] | NotYet:
         from docker.errors import DockerException
 
         try:

@@ -128,9 +128,9 @@ def new_container(image: str) -> DockerContainer:
 
 @contextlib.contextmanager
 def pinned_engine() -> Iterator[dict[str, object]]:
-    """Stop testcontainers from choosing another engine and from writing its choice to the environment.
+    """Yield client options that pin testcontainers to the host's engine, and restore DOCKER_HOST afterwards.
 
-    It prefers `~/.testcontainers.properties`, and would use a cluster node or a remote context if one is configured.
+    Otherwise it prefers `~/.testcontainers.properties`, and would use a configured cluster node or remote context.
     """
     with _TESTCONTAINERS_LOCK:
         before = os.environ.get("DOCKER_HOST")

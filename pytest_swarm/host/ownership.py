@@ -105,9 +105,9 @@ class ProcessView:
 
     boot_id: str
     namespace: str
-    started: int | None = None  # of the process with the owner's PID; None if there is none or it is hidden
-    is_hidden: bool = False
-    all_started: frozenset[int] | None = None  # of every process on the machine; None unless all are visible
+    started: int | None = None  # start time of the process with the owner's PID; None if absent or hidden
+    is_hidden: bool = False  # a process has the owner's PID, but this user cannot inspect it
+    all_started: frozenset[int] | None = None  # start times of all processes; None unless all are visible
 
 
 def infer_state(owner: Owner, view: ProcessView) -> OwnerState:

@@ -20,7 +20,7 @@ from swarm_loadgen.record import (
     ClientRecord,
 )
 
-_STARTUP_SECONDS, _REJECTED_SECONDS = 10.0, 3.0
+_STARTUP_SECONDS, _REJECTED_SECONDS = 10.0, 3.0  # the two results of `warm_up_timeout`
 _PERMANENT_ERRORS = (ONLY_HTTP2, HEADERS_TOO_LARGE)
 _ADVICE_BY_STATUS = {
     400: "{use.headers} and {use.body}, or {use.scheme:'https'} if the service uses TLS",
@@ -57,7 +57,7 @@ def has_success(records: Iterable[ClientRecord]) -> bool:
 
 
 def warm_up_timeout(records: Iterable[ClientRecord], *, has_locustfile: bool) -> float:
-    """Return how long to wait for a success. A service that is starting refuses connections or returns 5xx.
+    """Return how long to wait for a success: less if all requests are rejected (4xx), as the service is up then.
 
     `has_locustfile`: the requests come from a user's Locust file, which may begin with one that is rejected on purpose.
     """

@@ -32,14 +32,14 @@ AFTER_SECONDS = 5.0
 _MAX_COOLDOWN_SECONDS = 20.0
 _END_MARGIN_SECONDS = 30.0
 _SILENCE_SECONDS = 15.0
-"""Added to the read timeout. The control target gets several requests a second, even if the service hangs."""
+"""The generator is stuck if it records nothing, even for the control target, for the read timeout plus this long."""
 _REPORT_SECONDS = 15.0
 """How long Locust may take to write its reports."""
 _FILE_SECONDS = 3.0
 """How long a user's Locust file may raise errors without sending a request."""
 _MIN_FREE_BYTES = 64 * 1024
 _KILLED_EXIT_CODES = (-signal.SIGKILL, 128 + signal.SIGKILL)
-"""Of a process and of a container."""
+"""How a process and a container, respectively, report SIGKILL."""
 _RECENT_REQUESTS = 100
 _MAX_ERRORS = 5
 
@@ -72,7 +72,7 @@ def user_folder(settings: LoadSettings) -> Path | None:
 
 
 def cooldown_for(records: Sequence[ClientRecord], after: float) -> float:
-    """Return how long to keep sending so that some requests begin: slow or pausing clients send only rarely."""
+    """Return how long to keep sending after the change: `after`, or more if pauses between requests are longer."""
     starts = sorted(record.scheduled for record in records)[-_RECENT_REQUESTS:]
     pauses = [later - earlier for earlier, later in itertools.pairwise(starts)]
     return max(after, min(1.2 * max(pauses, default=0.0), _MAX_COOLDOWN_SECONDS))
@@ -145,11 +145,11 @@ class LoadGenerator:
         return (self._full_disk() or f"the load generator recorded nothing for {silent:.0f} s") if is_stuck else ""
 
     def measured_until(self) -> Instant:
-        """Return when the last recorded request ended, to the service or to the control target."""
+        """Return when the last recorded request (to the service or to the control target) ended."""
         return max(self.reader.latest(), self._control.latest())
 
     def finish(self, after: float = AFTER_SECONDS) -> LoadOutput:
-        """Wait until every request has ended. Raises LoadFailed. An open-ended load first runs for at least `after`."""
+        """Wait until every request has ended. An open-ended load first runs `after` more seconds. Raises LoadFailed."""
         timeout = self._settings.longest_request + _END_MARGIN_SECONDS
         if self._settings.is_open_ended:
             time.sleep(cooldown_for(self.reader.records(), after))
@@ -188,7 +188,7 @@ class LoadGenerator:
         return LoadOutput(records, len(records), 0, Control.of(self._control.records()))
 
     def stop(self) -> None:
-        """End the generator, at once unless a finished load is writing Locust's reports. Safe without `start`."""
+        """Stop the generator. Only a finished load gets time to write Locust's reports. Safe without `start`."""
         self._targets.stop()
         try:
             self._launcher.stop(_REPORT_SECONDS if self._is_finished else 0.0)
@@ -205,7 +205,7 @@ class LoadGenerator:
         return build_config(settings, user_workload(settings, path, targets.current[0], follows_tasks=follows), *run)
 
     def _warmed_up(self) -> Done[Exception | None] | NotYet:
-        """Finish with None after the first responses, or with the error if none will come."""
+        """Return Done(None) after the first responses, or Done(error) if no request will succeed."""
         records = self.reader.records()
         if len(records) < self._settings.warm_up:
             failure = self._early_exit() or self._user_file_failure()
@@ -236,7 +236,7 @@ class LoadGenerator:
         return LoadFailed(f"Locust ended early: {reason or exit_reason(self._launcher.output(), self._launcher.user)}")
 
     def _full_disk(self) -> str:
-        """Check the disks, because Locust's error message may not have fitted on them either."""
+        """Return a message if a disk is full, in which case Locust may have been unable to log its own error."""
         for folder in (self._results, self._files):
             with contextlib.suppress(OSError):
                 if shutil.disk_usage(folder).free < _MIN_FREE_BYTES:
@@ -244,7 +244,7 @@ class LoadGenerator:
         return ""
 
     def _user_file_failure(self) -> LoadFailed | None:
-        # One user may fail while others send, so the first error is not yet a failure.
+        # One Locust user may fail while others send, so the first error is not yet a failure.
         if (errors := self._user_errors()) and self._has_failed_for(_FILE_SECONDS):
             return LoadFailed(f"the locustfile sends no requests: {errors[-1]}")
         return None

@@ -25,7 +25,7 @@ class NoSuchHost(Exception):
 
 
 def choose_address(found: Sequence[str], current: str) -> str:
-    """Keep the current address while DNS returns it, or returns nothing, as other clients do."""
+    """Keep the current address, as other clients do, unless DNS returns only other addresses."""
     return current if current in found or not found else found[0]
 
 

@@ -1,7 +1,7 @@
 """Runs the load generator in a container on the cluster's network, or as a local process.
 
-A container is as close to the service as a client can be, and shares its network only with the cluster. An existing
-swarm is reached from this machine, as its users reach it.
+A local cluster gets a container, which has the shortest path to the service and no unrelated traffic. An existing
+swarm gets a process, which reaches it from outside, as its users do.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def has_local_network(cluster: Swarm) -> TypeGuard[Cluster]:
 class ContainerLauncher:
     """Runs one container for the generator and one for the control target.
 
-    `files`, `results` and `user` are the load's folders as the generator sees them.
+    `files` (input), `results` and `user` (the user's Locust file) are the folders as the generator sees them.
     """
 
     files = "/opt/load"

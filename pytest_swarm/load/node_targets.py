@@ -26,7 +26,10 @@ FILE_NAME = "targets"
 
 
 class NodeTargets:
-    """Maintains the targets file for a published port (default: the first). Raises BadLoad for any other port."""
+    """Maintains the targets file for a published port (default: the first). Raises BadLoad for any other port.
+
+    `entrance` is the service that receives the requests: the service under test, or a proxy in front of it.
+    """
 
     def __init__(self, cluster: Swarm, entrance: Service, selection: Targets, port: int | None = None) -> None:
         self._port = published_port(entrance, port)

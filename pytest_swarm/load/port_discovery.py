@@ -1,4 +1,4 @@
-"""Finds where `check` sends its requests: a service that publishes ports, and the port that serves HTTP."""
+"""Finds where `check` sends its requests: a service that publishes ports (the entrance), and its HTTP port."""
 
 from __future__ import annotations
 

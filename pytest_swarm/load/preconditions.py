@@ -16,18 +16,18 @@ from pytest_swarm.load.validation import read_statuses
 from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.record import ANSWERED, ClientRecord
 
-_TOO_MANY, _UNAVAILABLE = 429, 503
-"""Rate limiters return either: Traefik the first, nginx the second."""
+_TOO_MANY_REQUESTS, _UNAVAILABLE = 429, 503
+"""Traefik's rate limiter returns 429, and nginx's 503."""
 _REDIRECTS = (301, 302, 303, 307, 308)
 _PERMANENT_REDIRECTS = (301, 308)
-_RATE_MARGIN = 0.8
-_MANY_LOST = 0.1
+_RATE_MARGIN = 0.8  # the suggested rate, as a fraction of the rate that the service accepted
+_MAX_LOSS_RATIO = 0.1
 
 
 def stable_since(records: Sequence[ClientRecord]) -> float | None:
-    """Return the moment of the last loss, or 0; None while the successes since then may be chance.
+    """Return the time of the last loss (0 if there was none), or None if too few requests have succeeded since.
 
-    By the rule of three, one loss in 50 requests has to be followed by 150 successes.
+    For 95 % confidence (the rule of three), a loss rate of 1 in 50 must be followed by 3 * 50 successes.
     """
     ended = sorted(records, key=lambda each: each.finished)
     lost = [number for number, each in enumerate(ended, 1) if each.request_class != ANSWERED]
@@ -38,16 +38,16 @@ def stable_since(records: Sequence[ClientRecord]) -> float | None:
 
 def loses_many(records: Sequence[ClientRecord]) -> bool:
     """Whether so many requests fail that waiting is pointless."""
-    return sum(each.request_class != ANSWERED for each in records) > _MANY_LOST * len(records)
+    return sum(each.request_class != ANSWERED for each in records) > _MAX_LOSS_RATIO * len(records)
 
 
 def describe_instability(all_records: Sequence[ClientRecord], since: float) -> Message:
-    """Describe the losses before the deploy: those since a moment, if there are any."""
+    """Describe the losses before the deploy: those from `since` on or, if there are none, all of them."""
     recent = [each for each in all_records if each.scheduled >= since]
     records = recent if any(each.request_class != ANSWERED for each in recent) else all_records
     lost = [each for each in records if each.request_class != ANSWERED]
     statuses = {each.status for each in lost}
-    if _TOO_MANY in statuses:
+    if _TOO_MANY_REQUESTS in statuses:
         template = "a rate limit rejected {share} before the deploy: {advice}"
     elif statuses == {_UNAVAILABLE} and len(lost) < len(records):
         template = "{share} returned 503 before the deploy: if that is a rate limit, {advice}"
@@ -64,7 +64,7 @@ def describe_instability(all_records: Sequence[ClientRecord], since: float) -> M
 def redirect_target(records: Sequence[ClientRecord], settings: LoadSettings) -> str:
     """Return the URL that all responses redirect to, or an empty string.
 
-    Redirects are valid responses if the user expects only them. After a POST they are, too, unless they are permanent.
+    The string is also empty for intended redirects: if `expect` excludes 200, or a POST gets a temporary redirect.
     """
     statuses = _REDIRECTS if settings.method in ("GET", "HEAD") else _PERMANENT_REDIRECTS
     seen = {(each.status, each.shape.location) for each in records if each.shape and each.request_class == ANSWERED}
@@ -75,7 +75,7 @@ def redirect_target(records: Sequence[ClientRecord], settings: LoadSettings) -> 
 
 
 def path_at(settings: LoadSettings, address: str) -> str:
-    """Return the path of a URL with the workload's origin and another path; else an empty string."""
+    """Return the path of `address` if it has the load's origin but a different path; otherwise an empty string."""
     if "*" in address:
         # The record has a placeholder instead of an id or a masked value.
         return ""

@@ -21,8 +21,8 @@ Result = tuple[str, int]
 
 _TIMEOUT = 3.0
 _PAUSE_SECONDS = 0.5
-_STATUS_LINE = 12  # HTTP/1.1 200
-_INTERIM_MAX = 10
+_STATUS_PREFIX_BYTES = 12  # HTTP/1.1 200
+_MAX_INTERIM_RESPONSES = 10
 _HEADERS_MAX = 100
 _LINE_MAX = 65536
 _THREADS_MAX = 32
@@ -46,8 +46,8 @@ def request_status(address: str, port: int, path: str, scheme: str, host: str = 
 
 def _final_status(response: IO[bytes]) -> int:
     """Skip interim responses, such as 103."""
-    for _ in range(_INTERIM_MAX):
-        protocol, _, status = response.read(_STATUS_LINE).partition(b" ")
+    for _ in range(_MAX_INTERIM_RESPONSES):
+        protocol, _, status = response.read(_STATUS_PREFIX_BYTES).partition(b" ")
         if not protocol.startswith(b"HTTP/"):
             return 0
         if int(status) >= 200 or int(status) == 101:

@@ -29,7 +29,7 @@ def discovery_left(changes: Iterable[float], now: float) -> float:
 
 
 def wait_for_route(cluster: Swarm, service: Service, entrance: Service, settings: LoadSettings) -> None:
-    """Probe the proxy `entrance` until it has a route, or should have one. If it has none, the load reports that."""
+    """Probe the proxy `entrance` until it has a route or its discovery time is up. The load reports a failure."""
     if entrance is not service and (seconds := discovery_left([*_changes(service), *_changes(entrance)], time.time())):
         probe_ports(cluster, [settings.port or entrance.published_ports[0]], settings, seconds, NO_ROUTE)
 

@@ -1,7 +1,7 @@
 """Selects the request rate for a URL from its latency. Pure.
 
-A short outage is seen only if a request falls into it, so a higher rate sees more. The bounds keep the load at about
-two concurrent requests, which even a small staging server handles.
+A short outage is seen only if a request falls into it, so a higher rate detects more. The selected rate keeps about
+two requests in flight, which even a small staging server handles.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ HIGHEST_RATE = 250.0
 STREAM_RATE = 2.0
 """For streams and slow uploads, each of which may last for minutes."""
 MOST_REQUESTS = 100_000
-"""After this many, the rate drops to FIRST_RATE: a long deploy spends most of its time building an image."""
+"""After this many requests, the rate drops to FIRST_RATE: a long deploy spends most of its time building an image."""
 _CONCURRENCY = 2.0
 _SLOWDOWN_FACTOR = 3.0
 _TOLERATED_SECONDS = {50: 0.05, 95: 0.25, 100: 0.75}
-"""How much each latency percentile may rise. A connection that meets a full backlog waits for a second."""
-_LATE_SECONDS = 0.02
+"""Percentile -> how much its latency may rise. All are below the 1 s that a full listen backlog adds."""
+_LATE_SECONDS = 0.02  # if the median request is sent later than this, this machine cannot keep up
 
 
 def rate_for(records: Sequence[ClientRecord]) -> float:

@@ -150,7 +150,7 @@ class LoadSettings:
 
     @property
     def is_open_ended(self) -> bool:
-        """Whether the load is open-ended."""
+        """Whether the load runs until it is stopped, rather than for a duration or a number of requests."""
         return self.duration is None and (self.requests is None or self.locustfile is not None)
 
     @property
@@ -197,7 +197,7 @@ class LoadSettings:
         """How many requests must end before the load counts as running: one per user, or those of one second."""
         if self.locustfile is not None:
             return 1
-        # With slow uploads it takes two, because `watch` sends its first request at full speed.
+        # Slow uploads need at least two requests, because `watch` sends its first request at full speed.
         count = self.users if self.rate is None else max(2 if self.body_seconds else 1, int(self.rate))
         return count if self.requests is None else min(self.requests, count)
 

@@ -18,7 +18,7 @@ _MAX_HEADER_BYTES = 16 * 1024
 _MAX_TEXT_LENGTH = 8000
 _MAX_CERTIFICATE_BYTES = 1024 * 1024
 _MAX_ARGUMENT_BYTES = 32 * 1024
-"""For all of `env`, `options` or `tags`. The system limits the size of a process's environment."""
+"""The total size of each of `env`, `options` and `tags`. The system limits a process's environment."""
 
 _HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 _HEADER_VALUE = re.compile(r"[\t -~\x80-\xff]*")

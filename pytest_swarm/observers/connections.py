@@ -24,9 +24,9 @@ from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.load.settings import MAX_LOAD_SECONDS
 from swarm_loadgen.record import ClientRecord
 
-# The size (in blocks of 512 bytes) and time limits end the recording even if this process dies.
+# Limits on the file size (in 512-byte blocks) and on the time end the recording even if this process dies.
 _LIMITS = f"ulimit -f 200000; timeout {int(MAX_LOAD_SECONDS) + 600}"
-_EVENT_DELAY_SECONDS = 0.3
+_EVENT_DELAY_SECONDS = 0.3  # how long to wait for the last conntrack events
 _ERRORS: tuple[type[Exception], ...] = (OSError, RuntimeError, ValueError)
 
 

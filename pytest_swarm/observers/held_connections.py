@@ -19,7 +19,7 @@ _WRONG_ORIGIN_STATUSES = (403, 404)
 
 
 class HeldConnections:
-    """The connections of one `kind`, by the events in a file."""
+    """The connections of one `kind` (WEBSOCKETS or STREAMS), read from the generator's file of events."""
 
     def __init__(self, kind: str, file: Path) -> None:
         self.kind = kind
@@ -43,7 +43,7 @@ class HeldConnections:
         raise InvalidRun(Message(template, path=path.partition("?")[0], how=failed.how, clients=HELD_CLIENTS))
 
     def read(self, finished: float) -> WebSockets:
-        """Return the connections of a run that ended at this moment."""
+        """Return the connections of a run that ended at the time `finished`."""
         return websockets_of(self._events(), finished)
 
     def _opened(self) -> Done[WebSocketEvent | None] | NotYet:

@@ -2,7 +2,7 @@
 
 Most services do not log their requests, and a proxy may respond by itself, so the tasks' packet counters are read.
 
-The bundled orchestrator keeps serving the addresses of stopped tasks for 30 s, for proxies that poll for tasks. A proxy
+Our orchestrator keeps serving the addresses of stopped tasks for 30 s, for proxies that poll for tasks. A proxy
 that never refreshes its upstreams loses every request after that, which a shorter load would not detect.
 """
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 STALE_TIMEOUT = 35.0
 """After this many seconds a stale address is no longer served, so requests to it are lost."""
 _PAUSE_SECONDS = 2.0
-"""Short, because a proxy's occasional keep-alive probe on an idle connection looks like use."""
+"""The time between samples. It is short, because a keep-alive probe on an idle connection looks like traffic."""
 _MIN_REQUESTS = 5
 """How many requests must avoid the stale addresses before they count as unused: a proxy may have other upstreams."""
 
@@ -124,8 +124,8 @@ def stale_connections(table: str, stale: Set[str]) -> Connections:
 def is_used_between(first: Sample, last: Sample) -> bool | None:
     """Whether any connection is new or carried data between the samples; None if there were too few requests.
 
-    Proxies also keep idle connections, whose conntrack timeout falls by exactly the elapsed time. That of a connection
-    with an in-flight request is minutes instead of days.
+    An idle connection's conntrack timeout falls by exactly the elapsed time. Traffic resets the timeout, and an
+    in-flight request cuts it from days to minutes.
     """
     elapsed = last.moment - first.moment
     for key, seconds in last.connections.items():

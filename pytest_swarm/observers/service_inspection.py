@@ -25,12 +25,12 @@ if TYPE_CHECKING:
     from pytest_swarm.providers.local import Cluster
 
 _CANNOT_RUN = (126, 127, 128)  # exit statuses of a command that the container lacks
-_TCP_LISTEN, _LOOPBACK = "0A", "7F"
+_TCP_LISTEN, _LOOPBACK = "0A", "7F"  # in /proc/net/tcp: the LISTEN state, and the 127 of a loopback address
 _CHECK_SECONDS = 5.0
 _ALL_CHECKS_SECONDS = 20.0
 _BEFORE_COMMAND = re.compile(r"-\w*c|--|[^-].*|")
 """What may precede a command: a shell's `-c`, an init's `--` or an entrypoint, but no other option."""
-_CAUGHT = re.compile(r"^SigCgt:\s*([0-9a-f]+)$", re.MULTILINE)
+_CAUGHT_SIGNALS = re.compile(r"^SigCgt:\s*([0-9a-f]+)$", re.MULTILINE)
 
 
 def facts_from_spec(spec: Mapping[str, Any], engine: Engine, *, is_proxied: bool) -> ServiceFacts:
@@ -128,7 +128,7 @@ def _with_process(
 
 def process_of(text: str) -> tuple[str, set[str]]:
     """Parse /proc/PID/status followed by /proc/PID/cmdline; return the program's name and the signals it handles."""
-    caught = _CAUGHT.search(text)
+    caught = _CAUGHT_SIGNALS.search(text)
     mask = int(caught[1], 16) if caught else 0
     # Servers overwrite their command line: `nginx: master process nginx -g ...`.
     program = re.split(r"[\0 :]", text.rpartition("\n")[2])[0].rpartition("/")[2]

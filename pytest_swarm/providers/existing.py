@@ -37,7 +37,7 @@ class Refused(SwarmError):
 
 
 class NotRestored(ExpectedError):
-    """A service still has a setting of ours. The message includes the command that restores it."""
+    """A service setting that we changed could not be restored. The message includes the command that restores it."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -67,7 +67,7 @@ class ExistingService(Service):
         self._changes = ChangeLog()
 
     def restore(self, names: Collection[str]) -> tuple[Spec, Restoration]:
-        """Restore these settings of `change_log` in one request, without waiting for tasks. Raises NotRestored.
+        """Restore the named settings (see `change_log.py`) in one request, without waiting. Raises NotRestored.
 
         Returns the specification that was replaced, and the result.
         """

@@ -42,7 +42,7 @@ def adapt_networks(configuration: Mapping[str, Any]) -> tuple[tuple[str, ...], l
 
 
 def _remove_network(configuration: Mapping[str, Any], network: str) -> list[str]:
-    """Return the services that were attached. A service without another network joins the default one."""
+    """Remove a network and return its services. A service without another network joins the default one."""
     del configuration["networks"][network]
     detached = []
     for service, body in configuration["services"].items():
@@ -100,7 +100,7 @@ def colocate_services(
 
     Compose files assume one machine, where other services and the next version see what a service writes to a volume.
     In a swarm, each node has its own volumes. `folders` are the bind mounts that may hold data. The `updated` service
-    is pinned even if it shares nothing, unless it has several replicas, which never shared their data.
+    is pinned even if no other service uses its volumes, unless it has several replicas: those never shared data.
     """
     services = configuration["services"]
     machines: dict[str, str] = {}

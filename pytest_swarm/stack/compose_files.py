@@ -50,7 +50,7 @@ class Merged:
 
 
 def find_file(path: Path) -> Path:
-    """Return the absolute path of the file, or of the only file whose name differs just in case. Raises BadStack.
+    """Return the absolute path of the file, or of the only case-insensitive match for its name. Raises BadStack.
 
     Symlinks are not resolved, because paths in a compose file are relative to the folder of the link.
     """

@@ -113,7 +113,7 @@ def _exists(path: Path) -> bool:
 
 
 def _is_too_large(path: Path) -> bool:
-    """Raises OSError for any unreadable file, so that the copy cannot fail after the cluster has booted."""
+    """Whether the path is too large to copy. Raises OSError for an unreadable file now, not after the boot."""
     if not path.is_dir():
         return _size(path.resolve(strict=True)) > MAX_COPY_BYTES
     size = 0

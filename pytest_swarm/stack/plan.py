@@ -1,6 +1,6 @@
 """Plans what a fresh cluster needs to run a stack: images, mounted files, and manually created networks and labels.
 
-Each is located, replaced with a note, or reported as missing, all at once and before anything starts.
+Each is found, substituted (with a note that says so) or reported as missing, before anything starts.
 """
 
 from __future__ import annotations

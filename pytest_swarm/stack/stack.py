@@ -182,7 +182,7 @@ def _run_stack_deploy(manager: Node, plan: StackPlan) -> None:
 def stack_archive(plan: StackPlan) -> bytes:
     """Return a tar archive of the configuration and the files that it references."""
     configuration = copy.deepcopy(dict(plan.configuration))
-    # With the `version` that Docker prints, `docker stack deploy` rejects keys from the same output.
+    # A `version` selects an older schema, with which `docker stack deploy` rejects newer keys.
     configuration.pop("version", None)
     contents: dict[str, bytes] = {}
     buffer = io.BytesIO()

@@ -76,7 +76,7 @@ def _indicates_cache_hit(name: str, value: str) -> bool:
 
 
 def assess(record: ClientRecord, response: Response, request: Request) -> None:
-    """Record the class, the shape and the fingerprint of a response."""
+    """Record the class, the shape (see `Shape`) and the fingerprint of a response."""
     body, headers = response.open_body(), response.headers
     _classify(record, response, body, request)
     is_good = record.request_class == ANSWERED

@@ -22,13 +22,13 @@ from swarm_loadgen.server_text import keyed_hash, safe_path
 from swarm_loadgen.shapes import UNDECODABLE
 
 _VISIT_PAUSE_SECONDS = 0.2
-"""Short enough to find version skew within a second, long enough not to be a second load."""
+"""Short enough to detect version skew within a second, long enough to add little load."""
 _OPEN_TAB_PAUSE_SECONDS = 1.0
 """Keeps one missing asset of the open tab from counting as a hundred losses."""
 _PARSE_PAUSE_SECONDS = 0.001
 _PER_VISIT = 50
 _IN_EVERY_VISIT = 25
-"""If a page has more assets than a visit loads, every visit loads this many, and the others take turns."""
+"""If a page has over _PER_VISIT assets, every visit loads this many of the first, and the rest take turns."""
 _MISSING_STATUSES = (404, 410)
 _REFERRER = {MISSING_ASSET: "an asset of the page", MISSING_OLD_ASSET: "an asset of the page that was already open"}
 
@@ -64,7 +64,7 @@ class AssetLoader:
             if self._open_tab is None:
                 self._open_tab, self._unchecked = page.assets, set(paths)
             if page.mixed_content:
-                # Browsers do not request it, and the page's record is already written: a second request takes the loss.
+                # Browsers block mixed content. The page's record is already written, so request it again for the loss.
                 self._get(response.path, self._check_page)
             self._load(page.assets, MISSING_ASSET, page)
             old = [each for each in self._open_tab if each.path not in paths]
@@ -103,7 +103,7 @@ class AssetLoader:
             _reject(record, f"loads a {use} from an http:// URL, which is mixed content")
 
     def _check_asset(self, asset: Asset, missing_error: str, page: PageAssets, record: ClientRecord) -> None:
-        """A missing asset is a separate kind of loss: the page came from a version that has it."""
+        """Check an asset's response. A missing asset has its own error: it is a sign of version skew."""
         described = f"{record.path.partition('?')[0]}, {_REFERRER[missing_error]}"
         response = self._client.response
         if record.status in _MISSING_STATUSES:

@@ -15,7 +15,7 @@ from swarm_loadgen.request import Request
 from swarm_loadgen.targets import parse_target
 
 _SHARED_CONNECTIONS = 2
-"""In HTTP/2. A server that closes both at once was replaced; a single connection may close by chance."""
+"""The number of shared HTTP/2 connections. One may close by chance; if both do, the server was replaced."""
 
 
 class ClientFactory:
@@ -34,7 +34,7 @@ class ClientFactory:
     def new(
         self, *, for_assets: bool = False, keep_alive: bool = False, detect_streams: bool = False
     ) -> SingleShotClient:
-        """Return a new client. One `for_assets` does not look for the text that is expected of the page."""
+        """Return a new client. With `for_assets`, it skips the page's `contains` and `until` checks."""
         number = next(self._numbers)
         name, settings = f"u{number}", self._settings(number)
         if for_assets:

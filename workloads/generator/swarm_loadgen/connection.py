@@ -131,7 +131,7 @@ class Connection(http.client.HTTPConnection):
     def __init__(self, name: str, host: str, port: int, sock: socket.socket, *, outlive: bool) -> None:
         super().__init__(host, port)
         self.sock = sock
-        # http.client closes its socket after the last byte of the response; a duplicate keeps the connection open.
+        # http.client closes its socket after the response. With `outlive`, a duplicate keeps the connection open.
         self.handle = sock.dup() if outlive else None
         self.name = name
         self.opened = time.monotonic()

@@ -16,7 +16,7 @@ from swarm_loadgen.targets import parse_target
 
 _PAUSE_SECONDS = 0.25
 _START_SECONDS = 20.0
-"""The control target starts together with the load, and may take longer."""
+"""How long initial failures are ignored: the control target starts with the load, and may not listen yet."""
 
 
 class ControlProbe:
@@ -29,7 +29,7 @@ class ControlProbe:
         self._greenlet = gevent.spawn(self._probe, config.control)
 
     def stop(self) -> None:
-        """Stop, and wait for the last response: trouble matters most at the end of a load."""
+        """Stop, and wait for the last response, so that the records cover the end of the load."""
         self._stopped.set()
         self._greenlet.join(self._timeouts.connect_timeout + self._timeouts.read_timeout + _PAUSE_SECONDS)
         self._records.close()

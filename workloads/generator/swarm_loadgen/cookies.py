@@ -45,7 +45,7 @@ class CookieJar:
             self._jar.clear(cookie.domain, cookie.path, cookie.name)
         initial = parse_cookies(configured).keys() - self._superseded
         if same_name := [line for line in lines if line.partition("=")[0].strip() in initial]:
-            # With the expiry removed, a trial jar shows whether a deletion applies to this request.
+            # A scratch jar shows which lines apply to this path. Without their expiry, it also keeps deletions.
             trial = http.cookiejar.CookieJar()
             self._extract(trial, path, [_EXPIRY.sub("", line) for line in same_name])
             self._superseded.update(parse_cookies(self._header_from(trial, path)))

@@ -38,7 +38,7 @@ _TCP_KEEPALIVE = {"TCP_KEEPIDLE": 1, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 5}
 _PING_SECONDS = 1.0
 """A client pings after this much silence. Proxies then see no idle connection."""
 HEARTBEAT_SECONDS = 5.0
-"""Protocols with heartbeats expect one every 15 s or more."""
+"""The interval between heartbeats. Protocols that need them allow at least 15 s."""
 _HANDSHAKE_HEADERS = frozenset(
     {"host", "origin", "cookie", "upgrade", "sec-websocket-key", "sec-websocket-version", "sec-websocket-extensions"}
 )
@@ -46,7 +46,7 @@ _HANDSHAKE_HEADERS = frozenset(
 
 
 class NotOpened(Exception):
-    """The message is the reason. It never quotes the response, which may contain secrets."""
+    """A connection could not be opened. The message never quotes the response, which may contain secrets."""
 
     def __init__(self, reason: str, status: int | None = None) -> None:
         super().__init__(reason)

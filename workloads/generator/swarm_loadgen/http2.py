@@ -69,7 +69,7 @@ class Http2Connection:
         """Send the request headers, and assign a stream to the exchange."""
         with self._send_lock:
             if not self.accepts_streams:
-                # This changed while the request waited for the lock.
+                # The connection closed or filled up while the request waited for the lock.
                 raise NotProcessed("the server accepts no more streams")
             stream = self.h2.get_next_available_stream_id()
             self.h2.send_headers(stream, headers, end_stream=end_stream)

@@ -59,8 +59,8 @@ class Settings(Request):
     protocols: tuple[str, ...] = ("http/1.1",)
     """The protocols offered in ALPN. A server that supports none of them would otherwise just close the connection."""
     keeps_cookies: bool = False
-    allows_endless_response: bool = False  # an endless response is good; its record stays in the stage `body`
-    reads_only_start: bool = False  # a response is good as soon as it starts; the client does not wait for the rest
+    allows_endless_response: bool = False  # an endless response succeeds; its record stays in the stage `body`
+    reads_only_start: bool = False  # a response succeeds as soon as it starts; the client does not wait for the rest
 
 
 class SingleShotClient:

@@ -45,7 +45,7 @@ _STATE_WORDS = FAILURE_WORDS | {
     *("warn", "warning", "green", "yellow", "red", "connected", "disconnected", "available", "enabled", "disabled"),
     *("active", "inactive", "online", "offline", "timeout", "unknown"),
 }
-"""The only strings that a record shows. Any other may be personal or secret."""
+"""The only string values that a record shows unhashed. Any other may be personal or secret."""
 _WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 _VOLATILE_WORDS = re.compile(
     # Identifiers of a release or an instance, which change with every deploy.
@@ -71,7 +71,7 @@ _EPOCH_SECONDS = (1e9, 4e9)
 
 
 def json_shape(document: Any, mask: Mask) -> tuple[Shape, str]:
-    """Return the shape of a parsed body, and its `ClientRecord.values`. Too many keys are data, and are omitted."""
+    """Return the shape of a parsed body, and its `ClientRecord.values`. Keys are omitted if there are too many."""
     top = itertools.islice(document.items(), _MAX_KEYS) if isinstance(document, dict) else ()
     top_level = {name.lower(): value for name, value in top}
     flags = (value for name, value in top_level.items() if isinstance(value, bool) and _SESSION_MEMBER.fullmatch(name))
@@ -160,7 +160,7 @@ def _members(value: Any, prefix: str, depth: int, mask: Mask) -> Iterator[tuple[
             is_error = name.lower() in ERROR_MEMBERS
             if is_error and not member:
                 continue  # an empty error member reports that there was no error
-            shown = "*" if is_table or _is_data(name) else name if is_error else safe_name(name, mask)
+            shown = "*" if is_table or _is_data_name(name) else name if is_error else safe_name(name, mask)
             path = f"{prefix}.{shown}" if prefix else shown
             yield path, member
             yield from _members(member, path, depth - 1, mask)
@@ -175,5 +175,5 @@ def _is_table(value: dict[str, Any]) -> bool:
     return len(rows) >= _MIN_TABLE_ROWS and all(isinstance(row, dict) and row.keys() == rows[0].keys() for row in rows)
 
 
-def _is_data(name: str) -> bool:
+def _is_data_name(name: str) -> bool:
     return not _IDENTIFIER.fullmatch(name) or sum(map(str.isdigit, name)) > _MAX_IDENTIFIER_DIGITS

@@ -24,7 +24,7 @@ from swarm_loadgen.shapes import shape_of
 _CAUSE_ATTRIBUTES = ("__cause__", "__context__", "reason", "original")
 """urllib3 and geventhttpclient keep the error that they wrap in the last two."""
 _ERROR_NAMES = {TIMED_OUT: "Timeout", CLOSED_EARLY: "HTTPConnectionClosed", TRUNCATED: "HTTPParseError"}
-"""Parts of the names of geventhttpclient's errors."""
+"""Request class -> a substring of the names of geventhttpclient's exceptions for it."""
 _BODY_ATTRIBUTES = ("_content", "_cached_content")
 """Where HttpUser and FastHttpUser keep the body that they have read. Their properties would read more."""
 _STAGES = {REFUSED: "connect", TRUNCATED: "body", ANSWERED: "done", HTTP_ERROR: "done"}

@@ -28,7 +28,7 @@ CLASSES = (ANSWERED, *LOST_CLASSES, DUPLICATE, UNSENT)
 WITHOUT_TEXT = "without-text"  # the response lacks the expected text
 WITHOUT_END = "without-end"  # the response does not end with the expected text
 ONLY_HTTP2 = "only-http2"  # an HTTP/1.1 request reached a server that supports only HTTP/2
-ENDED_STREAM = "ended-stream"  # an HTTP/2 server reset the stream, as gRPC servers do for other requests
+ENDED_STREAM = "ended-stream"  # an HTTP/2 server reset the stream, as gRPC servers do for non-gRPC requests
 HEADERS_TOO_LARGE = "headers-too-large"  # the response headers exceed the size that browsers accept
 GRPC_STATUS = "grpc-"  # a prefix, followed by a gRPC status other than 0
 MISSING_ASSET = "missing-file"  # an asset that the page references does not exist
@@ -101,7 +101,7 @@ class ClientRecord:
     (`=true`), or nothing if the value is expected to change. Separate from the shape, which many records share."""
     reading_limit: str | None = None  # the limit that left part of the response unchecked; see `reading_limits.py`
     is_baseline: bool | None = None
-    """True for the first request for an asset of the first page, if it may have been sent after the change began."""
+    """True for the first request for an asset of the first page: it counts as before the change, even if sent later."""
     stalled: float | None = None  # the load generator's total stall seconds when this request ended; None for 0
 
     @classmethod

@@ -78,7 +78,7 @@ class RecordFile:
 
 
 def write_summary(results: Path, requested: int, in_flight: int, **details: object) -> None:
-    """Write how many records there must be. A run without this file was cut off."""
+    """Write the summary, with the expected number of records. A run without this file ended prematurely."""
     path = results / SUMMARY_FILE
     text = json.dumps({"requested": requested, "in_flight": in_flight, **details})
     # Written atomically, because the plugin reads the file as soon as it exists.

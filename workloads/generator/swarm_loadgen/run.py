@@ -1,4 +1,4 @@
-"""What the open and the closed load share: the request budget, the records, and the end of a run.
+"""Shared by open and closed loads: the budget (how many requests to send), the records, and the end of a run.
 
 Every request goes through `SingleShotClient`, which never retries, and fires Locust's `request` event, so that Locust's
 statistics, CSV and HTML agree with the records.
@@ -130,7 +130,7 @@ class Run:
     def _attempt(
         self, client: SingleShotClient, number: int, path: str, due: Moment | None, name: str = "", **options: Any
     ) -> ClientRecord:
-        """Return a record whatever is raised: without one, the run would never end."""
+        """Send one request and return its record, even after an exception: without one, the run would never end."""
         began, request_id, headers = due or Moment.now(), self._request_id(number), self.request.headers
         try:
             host, port = self._targets.next()
@@ -146,7 +146,7 @@ class Run:
         """Stop sending at the deadline or at the stop file, and end the run once the in-flight requests have ended."""
         config, budget = self._config, self.budget
         deadline = time.monotonic() + config.deadline
-        # A user that a bug has killed never finishes its request. The run ends anyway, and the summary shows it.
+        # A Locust user that crashed never finishes its request. The run ends anyway, and the summary shows it.
         hard_deadline = CLOCK.now() + config.deadline + self._request_timeout + _TIMEOUT_MARGIN
         pause = FLUSH_SECONDS
         while not budget.is_spent and CLOCK.now() < hard_deadline:

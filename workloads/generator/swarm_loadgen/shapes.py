@@ -56,7 +56,7 @@ def shape_of(
 def describe(
     body: Body, location: str, replaced: tuple[str, ...] = (), *, is_good: bool, had_cookies: bool = False, mask: Mask
 ) -> Description:
-    """Describe a response that `replaced` these cookies. All text in the result is masked and printable."""
+    """Describe a response; `replaced` names the cookies that it changed. All text is masked and printable."""
     key = (body.key, location, replaced, is_good, had_cookies, mask)
     if cached := _CACHE.get(key):
         return cached
@@ -132,7 +132,7 @@ def _page_shape(body: Body, content: Content, mask: Mask) -> Shape:
         # Rendering stops at an error, so most errors are at the end.
         data = data[: limits.ALWAYS_READ_BYTES] + (data[-_PAGE_SCAN_BYTES:] if content.is_whole else b"")
     lower = (body.text(data).encode() if body.charset.startswith(("utf-16", "utf-32")) else data).lower()
-    # Search only the part that is always read: a control must not disappear because a response was sampled.
+    # Search only the part that is always read: a sign-in link must not vanish because a body was sampled.
     offers_sign_in, offers_sign_out = session_controls(lower[: limits.ALWAYS_READ_BYTES])
     return Shape(
         title=title,

@@ -47,7 +47,7 @@ class Pace:
         return 1 / (min(rate, _BACKOFF_RATE) if self._is_adaptive and in_flight > BACKOFF_IN_FLIGHT else rate)
 
     def skipped(self, behind: float) -> float:
-        """Return how much of a delay is not made up for. An adaptive load skips a long one to avoid a burst."""
+        """Return the seconds of schedule to skip. An adaptive load that is far `behind` skips them to avoid a burst."""
         return behind if self._is_adaptive and behind > _MAX_CATCH_UP_SECONDS else 0.0
 
 

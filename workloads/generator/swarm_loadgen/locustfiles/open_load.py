@@ -34,12 +34,12 @@ from swarm_loadgen.targets import Pace
 
 _MAX_IN_FLIGHT = 2000
 """Each request needs a connection and a greenlet. If the service hangs, rate * timeout requests pile up."""
-_MIN_SESSIONS = 10
+_MIN_SESSIONS = 10  # clients with their own cookie jar
 _MAX_KEEP_ALIVE = 4
-"""So few connections do not block a small server, and each is used too often to be closed as idle."""
+"""Few enough connections not to block a small server, and for each to be used before it is closed as idle."""
 _MAX_DOWNLOADS = 4
 """The limit of very large in-flight responses at an adaptive rate. More would time out on the client's bandwidth."""
-_IDLE_CLOSE_SECONDS = 0.2
+_IDLE_CLOSE_SECONDS = 0.2  # a reused connection that fails this soon was being closed as idle
 _FIRST_BYTE_SECONDS = 5.0
 """If the first response takes longer to begin, the schedule starts without it."""
 _FIRST_RESPONSE_SECONDS = 15.0
@@ -108,7 +108,7 @@ class Scheduler(User):
     def _is_throttled(self) -> bool:
         run = self.run_state
         if not self._has_success:
-            # A hundred requests without a response show no more than a few.
+            # Until a request succeeds, allow only one second's worth in flight: more would show nothing new.
             return run.budget.in_flight > _load().rate
         is_download = _load().url_clients is not None and run.last_body_bytes > MAX_BODY_BYTES
         return is_download and run.budget.in_flight > _MAX_DOWNLOADS

@@ -91,7 +91,7 @@ def _client_kind(user_class: type) -> str:
 def _recording_exit(original: Callable[..., bool], on_request: Callable[..., None]) -> Callable[..., bool]:
     """Wrap `__exit__` of a `catch_response` block, for which Locust fires no event if the block raises.
 
-    That happens when a proxy's page arrives instead of JSON. If the block only leaves its task, the status decides.
+    A block may raise on a proxy's error page instead of JSON. For Locust's control-flow exceptions, the status decides.
     """
 
     def exit_and_record(response: Any, kind: object, error: object, traceback: object) -> bool:
