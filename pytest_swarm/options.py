@@ -67,7 +67,7 @@ class Declaration:
     name: str = ""
     """The name after `--swarm-`, or after `--` in a command."""
     group: str = ""
-    """The commands that add this group have the option, too."""
+    """The option group, such as `cluster`. A command that calls `add_options` with it gets this option."""
 
     @property
     def flag(self) -> str:
@@ -92,7 +92,7 @@ class Options:
     """The resolved options of a pytest session or a command."""
 
     nodes: int = _option(4, positive, "N", "number of cluster nodes", "4", group="cluster")
-    managers: int = _option(3, positive, "N", "number of nodes that are managers", "3, or 1 with fewer nodes")
+    managers: int = _option(3, positive, "N", "number of nodes that are managers", "3, or 1 with under 3 nodes")
     engines: tuple[str, ...] = _option(
         ENGINES[:1],
         _engines,
@@ -124,12 +124,12 @@ class Options:
         {},
         parse_tolerances,
         "FIGURE:RISE,...",
-        "fail if a figure exceeds the baseline by more than this, such as lost:0,p99:10%",
+        "fail if a metric exceeds the baseline by more than this, such as lost:0,p99:10%",
         group="baseline",
     )
     storage: Path = _option(Path(".swarm"), Path, "DIR", "folder for baselines", ".swarm", group="baseline")
     reuse: str | None = _option(
-        None, plain_name, "NAME", "use the cluster of this name, boot it if necessary, and keep it", group="cluster"
+        None, plain_name, "NAME", "use the named cluster (boot it if necessary), and keep it", group="cluster"
     )
     context: str | None = _option(None, str, "NAME", "Docker context of an existing swarm to test", group="cluster")
     host: str | None = _option(None, str, "URL", "manager of an existing swarm to test: a unix, tcp or ssh URL")
@@ -161,14 +161,14 @@ DECLARATIONS = tuple(
 
 
 def default_managers(nodes: int) -> int:
-    """Return the default number of managers. Two survive no more failures than one."""
+    """Return the default number of managers. Raft with two managers tolerates no more failures than with one."""
     return 3 if nodes >= 3 else 1
 
 
 def build_options(values: Mapping[str, Any], origins: Mapping[str, str], prefix: str) -> Options:
     """Return the options with these values, by field. Raises ValueError for values that contradict each other.
 
-    `origins` says where each value came from, and `prefix` is how the front end's flags begin.
+    `origins` says where each value came from, and `prefix` is that of the front end's flags, such as `--swarm-`.
     """
     options = Options(**values)
     managers = values.get("managers", default_managers(options.nodes))

@@ -295,7 +295,7 @@ VERSION_SKEW_CAUSES = frozenset(cause for cause in Cause if Trait.VERSION_SKEW i
 
 
 def advice_for_cause(cause: Cause, facts: ServiceFacts, max_latency: float, stale_seconds: float = 0.0) -> Advice:
-    """`stale_seconds` is how long a proxy kept using a task after its shutdown began."""
+    """Return the advice. `stale_seconds` is how long a proxy kept using a task after its shutdown began."""
     if isinstance(cause.advice, str):
         return cause.advice, ""
     return cause.advice(_Context(facts, max_latency, stale_seconds))

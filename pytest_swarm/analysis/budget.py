@@ -137,7 +137,7 @@ class Budget:
 
 
 def unit_of(name: str) -> Unit:
-    """Raises BadBudget for an unknown metric."""
+    """Return the unit of a metric. Raises BadBudget for an unknown one."""
     return _metric(_key(name)).unit
 
 

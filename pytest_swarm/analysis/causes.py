@@ -21,11 +21,11 @@ from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, TaskLifetime
 from pytest_swarm.analysis.version_skew import describe_first_failure, skew_causes, version_changes
 from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, REFUSED, RESET, TIMED_OUT, TRUNCATED
 
-_EXIT_LAG_SECONDS = 0.3  # until the exit of a task is observed
+_EXIT_LAG_SECONDS = 0.3  # the delay until the exit of a task is observed
 _CRASH_LAG_SECONDS = 3.0  # clients notice a crash at once, managers only when the node reports it
 _MAX_STARTUP_SECONDS = 30.0
-_REFUSAL_SECONDS = 1.0  # a task that is not listening refuses at once; if no task is left, a proxy waits
-_TAIL_SECONDS = 3.0  # the load continues for longer than this after a proxy has dropped its stale upstreams
+_REFUSAL_SECONDS = 1.0  # a faster gateway error means connection refused; if no task is left, a proxy waits longer
+_TAIL_SECONDS = 3.0  # the end of a run; the load continues longer than this after a proxy drops its stale upstreams
 _STALE_SECONDS = 30.0  # how long a load balancer may still route to a task that has exited
 _INTERRUPTED = (CLOSED_EARLY, RESET, TRUNCATED, TIMED_OUT, HTTP_ERROR)
 _EXAMPLES = 3
@@ -123,7 +123,7 @@ def _reaches_new_tasks(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> bool:
 
 
 def _cause_of(entry: Entry, run: _Run) -> Cause:
-    """Apply the rules in the order of their evidence, the most certain first."""
+    """Return the cause of one loss. The rules with the strongest evidence come first."""
     tasks, facts = run.tasks, run.facts
     began, ended = entry.record.scheduled, entry.record.finished
     operations = {*entry.phase.operations, *entry.ended_in.operations}
@@ -224,7 +224,7 @@ def _no_task_is_ready(run: _Run, moment: float) -> bool:
 def _was_between_tasks(entry: Entry, run: _Run) -> bool:
     """Whether all old tasks were stopping and their replacements were not serving yet.
 
-    A proxy that is refused at once has reached a replacement, which counts as serving from its first response.
+    A fast gateway error means that a replacement refused the proxy; it then counts as serving only after a success.
     """
     ended = entry.record.finished
     was_refused = entry.record.status in GATEWAY_STATUSES and entry.record.seconds < _REFUSAL_SECONDS
@@ -235,7 +235,7 @@ def _was_between_tasks(entry: Entry, run: _Run) -> bool:
 
 
 def _has_crashed(tasks: Sequence[TaskLifetime], began: float, ended: float) -> bool:
-    """Whether a task crashed during the request, or the last task to run before it did."""
+    """Whether a task crashed during the request, or no task was running because the last one had crashed."""
     exited = [task for task in tasks if task.finished <= ended + _CRASH_LAG_SECONDS]
     if any(task.has_failed and task.finished >= began - NEAR_SECONDS for task in exited):
         return True

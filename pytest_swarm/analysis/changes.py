@@ -25,7 +25,7 @@ Records = Sequence[ClientRecord]
 
 @dataclasses.dataclass(frozen=True)
 class Change:
-    """A difference in `count` successful responses, the `first` of which was requested at that time."""
+    """A difference that `count` successful responses share. `first` is when the earliest of them was requested."""
 
     path: str
     difference: Difference
@@ -87,7 +87,7 @@ def _significant_differences(before: Records, after: Records) -> Iterator[tuple[
         positions = list(affected)
         # Only a request that sent cookies can have one replaced.
         comparable = baseline.with_cookies if new.code is Code.COOKIE else baseline.count
-        # A loss that was significant at any time remains a loss: a live budget may have acted on it.
+        # A loss that was significant at any time remains a loss: --undo may already have acted on it.
         counts = range(1, len(positions) + 1) if new.error else [len(positions)]
         if any(n >= _MIN_COUNT and is_significant(n, positions[n - 1] - positions[0] + 1, comparable) for n in counts):
             yield new, list(affected.values())

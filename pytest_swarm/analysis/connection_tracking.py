@@ -21,7 +21,7 @@ _LINE = re.compile(
     r"\bsrc=(?P<endpoint>\S+) dst="
 )
 _MAX_SKEW_SECONDS = 2.0  # between the times that a node and a client record for one connection, on a busy machine
-_POLL_LAG_SECONDS = 1.0  # until the start or exit of a task is observed
+_POLL_LAG_SECONDS = 1.0  # the delay until the start or exit of a task is observed
 
 
 @dataclasses.dataclass(frozen=True)
@@ -117,7 +117,7 @@ def trace(
 
 
 def _nearest(moment: float, flows: Sequence[Flow]) -> Flow | None:
-    """Clients reuse their ports, so a port alone does not identify a flow."""
+    """Return the flow closest in time: clients reuse their ports, so a port alone does not identify one."""
     at = bisect_left(flows, moment, key=lambda each: each.time)
     near = [flow for flow in flows[max(0, at - 1) : at + 1] if abs(flow.time - moment) <= _MAX_SKEW_SECONDS]
     return min(near, key=lambda each: abs(each.time - moment), default=None)

@@ -148,7 +148,7 @@ def _media_type(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
     if shape.media_type in baseline.media_types:
         return None
     before = " or ".join(sorted(each or "no type" for each in baseline.media_types))
-    # A JSON client cannot use HTML: some page has taken the place of the service.
+    # A JSON client cannot use HTML, so this counts as an error page.
     is_page = shape.media_type == "text/html" and all(each.endswith("json") for each in baseline.media_types)
     return Difference(Code.STATUS_OR_TYPE, (shape.media_type or "no type", before), ERROR_PAGE if is_page else "")
 
@@ -159,7 +159,7 @@ def _failure(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
 
 
 def _session(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
-    """An application may drop a session, keep its cookie, and show the page for anonymous users."""
+    """Detect a silent sign-out: an application may drop a session, keep its cookie, and show the anonymous page."""
     if shape.signed_in or not shape.signed_out or not baseline.was_signed_in:
         return None
     # If the page always offered a sign-in too, a redesign may have moved the sign-out control into a script.
@@ -205,7 +205,7 @@ def _depends_on_data(key: str, keys: Collection[str]) -> bool:
 
 
 def _is_empty_list(key: str, keys: Collection[str]) -> bool:
-    """An empty `key` stands for the whole document."""
+    """Whether `key` is present without any list items. An empty `key` stands for the whole document."""
     is_present = key in keys if key else not keys
     return is_present and not any(each.startswith(f"{key}[]") for each in keys)
 

@@ -82,7 +82,7 @@ class Entry:
         service = f"the service {self.service_side}" if self.is_logged else self._routed_to()
         return f"{record.request_id}: {'; '.join(filter(None, [client, service, record.detail]))}"
 
-    # The next three contain no measurements, so that the HTML report can share each text between many requests.
+    # The next three properties contain no timings, so that the HTML report can share each text between many requests.
 
     @property
     def place(self) -> str:

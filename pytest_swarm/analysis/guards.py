@@ -12,7 +12,7 @@ from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.record import ANSWERED, UNSENT, ClientRecord
 
 PAUSE_SECONDS = 1.0
-"""A shorter pause between two operations needs no request: a sequential client may miss it."""
+"""A pause this long between two operations must contain a request. A sequential client may miss a shorter one."""
 _KNOWN_CLIENTS = {"FastHttpUser": Code.CLIENT_RETRIES, "HttpUser": Code.CLIENT_NEVER_TIMES_OUT}
 
 
@@ -139,7 +139,7 @@ def _all_lost_afterwards(ledger: Ledger) -> bool:
 
 
 def _why_unsent(ledger: Ledger) -> Message | str:
-    """Only an open load records a reason."""
+    """Return why the first request was not sent. Only a load with a fixed rate (open model) records a reason."""
     unsent = (entry.record for entry in ledger.entries if entry.request_class == UNSENT)
     first = next((record for record in unsent if record.detail), None)
     if first is None:

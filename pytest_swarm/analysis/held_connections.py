@@ -34,7 +34,7 @@ class Cut:
 
 @dataclasses.dataclass(frozen=True)
 class WebSockets:
-    """The long-lived connections of a run, one per client."""
+    """The long-lived connections of a run, one per client: WebSockets or, despite the name, event streams."""
 
     clients: int
     cuts: tuple[Cut, ...]

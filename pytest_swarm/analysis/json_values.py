@@ -32,7 +32,7 @@ def changed_values(before: Sequence[ClientRecord], after: Sequence[ClientRecord]
     for key, value in (item for values in changed.values() for item in values.items()):
         if not value.startswith(_LITERAL):
             hashes[key].add(value)
-    # A deploy changes a value once. A value that keeps changing is a slow clock or counter, unless it is a state.
+    # A deploy changes a value once. A hashed value that keeps changing is a slow clock or counter, and is ignored.
     ticking = {key for key, values in hashes.items() if len(values) > 1}
     differences = {
         document: _difference(keys, values, constants)

@@ -68,9 +68,9 @@ class Ledger:
     broken_links: tuple[str, ...] = ()
     """Notes on assets that were already missing before the change. Requests for them are not counted."""
     untouched_until: float = -math.inf
-    """Nothing was changed before this time, in seconds since the epoch. A test may make a change at any time."""
+    """When the deploy began, in seconds since the epoch; earlier downtime is ignored. Set only for a URL target."""
     caveats: tuple[str, ...] = ()
-    """What a limit left unchecked, and what browsers already rejected before the change."""
+    """Notes on response parts that were left unchecked, and on what browsers already rejected before the change."""
 
     @property
     def began(self) -> float:
@@ -274,7 +274,10 @@ class Classified(NamedTuple):
 def classify(
     records: Sequence[ClientRecord], began: float, ended: float, *, strict_versions: bool = True
 ) -> Classified:
-    """Compare the responses with those before a change. Final verdicts and live budgets both use this."""
+    """Compare the responses with those before a change. Both the final verdict and --undo use this.
+
+    Without `strict_versions`, versions are ignored unless every successful response has one.
+    """
     counted, broken_links = without_broken_links(records if strict_versions else _without_versions(records), began)
     return Classified(*compare(_fail_unversioned(counted), began, ended), broken_links)
 

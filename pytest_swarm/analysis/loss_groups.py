@@ -15,7 +15,7 @@ from swarm_loadgen.record import ERROR_PAGE, REJECTED, ClientRecord
 
 _EXAMPLES = 3
 _GROUPS_SHOWN = 5
-_ID = re.compile(r"[0-9a-f]*\d[0-9a-f]*", re.IGNORECASE)  # in a response, specific to one request
+_ID = re.compile(r"[0-9a-f]*\d[0-9a-f]*", re.IGNORECASE)  # ids in an error text, which are ignored for grouping
 _FOUND_BY_ANALYSIS = (ERROR_PAGE, REJECTED)  # their status is good, so no excerpt of the body was recorded
 
 

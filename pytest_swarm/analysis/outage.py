@@ -12,7 +12,7 @@ from swarm_loadgen.record import ANSWERED
 
 _LONG_SECONDS = 1.0
 _LONG_FACTOR = 3.0
-"""A slow service has long intervals between its responses before the deploy, too."""
+"""An outage is long only if it is this many times the longest interval between responses before the deploy."""
 _LAST_LOST = 3
 """This many lost requests at the end mean that the service did not recover."""
 

@@ -109,7 +109,7 @@ def _only_faults(phase: Phase) -> bool:
 
 
 def phase_at(phases: Sequence[Phase], moment: float) -> Phase:
-    """A time outside the run belongs to the first or the last phase."""
+    """Return the phase that contains this time. A time outside the run belongs to the first or the last phase."""
     return next((phase for phase in phases if moment < phase.finished), phases[-1])
 
 

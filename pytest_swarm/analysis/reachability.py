@@ -23,7 +23,7 @@ class Arrivals:
 
     @property
     def are_too_few(self) -> bool:
-        """Each request needs several packets, but other programs may send some, too."""
+        """Whether the requests cannot have reached the tasks. A few packets may come from other programs."""
         return self.requests > 0 and self.packets < self.requests
 
 

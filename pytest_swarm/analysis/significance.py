@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 STRICT_LEVEL = 0.001
-"""A run may compare a hundred endpoints, and should report a false difference for none of them."""
+"""The significance level. It is low because a run may compare a hundred endpoints, and each risks a false positive."""
 
 
 def is_significant(count: int, span: int, baseline: int, in_baseline: int = 0, level: float = STRICT_LEVEL) -> bool:

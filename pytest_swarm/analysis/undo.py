@@ -1,6 +1,6 @@
 """Decides when a deploy is rolled back automatically. Pure.
 
-A limit that further requests cannot repair is checked during the deploy. The others, such as p99, wait for its end.
+Cumulative limits, such as `lost`, and the downtime are checked during the deploy; others, such as p99, at its end.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ _RECORD_LAG_SECONDS = 1.0
 def broken_now(
     budget: Budget, records: Sequence[ClientRecord], update: Operation, now: Instant, remaining: int = 0
 ) -> list[Verdict]:
-    """Return the limits that the deploy has broken beyond repair, by all `records` so far.
+    """Return the limits that the `records` so far exceed, whatever the remaining requests do.
 
     Losses before the deploy do not count, because a rollback cannot help them. `remaining` is the least number of
-    requests still to be sent, which may repair a ratio.
+    requests still to be sent, which may bring `ratio` back within its limit.
     """
     records = classify(records, update.started, update.finished, strict_versions=False).records
     if not records:
         return []
     lost = [each for each in records if each.request_class in LOST_CLASSES and each.finished >= update.started]
-    # The seconds of a run are counted from its first request.
+    # Add the first request as a dummy success, because `seconds_with_loss` counts its intervals from it.
     first = min(records, key=lambda each: each.scheduled)
     counted = [dataclasses.replace(first, request_id="", request_class=ANSWERED), *lost]
     phases = (Phase(update.name, update.started, update.finished, (update,)),)
@@ -48,9 +48,9 @@ def broken_now(
 def broken_in_the_end(budget: Budget, ledger: Ledger, began: float) -> list[Verdict]:
     """Return the limits of the final verdict that call for a rollback of a deploy that `began` at this moment.
 
-    A limit that could not be measured does not, and neither does one that only earlier requests have broken. If some of
-    those were lost, the verdict's counts include them, and only `broken_now` checks the counts. It always checks the
-    downtime, because it also sees the responses that follow a last request that hangs.
+    This omits limits that could not be measured, or that only requests before the deploy exceeded. It leaves two kinds
+    to `broken_now`: the counts, if requests were lost before the deploy (the verdict includes those losses); and the
+    downtime, because only `broken_now` sees the responses that arrive while the last counted request hangs.
     """
     since = dataclasses.replace(ledger, entries=tuple(each for each in ledger.entries if each.record.finished >= began))
     return [

@@ -1,6 +1,6 @@
 """Looks for evidence that a deploy changed anything behind a URL. Without it, zero losses prove nothing. Pure.
 
-Evidence is a value that no response had before the command, in a signal that was stable until then.
+Evidence is a value that no response had before the command, in a signal (a header or a body hash) that was stable.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from typing import NamedTuple
 from pytest_swarm.analysis.significance import STRICT_LEVEL, is_significant
 from swarm_loadgen.record import ANSWERED, ClientRecord
 
-_MIN_NEW = 4  # a rare variant is not a new version
-_MIN_NEW_SHARE = 1 / 3  # enough in a small sample: the new server may be one of several
-_TAIL = 8
+_MIN_NEW = 4  # responses with a new value that are needed: a rare variant is not a new version
+_MIN_NEW_SHARE = 1 / 3  # or this share of a small sample: the new server may be one of several
+_TAIL = 8  # how many of the last responses are checked for mixed versions
 _MIN_CLIENTS = 2
 _REQUEST_LIMIT_STEP = 100  # servers limit the requests per connection to a multiple of this
 _AGE_TOLERANCE = 0.1

@@ -179,7 +179,7 @@ def _hypotheses(change: VersionChange, first_failure: float, last_failure: float
     # A failed update may have been rolled back automatically.
     if rolled_back := {task.task for task in change.new if task.stop_requested < change.operation.finished}:
         yield _Hypothesis(Cause.NEW_VERSION_BROKEN, lambda task, _: task.task in rolled_back)
-    # The rest is unrelated to this change. All tasks may fail, intermittently or for a period.
+    # The remaining hypotheses are unrelated to this change. All tasks may fail, intermittently or for a period.
     yield _Hypothesis(Cause.OWN_FAILURE, lambda _, moment: True)
     # The previous version may have been deployed in this run too, and been broken from the start.
     previous_fails = Cause.OWN_FAILURE if change.since == -math.inf else Cause.NEW_VERSION_BROKEN

@@ -41,7 +41,7 @@ class Trial:
 
 
 def candidates(replicas: int) -> Iterator[Trial]:
-    """Yield both update orders with all tasks at a time, half of them, and one."""
+    """Yield each update order with three values of parallelism: all replicas, half of them, and one."""
     sizes = dict.fromkeys([max(1, replicas), max(1, (replicas + 1) // 2), 1])
     return itertools.starmap(Trial, itertools.product(("start-first", "stop-first"), sizes))
 

@@ -17,7 +17,7 @@ Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
 _DEFAULTS = {"report_dir": "swarm-report", "loss_budget": "lost=0"}
 """A command always writes a report, and has a budget."""
 _BASELINE_NAMES = ("save", "compare")
-"""Unlike pytest, commands accept any name for these."""
+"""The options that name a baseline. The commands accept any non-empty name; pytest requires a `plain_name`."""
 
 
 def argument(parse: Callable[[str], T]) -> Callable[[str], T]:

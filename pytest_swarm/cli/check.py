@@ -17,7 +17,7 @@ from pytest_swarm.runtime.errors import message_of
 
 def check(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
     """Update the service under load, report, and return the exit status."""
-    # The verdict is printed before the cluster is removed; the reports follow, and name a cluster that was kept.
+    # Print the verdict before the slow teardown, and the reports after it: they mention the cluster if it was kept.
     with deploying as deployment:
         status = _measure(deployment, config, reporter)
     status = reporter.write(status or (PASSED if deployment.is_restored else FAILED))

@@ -19,7 +19,7 @@ from pytest_swarm.stack.translation import BadStack
 
 @dataclasses.dataclass(frozen=True)
 class CheckConfig:
-    """The update of one service to an image, in the stack of `files` or, without any, on an existing swarm."""
+    """Which service to update to which image. `files` are Compose files; if empty, an existing swarm is used."""
 
     service: str
     image: str
@@ -87,7 +87,7 @@ def _workload(args: argparse.Namespace) -> LoadSettings:
 
 
 def _through(args: argparse.Namespace) -> str:
-    """Merge `--port` into `--through`, of which it is a short form."""
+    """Merge `--port` into `--through`: `--port N` is short for `--through :N`."""
     service, _, port = args.through.partition(":")
     if args.port is None:
         return str(args.through)

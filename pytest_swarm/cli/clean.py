@@ -26,10 +26,10 @@ DESCRIPTION = (
     "Remove this package's unused images, its cache, and the leftovers of crashed runs. The next run rebuilds the "
     "images and the cache, which takes a minute or two."
 )
-_REPOSITORIES = "swarm-rollout-"
+_TAG_PREFIX = "swarm-rollout-"
 _KEPT = ("build.lock", "set-up.lock", "environment-", PREFIX)
-"""Prefixes of cache entries that stay: the dependencies of checkouts, the folders of runs, which have owners, and the
-locks, without which two waiting builds could run at once."""
+"""Prefixes of the cache entries to keep: locks (without them, two builds could run at once), the dependencies of
+checkouts, and the folders of runs (`cleanup.prune` removes those)."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -69,10 +69,12 @@ def removable(images: Sequence[Image]) -> list[tuple[Image, int]]:
     going = sorted(
         (image for image in images if image not in staying), key=lambda image: len(image.layers), reverse=True
     )
-    return [(image, image.size - _shared(image, [*staying, *going[place:]])) for place, image in enumerate(going, 1)]
+    return [
+        (image, image.size - _shared_bytes(image, [*staying, *going[place:]])) for place, image in enumerate(going, 1)
+    ]
 
 
-def _shared(image: Image, others: Iterable[Image]) -> int:
+def _shared_bytes(image: Image, others: Iterable[Image]) -> int:
     return max((other.size for other in others if other.is_base_of(image)), default=0)
 
 
@@ -112,7 +114,7 @@ def _images(host: docker.DockerClient) -> list[Image]:
         tags = tuple(details.get("RepoTags") or ())
         layers = tuple((details.get("RootFS") or {}).get("Layers") or ())
         # A user's image that is built on ours inherits our label, but has its own name.
-        is_ours = LABEL in (listed.get("Labels") or {}) and all(tag.startswith(_REPOSITORIES) for tag in tags)
+        is_ours = LABEL in (listed.get("Labels") or {}) and all(tag.startswith(_TAG_PREFIX) for tag in tags)
         images.append(Image(listed["Id"], tags, layers, details["Size"], is_ours, listed["Id"] in used))
     return images
 

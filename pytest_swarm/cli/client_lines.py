@@ -12,9 +12,9 @@ from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.resolution import milliseconds
 from swarm_loadgen.record import ANSWERED, MISSING_ASSET, MISSING_OLD_ASSET, UNSENT
 
-_APPLICATION_CLOSE = "closed-4"
-_PERIOD = 8
-"""This many consecutive requests meet the service in about the same state, and two of them use keep-alive."""
+_APPLICATION_CLOSE = "closed-4"  # the prefix of WebSocket close codes 4000 to 4999, which applications define
+_REQUESTS_PER_PERIOD = 8
+"""Few enough that the service's state hardly changes within a period, and enough to include two keep-alive requests."""
 
 
 def format_duration(seconds: float) -> str:
@@ -24,7 +24,7 @@ def format_duration(seconds: float) -> str:
 def keep_alive_lines(pages: Sequence[Entry], began: float) -> Iterator[str]:
     """Compare the losses of keep-alive and new connections if they differ, and count the retries since `began`."""
     sent = [entry for entry in pages if entry.request_class != UNSENT]
-    if _differ([sent]) and _differ(_periods(sent)):
+    if _loss_rates_differ([sent]) and _loss_rates_differ(_periods(sent)):
         reused, new = (
             _share_lost([each for each in sent if bool(each.record.keeps) is keeps]) for keeps in (True, False)
         )
@@ -44,11 +44,11 @@ def _periods(sent: Sequence[Entry]) -> list[Sequence[Entry]]:
     Totals mislead: while the service stalls, the few keep-alive clients are waiting and send hardly any requests.
     """
     ordered = sorted(sent, key=lambda entry: entry.record.scheduled)
-    periods = (ordered[start : start + _PERIOD] for start in range(0, len(ordered), _PERIOD))
+    periods = (ordered[start : start + _REQUESTS_PER_PERIOD] for start in range(0, len(ordered), _REQUESTS_PER_PERIOD))
     return [period for period in periods if not all(entry.is_lost for entry in period)]
 
 
-def _differ(periods: Sequence[Sequence[Entry]]) -> bool:
+def _loss_rates_differ(periods: Sequence[Sequence[Entry]]) -> bool:
     """Whether keep-alive clients lost more or less than their share of each period, by two standard deviations."""
     excess = variance = 0.0
     for period in periods:
@@ -73,7 +73,7 @@ def asset_lines(assets: Sequence[Entry]) -> Iterator[str]:
 
 
 def held_lines(ledger: Ledger, *, only_cut: bool) -> Iterator[str]:
-    """Describe the WebSockets and streams. With `only_cut`, leave out all but the cuts that the deploy caused."""
+    """Describe the WebSockets and streams. With `only_cut`, report only the disconnects that the deploy caused."""
     for kind, held in (("WebSockets", ledger.websockets), ("streams", ledger.streams)):
         if held and held.cuts:
             times = f" {len(held.cuts)} times" if len(held.cuts) > held.clients_cut else ""
@@ -84,10 +84,10 @@ def held_lines(ledger: Ledger, *, only_cut: bool) -> Iterator[str]:
         elif held and not only_cut:
             yield f"all {held.clients} {kind} stayed open"
         if held and not only_cut:
-            yield from _server_habits(kind, held)
+            yield from _server_close_lines(kind, held)
 
 
-def _server_habits(kind: str, held: WebSockets) -> Iterator[str]:
+def _server_close_lines(kind: str, held: WebSockets) -> Iterator[str]:
     if usual := held.by_itself:
         ways = ", ".join(dict.fromkeys(cut.how for cut in usual))
         age = sum(cut.age for cut in usual) / len(usual)

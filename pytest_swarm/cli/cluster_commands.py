@@ -35,13 +35,13 @@ def add_cluster_commands(parent: Commands) -> None:
         "--nodes", type=count, default=4, metavar="N", help="number of cluster nodes (default: %(default)s)"
     )
     create.add_argument(
-        "--managers", type=count, metavar="N", help="number of managers (default: 3, or 1 with fewer nodes)"
+        "--managers", type=count, metavar="N", help="number of managers (default: 3, or 1 with under 3 nodes)"
     )
     create.add_argument(
         "--engine",
         choices=ENGINES,
         default=ENGINES[0],
-        help="orchestrator that runs the cluster (default: %(default)s)",
+        help="cluster engine: orchestrator (swarmd) or docker (Docker's swarm mode) (default: %(default)s)",
     )
     create.add_argument("--bare", action="store_true", help="boot the nodes, but do not run `swarm init`")
     create.set_defaults(run=_create)

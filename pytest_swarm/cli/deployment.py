@@ -40,7 +40,7 @@ class Deployment:
     workload: LoadSettings
     old_image: str
     new_image: str
-    hint: str = ""
+    hint: str = ""  # a note that suggests --reuse, printed at the end
     is_restored: bool = True
     """Set to False at the end if a service of an existing swarm could not be restored."""
 
@@ -100,7 +100,7 @@ def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployme
 
 
 def _reuse_hint(options: Options, name: str, boot_seconds: float) -> str:
-    """In CI, each job has a new machine, so a kept cluster saves nothing."""
+    """Suggest --reuse, except in CI: each job there has a new machine, so a kept cluster saves nothing."""
     if options.reuse is not None or options.keep != "never" or os.environ.get("CI"):
         return ""
     return f"--reuse {name} keeps the cluster, and saves later checks its boot time of {boot_seconds:.0f} s"

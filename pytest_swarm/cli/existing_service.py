@@ -63,7 +63,7 @@ def _announcement(service: str, old_image: str, config: CheckConfig) -> str:
 
 
 def _restore(service: ExistingService, settings: Collection[str], console: Console) -> bool:
-    """Restore these settings, wait for the old image, and return whether all of them were restored."""
+    """Restore these settings, wait until the old image runs, and return whether all of them were restored."""
     if not service.has_changed(settings):
         return True
     try:

@@ -17,11 +17,11 @@ from pytest_swarm.session.reports import write_reports
 from pytest_swarm.session.session import Session, has_regressed, load_baseline
 
 PASSED, FAILED, UNPROVEN = 0, 1, 6
-"""Exit statuses. pytest's own end at 5."""
+"""Exit statuses. UNPROVEN is 6 because pytest uses 0 to 5."""
 
 
 def exit_status(result: Result, *, if_invalid: int) -> int:
-    """Return the exit status for a result. A deploy command that failed passes on its own."""
+    """Return the exit status for a result. If the deploy command failed, return that command's status."""
     if result.change.was_interrupted:
         return INTERRUPTED
     statuses = {Status.PASSED: PASSED, Status.UNPROVEN: UNPROVEN, Status.INVALID: if_invalid}
@@ -29,7 +29,7 @@ def exit_status(result: Result, *, if_invalid: int) -> int:
 
 
 class Reporter:
-    """The session of one command. Raises UsageError at once if the results could not be written in the end."""
+    """Records and reports the results of one command. Raises UsageError up front if an output path is not writable."""
 
     def __init__(self, command: str, options: Options, console: Console, junit: Path | None = None) -> None:
         self.session = Session(options, console.progress, "--")

@@ -19,7 +19,7 @@ _GRPC = "application/grpc"
 _SPEED = re.compile(r"([0-9]{1,12}(?:\.[0-9]+)?)([kmg]?)", re.IGNORECASE)
 _UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
 _LONGEST_UPLOAD_SECONDS = 30.0
-"""The first uploads have to end before the load counts as running."""
+"""Uploads are limited because the change cannot begin until the first ones have finished."""
 
 
 def add_request_options(command: argparse.ArgumentParser, *, has_url: bool = False) -> None:

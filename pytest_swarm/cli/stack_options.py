@@ -21,10 +21,10 @@ def add_stack_commands(commands: Commands) -> None:
         usage=_USAGE,
         description="Deploy a Compose file on a disposable cluster, update a service under load, and report the lost "
         "requests with their causes. Exit status: 0 if the update stayed within its budget, 1 if not or if the run is "
-        "invalid, 6 if the run is unproven.",
+        "invalid (the measurement failed), 6 if the run is unproven (it did not test the update).",
     )
     add = _add_update_options(check).add_argument
-    add("--hold", type=duration, default=0.0, metavar="TIME", help="how long both versions serve side by side")
+    add("--hold", type=duration, default=0.0, metavar="TIME", help="pause the update halfway for this long")
     add("--rollback", action="store_true", help="afterwards, roll back to the old image under the same load")
     _add_load_options(check)
     add_report_options(check)
@@ -32,7 +32,7 @@ def add_stack_commands(commands: Commands) -> None:
 
     advise = commands.add_parser(
         "advise",
-        help="find the fastest update policy that loses no requests",
+        help="find the fastest update policy that stays within the loss budget",
         usage=_USAGE,
         description="Try several update policies, and print the fastest one that stays within the budget. On an "
         "existing swarm, the service's policy and image are restored afterwards.",
@@ -76,7 +76,7 @@ def _add_load_options(command: argparse.ArgumentParser) -> None:
         "--engine",
         choices=ENGINES,
         default=ENGINES[0],
-        help="orchestrator that runs the cluster (default: %(default)s)",
+        help="cluster engine: orchestrator (swarmd) or docker (Docker's swarm mode) (default: %(default)s)",
     )
     add_options(group, "cluster")
     add("--swarm-host", metavar="URL", help="manager of an existing swarm to test: a unix, tcp or ssh URL")

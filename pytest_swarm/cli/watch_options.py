@@ -17,7 +17,7 @@ def add_watch_command(commands: Commands) -> None:
         usage="%(prog)s [options] URL -- COMMAND...",
         description="Send requests to a URL while a command deploys, and report the lost requests. Neither Docker nor "
         "a cluster is needed. Exit status: 0 if the run stayed within its budget, 1 if not, 6 if the run is invalid "
-        "or unproven, or the command's own status if it failed.",
+        "(the measurement failed) or unproven (it did not test the deploy). If the command fails, its status is used.",
     )
     watch.add_argument("url", metavar="URL", help="URL to send requests to")
     # Everything after its first word belongs to the command.
@@ -31,7 +31,7 @@ def add_watch_command(commands: Commands) -> None:
     add("--websocket-message", metavar="TEXT", help="message that each WebSocket sends after it connects")
     add("--websocket-heartbeat", metavar="TEXT", help="message that each WebSocket sends every 5 s")
     add = add_report_options(watch).add_argument
-    add("--undo", type=not_empty, metavar="COMMAND", help="shell command that rolls back as soon as the budget breaks")
+    add("--undo", type=not_empty, metavar="COMMAND", help="shell command that rolls back if the budget is exceeded")
     add("-q", "--quiet", action="store_true", help="if the run passes, print only the verdict and what changed")
     watch.set_defaults(run=_run, dialect=UrlDialect(watch))
 

@@ -27,9 +27,9 @@ _PHASES = {"update": "during", "undo": "during the undo"}
 _NOTICEABLE_SECONDS = 0.1
 """Users do not notice a shorter downtime, and a busy machine causes many."""
 _LARGE_UPLOAD_BYTES = 100_000
-_SAMPLES = 10
+_DEPLOYS = 10  # the example sample size in the note "one deploy is one sample"
 _RECOVERED_AFTER = 5
-"""This many successes at the end, with no loss among them, are no accident."""
+"""The service counts as recovered if this many requests succeeded after the last loss."""
 
 
 def verdict_lines(result: Result, dialect: Dialect) -> list[str]:
@@ -40,7 +40,7 @@ def verdict_lines(result: Result, dialect: Dialect) -> list[str]:
 
 
 def noticeable_changes(result: Result) -> list[str]:
-    """Return what clients have noticed of a run that passed. Even --quiet prints this."""
+    """Return the changes that clients could notice although the run passed. Even --quiet prints these."""
     ledger = result.ledger
     return [*ledger.change_lines(), *held_lines(ledger, only_cut=True), *ledger.caveats, *_upload_lines(result)]
 
@@ -118,8 +118,8 @@ def _details(result: Result, outage: Outage) -> Iterator[str]:
     yield _latency_line(ledger)
     if not (ledger.lost or change.was_interrupted) and result.status in (Status.PASSED, Status.OVER_BUDGET):
         yield from filter(None, [resolution_line(ledger)])
-        share = share_bound(_SAMPLES).replace("%", " %")
-        yield f"one deploy is one sample: after {_SAMPLES} without a loss, fewer than {share} of deploys lose requests"
+        share = share_bound(_DEPLOYS).replace("%", " %")
+        yield f"one deploy is one sample: after {_DEPLOYS} without a loss, fewer than {share} of deploys lose requests"
 
 
 def undo_lines(undo: Undo, ledger: Ledger, began: float, *, was_early: bool = False) -> Iterator[str]:
@@ -152,14 +152,14 @@ def undo_lines(undo: Undo, ledger: Ledger, began: float, *, was_early: bool = Fa
 
 
 def _upload_lines(result: Result) -> Iterator[str]:
-    """A deploy rarely meets an upload that takes milliseconds, but users' uploads take seconds."""
+    """Suggest --limit-rate: a deploy rarely interrupts an upload of milliseconds, but real uploads take seconds."""
     settings = result.settings
     if len(settings.body or b"") >= _LARGE_UPLOAD_BYTES and not settings.body_seconds and not result.ledger.lost:
         yield "uploads ran at full speed: to see whether slow ones are cut off, add --limit-rate, such as 100k"
 
 
 def _loss_lines(ledger: Ledger, began: float) -> list[str]:
-    """Old assets that are gone share one line, because they may be many."""
+    """Format the losses by group. All missing assets of the old version share one line, because there may be many."""
     lines = loss_groups.format_losses((each for each in ledger.losses if each.record.error != MISSING_OLD_ASSET), began)
     old_assets = [each for each in ledger.losses if each.record.error == MISSING_OLD_ASSET]
     return [*lines, f"{format_times(len(old_assets))} {old_assets[0].how}"] if old_assets else lines

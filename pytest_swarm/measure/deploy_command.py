@@ -1,12 +1,12 @@
 """A deploy command as the change of a measurement, with its automatic rollback and its signal handling.
 
-Once the deploy has begun, no failure in here ends it, and every path leads to a verdict. Signals raise no exceptions.
-They are forwarded at once, and shorten the waits:
+Once the deploy has begun, a failure of the measurement neither stops it nor prevents the verdict. Signals
+raise no exceptions: they are forwarded to the command at once, and shorten the waits.
 
 - The first SIGINT interrupts the deploy. The load continues, to show what a half-done deploy leaves behind.
 - SIGTERM, SIGHUP or a second SIGINT stop the load now, because SIGKILL may follow within seconds. The reports are
   written before the command is waited for.
-- Only Ctrl-C on a terminal, or a second SIGINT, ends a running undo.
+- Only Ctrl-C on a terminal, or a second SIGINT, ends a running undo (the rollback command of `--undo`).
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ _URGENT_DRAIN_SECONDS = 0.5
 """How long in-flight requests are waited for when this process is about to be killed."""
 _STOP_MARGIN_SECONDS = 30.0
 _MAX_INTERRUPTS = 2
-"""One more gives up on the report."""
+"""A further SIGINT raises KeyboardInterrupt, and no report is written."""
 
 
 class DeployCommand:
     """Runs `command`, and the shell command `undo` if the budget breaks.
 
-    Write the reports before `close`: until then, signals do not abort this process.
+    The caller must write the reports before it calls `close`, after which a signal can abort this process again.
     """
 
     _target: UrlTarget
@@ -56,11 +56,11 @@ class DeployCommand:
         self._undo: RunningCommand | None = None
         self._undo_deadline = math.inf
         self._undo_failure = ""
-        self._undone: Undo | None = None
+        self._undo_result: Undo | None = None
         self._has_finished = self._is_half_done = self._has_survived = self._is_stopping = False
         self._undo_outlasts_load = False
         self._next_check = 0.0
-        self._broken: Sequence[Verdict] = ()
+        self._broken_limits: Sequence[Verdict] = ()
         self._load_failure = ""
 
     @property
@@ -74,12 +74,12 @@ class DeployCommand:
         deploy = self._deploy = RunningCommand(self._command)
         for number in self._signals.copy():
             self._forward(number)
-        self._wait(lambda: deploy.wait(0) or bool(self._broken))
+        self._wait(lambda: deploy.wait(0) or bool(self._broken_limits))
         status = deploy.status or 0
-        if not self._broken:
+        if not self._broken_limits:
             self._end_deploy()
             self._cool_down()
-        self._undone = self._roll_back(deploy) if self._broken else None
+        self._undo_result = self._roll_back(deploy) if self._broken_limits else None
         is_complete = self._stop_load()
         self._console.progress.clear()
         return ChangeOutcome(
@@ -88,7 +88,7 @@ class DeployCommand:
             was_interrupted=bool(self._signals),
             is_half_done=self._is_half_done,
             has_survived=self._has_survived,
-            undo=self._undone,
+            undo=self._undo_result,
             cut_short=self._load_failure or ("" if is_complete else "the run was interrupted"),
         )
 
@@ -98,18 +98,18 @@ class DeployCommand:
             if self._deploy is not None:
                 # Even after an error of ours, a deploy that was not interrupted runs to its end.
                 self._deploy.wait(math.inf)
-            if self._undo is not None and self._undone is not None and self._undo_outlasts_load:
+            if self._undo is not None and self._undo_result is not None and self._undo_outlasts_load:
                 while not self._has_undo_ended(self._undo):
                     time.sleep(_POLL_SECONDS)
-                self._console.alert(f"`{self._undone.command}` {self._failure_of(self._undo) or 'has finished'}")
+                self._console.alert(f"`{self._undo_result.command}` {self._failure_of(self._undo) or 'has finished'}")
 
     @property
-    def _is_urgent(self) -> bool:
+    def _must_stop_now(self) -> bool:
         return self._signals not in ([], [signal.SIGINT])
 
     @property
     def _may_undo(self) -> bool:
-        return bool(self._undo_command) and not (self._broken or self._signals or self._load_failure)
+        return bool(self._undo_command) and not (self._broken_limits or self._signals or self._load_failure)
 
     def _on_signal(self, number: signal.Signals) -> None:
         self._signals.append(number)
@@ -135,13 +135,13 @@ class DeployCommand:
         self._target.end_deploy()
 
     def _wait(self, is_done: Callable[[], bool], seconds: float = math.inf) -> None:
-        """Check the load until something is done, the time is up or a signal is urgent."""
+        """Monitor the load and the budget until `is_done()`, the timeout, or a signal that stops the load."""
         deadline = time.monotonic() + seconds
-        while not (is_done() or self._is_urgent or time.monotonic() >= deadline):
+        while not (is_done() or self._must_stop_now or time.monotonic() >= deadline):
             if time.monotonic() >= self._next_check:
                 started = time.monotonic()
                 self._check()
-                # A long run takes long to check, and the load needs the CPU, too.
+                # Checks get slower as records accumulate: leave at least half of the time to the load generator.
                 self._next_check = time.monotonic() + max(_CHECK_SECONDS, time.monotonic() - started)
             else:
                 time.sleep(_POLL_SECONDS)
@@ -154,14 +154,14 @@ class DeployCommand:
             if self._is_stopping:
                 failure = "" if self._target.generator.has_output else failure
             elif self._may_undo:
-                self._broken = self._target.broken_now()
-                if is_final and not (self._broken or failure):
-                    self._broken = self._target.broken_in_the_end()
+                self._broken_limits = self._target.broken_now()
+                if is_final and not (self._broken_limits or failure):
+                    self._broken_limits = self._target.broken_in_the_end()
         except (OSError, ValueError, LedgerError) as error:
             failure = f"the load's files cannot be used: {one_line(error)}"
         if failure:
             undo = ", --undo is off" if self._may_undo else ""
-            deploy = "" if self._has_finished or self._broken else ", and the deploy continues"
+            deploy = "" if self._has_finished or self._broken_limits else ", and the deploy continues"
             self._console.alert(f"warning: {failure}: no more requests are measured{undo}{deploy}")
             self._load_failure = f"{failure}, {time.time() - self._target.deploy.started:.1f} s after the command began"
 
@@ -183,7 +183,7 @@ class DeployCommand:
             self._check(is_final=True)
 
     def _keep_sending(self, prefix: str, is_done: Callable[[], bool]) -> None:
-        if self._is_urgent or self._load_failure:
+        if self._must_stop_now or self._load_failure:
             return
         after = self._target.options.after
         self._console.progress(f"{prefix}sending requests for another {after:g} s")
@@ -193,8 +193,10 @@ class DeployCommand:
     def _roll_back(self, deploy: RunningCommand) -> Undo:
         broke, self._target.counted_until = time.time(), math.inf
         name = undo_command.display_name(self._undo_command)
-        self._console.alert(f"note: the budget broke ({'; '.join(map(str, self._broken))}), so `{name}` runs now")
-        # No signal cuts this wait short: the undo must not run beside the deploy, and must not be skipped.
+        self._console.alert(
+            f"note: the budget broke ({'; '.join(map(str, self._broken_limits))}), so `{name}` runs now"
+        )
+        # No signal cuts this wait short: the undo must not overlap the deploy, and must not be skipped.
         if not deploy.end():
             self._has_survived = True
             self._console.alert(f"warning: {SURVIVED}")
@@ -204,10 +206,10 @@ class DeployCommand:
         try:
             undo = self._undo = undo_command.start(self._undo_command)
         except CannotRun as error:
-            return Undo(name, self._broken, broke, started, time.time(), f"could not run: {error}")
+            return Undo(name, self._broken_limits, broke, started, time.time(), f"could not run: {error}")
         self._wait(lambda: self._has_undo_ended(undo))
         self._undo_outlasts_load = undo.status is None and not self._undo_failure
-        undone = Undo(name, self._broken, broke, started, time.time(), self._failure_of(undo))
+        undone = Undo(name, self._broken_limits, broke, started, time.time(), self._failure_of(undo))
         self._keep_sending("", lambda: bool(self._signals))
         return undone
 
@@ -236,6 +238,6 @@ class DeployCommand:
         deadline = time.monotonic() + _URGENT_DRAIN_SECONDS
         while not generator.has_output and not self._load_failure and time.monotonic() < deadline:
             time.sleep(_POLL_SECONDS)
-        if not (generator.has_output or self._load_failure or self._is_urgent):
+        if not (generator.has_output or self._load_failure or self._must_stop_now):
             self._load_failure = f"the load generator did not stop within {timeout:g} s"
         return generator.has_output

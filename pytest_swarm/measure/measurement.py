@@ -29,7 +29,7 @@ class Target(Protocol):
         """Stop the load at once, and discard its results."""
 
     def close(self) -> None:
-        """Wait until nothing is left of the load. Locust writes its reports after `finish` has returned."""
+        """Wait until the load generator has exited. Locust writes its reports after `finish` has returned."""
 
 
 T = TypeVar("T", bound=Target)

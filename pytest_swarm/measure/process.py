@@ -1,4 +1,4 @@
-"""Runs a deploy or undo command, forwards signals to it, and ends it together with its steps."""
+"""Runs a deploy or undo command, forwards signals to it, and ends it together with its subprocesses."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ import psutil
 from swarm_loadgen.placeholders import redact_urls
 
 NOT_FOUND, NOT_EXECUTABLE = 127, 126
-"""The exit statuses of a shell."""
+"""The exit statuses that a shell returns for a command that it cannot run."""
 GRACE_SECONDS = 10.0
 """How long a command has to clean up, from SIGINT to SIGTERM and from SIGTERM to SIGKILL."""
 _MARKER = "SWARM_ROLLOUT_COMMAND"
-"""This environment variable identifies the steps of a script that has exited."""
+"""Subprocesses inherit this environment variable, which identifies them even after their parent has exited."""
 _ASSIGNMENT = re.compile(r"\w+=")
 _SUBCOMMAND = re.compile(r"[a-z]{2,12}")
 _SCRIPT = re.compile(r"\./[\w./-]+|[\w./-]+\.(?:sh|bash|py|rb|js|ts|yml|yaml)")
 _MAX_NAME_LENGTH = 60
-_ROUNDS = 3
-_SIGNALLED = 128
-_PAUSE_SECONDS = 0.05
+_TERMINATE_ATTEMPTS = 3
+_SIGNAL_STATUS_BASE = 128
+_POLL_SECONDS = 0.05
 
 
 class CannotRun(Exception):
@@ -82,7 +82,7 @@ def _foreground_group() -> int | None:
 
 
 class RunningCommand:
-    """A command that has been started. Raises CannotRun.
+    """Starts a command, or raises CannotRun.
 
     On a terminal it shares our process group, so that it can prompt for a password. Elsewhere it has a group of its
     own and gets each signal exactly once, from us: some programs skip their cleanup on a second SIGINT.
@@ -107,36 +107,36 @@ class RunningCommand:
         return None if returned is None else _status(returned)
 
     def interrupt(self) -> None:
-        """Deliver SIGINT as a terminal does, unless the terminal has; SIGTERM follows after the grace period."""
+        """Send SIGINT, unless Ctrl-C has already delivered it; SIGTERM follows after the grace period."""
         if self.status is None:
             self._terminate_at = min(self._terminate_at, time.monotonic() + GRACE_SECONDS)
             if self._has_own_group or not gets_ctrl_c():
-                _send(self._members(), signal.SIGINT)
+                _send(self._processes(), signal.SIGINT)
 
     def terminate(self) -> None:
-        """Send SIGTERM to the command and its steps, once; SIGKILL follows after the grace period."""
+        """Send SIGTERM to the command and its subprocesses, once; SIGKILL follows after the grace period."""
         if self._kill_at == math.inf:
             self._kill_at = time.monotonic() + GRACE_SECONDS
-            self._terminated = self._members()
+            self._terminated = self._processes()
             _send(self._terminated, signal.SIGTERM)
 
     def end(self) -> bool:
-        """Terminate the command and its steps, also those that start meanwhile; return whether all have ended."""
-        for _ in range(_ROUNDS):
+        """Terminate the command and its subprocesses, even newly started ones; return whether all have ended."""
+        for _ in range(_TERMINATE_ATTEMPTS):
             self.terminate()
             self.wait(math.inf)
-            if self.status is None or not any(map(_is_running, self._members())):
+            if self.status is None or not any(map(_is_running, self._processes())):
                 break
             self._kill_at = math.inf
-        return self.status is not None and not any(map(_is_running, self._members()))
+        return self.status is not None and not any(map(_is_running, self._processes()))
 
     def wait(self, seconds: float) -> bool:
-        """Wait at most so long, and return whether the command and the steps that were terminated have ended."""
+        """Wait up to `seconds`, and return whether the command and its terminated subprocesses have ended."""
         limit = time.monotonic() + seconds
         while self.status is None or any(map(_is_running, self._terminated)):
             now = time.monotonic()
             if now >= self._kill_at:
-                _send([*self._terminated, *self._members()], signal.SIGKILL)
+                _send([*self._terminated, *self._processes()], signal.SIGKILL)
                 # A process of another user cannot be killed, and is not waited for.
                 self._terminated = []
                 if now >= self._kill_at + GRACE_SECONDS:
@@ -145,7 +145,7 @@ class RunningCommand:
                 self.terminate()
             if now >= limit:
                 return False
-            time.sleep(_PAUSE_SECONDS)
+            time.sleep(_POLL_SECONDS)
         return True
 
     def _start(self, command: list[str]) -> subprocess.Popen[bytes]:
@@ -160,17 +160,17 @@ class RunningCommand:
             script = ["/bin/sh", shutil.which(command[0]) or command[0], *command[1:]]
             return subprocess.Popen(script, env=environment, process_group=group)
 
-    def _members(self) -> list[psutil.Process]:
-        """The command first, then its steps. A process in a session of its own is a service, and is left alone."""
+    def _processes(self) -> list[psutil.Process]:
+        """Return the command and its subprocesses, except daemons: processes that have started their own session."""
         tree: list[psutil.Process] = []
         if self.status is None:
             with contextlib.suppress(psutil.Error):
                 root = psutil.Process(self._process.pid)
                 tree = [root, *filter(_is_in_our_session, root.children(recursive=True))]
-        orphans = filter(self._is_step, filter(_is_in_our_session, psutil.process_iter()))
+        orphans = filter(self._is_subprocess, filter(_is_in_our_session, psutil.process_iter()))
         return list(dict.fromkeys([*tree, *orphans]))
 
-    def _is_step(self, process: psutil.Process) -> bool:
+    def _is_subprocess(self, process: psutil.Process) -> bool:
         with contextlib.suppress(psutil.Error, OSError):
             is_in_group = self._has_own_group and os.getpgid(process.pid) == self._process.pid
             return is_in_group or process.environ().get(_MARKER) == self._marker
@@ -185,7 +185,7 @@ def _is_in_our_session(process: psutil.Process) -> bool:
 
 
 def _is_running(process: psutil.Process) -> bool:
-    """A container may have no init process that reaps zombies."""
+    """A zombie does not count as running: a container may have no init process that reaps it."""
     try:
         return bool(process.is_running() and process.status() != psutil.STATUS_ZOMBIE)
     except psutil.Error:
@@ -199,4 +199,4 @@ def _send(processes: Iterable[psutil.Process], number: signal.Signals) -> None:
 
 
 def _status(returned: int) -> int:
-    return returned if returned >= 0 else _SIGNALLED - returned
+    return returned if returned >= 0 else _SIGNAL_STATUS_BASE - returned

@@ -1,4 +1,4 @@
-"""The frozen result of a measurement, and the one function that decides it. Pure."""
+"""The frozen result of a measurement, and `evaluate`, which builds it. Pure."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class Undo:
     command: str
     """The command without its arguments, which may be secret."""
     broken: Sequence[Verdict]
-    broke: float
+    broke: float  # when the budget was exceeded
     started: float
     finished: float
     failure: str = ""
@@ -68,7 +68,7 @@ class ChangeOutcome:
     exit_status: int = 0
     was_interrupted: bool = False
     is_half_done: bool = False
-    """Whether the interruption hit the command, and not the requests after it."""
+    """Whether the command was still running when the interruption came."""
     has_survived: bool = False
     """Whether a process of the command was still running when the undo began."""
     undo: Undo | None = None
@@ -78,7 +78,7 @@ class ChangeOutcome:
 
 @dataclasses.dataclass(frozen=True)
 class Observation:
-    """What a target has observed: a `service` or an `address`."""
+    """The evidence that a target collected. A service target sets `service`, and a URL target sets `address`."""
 
     settings: LoadSettings
     ledger: Ledger
@@ -86,14 +86,14 @@ class Observation:
     expected: Expectations
     findings: Sequence[RunFinding] = ()
     findings_if_passing: Sequence[RunFinding] = ()
-    """These question only a pass: a failure is evidence of a change by itself."""
+    """Doubts that anything was deployed. They apply only to a run that passes: a failure itself shows a change."""
     causes: tuple[Finding, ...] = ()
     service: ServiceInfo | None = None
     address: str = ""
 
 
 class Status(enum.StrEnum):
-    """The outcome of a measurement. The first one that applies counts."""
+    """The outcome of a measurement. If several apply, the first one wins."""
 
     CHANGE_FAILED = "change-failed"
     INVALID = "invalid"
@@ -164,7 +164,7 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
     verdicts = tuple(config.budget.judge(ledger))
     minor = [each for each in findings if each.severity not in (Severity.INVALID, Severity.UNPROVEN)]
     if change.cut_short:
-        # What the guards find, such as a phase without requests, only follows from this.
+        # Other reasons, such as a phase without requests, are only consequences of the early end.
         findings = [Code.CUT_SHORT(reason=change.cut_short), *minor]
     elif findings == minor and all(each.is_kept for each in verdicts):
         findings += observed.findings_if_passing

@@ -18,7 +18,7 @@ from swarm_loadgen.masking import request_values
 
 
 class Series:
-    """Creates the measurements `load1`, `load2`, ..., each with the configuration for its name, and closes them."""
+    """Creates and closes the measurements `load1`, `load2`, ... `configure` maps such a name to its configuration."""
 
     def __init__(self, swarm: Swarm, configure: Callable[[str], MeasureConfig]) -> None:
         self._swarm = swarm

@@ -40,9 +40,9 @@ _MAX_SERVER_HEADERS = 10
 
 
 def cooldown_after(operations: Sequence[Operation], task_changes: Sequence[float], now: float) -> float:
-    """Return how many seconds an open-ended load continues after the change.
+    """Return how many seconds a load without a request limit continues after the change.
 
-    An update is reported complete some seconds after its last task change, and those seconds count.
+    An update is reported complete some seconds after its last task change; those seconds are subtracted.
     """
     last = operations[-1] if operations else None
     if last is None or last.name != "update" or now - last.finished > _MIN_COOLDOWN_SECONDS:
@@ -51,7 +51,7 @@ def cooldown_after(operations: Sequence[Operation], task_changes: Sequence[float
 
 
 class ServiceTarget:
-    """A service that receives requests directly, or `through` a proxy. `prepared` is a launcher that runs already."""
+    """A service that receives requests directly, or `through` a proxy. `prepared` is a pre-started launcher."""
 
     def __init__(
         self, swarm: Swarm, service: Service, name: str, through: Service | None, prepared: Launcher | None = None
@@ -140,7 +140,7 @@ class ServiceTarget:
 
     def _start_observers(self) -> None:
         self._observers.enter_context(self.service.observer.follow())
-        # Both send several requests to each node, so they start in parallel.
+        # The log collector and the connection follower each call every node's API, so they start in parallel.
         with ThreadPoolExecutor(1, self._name) as threads:
             logs = threads.submit(self._logs.start)
             if self._connections is not None:

@@ -18,7 +18,8 @@ from pytest_swarm.measure.process import (
 
 TIMEOUT_SECONDS = 600.0
 _CHECK_SECONDS = 10.0
-_PLAIN = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./+-")
+_LITERAL = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./+-")
+"""The characters that a shell does not expand."""
 _ROLLBACK = re.compile(r"(?<![\w/.])(?:undo|rollback)(?=\s|$)([^;&|\n]*)")
 """Such as `kubectl rollout undo` or `helm rollback`, and the arguments that follow."""
 _VERSION = re.compile(r"\s--(?:to|revision|version)\b|^\s+(?:[^-\s]\S*\s+)?[\"']?(?:v?\d|[0-9a-f]{7}|[$`])")
@@ -32,10 +33,10 @@ def require_shell_command(text: str) -> None:
         raise CannotRun("--undo: the shell reports a syntax error; check the command with sh -n -c", NOT_FOUND)
     first = text.split()[:1]
     # A word that the shell has to expand cannot be looked up.
-    if first and _PLAIN.issuperset(first[0]) and _run_shell(["-c", 'command -v -- "$1"', "sh", first[0]]).returncode:
+    if first and _LITERAL.issuperset(first[0]) and _run_shell(["-c", 'command -v -- "$1"', "sh", first[0]]).returncode:
         raise CannotRun(f"--undo: {first[0]}: command not found", NOT_FOUND)
-    # Some shells find a file that cannot be executed.
-    if first and _PLAIN.issuperset(first[0]) and "/" in first[0]:
+    # In some shells, `command -v` also succeeds for a file that is not executable.
+    if first and _LITERAL.issuperset(first[0]) and "/" in first[0]:
         require_command(first)
 
 

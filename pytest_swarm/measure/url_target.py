@@ -37,7 +37,7 @@ from swarm_loadgen.config import HELD_CLIENTS, STREAMS_FILE, WEBSOCKETS_FILE, Ur
 from swarm_loadgen.record import ClientRecord
 
 KEEP_ALIVE_EVERY = 4
-"""Every fourth request uses a keep-alive connection. The others see more: a closed port refuses only new ones."""
+"""Every fourth request uses a keep-alive connection. The others open new ones, which a closed port refuses."""
 _MEASURE_SECONDS = 2.0
 _RECOVERY_SECONDS = 1.0
 _STABILITY_TRIES = 6
@@ -49,7 +49,7 @@ class UrlTarget:
     def __init__(self, options: WatchOptions, console: Console) -> None:
         self.options = options
         self.counted_until = math.inf
-        """The verdict has the requests that were due between `_since` and this moment."""
+        """Only requests that were scheduled between `_since` and this time count in the verdict."""
         self._console = console
         self._since = self._began = 0.0
         self._finished: float | None = None
@@ -63,7 +63,7 @@ class UrlTarget:
         return Operation("update", self._began, self._finished or time.time())
 
     def start(self, workload: LoadSettings, config: MeasureConfig) -> None:
-        """Start the load, and measure the service before the deploy. Also raises NoSuchHost."""
+        """Start the load, and measure the service before the deploy. Raises InvalidRun, LoadFailed or NoSuchHost."""
         __tracebackhide__ = True
         self._config = config
         self._fixed_rate = fixed_rate(workload, self.options)
@@ -79,7 +79,7 @@ class UrlTarget:
         self._finished = self._finished or time.time()
 
     def stop_sending(self) -> None:
-        """End the load on behalf of a change that has its own cooldown."""
+        """Stop sending now, so that `finish` adds no cooldown. For a change that has run its own cooldown."""
         self._is_stopping = True
         self.generator.stop_sending()
 
@@ -100,7 +100,7 @@ class UrlTarget:
         self._resources.close()
 
     def broken_now(self) -> list[Verdict]:
-        """Return the limits that no later response can repair. Requests after `counted_until` count, too."""
+        """Return the limits that are exceeded whatever happens next. Requests after `counted_until` count, too."""
         self._sent += map(as_sent, self.generator.reader.records()[len(self._sent) :])
         counted, deploy = [each for each in self._sent if each.scheduled >= self._since], self.deploy
         remaining = self._rate * max(deploy.finished + self.options.after - time.time(), 0.0)
@@ -165,7 +165,7 @@ class UrlTarget:
         self._console.progress.clear()
 
     def _hold_streams(self) -> None:
-        """Let clients hold the endless response, and open new ones only often enough to see that this works."""
+        """The URL is an endless stream: keep some connections open, and probe it with new ones at a low rate."""
         path = self.workload.shown_path
         # The first request ran alone, and does not count.
         self._since = time.time()
@@ -187,7 +187,7 @@ class UrlTarget:
             self._console.note(f"note: {reason}: sending {rate:.0f} per second, which may miss short outages")
             self._set_rate(rate)
             time.sleep(_RECOVERY_SECONDS)
-            # The failed attempt says nothing about the deploy.
+            # Discard the requests at the excessive rate: their losses say nothing about the deploy.
             self._since = time.time()
             time.sleep(_MEASURE_SECONDS)
         slowdown = threading.Timer(rate_selection.MOST_REQUESTS / self._rate, self._slow_down)
@@ -201,7 +201,7 @@ class UrlTarget:
             self._set_rate(rate_selection.FIRST_RATE)
 
     def _require_stability(self) -> None:
-        """Raise InvalidRun if requests fail before the deploy, which the user cannot repeat at will."""
+        """Raise InvalidRun if requests already fail, so that no deploy is wasted on a meaningless measurement."""
         for _ in range(_STABILITY_TRIES):
             if (stable := preconditions.stable_since(self._pages())) is not None:
                 self._since = max(self._since, stable)

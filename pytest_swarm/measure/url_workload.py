@@ -15,7 +15,7 @@ from swarm_loadgen.config import SAFE_METHODS
 
 MIN_RATE, MAX_RATE = 1, 1000
 MIN_SECONDS = 0.5
-"""A shorter time would contain hardly any requests."""
+"""The minimum of `after` and `timeout`. A shorter time would contain hardly any requests."""
 _LATE_SECONDS = 10.0
 """A machine that builds an image during the deploy may send a request this late."""
 
@@ -48,7 +48,7 @@ class WatchOptions:
 
 
 def url_workload(request: Mapping[str, Any], options: WatchOptions) -> LoadSettings:
-    """Return an open-ended load of this request. Raises BadLoad."""
+    """Return a load that repeats this request until it is stopped. Raises BadLoad."""
     timeouts = dict.fromkeys(("connect_timeout", "read_timeout"), options.timeout)
     return parse_settings({"rate": rate_selection.FIRST_RATE, "late_after": _LATE_SECONDS, **timeouts, **request})
 

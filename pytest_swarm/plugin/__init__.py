@@ -158,7 +158,7 @@ def pytest_runtest_makereport(
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     session = session_of(config)
     if config.getoption("durations") is not None:
-        # pytest lists these among its own durations, and does not count reports under the empty key.
+        # pytest lists these among its own durations, and does not count reports under "" as test outcomes.
         steps = [StepReport(step.seconds, step.name) for step in session.progress.durations.steps]
         terminalreporter.stats.setdefault("", []).extend(steps)
     with errors.as_line(session, terminalreporter):

@@ -43,7 +43,7 @@ def shorten(item: pytest.Item, call: pytest.CallInfo[Any]) -> None:
 
 @contextlib.contextmanager
 def as_line(session: Session, reporter: pytest.TerminalReporter) -> Iterator[None]:
-    """Print a report that cannot be written as one line, and fail the session."""
+    """If a report cannot be written, print the error as one line, and fail the session."""
     try:
         yield
     except Exception as error:

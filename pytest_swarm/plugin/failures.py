@@ -10,7 +10,7 @@ SECTION = "swarm: the cluster when it failed"
 
 
 def record_failure(session: Session, item: pytest.Item, report: pytest.TestReport) -> None:
-    """Record a failed test, and archive its cluster: once per test, and `ARCHIVES_MAX` times per session.
+    """Record a failed test, and archive its cluster: once per test, at most `MAX_ARCHIVES` times per session.
 
     An error during archiving goes into the report, and does not hide the test's own failure.
     """

@@ -208,7 +208,7 @@ def _swarm_isolation(request: pytest.FixtureRequest) -> Iterator[None]:
         yield from _isolate(request)
     finally:
         runs = [run for fixture in request.node.stash.get(LOADS_KEY, []) for run in fixture.runs if run.has_ended]
-        # A fault may have outlasted its run, and has an end only now.
+        # Read the operations again: a fault that outlasted its run got its end time only when it was healed.
         results = (dataclasses.replace(run.result, operations=tuple(run.operations)) for run in runs)
         session_of(request.config).runs.extend(results)
 
@@ -216,7 +216,7 @@ def _swarm_isolation(request: pytest.FixtureRequest) -> Iterator[None]:
 def _isolate(request: pytest.FixtureRequest) -> Iterator[None]:
     """Remove what a test did to the shared cluster. Services of fixtures with a wider scope stay.
 
-    After the last test, only the faults are healed, so that a kept cluster shows the rest.
+    After the last test, only the faults are healed, so that its services can be inspected in a kept cluster.
     """
     if "swarm" not in request.fixturenames:
         yield
@@ -226,7 +226,7 @@ def _isolate(request: pytest.FixtureRequest) -> Iterator[None]:
     with as_failure(session):
         before = set(cluster.services)
         if _is_local(cluster):
-            # A daemon that crashed in an earlier test restarts. If it does not, this test may not need it.
+            # Wait for daemons that crashed in an earlier test. Ignore a timeout: this test may not need them.
             with contextlib.suppress(DeadlineExceeded):
                 cluster.wait_answering()
         yield

@@ -4,7 +4,7 @@ Locust is installed with this package, and brings a pytest plugin that declares 
 earlier declaration, but a conftest.py is loaded after all plugins, and would fail. So Locust's plugin has to load last.
 
 It also has the fixtures `session` and `fastsession`. Among plugins, the last one's fixture wins: a test that expects
-the `session` of a database plugin would get Locust's. So Locust's plugin loses those that another one has.
+the `session` of a database plugin would get Locust's. So Locust's fixture is removed if another plugin has that name.
 """
 
 from __future__ import annotations

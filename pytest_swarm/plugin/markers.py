@@ -19,7 +19,7 @@ MARKERS = (
     "overrides the same keys of --swarm-loss-budget",
 )
 LOADS_KEY: pytest.StashKey[list[Load | Watch]] = pytest.StashKey()
-"""The fixtures of a test that measure."""
+"""The `load` and `watch` fixtures that a test uses."""
 
 
 def register(config: pytest.Config) -> None:

@@ -28,7 +28,7 @@ class Run:
 
     def __init__(self, measurement: Measurement[Any], invalid: tuple[Status, ...] = (Status.INVALID,)) -> None:
         self._measurement = measurement
-        self._invalid = invalid
+        self._invalid = invalid  # the statuses that raise InvalidRun
         self._result: Result | None = None
         config = measurement.config
         self.scenario: str = config.scenario

@@ -36,6 +36,6 @@ class Watch:
         workload = url_workload({"url": url, "expect": "200-399", **settings}, options)
         target = self._cleanup.enter_context(contextlib.closing(UrlTarget(options, self._console)))
         config = self._configure(f"watch{len(self.runs) + 1}")
-        # Without a cluster, nothing else shows that the test deployed anything.
+        # An unproven run fails too: without a cluster, only the responses show that the test deployed anything.
         self.runs.append(Run(Measurement(target, workload, config), (Status.INVALID, Status.UNPROVEN)))
         return self.runs[-1]

@@ -18,7 +18,7 @@ _WORKER_KEY = "swarm"
 
 
 class FigureCollector:
-    """A separate plugin object, because this hook does not receive the config."""
+    """Collects each test's metrics. It is a separate plugin object, because its hook does not receive the config."""
 
     def __init__(self, session: Session) -> None:
         self._session = session

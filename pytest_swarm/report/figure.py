@@ -133,5 +133,5 @@ def _response(entry: Entry) -> str:
 
 
 def rounded(seconds: float) -> float:
-    """0.1 ms is more precise than the page displays, and each digit adds much to a large report."""
+    """Round to 0.1 ms, which is finer than the page displays: further digits would only enlarge the report."""
     return round(seconds, 4)

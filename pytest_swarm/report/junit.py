@@ -1,4 +1,4 @@
-"""The figures of a run as JUnit properties. pytest-xdist's workers send them in this form, too."""
+"""The metrics of a run as JUnit properties. pytest-xdist's workers send them in this form, too."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def has_load(properties: Iterable[tuple[str, object]]) -> bool:
 
 
 def figures_in(properties: Iterable[tuple[str, object]]) -> Mapping[str, Figures]:
-    """Return the figures of each valid run among these properties, by the name of the run."""
+    """Return the metrics of each valid run among these properties, by the name of the run."""
     figures: dict[str, dict[str, float | None]] = defaultdict(dict)
     valid = []
     for name, value in properties:

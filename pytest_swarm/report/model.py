@@ -22,7 +22,7 @@ def about(description: str) -> Meta:
 
 
 def limits(**keywords: Any) -> Meta:
-    """Limit a field in the schema alone. With msgspec's own limits, one odd figure would cost a worker its report."""
+    """Constrain a field in the schema only. msgspec's constraints would reject a worker's report for one bad value."""
     return Meta(extra_json_schema=keywords)
 
 
@@ -70,9 +70,11 @@ class Policy(_Part):
     """The service's update policy when the load began."""
 
     order: Annotated[str, limits(enum=["stop-first", "start-first"])]
-    parallelism: Annotated[Count, about("0 is all tasks at once.")]
+    parallelism: Annotated[Count, about("How many tasks are updated at a time; 0 means all.")]
     delay_seconds: Seconds
-    monitor_seconds: Annotated[Seconds, about("0 leaves it to the engine.")]
+    monitor_seconds: Annotated[
+        Seconds, about("How long a new task is monitored for failure; 0 is the engine's default.")
+    ]
     failure_action: Annotated[str, limits(enum=["pause", "continue", "rollback"])]
     max_failure_ratio: Annotated[float, limits(minimum=0, maximum=1)]
 
@@ -223,15 +225,15 @@ class RunSummary(_Part, kw_only=True):
     folder: Annotated[str, about("The folder of its requests.jsonl, relative to this file.")]
     service: ServiceSummary | UnsetType = UNSET
     policy: Policy | UnsetType = UNSET
-    users: Annotated[Count, about("0 in an open load.")]
-    rate: Annotated[float | None, about("Requests due each second in an open load; null in a closed one.")]
+    users: Annotated[Count, about("The number of concurrent users; 0 in a load with a fixed rate.")]
+    rate: Annotated[float | None, about("Requests per second; null in a load with a fixed number of users.")]
     requested: Count
-    sent: Annotated[Count, about("requested less unsent; always the sum of the other classes.")]
+    sent: Annotated[Count, about("`requested` minus `unsent`; always the sum of the other classes.")]
     lost: Annotated[Count, about("The sum of the classes from http-error to timed-out.")]
     classes: ClassCounts
     kinds: Annotated[
         dict[str, Annotated[int, limits(minimum=1)]],
-        about("How the requests were lost; each name begins with its class, and the sum is lost."),
+        about("How the requests were lost; each name begins with its class, and the counts add up to `lost`."),
     ]
     versions: Annotated[list[str], about("The versions that responded.")]
     tasks: Annotated[
@@ -312,7 +314,7 @@ class FailureSummary(_Part):
 
 
 class Summary(_Part):
-    """The figures of one pytest session. Counts are integers; times are seconds, moments seconds since the epoch."""
+    """The results of one session. Counts are integers; durations are seconds, timestamps seconds since the epoch."""
 
     schema_version: Annotated[
         int,

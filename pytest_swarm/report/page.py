@@ -1,4 +1,4 @@
-"""Writes `report.html`: one self-contained file with the verdict, the counts and the figure of each run."""
+"""Writes `report.html`: one self-contained file with the verdict, the counts and the chart of each run."""
 
 from __future__ import annotations
 

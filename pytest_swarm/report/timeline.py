@@ -1,4 +1,4 @@
-"""Lays out the figure of a run: a bar for each request, a band for each operation, and rates over time. Pure.
+"""Lays out the chart of a run: a bar for each request, a band for each operation, and rates over time. Pure.
 
 All times are seconds since the run's `origin`, the time at which its first request was scheduled.
 """
@@ -19,7 +19,7 @@ from swarm_loadgen.record import ANSWERED, CLASSES, UNSENT
 # Rates use the shortest of these bin widths that needs at most _BINS_MAX bins.
 _BIN_SECONDS = (0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 300.0, 600.0, 3600.0)
 _BINS_MAX = 60
-# Each lane needs room for its label: at least two rows, and at least this fraction of all rows.
+# Each lane needs room for its label: at least two rows, and at least 1/_LANES_READABLE of all rows.
 _LANES_READABLE = 40
 
 OPERATION, FAULT, PART = "operation", "fault", "part"
@@ -79,7 +79,7 @@ class Bin:
 
 @dataclasses.dataclass(frozen=True)
 class Timeline:
-    """Everything that the figure of a run shows. `origin` is in seconds since the epoch; row 0 is at the top."""
+    """Everything that the chart of a run shows. `origin` is in seconds since the epoch; row 0 is at the top."""
 
     origin: float
     seconds: float

@@ -1,4 +1,4 @@
-"""The output of a command. A failure to write it must not end a deploy or cost a report."""
+"""The output of a command. A failure to write it must not abort a deploy or prevent a report."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Console:
         self._held: list[str] = []
 
     def note(self, line: str) -> None:
-        """Write a line that matters only if the run fails."""
+        """Write a line. A quiet console holds it back, and writes it only if the run fails."""
         if self.is_quiet:
             self._held.append(line)
         else:

@@ -44,7 +44,7 @@ def defer_interrupts() -> Iterator[None]:
 
 @contextmanager
 def handling_signals(handle: Callable[[signal.Signals], None]) -> Iterator[None]:
-    """Call `handle` for each of these signals, instead of raising KeyboardInterrupt. `nohup` keeps its effect."""
+    """Call `handle` on SIGINT, SIGTERM and SIGHUP. Under `nohup`, SIGHUP stays ignored."""
     is_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
     with _handling([signal.SIGINT, signal.SIGTERM, *([] if is_nohup else [signal.SIGHUP])], handle):
         yield
@@ -78,7 +78,7 @@ def _handling(numbers: Iterable[signal.Signals], handle: Callable[[signal.Signal
 
 
 def _detach_closed_terminal() -> None:
-    """Every write to a closed terminal fails, which would abort the cleanup."""
+    """Redirect the output to /dev/null if its terminal has closed: a failed write would abort the cleanup."""
     for descriptor in (1, 2):
         try:
             termios.tcgetattr(descriptor)

@@ -1,4 +1,4 @@
-"""Stores baselines as files: `.swarm/NAME.json` has the figures of each valid run of a session."""
+"""Stores baselines as files: `.swarm/NAME.json` has the metrics of each valid run of a session."""
 
 from __future__ import annotations
 

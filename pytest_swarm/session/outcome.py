@@ -50,7 +50,7 @@ def _hints(session: Session) -> list[str]:
 
 @contextlib.contextmanager
 def noting_kept_clusters(session: Session) -> Iterator[None]:
-    """Add to an error how to enter the kept clusters, because no report follows it."""
+    """Attach the instructions for entering the kept clusters to an exception, because no report will print them."""
     try:
         yield
     except BaseException as error:

@@ -28,21 +28,21 @@ class Session:
     options: Options
     progress: Progress
     prefix: str = "--swarm-"
-    """How the flags of this front end begin."""
+    """The prefix of this front end's flags: `--swarm-` in pytest, `--` in a command."""
     clusters: dict[str, Cluster] = dataclasses.field(default_factory=dict)
     """The cluster that was booted last, by its engine."""
     runs: list[Result] = dataclasses.field(default_factory=list)
     figures: dict[str, Figures] = dataclasses.field(default_factory=dict)
-    """The figures of each valid run, by its test and its name."""
+    """The metrics of each valid run, by its test and its name."""
     tests_with_loads: set[str] = dataclasses.field(default_factory=set)
     """The node ids of all tests that had a run, valid or not."""
     baseline: Mapping[str, Figures] | None = None
     baseline_format: int = baseline_store.FORMAT
     comparison: Comparison | None = None
-    any_failed: bool = False
+    any_failed: bool = False  # whether a test or a run has failed so far; decides `--keep on-failure`
     has_failed: bool = False
     """Whether the exit status is not 0; set before the reports are written."""
-    lacks_reports: bool = False
+    lacks_reports: bool = False  # whether writing a report failed
     another_test_follows: bool = False
     """True only during the teardown of a test that is not the last."""
     kept_clusters: list[Cluster] = dataclasses.field(default_factory=list)
@@ -74,7 +74,7 @@ def load_baseline(session: Session) -> None:
 
 
 def has_regressed(session: Session) -> bool:
-    """Compare the session with its baseline, if any, and return whether a figure rose beyond its tolerance."""
+    """Compare the session with its baseline, if any, and return whether a metric rose beyond its tolerance."""
     if session.baseline is None:
         return False
     baseline = session.baseline
