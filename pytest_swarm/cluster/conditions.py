@@ -73,7 +73,7 @@ def service_converged(
     running = [task for task in tasks if is_running(task)]
     current = [task for task in running if _has_image(task, image) and task["ID"] not in superseded]
     if len(current) != desired or len(running) != desired:
-        return NotYet(f"{len(current)} of {desired} tasks run as wanted; {describe_tasks(tasks)}")
+        return NotYet(f"{len(current)} of {desired} tasks are up to date; {describe_tasks(tasks)}")
     if stopping := [task for task in stopping_tasks(tasks) if task.get("NodeID") not in down]:
         return NotYet(f"{len(stopping)} old tasks have not stopped; {describe_tasks(stopping)}")
     return NotYet(f"update status is {state}") if state in _IN_PROGRESS else Done(None)

@@ -95,7 +95,8 @@ def _row(run: RunSummary) -> dict[str, Any]:
 
 
 def _problems(run: RunSummary) -> list[str]:
-    return [f"invalid: {text}" for text in run.violations] + [f"over budget: {text}" for text in run.broken]
+    failed = ["the change failed, or was rolled back"] if run.has_change_failed else []
+    return [*failed, *(f"invalid: {text}" for text in run.violations), *(f"over budget: {text}" for text in run.broken)]
 
 
 def _cell(text: str) -> str:

@@ -287,6 +287,12 @@ class RunSummary(_Part, kw_only=True):
     ) = UNSET
 
     findings: list[FindingSummary] | UnsetType = UNSET
+    status: Annotated[str, about("passed, over-budget, unproven, invalid or change-failed.")] | UnsetType = UNSET
+
+    @property
+    def has_change_failed(self) -> bool:
+        """Whether the update or the deploy command failed, or was rolled back, whatever the run lost."""
+        return self.status == "change-failed"
 
     @property
     def is_unproven(self) -> bool:

@@ -112,6 +112,7 @@ def summarize_run(run: Result) -> RunSummary:
         loss_groups=msgspec.convert(groups, list[LossGroupSummary], from_attributes=True) or msgspec.UNSET,
         changes=ledger.told_changes or msgspec.UNSET,
         gaps=run.messages(Severity.UNPROVEN) or msgspec.UNSET,
+        status=run.status.value,
         findings=[FindingSummary(each.code, each.severity.value, str(each)) for each in run.findings] or msgspec.UNSET,
     )
 

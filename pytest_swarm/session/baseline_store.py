@@ -24,8 +24,8 @@ class BadBaseline(Exception):
 
 def save(storage: Path, name: str, engines: Sequence[str], runs: Mapping[str, Figures]) -> Path:
     """Write a baseline and return its path. An earlier one of the same name is replaced."""
-    storage.mkdir(parents=True, exist_ok=True)
     path = storage / f"{name}.json"
+    path.parent.mkdir(parents=True, exist_ok=True)
     content: dict[str, Any] = {"format": FORMAT, "created": time.time(), "engines": list(engines), "runs": dict(runs)}
     write_atomically(path, json.dumps(content, indent=2) + "\n")
     return path

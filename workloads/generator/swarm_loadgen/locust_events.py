@@ -27,6 +27,7 @@ _ERROR_NAMES = {TIMED_OUT: "Timeout", CLOSED_EARLY: "HTTPConnectionClosed", TRUN
 """Request class -> a substring of the names of geventhttpclient's exceptions for it."""
 _BODY_ATTRIBUTES = ("_content", "_cached_content")
 """Where HttpUser and FastHttpUser keep the body that they have read. Their properties would read more."""
+_MAX_VERSION_LENGTH = 200
 _STAGES = {REFUSED: "connect", TRUNCATED: "body", ANSWERED: "done", HTTP_ERROR: "done"}
 
 
@@ -73,7 +74,7 @@ def _record_head(record: ClientRecord, response: object) -> None:
     headers = getattr(response, "headers", None)
     if isinstance(headers, Mapping):
         version, timing = headers.get("X-Version"), headers.get("Server-Timing")
-        record.version = None if version is None else str(version)
+        record.version = None if version is None else printable(str(version))[:_MAX_VERSION_LENGTH]
         # FastHttpUser returns a repeated header as a list; HttpUser joins the values.
         record.held_seconds = held_seconds(map(str, timing if isinstance(timing, list) else [timing]))
 

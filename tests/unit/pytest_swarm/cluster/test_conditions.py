@@ -90,9 +90,9 @@ def test_tasks_have_to_run_the_digest_of_the_service() -> None:
 @pytest.mark.parametrize(
     ("tasks", "words"),
     [
-        ([task("a")], "1 of 2 tasks run as wanted"),
-        ([task("a"), task("b", image="web:1")], "1 of 2 tasks run as wanted"),
-        ([task("a"), task("b"), task("c")], "3 of 2 tasks run as wanted"),
+        ([task("a")], "1 of 2 tasks are up to date"),
+        ([task("a"), task("b", image="web:1")], "1 of 2 tasks are up to date"),
+        ([task("a"), task("b"), task("c")], "3 of 2 tasks are up to date"),
         ([task("a"), task("b"), task("old", "running", "shutdown", "web:1")], "1 old tasks have not stopped"),
     ],
 )
@@ -168,7 +168,7 @@ def test_a_global_service_may_end_on_some_nodes_first() -> None:
     ]
     assert service_converged(made, tasks) == Done(None)
     tasks[1]["Status"]["State"] = "starting"
-    assert reason(service_converged(made, tasks)).startswith("1 of 2 tasks run as wanted")
+    assert reason(service_converged(made, tasks)).startswith("1 of 2 tasks are up to date")
 
 
 def test_docker_pauses_the_update_of_a_task_that_ends_soon() -> None:
@@ -190,7 +190,7 @@ def test_a_wait_names_the_node_and_what_a_task_waits_for() -> None:
     slow = task("a", "starting")
     slow["Status"]["Message"] = "starting: nothing listens on published port 8443/tcp yet"
     assert reason(service_converged(service(1), [slow])) == (
-        "0 of 1 tasks run as wanted; slot 1 on a starting, wanted running "
+        "0 of 1 tasks are up to date; slot 1 on a starting, wanted running "
         "(starting: nothing listens on published port 8443/tcp yet)"
     )
 

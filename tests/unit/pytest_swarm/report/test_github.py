@@ -1,6 +1,10 @@
 """What GitHub shows: a summary below its limit, and at most ten annotations that it can parse."""
 
 from __future__ import annotations
+import dataclasses
+from pytest_swarm.measure.result import ChangeOutcome
+from pytest_swarm.report.model import Drawing
+from pytest_swarm.report.page import Chapter
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -114,3 +118,11 @@ def test_ten_annotations_are_the_most() -> None:
     assert lines[-1].endswith("::16 more loads were invalid or over budget: see the summary of this step")
     assert len(error_commands(annotations_of([run("reset") for _ in range(10)]))) == 10
     assert "more loads" not in error_commands(annotations_of([run("reset") for _ in range(10)]))[-1]
+
+
+def test_a_failed_deploy_is_not_shown_as_good_even_without_losses() -> None:
+    (summary,) = summarized(dataclasses.replace(run(), change=ChangeOutcome(exit_status=3)))
+
+    assert (summary.status, summary.lost) == ("change-failed", 0)
+    assert "❌" in step_summary([summary], None)
+    assert not Chapter(summary, Drawing(0.0, "")).is_good

@@ -150,7 +150,7 @@ def test_pointing_at_a_loss_tells_both_sides(browser: Browser, page: Path) -> No
     (story,) = browser.stories_at("reset")
 
     assert story.startswith(
-        f"request: run-{LOSS:06d}: the connection was reset in phase update (while replacing slot 2) client: from "
+        f"request: run-{LOSS:06d}: connection reset in phase update (while replacing slot 2) client: from "
     )
     assert "to 198.18.0.2:8080 on a fresh connection response: " in story
     assert story.endswith(
@@ -272,4 +272,4 @@ def test_one_loss_among_a_hundred_thousand_is_found(browser: Browser, tmp_path: 
 
     browser.wait(lambda: browser.shows("reset", browser.place_of("reset")))
     (story,) = browser.stories_at("reset")
-    assert f"run-{LARGE // 2:06d}: reset-fresh" in story
+    assert f"run-{LARGE // 2:06d}: connection reset" in story
