@@ -1,4 +1,4 @@
-"""A server on the loopback that speaks only HTTP/2, and ends its connections when told: in good order or not."""
+"""An HTTP/2-only server on the loopback, which closes its connections on demand, gracefully or not."""
 
 from __future__ import annotations
 

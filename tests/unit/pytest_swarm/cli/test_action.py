@@ -1,4 +1,4 @@
-"""The action that puts `watch` around a deploy: its steps run here as GitHub runs them, with what GitHub would set."""
+"""The GitHub action for `watch`. Its steps run here with GitHub's shell options and environment."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def run(step: dict[str, Any], tmp_path: Path, **given: str) -> subprocess.Comple
 
 
 def shop(_: str) -> str:
-    """What a shop answers that is deployed with `touch new`."""
+    """The response of a shop that is deployed with `touch new`."""
     return "newer" if Path("new").exists() else "ok"
 
 
@@ -54,7 +54,7 @@ def installed(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("installed")
-def test_one_line_says_that_all_is_well_and_the_summary_has_the_rest(tmp_path: Path) -> None:
+def test_a_passing_run_prints_one_line_and_writes_the_step_summary(tmp_path: Path) -> None:
     with scripted_server(shop) as server:
         url = f"http://127.0.0.1:{server.port}/"
         script = 'echo "to $TARGET"\n[[ -o errexit && -o pipefail ]] && echo "it\'s strict"; touch new'
@@ -89,7 +89,7 @@ def test_losses_fail_the_step_and_are_undone(tmp_path: Path) -> None:
     assert ended.returncode == 1
     assert not bad.exists()
     assert ended.stderr.startswith("note: the budget broke (lost: allowed 1, seen ")
-    assert "answers were good again " in ended.stdout
+    assert "the service recovered " in ended.stdout
     assert "::error title=loss budget broken::" in ended.stdout
     assert (tmp_path / "the report/summary.json").exists()
 
@@ -99,7 +99,7 @@ def test_nothing_that_users_type_is_pasted_into_a_script() -> None:
     assert set(DEPLOY["env"].values()) == {f"${{{{ inputs.{name} }}}}" for name in ACTION["inputs"]}
 
 
-def test_a_runner_without_a_recent_python_is_told_what_to_do(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_runner_without_a_recent_python_gets_advice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     old = tmp_path / "python3"
     old.write_text("#!/bin/sh\nexit 1\n")
     old.chmod(0o755)

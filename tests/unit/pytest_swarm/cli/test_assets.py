@@ -1,4 +1,4 @@
-"""The files of a page during an update: each that one version names and the other lacks is counted once."""
+"""Assets during an update: each request for one that only the other version has is counted once."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PAGE = """<script src="/app.{version}.js?key=secret"></script>
 class Shop:
     """A service whose versions each have a script of their own; after the update the page is new at once.
 
-    The script is still asked of the old version `late` times, which answers with its front page, as many servers do.
+    The first `late` requests for the new script reach the old version, which returns its front page, as many do.
     A shop that `forgets` has not kept the old one.
     """
 
@@ -64,20 +64,20 @@ def test_a_script_that_the_old_version_lacks_is_a_loss_of_its_own_kind(capfd: py
     assert shop.turned_away["/app.2.js"] == 3
     assert run["kinds"] == {"http-error-missing-file": 3}
     assert status == 1
-    # A link that was broken before is nobody's loss, and no other host is asked.
+    # A link that was broken before is not a loss, and no other host is contacted.
     assert shop.turned_away["/gone.png"] > 0
     assert set(seen) == {"/", "/app.1.js?key=secret", "/app.2.js?key=secret", "/site.css", "/gone.png"}
     assert run["sent"] == seen.total() - shop.turned_away["/gone.png"]
-    note = "missing already before the change began, and not counted: /gone.png"
+    note = "already missing before the change, and not counted: /gone.png"
     assert note in run["unproven"]
     records = next(Path("swarm-report").rglob("requests.jsonl")).read_text()
     assert len(set(re.findall(r'"/app\.[12]\.js\?[0-9a-f]{8}"', records))) == 2
     assert "secret" not in records
     output, said = capfd.readouterr()
     assert f", missing 3 times\n{note}\n" in output
-    # Pages were lost to nobody.
-    assert "clients that" not in output
-    assert "; the files that the page names; nobody else is asked\n" in said
+    # No request for the page itself was lost.
+    assert "clients with" not in output
+    assert "; the page's assets; no other host is contacted\n" in said
 
 
 def test_a_tab_that_was_left_open_lacks_the_old_script_for_good(capfd: pytest.CaptureFixture[str]) -> None:
@@ -89,12 +89,12 @@ def test_a_tab_that_was_left_open_lacks_the_old_script_for_good(capfd: pytest.Ca
     assert 1 <= run["kinds"]["http-error-missing-old-file"] <= gone <= 5
     assert run["lost"] == gone
     assert status == 1
-    expected = "visitors who had the page open before lacked files of it, and still did in the end: /app.1.js\n"
+    expected = "pages that were opened before the deploy could not load these assets until the end: /app.1.js\n"
     assert expected in capfd.readouterr().out
 
 
 @pytest.mark.soak
-def test_files_of_a_compressed_page_that_are_always_there_are_no_loss() -> None:
+def test_assets_of_a_compressed_page_that_are_always_there_are_no_loss() -> None:
     status, run, seen = watch(Shop(late=0), "-H", "Accept-Encoding: gzip")
 
     assert (status, run["lost"]) == (0, 0)
@@ -105,4 +105,4 @@ def test_pages_that_cannot_be_read_are_refused(capfd: pytest.CaptureFixture[str]
     said = ["--assets", "-H", "accept-encoding: gzip, zstd;q=0.5"]
 
     assert main(["watch", "http://127.0.0.1:1/", *said, "--", "true"]) != 0
-    assert "--assets cannot read pages in zstd: leave it out of the header Accept-Encoding\n" in capfd.readouterr().err
+    assert "--assets cannot read pages in zstd: remove it from Accept-Encoding\n" in capfd.readouterr().err

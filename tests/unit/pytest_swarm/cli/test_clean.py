@@ -35,14 +35,14 @@ def test_what_a_used_image_is_built_on_stays() -> None:
     assert removable([DEBIAN, BASE, used, NODE]) == [(NODE, 4)]
 
 
-def test_what_somebody_has_built_on_ours_keeps_it() -> None:
+def test_our_image_stays_if_another_is_built_on_it() -> None:
     theirs = Image("sha256:shop", ("shop:1",), ("a", "b", "x"), 500, is_ours=False)
 
     assert removable([BASE, PARTS, theirs]) == [(PARTS, 60)]
 
 
 class Engine:
-    """Has two of our images, one of them in use, and one that somebody has built on the first; and two volumes."""
+    """Has two of our images, one of them in use, and one that a user has built on the first; and two volumes."""
 
     def __init__(self) -> None:
         self.api = self
@@ -101,7 +101,7 @@ def names(folder: Path) -> list[str]:
     return sorted(path.name for path in folder.iterdir())
 
 
-def test_images_and_cache_go_and_their_size_is_told(
+def test_images_and_cache_go_and_their_size_is_printed(
     engine: Engine, cache: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main.main(["clean"]) == 0
@@ -133,7 +133,7 @@ def test_while_a_run_goes_on_its_images_and_files_stay(
 
     assert (engine.removed, names(cache)) == ([], before)
     assert capsys.readouterr().err == (
-        f"the images and the cache are left: process {alive.owner.process_id} uses them\n"
+        f"the images and the cache were kept: process {alive.owner.process_id} uses them\n"
     )
 
 
@@ -148,5 +148,5 @@ def test_an_image_that_the_engine_keeps_is_named(
     assert main.main(["clean"]) == 0
 
     printed = capsys.readouterr()
-    assert printed.err == "image swarm-rollout-node:free is left: it is in use\n"
+    assert printed.err == "image swarm-rollout-node:free was not removed: it is in use\n"
     assert "image swarm-rollout-node" not in printed.out

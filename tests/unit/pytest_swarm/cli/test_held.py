@@ -1,4 +1,4 @@
-"""WebSockets that a watch holds: each that the server cuts is counted once, and none that it kept."""
+"""`watch --websocket`: each disconnect is counted once, and WebSockets that stay open are not counted."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.unit.pytest_swarm.cli.visited_server import Answer, VisitedServer, vi
 
 @pytest.fixture
 def certificate(tmp_path: Path) -> Path:
-    """One of a server's own, with its key."""
+    """A self-signed certificate, with its key."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "shop")])
     now = datetime.datetime.now(datetime.UTC)
@@ -46,7 +46,7 @@ def watch(port: int, *options: str, path: str = "/cable?token=secret", scheme: s
     return main(["watch", f"{scheme}://127.0.0.1:{port}/", *said, "--", "sh", "-c", "touch begun; sleep 1"])
 
 
-def answer(path: str) -> Answer:
+def respond(path: str) -> Answer:
     return (101, "", "") if path.startswith("/cable") else (200, "text/plain", f"version {1 + Path('begun').exists()}")
 
 
@@ -79,7 +79,7 @@ def cut_each_way(server: VisitedServer) -> None:
 
 
 def test_each_cut_is_counted_once(capfd: pytest.CaptureFixture[str]) -> None:
-    with visited_server(answer) as server:
+    with visited_server(respond) as server:
         cutting = once_begun(lambda: cut_each_way(server))
         options = [option for header in HEADERS for option in ("-H", ": ".join(header))]
         status = watch(server.port, "--loss-budget", "lost=0,websockets_cut=6,websocket_gap=10s", *options)
@@ -95,20 +95,20 @@ def test_each_cut_is_counted_once(capfd: pytest.CaptureFixture[str]) -> None:
     held = run["websockets"]
     assert held["kinds"] == {"closed-1001": 4, "dropped": 1, "reset": 2}
     assert (held["clients"], held["clients_cut"], held["away"]) == (10, 7, 0)
-    # While a busy machine stands still, nobody is answered, and no WebSocket comes back.
+    # While a busy machine stands still, no request succeeds, and no WebSocket reconnects.
     assert 0 < held["longest_gap_seconds"] < 0.9 + run["longest_gap_seconds"]
     assert server.seen["/cable?token=secret"] == 17
     assert status == 1
     output, said = capfd.readouterr()
-    assert "7 of 10 WebSockets were cut: 4 closed-1001, 1 dropped, 2 reset; the longest time without one: " in output
+    assert "7 of 10 WebSockets were cut: 4 closed-1001, 1 dropped, 2 reset; longest disconnection: " in output
     assert "over budget: websockets_cut: allowed 6, seen 7\n" in output
-    assert "; 10 WebSockets to /cable; nobody else is asked\n" in said
+    assert "; 10 WebSockets to /cable; no other host is contacted\n" in said
     assert "secret" not in output + said
     assert "7 of 10 cut: 4 closed-1001, 1 dropped, 2 reset" in Path("swarm-report/report.html").read_text()
 
 
-def test_those_that_are_kept_are_no_loss(certificate: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    with visited_server(answer, certificate) as server:
+def test_websockets_that_stay_open_are_no_loss(certificate: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    with visited_server(respond, certificate) as server:
         # Each request is a TLS handshake for this process. A busy machine has no time for 20 a second.
         options = ("--rate", "5", "--insecure", "--loss-budget", "lost=0,websockets_cut=0")
         status = watch(server.port, *options, scheme="https")
@@ -116,7 +116,7 @@ def test_those_that_are_kept_are_no_loss(certificate: Path, capfd: pytest.Captur
     assert status == 0
     assert {dict(each)["origin"] for each in server.handshakes} == {f"https://127.0.0.1:{server.port}"}
     assert the_run()["websockets"]["kinds"] == {}
-    assert "\nall 10 WebSockets were kept\n" in capfd.readouterr().out
+    assert "\nall 10 WebSockets stayed open\n" in capfd.readouterr().out
 
 
 class Impatient:
@@ -155,38 +155,40 @@ class Impatient:
 
 
 def test_what_a_server_always_does_is_not_the_update_s_fault(capfd: pytest.CaptureFixture[str]) -> None:
-    with visited_server(answer) as server, contextlib.closing(Impatient(server)):
+    with visited_server(respond) as server, contextlib.closing(Impatient(server)):
         status = watch(server.port, "--loss-budget", "lost=0,websockets_cut=0")
 
     output = capfd.readouterr().out
-    assert "\nall 10 WebSockets were kept\nthe server itself ends WebSockets after about 0." in output
-    assert "s (closed-4408): it did so before the command, too, and these " in output
-    assert "it may wait for a message, which --websocket-message and " in output
+    assert "\nall 10 WebSockets stayed open\nthe server closes WebSockets after about 0." in output
+    assert "s (closed-4408), and did so before the deploy, too: these " in output
+    assert "it may expect a message, which --websocket-message and " in output
     assert status == 0
 
 
 def test_a_server_gets_the_message_that_it_waits_for(capfd: pytest.CaptureFixture[str]) -> None:
-    with visited_server(answer) as server, contextlib.closing(Impatient(server)) as impatient:
+    with visited_server(respond) as server, contextlib.closing(Impatient(server)) as impatient:
         options = ("--loss-budget", "lost=0,websockets_cut=0", "--websocket-message", "-- secret")
         status = watch(server.port, *options)
 
     assert impatient.texts == [b"-- secret"] * 10
     output, said = capfd.readouterr()
-    assert "\nall 10 WebSockets were kept\np99: " in output
+    assert "\nall 10 WebSockets stayed open\np99 latency: " in output
     assert status == 0
     assert "secret" not in output + said
     assert not [path for path in Path("swarm-report").rglob("*") if path.is_file() and "secret" in path.read_text()]
 
 
-ORIGIN = "use another --websocket, or the origin of your pages: --header 'Origin: https://shop.example'"
+ORIGIN = "use another --websocket, or send the Origin of your pages with --header"
 
 
 @pytest.mark.parametrize(("status_of_path", "advice"), [(200, "use another --websocket"), (404, ORIGIN)])
-def test_without_any_nothing_is_updated(capfd: pytest.CaptureFixture[str], status_of_path: int, advice: str) -> None:
+def test_the_deploy_does_not_run_if_no_websocket_opens(
+    capfd: pytest.CaptureFixture[str], status_of_path: int, advice: str
+) -> None:
     with visited_server(lambda path: (status_of_path if path == "/chat" else 200, "text/plain", "ok")) as server:
         status = watch(server.port, path="/chat")
 
     assert status == 6
     assert not Path("begun").exists()
-    expected = f"before the update: /chat answers {status_of_path}; {advice}; `sh` was NOT run\n"
+    expected = f"no WebSocket could be opened: /chat returns {status_of_path}; {advice}; `sh` was NOT run\n"
     assert capfd.readouterr().err.endswith(expected)

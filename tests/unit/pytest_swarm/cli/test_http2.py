@@ -54,7 +54,7 @@ def test_what_cuts_a_shared_connection_loses_what_is_on_it() -> None:
     assert server.bodies == {b"\0\0\0\0\x04item"}
 
 
-def test_a_server_that_says_goodbye_loses_nothing() -> None:
+def test_a_server_that_sends_goaway_loses_nothing() -> None:
     with http2_server() as server:
         status = watch(server, "goodbye")
 
@@ -68,4 +68,4 @@ def test_a_call_that_fails_is_lost_with_its_status(capfd: pytest.CaptureFixture[
         status = main(["watch", url, "--rate", "5", *GRPC, "--", "true"])
 
     assert status == 6
-    assert "POST /shop.Shop/Get answers 200: gRPC's status 14; use another URL" in capfd.readouterr().err
+    assert "POST /shop.Shop/Get returns 200: gRPC status 14; use another URL" in capfd.readouterr().err

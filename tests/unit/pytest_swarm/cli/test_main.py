@@ -1,4 +1,4 @@
-"""What `python -m pytest_swarm` refuses before it touches Docker, and how it says so."""
+"""What `python -m pytest_swarm` refuses before it touches Docker, and with which message."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from pytest_swarm.host.engine_client import DockerUnavailable
         ("cluster rm", "the following arguments are required: NAME"),
     ],
 )
-def test_a_wrong_word_is_a_usage_error(words: str, complaint: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_wrong_argument_is_a_usage_error(words: str, complaint: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         main.main(words.split())
 
@@ -55,7 +55,7 @@ def test_the_name_alone_lists_the_commands(capsys: pytest.CaptureFixture[str]) -
 
 
 @pytest.mark.parametrize("name", ["check", "advise"])
-def test_a_missing_word_is_not_lost_in_a_list_of_all_options(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_missing_argument_is_not_lost_in_a_list_of_all_options(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         main.main([name])
 
@@ -107,7 +107,7 @@ def test_a_missing_engine_is_one_line(monkeypatch: pytest.MonkeyPatch, capsys: p
         ("app.yml --reuse dev --keep never", "--keep is 'never', but --reuse keeps the cluster: remove one of them\n"),
         ("--context x --through web:80 --port 81", "--through is web:80, but --port is 81: remove one of them\n"),
         ("--context x --path orders", "--path is 'orders'"),
-        ("--context x --rate 0", "an open load needs a rate above 0"),
+        ("--context x --rate 0", "--rate is 0.0: expected a number above 0 for an open load"),
         ("--context x --expect good", "--expect is 'good'"),
         ("--context x --locustfile /nowhere.py", "there is no locustfile /nowhere.py"),
         ("--swarm-host ssh://", "ssh:// cannot be used: expected ssh://USER@HOST:PORT, without a password\n"),

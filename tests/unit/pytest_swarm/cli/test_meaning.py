@@ -47,8 +47,13 @@ def test_assets_that_browsers_reject_since_the_deploy_are_lost(capfd: pytest.Cap
     assert (status, list(run["kinds"])) == (1, ["http-error-rejected"])
     # The load may end between the two scripts of a visit.
     assert 2 * seen["/app.mjs"] - run["lost"] in (0, 1)
-    assert "/app.mjs: browsers reject the response (it is a module, but its media type is not JavaScript)" in output
-    assert "/lib.js: browsers reject the response (it does not match the integrity hash in the page)" in output
+    assert (
+        "/app.mjs: response that browsers reject (the response is a module, but its media type is not JavaScript)"
+        in output
+    )
+    assert (
+        "/lib.js: response that browsers reject (the response does not match the integrity hash in the page)" in output
+    )
     assert "browsers reject /site.False.css from the start, so this is not counted: it is a stylesheet" in output
     records = next(Path("swarm-report").rglob("requests.jsonl")).read_text()
     assert '"/*/a.png?' in records
@@ -79,5 +84,5 @@ def test_another_value_is_a_change_but_no_proof_of_an_update(capfd: pytest.Captu
     watch(lambda _: (200, "application/json", json.dumps({"offer": "hats" if Path("new").exists() else "socks"})))
 
     output = capfd.readouterr().out
-    assert "only the text of its answers was seen to change" in output
+    assert "the only detected change is in the response bodies" in output
     assert 'changed for clients: / has another value in "offer"' in output

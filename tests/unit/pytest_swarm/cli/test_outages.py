@@ -1,4 +1,4 @@
-"""Which time without an answer is worth a headline."""
+"""Which downtime belongs in the headline."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from swarm_loadgen.record import ANSWERED, REFUSED, ClientRecord
 def outage(
     *, gone: tuple[float, float] = (0, 0), hangs: tuple[float, float] = (0, 0), every: float = 0.1, spared: int = 0
 ) -> Outage:
-    """What 20 s with a command after 10 s come to. The service refuses for a time, or answers only after another.
+    """What 20 s with a command after 10 s come to. The service refuses for a time, or responds only after another.
 
-    `spared`: it answers one in so many all the same.
+    `spared`: one in this many requests succeeds nevertheless.
     """
     records = []
     for number in range(round(20 / every)):
@@ -39,9 +39,7 @@ def outage(
         (outage(gone=(15, 20), spared=7), 0.7, False, False),
         (outage(every=2), 2.0, False, False),
     ],
-    ids=["none", "short", "away", "hung", "before", "for-good", "now-and-then", "seldom-asked"],
+    ids=["none", "short", "away", "hung", "before", "for-good", "now-and-then", "low-rate"],
 )
-def test_an_outage_is_as_long_as_nobody_was_answered(
-    found: Outage, seconds: float, is_long: bool, is_open: bool
-) -> None:
+def test_an_outage_lasts_while_no_request_succeeds(found: Outage, seconds: float, is_long: bool, is_open: bool) -> None:
     assert (round(found.seconds, 1), found.is_long, found.is_open) == (seconds, is_long, is_open)

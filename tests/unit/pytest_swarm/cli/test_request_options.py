@@ -1,4 +1,4 @@
-"""What a command is told to send becomes a load, in curl's words."""
+"""The request options, which are spelled as in curl, become the settings of a load."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def load(*arguments: str) -> LoadSettings:
     return parse_settings(keywords(*arguments))
 
 
-def test_nothing_said_is_the_usual_load() -> None:
+def test_no_option_gives_the_default_load() -> None:
     assert load() == parse_settings({"expect": "200-399"})
 
 
@@ -65,15 +65,15 @@ def test_data_is_read_as_curl_reads_it(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["--header", "secret"], "a --header has no name and value: expected 'NAME: VALUE'"),
+        (["--header", "secret"], "a --header lacks its name or its colon: expected 'NAME: VALUE'"),
         (["-H", "A: 1", "-H", "a: 2"], "--header has 'a' twice"),
-        (["--header", "A: 1\r\nB: 2"], "headers has a value for A that cannot be sent: expected text of one line"),
+        (["--header", "A: 1\r\nB: 2"], "headers has a value for A that cannot be sent: expected one line of text"),
         (["--data", "@/none/such"], "/none/such cannot be read: No such file or directory"),
         (["--url", "https://shop/", "--cacert", __file__], "cacert has no certificate"),
-        (["--url", "https://shop/", "--path", "/"], "leave out path"),
+        (["--url", "https://shop/", "--path", "/"], "remove path"),
     ],
 )
-def test_what_cannot_be_sent_is_said_in_one_line(arguments: Any, message: str) -> None:
+def test_what_cannot_be_sent_is_reported_in_one_line(arguments: Any, message: str) -> None:
     with pytest.raises((CommandError, TypeError), match=message) as caught:
         load(*arguments)
 

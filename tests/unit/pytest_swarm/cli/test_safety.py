@@ -208,7 +208,7 @@ def test_a_failed_load_generator_is_reported_at_once_and_the_deploy_continues(nu
 
 @pytest.mark.soak
 def test_a_deploy_that_outlasts_the_load_names_the_limit(monkeypatch, capfd):
-    monkeypatch.setattr(pytest_swarm.load.settings, "LONGEST_SECONDS", 6.0)
+    monkeypatch.setattr(pytest_swarm.load.settings, "MAX_LOAD_SECONDS", 6.0)
     with site() as url:
         assert main(arguments(url, "sleep 8; touch done")) == 6
 
@@ -279,10 +279,14 @@ def test_ctrl_c_ends_an_undo():
         keyboard.write(b"\x03")
         appears("swarm-report/report.html")
         process.wait(60)
-        output = keyboard.read(65536).decode()
+        output = b""
+        # One read returns at most 4 KiB, and a closed terminal raises EIO at the end.
+        with contextlib.suppress(OSError):
+            while chunk := keyboard.read(65536):
+                output += chunk
 
     assert process.returncode == 130
-    assert "`touch` was interrupted after " in output
+    assert b"`touch` was interrupted after " in output
 
 
 @pytest.mark.parametrize("is_undoing", [pytest.param(False, marks=pytest.mark.soak), True])

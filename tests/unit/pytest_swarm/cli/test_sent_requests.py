@@ -1,4 +1,4 @@
-"""What `watch` sends, where it sends it, and which clients it says were affected."""
+"""What `watch` sends, where it sends it, and which clients it reports as affected."""
 
 from __future__ import annotations
 
@@ -170,4 +170,4 @@ def test_a_stall_is_not_blamed_on_the_kind_of_connection(start: int) -> None:
 def test_a_closed_port_affects_only_new_connections() -> None:
     (line,) = lines_for(lambda n: n % 4 == 0, lambda n: 200 <= n < 240 and n % 4 != 0)
 
-    assert "lost 0 of 150; those that open a new one for each request 30 of 450" in line
+    assert "lost 0 of 150; clients with new ones lost 30 of 450" in line

@@ -1,4 +1,4 @@
-"""Answers without an end: a few clients hold them, each that is cut is counted once, and no requests pile up."""
+"""Endless streams: a few clients hold them, each disconnect is counted once, and no requests pile up."""
 
 from __future__ import annotations
 
@@ -99,22 +99,23 @@ def test_each_stream_that_is_cut_is_counted_once(capfd: pytest.CaptureFixture[st
     assert status == 1
     assert server.most_open < 30
     output, said = capfd.readouterr()
-    assert "\n4 of 10 streams were cut: 1 dropped, 2 ended, 1 reset; the longest time without one: " in output
+    assert "\n4 of 10 streams were cut: 1 dropped, 2 ended, 1 reset; longest disconnection: " in output
     assert "over budget: streams_cut: allowed 3, seen 4\n" in output
-    assert "note: /events has no end: 10 clients hold it, and 2 requests a second only begin it\n" in said
+    assert (
+        "note: /events is an endless stream: 10 clients hold it, and 2 requests per second check that it opens\n"
+        in said
+    )
     assert "secret" not in output + said
     assert "4 of 10 cut: 1 dropped, 2 ended, 1 reset" in Path("swarm-report/report.html").read_text()
 
 
-def test_any_answer_that_goes_on_is_a_stream(
-    capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    # As in reality: what a single answer said before the command is nothing to compare with.
+def test_any_endless_response_is_a_stream(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    # As in reality: a single response before the command is no baseline.
     monkeypatch.setattr(pytest_swarm.measure.url_target, "_MEASURE_SECONDS", 2.0)
     with event_server("application/json", "Connection: close") as server:
-        # Only two requests a second begin a stream, and one answer of a new version is no proof.
+        # Only two requests a second begin a stream, and one response of a new version is no proof.
         status = watch(server.port, "--timeout", "3s", "--after", "3s")
 
     assert (status, the_run()["lost"]) == (0, 0)
-    assert "\nall 10 streams were kept\n" in capfd.readouterr().out
+    assert "\nall 10 streams stayed open\n" in capfd.readouterr().out
     assert server.most_open < 30

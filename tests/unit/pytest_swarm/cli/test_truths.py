@@ -1,4 +1,4 @@
-"""What would make the verdict of a watch worthless stops it before the command, or is said after it."""
+"""A run of `watch` that would prove nothing stops before the deploy, or is reported as unproven after it."""
 
 from __future__ import annotations
 
@@ -37,12 +37,12 @@ def in_turn(*answers: Answer) -> Callable[[str], Answer]:
 @pytest.mark.parametrize(
     ("script", "complaint"),
     [
-        (in_turn(OK, *[(429, "text/plain", "slow down")] * 3), "a limit of requests turned away"),
-        (in_turn(*[OK] * 3, (503, "text/plain", "")), "if that is a limit of requests, use --rate 2"),
-        (in_turn(*[OK] * 9, (500, "text/plain", "")), "500): mend that first"),
-        (in_turn((301, "", "https://127.0.0.1/")), "/ only leads to https://127.0.0.1/: use that URL"),
-        (in_turn((302, "", "/")), "/ only leads to itself: use --cookies"),
-        (lambda path: (302, "", f"{path}a"), "/ only leads to"),
+        (in_turn(OK, *[(429, "text/plain", "slow down")] * 3), "a rate limit rejected"),
+        (in_turn(*[OK] * 3, (503, "text/plain", "")), "if that is a rate limit, use --rate 2"),
+        (in_turn(*[OK] * 9, (500, "text/plain", "")), "500): fix that first"),
+        (in_turn((301, "", "https://127.0.0.1/")), "/ redirects to https://127.0.0.1/: use that URL"),
+        (in_turn((302, "", "/")), "/ redirects to itself: use --cookies"),
+        (lambda path: (302, "", f"{path}a"), "/ redirects to"),
     ],
     ids=["limit", "perhaps-a-limit", "errors", "elsewhere", "itself", "on-and-on"],
 )
@@ -66,7 +66,7 @@ def test_a_start_that_is_not_over_may_pass() -> None:
     assert the_run()["lost"] == 0
 
 
-def test_the_page_that_a_front_page_leads_to_is_asked(capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_redirect_within_the_origin_is_followed(capfd: pytest.CaptureFixture[str]) -> None:
     def script(path: str) -> Answer:
         return (302, "", "/login?next=/") if path == "/" else (200, "", f"version {1 + Path('new').exists()}")
 
@@ -74,7 +74,7 @@ def test_the_page_that_a_front_page_leads_to_is_asked(capfd: pytest.CaptureFixtu
         assert watch(server.port, "touch", "new") == 0
 
     assert the_run()["sent"] == server.seen["/login"]
-    assert "note: / leads to /login: that is asked for\n" in capfd.readouterr().err
+    assert "note: following the redirect from / to /login\n" in capfd.readouterr().err
 
 
 def test_a_command_that_changes_nothing_proves_nothing(capfd: pytest.CaptureFixture[str]) -> None:
@@ -82,8 +82,8 @@ def test_a_command_that_changes_nothing_proves_nothing(capfd: pytest.CaptureFixt
         assert watch(server.port, "true") == 6
 
     headline, advice, *written = capfd.readouterr().out.splitlines()
-    assert headline.endswith(f"unproven: nothing was seen to change (0 of {the_run()['sent']} lost)")
-    assert advice.endswith("raise --after, such as to 60s; if not, name its version in a header X-Version")
+    assert headline.endswith(f"unproven: no change was detected (0 of {the_run()['sent']} lost)")
+    assert advice.endswith("raise --after, such as to 60s; if not, let the service send an X-Version header")
     assert all(line.startswith("written: ") for line in written)
 
 
@@ -91,21 +91,21 @@ def test_a_version_that_stays_is_named(capfd: pytest.CaptureFixture[str]) -> Non
     with scripted_server(lambda _: "ok") as server:
         assert watch(server.port, "true") == 6
 
-    assert "raise --after, such as to 60s; all answers name version 7\n" in capfd.readouterr().out
+    assert "raise --after, such as to 60s; all responses name version 7\n" in capfd.readouterr().out
 
 
 def test_a_deploy_that_goes_on_after_the_run_proves_nothing(capfd: pytest.CaptureFixture[str]) -> None:
     old_and_new = in_turn((200, "", "version 1"), (200, "", "version 2"))
     with visited_server(lambda path: old_and_new(path) if Path("new").exists() else (200, "", "version 1")) as server:
-        # Enough answers are looked at to see both.
+        # Enough responses are sampled to see both.
         assert watch(server.port, "touch", "new", after="2s") == 6
 
     output = capfd.readouterr().out
-    assert "answers still came from before and after the change when the run ended" in output
+    assert "both the old and the new version were still responding when the run ended" in output
     assert "if not, a server has kept the old version\n" in output
 
 
-def test_a_service_that_hung_is_said_to_have_although_nothing_is_lost(capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_hang_is_reported_as_downtime_although_nothing_is_lost(capfd: pytest.CaptureFixture[str]) -> None:
     def script(_: str) -> Answer:
         while Path("hung").exists():
             time.sleep(0.01)
@@ -115,11 +115,11 @@ def test_a_service_that_hung_is_said_to_have_although_nothing_is_lost(capfd: pyt
         assert watch(server.port, "sh", "-c", "touch hung; sleep 1.5; rm hung") == 0
 
     output = capfd.readouterr().out
-    assert "lost in 1 update; nothing was answered for 1." in output.splitlines()[0]
-    assert "longest time" not in output
+    assert "lost in 1 update; downtime: 1." in output.splitlines()[0]
+    assert output.count("downtime: ") == 1
 
 
-def test_a_service_that_stays_away_is_said_to(capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_service_that_stays_down_is_reported(capfd: pytest.CaptureFixture[str]) -> None:
     def script(_: str) -> Answer:
         if Path("gone").exists():
             server.close()
@@ -128,26 +128,26 @@ def test_a_service_that_stays_away_is_said_to(capfd: pytest.CaptureFixture[str])
     with visited_server(script) as server:
         assert watch(server.port, "touch", "gone", after="1s") == 1
 
-    headline, _, following, *_ = capfd.readouterr().out.splitlines()
-    assert "; it was still not answering when the run ended, after " in headline
-    # That says when and for how long.
-    assert "the command began" not in following
+    headline, *details = capfd.readouterr().out.splitlines()
+    assert "; the service was still down when the run ended, after " in headline
+    # The headline has the downtime, so no line repeats it.
+    assert not [line for line in details if line.startswith("downtime: ")]
 
 
 @pytest.mark.parametrize(
-    ("words", "complaint"),
+    ("arguments", "complaint"),
     [
-        (["http://127.0.0.1:1/", "docker", "compose", "up", "-d", "web"], "write -- before the command that deploys: "),
-        (["http://127.0.0.1:1/", "-H", "secret", "--", "true"], "a --header has no name and value"),
+        (["http://127.0.0.1:1/", "docker", "compose", "up", "-d", "web"], "write -- before the deploy command: "),
+        (["http://127.0.0.1:1/", "-H", "secret", "--", "true"], "a --header lacks its name or its colon"),
         (["http://no-such-host.invalid/", "--", "true"], "there is no host no-such-host.invalid"),
         (["http://127.0.0.1:1/", "--compare", "none", "--", "true"], "--compare is 'none'"),
         (["ftp://127.0.0.1/", "--", "true"], "the URL is 'ftp://127.0.0.1/'"),
     ],
 )
 def test_a_wrong_command_line_ends_as_argparse_does(
-    capfd: pytest.CaptureFixture[str], words: list[str], complaint: str
+    capfd: pytest.CaptureFixture[str], arguments: list[str], complaint: str
 ) -> None:
-    assert main(["watch", *words]) == 2
+    assert main(["watch", *arguments]) == 2
     last = capfd.readouterr().err.splitlines()[-1]
     assert last.startswith(complaint)
     assert "secret" not in last

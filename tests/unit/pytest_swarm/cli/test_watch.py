@@ -42,7 +42,7 @@ def test_each_planted_fault_is_counted_once(tmp_path: Path, capfd: pytest.Captur
     planted: Iterator[str] = iter(PLANTED)
 
     def script(identity: str) -> str:
-        # What kept connections meet is in test_clients.py.
+        # test_watch_clients.py covers keep-alive connections.
         is_kept = int(identity.rpartition("-")[2]) % KEEP_ALIVE_EVERY == 0
         return next(planted, "ok") if has_begun.exists() and not is_kept else "ok"
 
@@ -76,7 +76,7 @@ def test_a_service_that_loses_nothing(tmp_path: Path, capfd: pytest.CaptureFixtu
     assert (status, again, run["lost"], run["valid"]) == (0, 0, 0, True)
     assert output.startswith("-- -x deployed\n")
     assert "GET http://127.0.0.1:" in said
-    assert "would have been seen, 19 times out of 20\n" in output
+    assert "would have been detected with 95% probability\n" in output
     assert "compared with baseline main:" in output
     assert "secret" not in output + said
     reports = [path for path in Path().rglob("*") if path.is_file()]
@@ -88,10 +88,10 @@ def test_a_service_that_loses_nothing(tmp_path: Path, capfd: pytest.CaptureFixtu
     assert case.find("properties/property[@name='swarm.load1.lost']") is not None
 
 
-def test_requests_that_find_nobody_are_counted_exactly(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    """The service is away for 10 ms ten times: whatever it did not answer is lost, and nothing else.
+def test_refused_requests_are_counted_exactly(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    """The service is down for 10 ms ten times: each request that it did not serve is lost, and nothing else.
 
-    The command fails in the end. That is told with its losses, and its status is kept.
+    The command fails in the end. That is reported with its losses, and its status is kept.
     """
     has_begun = tmp_path / "begun"
     with contextlib.closing(Restarting(has_begun, times=10, away=0.01)) as server:
@@ -148,7 +148,7 @@ class Restarting:
             connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok")
 
 
-def test_nothing_is_updated_that_does_not_answer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_deploy_does_not_run_if_the_url_does_not_respond(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pytest_swarm.load.generator, "warm_up_timeout", lambda records, has_locustfile: 0.1)
     with refusing_port() as port:
         status = watch(port, command=["touch", "updated"])
@@ -164,7 +164,7 @@ def test_nothing_is_updated_that_does_not_answer(tmp_path: Path, monkeypatch: py
         ("./deploy.sh", 126, "permission denied; chmod +x ./deploy.sh"),
     ],
 )
-def test_a_command_that_cannot_run_asks_nobody(
+def test_a_command_that_cannot_run_sends_no_request(
     capfd: pytest.CaptureFixture[str], command: str, status: int, complaint: str
 ) -> None:
     Path("deploy.sh").touch()
@@ -175,7 +175,7 @@ def test_a_command_that_cannot_run_asks_nobody(
 @pytest.mark.parametrize(
     ("command", "complaint"),
     [
-        ("./ship opensesame", "'./ship ...': command not found; leave out the quotes, or put sh -c before them"),
+        ("./ship opensesame", "'./ship ...': command not found; remove the quotes, or put sh -c before them"),
         ("KEY=opensesame", "KEY=...: command not found; put env before the variable"),
     ],
 )

@@ -1,4 +1,4 @@
-"""Clients that keep their connections while a server closes some: what a browser's user notices is a loss."""
+"""Keep-alive connections that the server closes: a request is lost if a browser's user would notice."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.unit.pytest_swarm.scripted_server import scripted_server
 
 
 class Closing:
-    """Closes a few kept connections so many seconds `after` a request has come."""
+    """Closes a few keep-alive connections so many seconds `after` a request has come."""
 
     def __init__(self, times: int, after: float) -> None:
         self._after = after
@@ -47,7 +47,7 @@ def records() -> list[dict[str, Any]]:
     return [json.loads(line) for line in next(Path("swarm-report").rglob("requests.jsonl")).read_text().splitlines()]
 
 
-def test_a_request_that_meets_the_end_of_an_idle_connection_is_sent_again(capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_request_that_meets_the_end_of_an_idle_connection_is_retried(capfd: pytest.CaptureFixture[str]) -> None:
     closing = Closing(times=5, after=0.0)
     status, run, seen = watch(closing)
 
@@ -55,10 +55,10 @@ def test_a_request_that_meets_the_end_of_an_idle_connection_is_sent_again(capfd:
     assert {identity for identity, count in seen.items() if count == 2} == closing.closed
     assert len(seen) == run["sent"]
     output = capfd.readouterr().out
-    assert "\n5 requests met a kept connection that was just being closed, and were sent again, " in output
+    assert "\n5 requests met a keep-alive connection that was closing, and were retried, " in output
 
 
-def test_a_request_in_hand_is_lost_to_those_who_keep_their_connections(capfd: pytest.CaptureFixture[str]) -> None:
+def test_an_in_flight_request_on_a_keep_alive_connection_is_lost(capfd: pytest.CaptureFixture[str]) -> None:
     # Fewer than there are clients that keep one.
     status, run, seen = watch(Closing(times=3, after=0.5))
 
@@ -67,11 +67,11 @@ def test_a_request_in_hand_is_lost_to_those_who_keep_their_connections(capfd: py
     assert set(seen.values()) == {1}
     kept = sum(bool(record.get("keeps")) for record in records())
     assert kept > 20
-    expected = f"lost 3 of {kept}; those that open a new one for each request 0 of {len(seen) - kept}\n"
+    expected = f"lost 3 of {kept}; clients with new ones lost 0 of {len(seen) - kept}\n"
     assert expected in capfd.readouterr().out
 
 
-def test_a_post_is_never_sent_again() -> None:
+def test_a_post_is_never_retried() -> None:
     status, run, seen = watch(Closing(times=2, after=0.0), "--data", "item=7")
 
     assert status == 1
@@ -79,12 +79,12 @@ def test_a_post_is_never_sent_again() -> None:
     assert set(seen.values()) == {1}
 
 
-def test_without_an_end_there_is_no_word_of_it(capfd: pytest.CaptureFixture[str]) -> None:
+def test_keep_alive_is_not_mentioned_if_no_connection_closes(capfd: pytest.CaptureFixture[str]) -> None:
     status, run, seen = watch(Closing(times=0, after=0.0))
 
     assert (status, run["lost"]) == (0, 0)
     assert set(seen.values()) == {1}
-    assert "kept" not in capfd.readouterr().out
+    assert "keep-alive" not in capfd.readouterr().out
     kept = [record for record in records() if record.get("keeps")]
     assert len(kept) == len(seen) // KEEP_ALIVE_EVERY
     assert sum(record["reused"] for record in kept) >= len(kept) - 4

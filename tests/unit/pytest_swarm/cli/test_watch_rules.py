@@ -1,4 +1,4 @@
-"""What a watch decides: how fast it asks, what it could have seen, and what it says."""
+"""The rules of `watch`: its request rate, the shortest downtime that it detects, and its verdict."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def status_of(result: Result) -> int:
 
 
 @pytest.mark.parametrize(("seconds", "rate"), [(0.001, 250), (0.008, 250), (0.02, 100), (0.5, 20), (5.0, 4), (60.0, 1)])
-def test_an_address_is_asked_as_fast_as_it_answers_within_bounds(seconds: float, rate: float) -> None:
+def test_the_rate_follows_the_latency_within_bounds(seconds: float, rate: float) -> None:
     assert rate_for([record(n, seconds) for n in range(9)]) == pytest.approx(rate)
 
 
@@ -108,7 +108,7 @@ def test_without_a_request_nothing_would_have_been_seen() -> None:
     assert shortest_seen([1.0, 9.0], 2.0, 8.0) is None
 
 
-def test_losses_are_told_by_kind_and_in_time() -> None:
+def test_losses_are_reported_by_kind_and_in_time() -> None:
     gone = (12.0, 12.5, 12.6, 17.0)
     records = [record(n / 10, fate=REFUSED if n / 10 in gone else ANSWERED) for n in range(250)]
     run = run_of(records)
@@ -116,7 +116,7 @@ def test_losses_are_told_by_kind_and_in_time() -> None:
     assert lines == [
         "http://shop/ was updated by `./deploy.sh` in 10.0 s: 4 of 250 lost",
         "lost requests, with times since the command began:",
-        "    4 times /: nobody listened, from 2.0 s to 7.0 s",
+        "    4 times /: connection refused, from 2.0 s to 7.0 s",
         "downtime: 300 ms, from 2.4 s after the command began",
         "p99 latency: 10 ms before, 10 ms during, 10 ms after",
     ]
@@ -130,7 +130,7 @@ def test_a_new_text_alone_is_not_called_an_update() -> None:
     run = run_of(records)
     said = "0 of 250 lost; the only detected change is in the response bodies"
     assert lines_of(run)[0] == f"http://shop/, `./deploy.sh` in 10.0 s: {said}"
-    # Whoever reads only a report has to learn it, too.
+    # The reports have the caveat, too.
     summary = summarize_run(run)
     assert summary.verdict == dict(properties_of([run]))["swarm.load1.verdict"] == run.verdict()
     assert "\n".join(run_lines(summary)).count("the only detected change") == 1
@@ -163,18 +163,18 @@ def reconnecting(**fields: Any) -> list[ClientRecord]:
 
 
 @pytest.mark.parametrize(
-    ("fields", "status", "words"),
+    ("fields", "status", "message"),
     [
         ({}, 0, "0 of 250 lost; the only detected change is that all connections were replaced"),
         ({"version": "4.2"}, 6, "all responses name version 4.2"),
         ({"cached": True}, 6, "unproven: a cache served all responses since the deploy began"),
     ],
 )
-def test_new_connections_alone_are_not_called_an_update(fields: dict[str, Any], status: int, words: str) -> None:
+def test_new_connections_alone_are_not_called_an_update(fields: dict[str, Any], status: int, message: str) -> None:
     records = reconnecting(**fields)
     run = run_of(records)
     said = "\n".join(lines_of(run))
-    assert words in said
+    assert message in said
     assert "was updated" not in said
     assert status_of(run) == status
 
@@ -189,30 +189,32 @@ def test_a_request_that_was_open_when_the_command_began_was_lost_to_it() -> None
     waited = [record(9.0, 1.3, fate=REFUSED), record(10.5, fate=REFUSED)]
     answered = [record(n / 10) for n in range(250) if n not in (90, 105)]
     lines = lines_of(run_of(sorted([*answered, *waited], key=lambda each: each.scheduled)))
-    assert "    2 times /: nobody listened, from 0.0 s to 0.5 s" in lines
+    assert "    2 times /: connection refused, from 0.0 s to 0.5 s" in lines
 
 
 def test_losses_begin_when_the_first_lost_request_was_sent() -> None:
     """Not when its client gave up."""
     records = [record(n / 10, *((5.0, TIMED_OUT) if 120 <= n < 130 and n % 2 else ())) for n in range(250)]
     lines = lines_of(run_of(records))
-    assert "    5 times /: no connection in time, from 2.1 s to 7.9 s" in lines
+    assert "    5 times /: connect timeout, from 2.1 s to 7.9 s" in lines
 
 
-def test_many_old_files_hide_no_other_loss() -> None:
+def test_many_old_assets_hide_no_other_loss() -> None:
     gone = {"request_class": HTTP_ERROR, "status": 404, "error": MISSING_OLD_ASSET}
     files = [dataclasses.replace(record(15 + n / 100), path=f"/{'abcdefgh'[n % 8]}.js", **gone) for n in range(40)]
     pages = [record(n / 10, fate=REFUSED if n == 120 else ANSWERED) for n in range(250)]
     records = [dataclasses.replace(each, request_id=f"w-{n:04}") for n, each in enumerate([*files, *pages])]
     lines = lines_of(run_of(records))
     assert lines[2:4] == [
-        "    once /: nobody listened, at 2.0 s",
-        "    40 times a file of the page from before was gone",
+        "    once /: connection refused, at 2.0 s",
+        "    40 times asset of the previous page not found",
     ]
 
 
 def test_a_gap_that_begins_with_the_command_begins_after_it() -> None:
     records = [record(n / 10 - 0.03) for n in range(250) if not 101 <= n < 104]
+    for each in records:
+        each.version = "1" if each.scheduled < 10 else "2"
     lines = lines_of(run_of(records))
     assert "downtime: 400 ms, from 0.0 s after the command began" in lines
 
@@ -220,7 +222,7 @@ def test_a_gap_that_begins_with_the_command_begins_after_it() -> None:
 def test_an_address_that_always_loses_something_proves_nothing() -> None:
     run = run_of([record(n / 10, fate=REFUSED if n % 50 == 0 else ANSWERED) for n in range(250)])
     assert "unproven: 2 of 100 requests were lost before the deploy began" in run.verdict()
-    assert "    5 times /: nobody listened, from -10.0 s to 10.0 s" in lines_of(run)
+    assert "    5 times /: connection refused, from -10.0 s to 10.0 s" in lines_of(run)
     assert status_of(run) == 6
 
 
@@ -261,33 +263,39 @@ def test_a_command_is_shown_without_what_may_be_secret(command, name, monkeypatc
     assert display_name(command.split()) == name
 
 
-def test_advice_is_in_the_words_of_the_command() -> None:
+def test_advice_names_the_options_of_the_command() -> None:
     records = [record(1.0)]
     records[0].request_class, records[0].status = HTTP_ERROR, 404
-    assert diagnose(records, has_locustfile=False).render(WATCH) == "/ answers 404; use another URL"
+    assert (
+        diagnose(records, has_locustfile=False).render(WATCH)
+        == "/ returns 404; use another URL, or check the host name if a proxy routes by it"
+    )
     records[0].status = 401
-    assert diagnose(records, has_locustfile=False).render(WATCH) == "/ answers 401; use --header"
+    assert diagnose(records, has_locustfile=False).render(WATCH) == "/ returns 401; use --header"
     records[0].status = 308
     assert (
         diagnose(records, has_locustfile=False)
         .render(WATCH)
-        .endswith("use another URL, or --expect 308 if that is right")
+        .endswith("use another URL, or --expect 308 if that is correct")
     )
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("settings", "message"),
     [
         ({"url": "ftp://shop"}, "the URL is 'ftp://shop': expected one such as"),
-        ({"url": "http://shop/", "contains": "x", "method": "HEAD"}, "leave out --contains, or the --method"),
+        (
+            {"url": "http://shop/", "contains": "x", "method": "HEAD"},
+            "--contains needs a body, which a response to HEAD lacks: remove it, or change --method",
+        ),
         ({"url": "http://shop/", "expect": "2xx"}, "--expect is '2xx': expected statuses such as 200"),
     ],
 )
-def test_so_is_what_makes_no_load(words: dict[str, Any], said: str) -> None:
+def test_an_invalid_setting_is_named_as_an_option(settings: dict[str, Any], message: str) -> None:
     with pytest.raises(BadLoad) as caught:
-        parse_settings(words)
+        parse_settings(settings)
 
-    assert said in message_of(caught.value, WATCH)
+    assert message in message_of(caught.value, WATCH)
 
 
 def test_an_address_is_kept_as_long_as_the_name_has_it() -> None:
@@ -296,7 +304,7 @@ def test_an_address_is_kept_as_long_as_the_name_has_it() -> None:
     assert choose_address([], "10.0.0.1") == "10.0.0.1"
 
 
-def test_a_service_that_hangs_is_asked_less_often(tmp_path: Path) -> None:
+def test_the_rate_drops_while_a_service_hangs(tmp_path: Path) -> None:
     file = tmp_path / "rate"
     file.write_text("250")
     pace = Pace(file)

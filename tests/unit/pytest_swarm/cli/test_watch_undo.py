@@ -45,7 +45,7 @@ def test_a_bad_update_is_ended_and_undone(capfd: pytest.CaptureFixture[str]) -> 
     assert not Path("next-step").exists()
     assert operations() == ["update", "undo"]
     assert re.search(r"/: `sh` was undone: [1-9]\d* of \d+ lost\b", output)
-    assert re.search(r"\nanswers were good again [0-9.]+ s after the budget broke; users felt it for ", output)
+    assert re.search(r"\nthe service recovered [0-9.]+ s after the budget broke; users were affected for ", output)
     assert "note: the budget broke (lost: allowed 0, seen " in said
 
 
@@ -56,23 +56,23 @@ def test_an_update_that_fails_only_later_is_undone_too(capfd: pytest.CaptureFixt
     output = capfd.readouterr().out
     assert "`sh` broke its budget, and its undo failed: " in output
     assert "`false` failed with status 1 after " in output
-    assert "answers are not good again: " in output
+    assert "the service has not recovered: " in output
 
 
 def test_a_good_update_stays(capfd: pytest.CaptureFixture[str]) -> None:
     assert watch("touch undone", "true", "--loss-budget", "lost=0,p99=10s,duplicates=0") == 1
     assert not Path("undone").exists()
     assert operations() == ["update"]
-    assert "duplicates: allowed 0, cannot be told" in capfd.readouterr().out
+    assert "duplicates: allowed 0, not measured" in capfd.readouterr().out
 
 
 @pytest.mark.parametrize(("budget", "command"), [("p50=0.000001", "true"), ("ratio=0.1", "sleep 0.3; touch bad")])
-def test_what_more_requests_may_mend_is_judged_when_the_time_is_over(budget: str, command: str) -> None:
+def test_what_more_requests_may_fix_is_judged_when_the_time_is_over(budget: str, command: str) -> None:
     assert watch("touch undone", command, "--loss-budget", budget) == 1
     assert Path("undone").exists()
 
 
-def test_the_wait_for_the_last_answers_is_no_gap() -> None:
+def test_the_wait_for_the_last_responses_is_no_gap() -> None:
     limits = ("--loss-budget", "longest_gap=2.5s", "--timeout", "4s")
     watch("touch undone", "touch stuck", *limits)
     assert operations() == ["update"]
@@ -82,7 +82,7 @@ def test_the_wait_for_the_last_answers_is_no_gap() -> None:
 def test_an_undo_that_never_ends_is_ended(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setattr(undo_command, "TIMEOUT_SECONDS", 0.2)
     assert watch("sleep 620", "touch bad") == 1
-    assert "; `sleep` had not ended, and was ended after " in capfd.readouterr().out
+    assert "; `sleep` timed out and was terminated after " in capfd.readouterr().out
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_an_undo_that_never_ends_is_ended(monkeypatch: pytest.MonkeyPatch, capfd
         ("./bakc.sh --now", 127, "--undo: ./bakc.sh: command not found\n"),
         ("./back.sh", 126, "./back.sh: permission denied; chmod +x ./back.sh\n"),
         ("echo 'it", 127, "--undo: the shell reports a syntax error"),
-        (" ", 2, "argument --undo: expected a command such as ./back.sh, not an empty text\n"),
+        (" ", 2, "argument --undo: expected a command such as ./rollback.sh, not an empty string\n"),
     ],
 )
 def test_an_undo_that_cannot_run_is_found_before_anything_is_updated(

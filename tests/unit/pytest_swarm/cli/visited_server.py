@@ -1,4 +1,4 @@
-"""A server on the loopback for visitors: it answers each path as a script says, and holds WebSockets until told."""
+"""A server on the loopback that responds to each path by a script, and holds WebSockets until `cut`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Answer = tuple[int, str, str]
 
 
 class VisitedServer:
-    """`seen` counts requests by path; `script` says what is answered to each, 101 for a WebSocket."""
+    """`seen` counts requests by path; `script` returns the response to each, 101 for a WebSocket."""
 
     def __init__(self, script: Callable[[str], Answer], certificate: Path | None = None) -> None:
         self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER) if certificate else None
