@@ -109,7 +109,9 @@ def _details(result: Result, outage: Outage) -> Iterator[str]:
     yield from keep_alive_lines(pages, began)
     yield from ledger.change_lines()
     yield from (f"over budget: {limit}" for limit in result.broken if limit.key != "lost")
-    if outage.seconds >= _NOTICEABLE_SECONDS and not (outage.is_open or outage.is_long):
+    # At a low rate, the interval between two requests is no downtime.
+    noticeable = max(_NOTICEABLE_SECONDS, 2 / (result.settings.rate or 1))
+    if outage.seconds >= noticeable and not (outage.is_open or outage.is_long):
         yield _downtime(outage, result)
     if result.settings.assets:
         yield from asset_lines([entry for entry in ledger.entries if entry.record.path != result.settings.shown_path])
@@ -118,7 +120,7 @@ def _details(result: Result, outage: Outage) -> Iterator[str]:
     yield _latency_line(ledger)
     if not (ledger.lost or change.was_interrupted) and result.status in (Status.PASSED, Status.OVER_BUDGET):
         yield from filter(None, [resolution_line(ledger)])
-        share = share_bound(_DEPLOYS).replace("%", " %")
+        share = share_bound(_DEPLOYS)
         yield f"one deploy is one sample: after {_DEPLOYS} without a loss, fewer than {share} of deploys lose requests"
 
 

@@ -39,7 +39,7 @@ class HeldConnections:
         if self.kind == WEBSOCKETS:
             template = "no WebSocket could be opened: {path} {how}; use another {use.websocket}"
             if failed.status in _WRONG_ORIGIN_STATUSES:
-                template += ", or send the Origin of your pages with {use.headers}"
+                template += ", or send your pages' origin with {use.headers}, such as 'Origin: https://shop.example'"
         raise InvalidRun(Message(template, path=path.partition("?")[0], how=failed.how, clients=HELD_CLIENTS))
 
     def read(self, finished: float) -> WebSockets:

@@ -40,7 +40,7 @@ class Chapter:
         """Whether the run is conclusive and within its budget; without a budget, free of losses and duplicates."""
         run = self.summary
         has_failed = run.broken if run.budget else run.lost + run.classes.duplicate
-        return run.valid and not run.is_unproven and not has_failed
+        return run.valid and not run.is_unproven and not (has_failed or run.has_change_failed)
 
 
 def write_page(directory: Path, summary: Summary, drawings: Sequence[Drawing]) -> Path:

@@ -88,8 +88,8 @@ def test_an_example_runs(
 
 def test_no_example_with_a_test_is_left_out() -> None:
     left_out = [example for example in examples("python") if "def test_" in example.source and not is_run(example)]
-    # Of a budget's examples there is nothing to run: their body is three dots.
-    assert [example.name for example in left_out if ": ..." not in example.source] == []
+    # The examples of budgets have no body, and the fixture `watch` needs no cluster: test_watch_fixture.py covers it.
+    assert [each.name for each in left_out if ": ..." not in each.source and "(watch)" not in each.source] == []
 
 
 def is_run(example: Example) -> bool:

@@ -178,7 +178,7 @@ def test_a_server_gets_the_message_that_it_waits_for(capfd: pytest.CaptureFixtur
     assert not [path for path in Path("swarm-report").rglob("*") if path.is_file() and "secret" in path.read_text()]
 
 
-ORIGIN = "use another --websocket, or send the Origin of your pages with --header"
+ORIGIN = "use another --websocket, or send your pages' origin with --header, such as 'Origin: https://shop.example'"
 
 
 @pytest.mark.parametrize(("status_of_path", "advice"), [(200, "use another --websocket"), (404, ORIGIN)])

@@ -12,6 +12,7 @@ import pytest
 import pytest_swarm.plugin.watch
 import pytest_swarm.session.reports  # noqa: F401
 from pytest_swarm.load import rate_selection
+from pytest_swarm.plugin.watch import _KEYWORDS
 
 HEADER = """
 from pathlib import Path
@@ -141,7 +142,10 @@ def test_an_exception_in_the_body_leaves_no_locust_process(pytester: pytest.Pyte
 def test_a_bad_keyword_gives_one_line_in_keyword_spelling(pytester: pytest.Pytester) -> None:
     messages = {
         "rate=0": "rate is 0: expected 1 to 1000 requests per second",
-        "after=0.1": "after and timeout must be at least 0.5 s",
+        "rate='fast'": "rate is 'fast': expected a number",
+        "timeout='soon'": "timeout is 'soon': expected seconds, or a duration such as '5s'",
+        "users=3": f"watch has no setting 'users'; it has {', '.join(_KEYWORDS)}",
+        "after='100ms'": "after and timeout must be at least 0.5 s",
         "websocket_message='hello'": "websocket_message and websocket_heartbeat need websocket=",
         "contains='x', method='HEAD'": "contains needs a body, which a response to HEAD lacks: remove it, or change "
         "method",

@@ -326,3 +326,11 @@ def test_a_container_that_took_the_name_of_another_has_replaced_it() -> None:
         Replacement("green", 6, 6),
         Replacement("blue", 7, 7),
     ]
+
+
+def test_the_interval_between_requests_is_no_downtime() -> None:
+    run = run_of([dataclasses.replace(record(n / 2), version=str(n > 24)) for n in range(50)])
+    slow = dataclasses.replace(run, settings=dataclasses.replace(run.settings, rate=2.0))
+
+    assert any(line.startswith("downtime: 500 ms") for line in lines_of(run))
+    assert not any("downtime: " in line for line in lines_of(slow))

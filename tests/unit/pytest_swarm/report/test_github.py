@@ -1,11 +1,8 @@
 """What GitHub shows: a summary below its limit, and at most ten annotations that it can parse."""
 
 from __future__ import annotations
-import dataclasses
-from pytest_swarm.measure.result import ChangeOutcome
-from pytest_swarm.report.model import Drawing
-from pytest_swarm.report.page import Chapter
 
+import dataclasses
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -17,8 +14,10 @@ from pytest_swarm.analysis.baseline import compare, parse_tolerances
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
+from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.report.github import SUMMARY_BYTES_MAX, annotations_of, append_summary, error_commands, step_summary
-from pytest_swarm.report.model import RunSummary
+from pytest_swarm.report.model import Drawing, RunSummary
+from pytest_swarm.report.page import Chapter
 from pytest_swarm.report.summary import summarize_run
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import load_run
