@@ -79,4 +79,4 @@ def burn(node: Node, seconds: float) -> None:
 def held_dead(node: Node, since: float) -> int:
     """How often the node's own gossip has held another one for dead since then."""
     log = node.container.logs(since=int(since)).decode(errors="replace")
-    return sum("gossip:" in line and "is held dead" in line for line in log.splitlines())
+    return sum("gossip:" in line and "is considered dead" in line for line in log.splitlines())

@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 
 from pytest_swarm import InvalidRun, Load, LoadRun
-from pytest_swarm.analysis.ledger import LOST_CLASSES
 from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Healthcheck
 from pytest_swarm.host.engine_client import SERVICE_LABEL
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from swarm_loadgen.record import LOST_CLASSES
 from tests.benchmarks.book import Book
 from tests.benchmarks.scenarios import SHORT, Event, Scenario, Traffic, full, planned, unable
 from tests.cluster.command_line import update_and_wait

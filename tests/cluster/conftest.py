@@ -77,9 +77,9 @@ def crashes(log: str) -> list[str]:
     """The lines that tell of a `swarmd` that nobody ended, or of a duty of it that met a fault of ours.
 
     0, 137 and 143 are the statuses of one that was told to end; what it logs itself of a duty is a passing error of the
-    machine's.
+    machine's. Earlier versions, which test_upgrade.py runs, log "is tried again".
     """
-    told = r"swarmd ended with status (?!0,|137|143)|logger=asyncio .*failed and is tried again"
+    told = r"swarmd ended with status (?!0,|137|143)|logger=asyncio .*failed and (?:is tried again|will be retried)"
     return [line for line in log.splitlines() if re.search(told, line)]
 
 

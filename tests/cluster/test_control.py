@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from pytest_swarm import Load
-from pytest_swarm.analysis.ledger import Entry
+from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
 

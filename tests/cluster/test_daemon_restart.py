@@ -97,7 +97,7 @@ def test_what_a_removed_daemon_leaves_in_the_kernel_can_be_removed(
     # The first process would start `swarmd` again.
     node.container.kill("SIGSTOP")
     try:
-        assert b"swarmd runs: stop it first" in node.container.exec_run(remove).output
+        assert b"swarmd is running: stop it first" in node.container.exec_run(remove).output
         node.run_command(["kill", "-KILL", process(node, "-f", "^python3 -m orchestrator$")])
         assert b"docker rm --force" in node.container.exec_run(remove).output
         # The daemon's own socket is still there, held by the first process, and nobody answers.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 
 import pytest
@@ -31,4 +32,4 @@ def test_an_update_without_drain_breaks_its_budget(deploy: Callable[..., Service
         web.update(image="docker-swarm-test:2")
 
     assert "while replacing slot" in str(failure.value)
-    assert "the control target on the same network answered" in str(failure.value)
+    assert re.search(r"control target: \d+ of \d+ requests succeeded", str(failure.value))

@@ -22,4 +22,4 @@ def test_their_load_loses_nothing_in_an_update(deploy: Callable[..., Service], l
 
     assert run.versions == {"1", "2"}
     assert run.ledger.sent > 50
-    assert run.unproven[0].startswith("HttpUser waits for ever unless")
+    assert run.unproven[0].startswith("HttpUser has no default timeout")

@@ -78,7 +78,7 @@ def test_a_proxy_that_asks_for_a_name_once_is_named(tmp_path: Path) -> None:
     result = check("careless", tmp_path, "--update", "web=stack-shop:2")
 
     assert result.returncode == 1, result.stdout + result.stderr
-    assert "lost because the proxy in front asked a task that was gone. nginx went on for " in result.stdout
+    assert "lost because the proxy sent requests to a stopped task. nginx kept using a task for " in result.stdout
     assert "    set $to http://web:8080;\n" in result.stdout
     assert "    proxy_pass $to;\n" in result.stdout
 
@@ -93,7 +93,7 @@ def test_what_a_proxy_would_lose_later_is_not_taken_for_a_zero(tmp_path: Path) -
     (run,) = json.loads((tmp_path / "summary.json").read_text())["runs"]
     if not run["lost"]:
         assert result.returncode == UNPROVEN, result.stdout + result.stderr
-        assert "keeps sending to tasks of web that have ended" in result.stdout
+        assert "still sends requests to stopped tasks of web, whose addresses" in result.stdout
         return
     assert result.returncode == 1, result.stdout + result.stderr
     (update,) = run["operations"]
@@ -281,7 +281,7 @@ def test_clients_that_keep_their_connections_are_named(tmp_path: Path) -> None:
 
     result = check("shop", tmp_path, str(labels), "--update", "web=stack-shop:2", "--locustfile", str(visitor))
 
-    assert "because clients keep their connections" in result.stderr, result.stdout + result.stderr
+    assert "because of keep-alive connections" in result.stderr, result.stdout + result.stderr
     assert "the label swarm.ingress=http on shop_web ends this wait" in result.stderr
 
 
@@ -315,7 +315,7 @@ def test_both_versions_serve_side_by_side_and_the_old_one_comes_back(tmp_path: P
     result = check("shop", tmp_path, "--update", "web=stack-shop:2", "--hold", f"{HELD_SECONDS}s", "--rollback")
 
     assert result.returncode == 0, result.stdout + result.stderr
-    assert " and back to stack-shop:1 in " in result.stdout
+    assert " and rolled back to stack-shop:1 in " in result.stdout
     assert "lost in 2 updates" in result.stdout
     (run,) = json.loads((tmp_path / "summary.json").read_text())["runs"]
     update, _ = run["operations"]

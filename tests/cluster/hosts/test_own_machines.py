@@ -53,7 +53,7 @@ def test_updates_and_restarts_lose_nothing(hosts: Hosts, package: Path, no_visit
     told = first.run(commands("Install")[-1])
     join = next(line.strip() for line in told.splitlines() if "docker swarm join --token" in line)
     for host in (second, third):
-        assert "can be reached, and has the same time" in host.run(f"swarmd check {first.address}")
+        assert "is reachable, and the clocks agree" in host.run(f"swarmd check {first.address}")
         host.run(join)
     until_ready(first, 3)
     first.run(f"{SERVICE} docker-swarm-test:1")
@@ -170,6 +170,6 @@ def test_an_install_that_fails_changes_nothing(hosts: Hosts, package: Path) -> N
     assert host.run(STARTED) == started
 
     host.run("docker swarm init")
-    assert "swarm of its own: docker swarm leave" in host.run("swarmd install 2>&1 || true")
+    assert "is in a Docker swarm: run docker swarm leave" in host.run("swarmd install 2>&1 || true")
     assert host.info()["Swarm"]["LocalNodeState"] == "active"
     assert host.run(STARTED) == started

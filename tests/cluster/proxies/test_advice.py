@@ -40,7 +40,7 @@ def update(load: Load, web: Service, front: Service) -> LoadRun:
 def advice_in(run: LoadRun, proxy: Proxy) -> str:
     """The lines that the report has for this proxy."""
     (finding,) = [each for each in run.causes if each.cause is Cause.PROXY]
-    assert finding.advice.startswith(f"{proxy.title} went on for "), finding.advice
+    assert finding.advice.startswith(f"{proxy.title} kept using a task for "), finding.advice
     return finding.lines
 
 
