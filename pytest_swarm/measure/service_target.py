@@ -64,7 +64,7 @@ class ServiceTarget:
         self._name = name
         self._prepared = prepared
         self._is_proxied = self.entrance is not service
-        self._began = 0.0
+        self._began = self._warmed_up = 0.0
         self._operations_end: int | None = None
         self._during_change = contextlib.ExitStack()
         self._observers = contextlib.ExitStack()
@@ -100,6 +100,7 @@ class ServiceTarget:
         except BaseException:
             self._discard()
             raise
+        self._warmed_up = time.time()
         progress.clear()
         self._status.start()
         self._during_change.enter_context(self._timed("change"))
@@ -201,6 +202,9 @@ class ServiceTarget:
         phases = split_into_phases(started, finished, with_first_served(operations, first_served(events)))
         led_to = self._connections.tasks_of(records) if self._connections is not None else {}
         ledger = balance(records, events, phases, output.requested, led_to)
+        # The wait for the first response is latency, not downtime, unless a fault was already active.
+        untouched_until = min([self._warmed_up, *(each.started for each in operations)])
+        ledger = dataclasses.replace(ledger, untouched_until=untouched_until)
         findings = list(route_findings(ledger, operations, route))
         if ledger.lost == ledger.sent > 0:
             reason = diagnose([each.record for each in ledger.entries], has_locustfile=workload.locustfile is not None)

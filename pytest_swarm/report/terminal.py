@@ -50,7 +50,10 @@ def boot_line(cluster: ClusterSummary) -> str:
 def run_table(summary: Summary) -> str:
     names = short_names(run.test for run in summary.runs)
     classes = [name for name in (*LOST_CLASSES, DUPLICATE) if any(run.classes[name] for run in summary.runs)]
-    return _table([_run_row(run, names[run.test], classes) for run in summary.runs], "test", optional=classes)
+    rows = [_run_row(run, names[run.test], classes) for run in summary.runs]
+    if len({run.engine for run in summary.runs}) == 1:
+        rows = [{key: cell for key, cell in row.items() if key != "engine"} for row in rows]
+    return _table(rows, "test", optional=classes)
 
 
 def repetition_table(runs: Iterable[RunSummary]) -> str:

@@ -75,4 +75,5 @@ def _save(session: Session, name: str) -> str:
         # Otherwise a retry would be compared with the failure, and pass.
         return f"not saved: only a passing run becomes baseline {name}; to accept these figures, use a wider budget"
     path = baseline_store.save(session.options.storage, name, session.options.engines, figures)
-    return f"saved: {path} with {len(figures)} runs; compare with {session.prefix}compare={name}"
+    runs = "1 run" if len(figures) == 1 else f"{len(figures)} runs"
+    return f"saved: {path} with {runs}; compare with {session.prefix}compare={name}"

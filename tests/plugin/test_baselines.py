@@ -44,7 +44,7 @@ def run(project: pytest.Pytester, body: str, *arguments: str) -> pytest.RunResul
 def test_a_session_that_lost_more_than_the_baseline_fails(project: pytest.Pytester) -> None:
     saved = run(project, "ran('answered')", "--swarm-save=main")
     assert saved.ret == 0
-    saved.stdout.fnmatch_lines(["saved: .swarm/main.json with 1 runs; compare with --swarm-compare=main"])
+    saved.stdout.fnmatch_lines(["saved: .swarm/main.json with 1 run; compare with --swarm-compare=main"])
 
     same = run(project, "ran('answered')", "--swarm-compare=main", "--swarm-compare-fail=lost:0,slowest:10%")
     assert same.ret == 0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -148,3 +149,15 @@ def test_a_port_that_is_not_published_is_rejected_by_the_call(stage: Stage) -> N
     with pytest.raises(BadLoad, match="port is 9: expected one that the service publishes, 8080"):
         load(stage.run.service, port=9)
     assert load.runs == []
+
+
+@pytest.mark.parametrize(("fault_began", "downtime"), [(None, 0.0), (0.5, 1.0)])
+def test_the_wait_for_the_first_response_is_downtime_only_during_a_fault(stage: Stage, fault_began, downtime) -> None:
+    stage.end("answered")
+    if fault_began is not None:
+        stage.run.cluster.operations.append(Operation("n2 killed", fault_began, math.inf, is_fault=True))
+
+    with stage.run as run:
+        pass
+
+    assert run.longest_gap == downtime

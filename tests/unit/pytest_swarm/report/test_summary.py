@@ -84,10 +84,10 @@ def test_the_schema_is_that_of_the_types() -> None:
 
 
 def test_the_table_has_a_row_for_each_run(session: Session) -> None:
-    header, _, name, row = run_table(summarize(session)).splitlines()
+    header, _, row = run_table(summarize(session)).splitlines()
 
-    assert header.split()[:4] == ["engine", "sent", "lost", "reset"]
-    assert (name, row.split()[:4]) == ("test_update[stop-first]", ["orchestrator", "3", "1", "1"])
+    assert header.split()[:4] == ["test", "sent", "lost", "reset"]
+    assert row.split()[:4] == ["test_update[stop-first]", "3", "1", "1"]
 
 
 def test_a_limit_is_listed_with_what_was_seen(session: Session) -> None:

@@ -62,8 +62,8 @@ def test_the_summary_fits_the_width(name: str, count: int) -> None:
 def test_the_table_has_only_the_classes_that_occurred() -> None:
     header, _, row = run_table(summary_of("test_shop.py::test_it")).splitlines()
 
-    assert header.split() == ["engine", "test", "sent", "lost", "reset", "downtime", "p50", "p99", "update", "valid"]
-    assert row.split()[:5] == ["orchestrator", "test_it", "60", "1", "1"]
+    assert header.split() == ["test", "sent", "lost", "reset", "downtime", "p50", "p99", "update", "valid"]
+    assert row.split()[:4] == ["test_it", "60", "1", "1"]
 
 
 def test_the_details_omit_zero_classes_and_name_the_test_once() -> None:
@@ -80,7 +80,7 @@ def test_a_long_name_is_above_its_row() -> None:
     _, _, heading, row = run_table(summary_of(f"test_shop.py::{name}")).splitlines()
 
     assert heading == name
-    assert row.split()[:3] == ["orchestrator", "60", "1"]
+    assert row.split()[:2] == ["60", "1"]
 
 
 def test_paths_are_not_wrapped() -> None:
@@ -109,3 +109,10 @@ def test_a_cause_is_shown_by_its_message() -> None:
     run: Any = SimpleNamespace(causes=[SimpleNamespace(count=2, cause="the cause", message="the message")])
 
     assert cause_lines(run) == ["2 lost because the message"]
+
+
+def test_the_table_names_the_engines_if_they_differ() -> None:
+    summary = summary_of("test_shop.py::test_it", "test_shop.py::test_it")
+    summary.runs[1].engine = "docker"
+
+    assert [line.split()[0] for line in run_table(summary).splitlines()[2:]] == ["orchestrator", "docker"]
