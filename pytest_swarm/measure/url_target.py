@@ -190,14 +190,17 @@ class UrlTarget:
             # Discard the requests at the excessive rate: their losses say nothing about the deploy.
             self._since = time.time()
             time.sleep(_MEASURE_SECONDS)
-        slowdown = threading.Timer(rate_selection.MOST_REQUESTS / self._rate, self._slow_down)
-        slowdown.daemon = True
-        slowdown.start()
-        self._resources.callback(slowdown.cancel)
+        closed = threading.Event()
+        self._resources.callback(closed.set)
+        threading.Thread(target=self._slow_down_later, args=(closed,), name="slowdown", daemon=True).start()
 
-    def _slow_down(self) -> None:
-        # A full disk is reported by the load generator.
-        with contextlib.suppress(OSError):
+    def _slow_down_later(self, closed: threading.Event) -> None:
+        """Return to the first rate when the run has become long."""
+        # `generator.failure` reports a full disk and unreadable records.
+        with contextlib.suppress(OSError, ValueError):
+            while (left := rate_selection.MOST_REQUESTS - self.generator.reader.counts().total()) > 0:
+                if closed.wait(left / self._rate):
+                    return
             self._set_rate(rate_selection.FIRST_RATE)
 
     def _require_stability(self) -> None:

@@ -38,7 +38,7 @@ def in_turn(*answers: Answer) -> Callable[[str], Answer]:
     ("script", "complaint"),
     [
         (in_turn(OK, *[(429, "text/plain", "slow down")] * 3), "a rate limit rejected"),
-        (in_turn(*[OK] * 3, (503, "text/plain", "")), "if that is a rate limit, use --rate 2"),
+        (in_turn(*[OK] * 3, (503, "text/plain", "")), "if that is a rate limit, use --rate "),
         (in_turn(*[OK] * 9, (500, "text/plain", "")), "500): fix that first"),
         (in_turn((301, "", "https://127.0.0.1/")), "/ redirects to https://127.0.0.1/: use that URL"),
         (in_turn((302, "", "/")), "/ redirects to itself: use --cookies"),

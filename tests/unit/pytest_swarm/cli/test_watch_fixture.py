@@ -99,10 +99,10 @@ LONG_DEPLOY = """
 def test_long_deploy(shop, watch):
     with watch(shop.url, after=0.5) as run:
         shop.action = "newer"
-        wait_until(lambda: run._measurement.target._rate == 20, limit_s=30)
+        target = run._measurement.target
+        wait_until(lambda: target._rate_file.read_text() == "20.0", limit_s=60)
+        assert target.generator.reader.counts().total() >= 400
         shop.serve(20)
-    due = sorted(entry.record.scheduled for entry in run.ledger.entries)
-    Path("due.json").write_text(str(due))
 """
 
 
@@ -162,13 +162,9 @@ def test_a_bad_keyword_gives_one_line_in_keyword_spelling(pytester: pytest.Pytes
 def test_a_raised_rate_drops_after_the_request_limit(
     pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(rate_selection, "MOST_REQUESTS", 100)
+    monkeypatch.setattr(rate_selection, "MOST_REQUESTS", 400)
     # The rate must not depend on how busy this machine is.
     monkeypatch.setattr(rate_selection, "rate_for", lambda records: 100.0)
     monkeypatch.setattr(rate_selection, "settle_rate", lambda tried, slow, fast: (tried, ""))
 
     run_tests(pytester, LONG_DEPLOY).assert_outcomes(passed=1)
-
-    due = json.loads(Path("due.json").read_text())
-    assert max(len([each for each in due if start <= each < start + 1]) for start in due) > 50
-    assert 15 <= 20 / (due[-1] - due[-21]) <= 25

@@ -91,7 +91,7 @@ def test_an_undo_that_never_ends_is_ended(monkeypatch: pytest.MonkeyPatch, capfd
         ("./bakc.sh --now", 127, "--undo: ./bakc.sh: command not found\n"),
         ("./back.sh", 126, "./back.sh: permission denied; chmod +x ./back.sh\n"),
         ("echo 'it", 127, "--undo: the shell reports a syntax error"),
-        (" ", 2, "argument --undo: expected a command such as ./rollback.sh, not an empty string\n"),
+        (" ", 2, "argument --undo: expected a value, not an empty string\n"),
     ],
 )
 def test_an_undo_that_cannot_run_is_found_before_anything_is_updated(

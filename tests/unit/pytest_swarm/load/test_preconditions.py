@@ -65,3 +65,12 @@ def test_a_proxy_that_others_would_use_is_named(monkeypatch: pytest.MonkeyPatch)
     hosts = ("shop.example", "intern.example", "localhost", "127.0.0.1", "[::1]")
     assert [unused_proxy("http", host) for host in hosts] == ["http_proxy", "", "", "", ""]
     assert unused_proxy("https", "shop.example") == ""
+
+
+def test_the_advised_rate_is_a_little_below_what_a_limit_let_through() -> None:
+    limited = [
+        ClientRecord(str(n), "", n / 40, 0.0, request_class="answered" if n % 4 else "http-error", status=429)
+        for n in range(401)
+    ]
+
+    assert "use rate=24, " in str(describe_instability(limited, 0.0))
