@@ -9,13 +9,14 @@ import pytest
 
 from pytest_swarm import Load
 from pytest_swarm.cluster.service import Service
+from tests.cluster.conftest import QUICK
 
 pytestmark = pytest.mark.cluster
 
 
 @pytest.mark.loss_budget(lost=0, p99="5s")
 def test_their_load_loses_nothing_in_an_update(deploy: Callable[..., Service], load: Load) -> None:
-    web = deploy(replicas=2, order="start-first")
+    web = deploy(replicas=2, order="start-first", env=QUICK)
 
     with load(web, locustfile=Path(__file__).with_name("visitors.py"), users=5) as run:
         web.update(image="docker-swarm-test:2")
