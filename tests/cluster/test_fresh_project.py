@@ -205,4 +205,4 @@ def test_a_bad_update_is_red_and_the_report_names_the_loss(project: Project) -> 
     assert run["lost"] == classes["http-error"] + classes["closed-early"]
     page = (project.directory / "report" / "report.html").read_text()
     assert "over budget: lost: allowed 0, seen" in page
-    assert "http-error-500" in page
+    assert "status 500 after " in page
