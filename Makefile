@@ -42,12 +42,13 @@ unexport PYTHONDONTWRITEBYTECODE
 
 # The gate (`make test`) runs in parallel parts of about equal duration, one for each group of folders. With xdist
 # alone, every worker would collect all tests, which takes a quarter longer.
-PARTS := parts-commands parts-load parts-plugin parts-api parts-others parts-whole
+PARTS := parts-commands parts-load parts-plugin parts-api parts-manager parts-others parts-whole
 # These tests mostly wait, so they run on several xdist workers.
 COMMANDS := tests/unit/pytest_swarm/cli
 LOAD := $(addprefix tests/unit/,pytest_swarm/load pytest_swarm/measure pytest_swarm/test_ruler.py workloads)
 PLUGIN := tests/unit/pytest_swarm
 API := tests/fuzz tests/unit/api tests/unit/executor tests/unit/raft
+MANAGER := $(addprefix tests/unit/,admission assignments control manager state)
 CLUSTERS := clusters-shared clusters-own
 # Tests that boot their own small clusters. All others share one.
 OWN := $(addprefix tests/cluster/test_, cluster_command.py fresh_project.py interruption.py)
@@ -68,13 +69,13 @@ demo: images
 # The gate: all checks, the tests without a cluster, and the tests marked `gate` on real clusters.
 test: environment
 	@echo "The checks, the tests without a cluster and those with one run side by side. Each prints when it ends."
-	@$(MAKE) --no-print-directory --output-sync=target -j 10 $(CLUSTERS) $(PARTS) lint
+	@$(MAKE) --no-print-directory --output-sync=target -j $(CLUSTERS) $(PARTS) lint
 
 # The linters and the tests that need neither Docker nor a network.
 checks: lint parts
 
 parts: environment
-	@$(MAKE) --no-print-directory --output-sync=target -j 7 $(PARTS)
+	@$(MAKE) --no-print-directory --output-sync=target -j $(PARTS)
 
 parts-commands: environment
 	$(PYTEST) -p xdist -n 3 --dist worksteal $(COMMANDS)
@@ -88,8 +89,11 @@ parts-plugin: environment
 parts-api: environment
 	$(PYTEST) -p schemathesis $(API)
 
+parts-manager: environment
+	$(PYTEST) $(MANAGER)
+
 parts-others: environment
-	$(PYTEST) tests/unit $(addprefix --ignore=, $(LOAD) $(PLUGIN) $(API))
+	$(PYTEST) tests/unit $(addprefix --ignore=, $(LOAD) $(PLUGIN) $(API) $(MANAGER))
 
 parts-whole: environment
 	$(PYTEST_ALONE) -q tests/test_architecture.py tests/simulation tests/plugin
