@@ -41,9 +41,9 @@ class Change:
         return str(self.difference)
 
     @property
-    def is_data_only(self) -> bool:
-        """Whether only a JSON value differs. Data also changes without a deploy, so this is no evidence of one."""
-        return self.difference.code in (Code.VALUE, Code.HASHED_VALUE)
+    def is_deploy_evidence(self) -> bool:
+        """Whether the difference indicates a deploy. JSON values and latency also change without one."""
+        return self.difference.code not in (Code.VALUE, Code.HASHED_VALUE, Code.SLOWER)
 
     def __str__(self) -> str:
         path = f"{self.path} (and {self.others} more)" if self.others else self.path

@@ -50,7 +50,7 @@ def deploy_evidence(ledger: Ledger, pages: Sequence[ClientRecord], update: Opera
     has_cuts = any(held is not None and held.cuts for held in (ledger.websockets, ledger.streams))
     if ledger.lost or has_cuts or outage_of(ledger, update.started).is_long:
         return
-    has_changed = any(not each.is_data_only for each in ledger.changes) or history.have_changed()
+    has_changed = any(each.is_deploy_evidence for each in ledger.changes) or history.have_changed()
     version = history.constant_version()
     if history.were_cached() and not (has_changed or history.has_new_body()):
         yield Code.ONLY_CACHED()

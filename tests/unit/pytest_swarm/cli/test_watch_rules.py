@@ -36,7 +36,7 @@ from pytest_swarm.report.terminal import run_lines
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.progress import Progress
-from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_OLD_ASSET, REFUSED, TIMED_OUT, ClientRecord
+from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_OLD_ASSET, REFUSED, TIMED_OUT, ClientRecord, Shape
 from swarm_loadgen.targets import BACKOFF_IN_FLIGHT, Pace
 
 
@@ -134,6 +134,14 @@ def test_a_new_text_alone_is_not_called_an_update() -> None:
     summary = summarize_run(run)
     assert summary.verdict == dict(properties_of([run]))["swarm.load1.verdict"] == run.verdict()
     assert "\n".join(run_lines(summary)).count("the only detected change") == 1
+
+
+def test_higher_latency_alone_is_no_evidence_of_a_deploy() -> None:
+    """A busy machine causes it too."""
+    records = [dataclasses.replace(record(n / 10, 0.01 if n < 100 else 0.3), shape=Shape()) for n in range(250)]
+    run = run_of(records)
+    assert "takes more than 3 times as long as before" in "\n".join(lines_of(run))
+    assert status_of(run) == 6
 
 
 def test_the_headline_has_what_went_wrong_with_the_undo() -> None:

@@ -51,7 +51,7 @@ def test_a_new_failure_is_a_loss(before: Reply, after: Reply) -> None:
 def test_a_constant_value_that_differs_is_a_change(before: object, after: object, what: str) -> None:
     ledger = deploy(document(before), document(after))
 
-    assert [(each.what, each.count, each.is_data_only) for each in ledger.changes] == [(what, COUNT, True)]
+    assert [(each.what, each.count, each.is_deploy_evidence) for each in ledger.changes] == [(what, COUNT, False)]
     assert ledger.lost == 0
     assert "Jane Roe" not in json.dumps([each.record.to_json() for each in ledger.entries])
 
