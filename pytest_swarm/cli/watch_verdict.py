@@ -93,7 +93,8 @@ def _details(result: Result, outage: Outage) -> Iterator[str]:
         if finding.kind is Code.NO_CHANGE_SEEN:
             named = f"all responses name version {', '.join(ledger.versions)}" if ledger.names_versions else ""
             yield f"{_ADVICE[finding.kind]}; {named or 'if not, let the service send an X-Version header'}"
-            # The figures say nothing about a deploy.
+            # The figures say nothing about a deploy, but higher latency or a new value may be its only effect.
+            yield from ledger.change_lines()
             return
         if finding.kind in _ADVICE:
             yield _ADVICE[finding.kind]
