@@ -29,6 +29,8 @@ def pytest_configure(config: pytest.Config) -> None:
         config.args = [str(config.rootpath / "tests")]
     elif config.getoption("swarm_nodes", None):
         config.args = [str(config.rootpath / f"tests/cluster/test_{name}.py") for name in ARTICLE]
+        # Otherwise pytest's header lists the unit tests' folders.
+        config.args_source = pytest.Config.ArgsSource.ARGS
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

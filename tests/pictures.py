@@ -1,8 +1,9 @@
-"""Takes the pictures in the docs: the figures of a report's loads, each with its requests and what was done meanwhile.
+"""Takes the pictures for the docs from a report.html: the request chart of a load.
 
-    python -m tests.pictures REPORT docs/images migration=old-version script=missing-file
+    python -m tests.pictures REPORT docs/images migration=old-version unprotected=report
 
-Each word after the folder names a test by a part of its name, and the picture that is made of its load.
+Each argument after the folder is a part of a test's name and the name of its picture. The picture `report` also
+includes the verdict above the chart.
 """
 
 from __future__ import annotations
@@ -23,22 +24,28 @@ const { plots } = figures.get(arguments[0]);
 for (const name of ["rates", "times"]) plots[name].root.style.display = "none";
 return arguments[0].querySelector(".plots");
 """
+UP_TO_CHART = """
+for (let each = arguments[0].querySelector(".figure"); (each = each.nextElementSibling); ) each.style.display = "none";
+return arguments[0];
+"""
 
 
 def main(report: str, folder: str, *pictures: str) -> None:
     from selenium.webdriver.support.wait import WebDriverWait
 
     with chrome() as driver:
-        driver.execute_cdp_cmd(
-            "Emulation.setDeviceMetricsOverride",
-            {"width": WIDTH, "height": 3000, "deviceScaleFactor": 1, "mobile": False},
-        )
         for picture in pictures:
             test, _, name = picture.partition("=")
+            driver.execute_cdp_cmd(
+                "Emulation.setDeviceMetricsOverride",
+                {"width": WIDTH, "height": 3000, "deviceScaleFactor": 1.5 if name == "report" else 1, "mobile": False},
+            )
             driver.get((Path(report) / "report.html").resolve().as_uri())
             run = driver.execute_script(FIGURE, test)
             WebDriverWait(driver, 60).until(lambda _, run=run: run.get_attribute("data-drawn"))
             figure = driver.execute_script(ONLY_REQUESTS, run)
+            if name == "report":
+                figure = driver.execute_script(UP_TO_CHART, run)
             figure.screenshot(str(Path(folder) / f"{name}.png"))
 
 
