@@ -20,7 +20,7 @@ class CommandFailed(OSError):
         self.output = output
 
 
-async def run(*command: str, stdin: str = "") -> str:
+async def run(*command: str, stdin: str = "", deadline: float = _DEADLINE_S) -> str:
     """The standard output of the command. Raises `CommandFailed`, `TimeoutError`, or `OSError` if it is missing."""
     # A command without input may end before the empty input is written.
     source = asyncio.subprocess.PIPE if stdin else asyncio.subprocess.DEVNULL
@@ -34,7 +34,7 @@ async def run(*command: str, stdin: str = "") -> str:
             errno.ENOENT, f"the command {command[0]} is missing: install the package {package}"
         ) from error
     try:
-        async with asyncio.timeout(_DEADLINE_S):
+        async with asyncio.timeout(deadline):
             output, errors = await process.communicate(stdin.encode() or None)
     finally:
         if process.returncode is None:

@@ -52,9 +52,12 @@ def _has_swarmd(swarm: Cluster) -> None:
     ids=lambda value: value if isinstance(value, str) else "shared connections" if value else "own connections",
 )
 def test_an_update_loses_nothing_for_kept_connections(
-    deploy: Callable[..., Service], load: Load, labels: dict[str, str], order: str
+    swarm: Cluster, deploy: Callable[..., Service], load: Load, labels: dict[str, str], order: str
 ) -> None:
     web = deploy(replicas=3, order=order, env=QUICK, labels=HTTP | labels)
+    for node in swarm.nodes:
+        # A node opens its first HTTP port only once haproxy has started, which may be after the tasks.
+        wait_until(partial(answers, node.address), what="a response at the published port", timeout=60)
 
     with load(web, users=USERS, requests=None, targets="all-nodes", keep_alive=True) as run:
         web.update(image=NEXT_IMAGE)

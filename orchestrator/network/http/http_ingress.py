@@ -25,6 +25,8 @@ _CHUNK = 100
 """Commands in one line."""
 _LOOK_INTERVAL_S = 0.5
 """Between looks whether haproxy still answers."""
+_START_DEADLINE_S = 30.0
+"""A start takes 0.1 s, but more than 10 s on a node that is starved of CPU. Another attempt would be as slow."""
 _END_DEADLINE_S = 2.0
 _ANSWER_DEADLINE_S = 5.0
 """A haproxy that takes longer does not work any more."""
@@ -56,8 +58,11 @@ class HaproxyProcess:
         """Return when it listens. Raises `OSError`."""
         self._directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         self._settings_file.write_text(settings_rules.settings(str(self.control_socket), new_secret()))
+        command = ("haproxy", "-D", "-f", str(self._settings_file), "-p", str(self._process_file))
         try:
-            await run("haproxy", "-D", "-f", str(self._settings_file), "-p", str(self._process_file))
+            await run(*command, deadline=_START_DEADLINE_S)
+        except TimeoutError:
+            raise OSError(errno.ETIMEDOUT, f"haproxy did not start within {_START_DEADLINE_S:g} s") from None
         except CommandFailed as error:
             alerts = [line for line in error.output.splitlines() if "[ALERT]" in line]
             raise OSError(errno.EIO, f"haproxy failed to start: {' '.join(alerts[:1])}") from error
