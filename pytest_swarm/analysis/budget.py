@@ -56,6 +56,13 @@ def _of_streams(unit: Unit, read: Callable[[WebSockets], float]) -> _Metric:
     return _Metric(unit, lambda run: read(run.streams) if run.streams else None, "no response was an event stream")
 
 
+AUDIT_KEYS = {
+    "routes_failed": "no visit was replayed",
+    "services_failed": "the services of a stack were not watched",
+    "schema_changes": "no database schema was compared",
+    **{f"writes_{fate}": "no write was read back" for fate in ("lost", "late", "duplicated")},
+}
+"""The keys that audits measure, each with the reason why a run may lack it."""
 _NO_LOG = "the service does not log its requests"
 _NO_WEBSOCKETS = "no WebSocket was opened: add --websocket"
 _METRICS: Mapping[str, _Metric] = {
@@ -72,7 +79,10 @@ _METRICS: Mapping[str, _Metric] = {
     "websocket_gap": _of_websockets("seconds", lambda websockets: websockets.longest_gap),
     "streams_cut": _of_streams("count", lambda streams: len(streams.cuts)),
     "stream_gap": _of_streams("seconds", lambda streams: streams.longest_gap),
+    **{key: _Metric("count", lambda _: None, missing) for key, missing in AUDIT_KEYS.items()},
 }
+_IMPLIED = {"routes_failed": 0, "services_failed": 0, "writes_lost": 0}
+"""Limits that every budget includes, unless it is empty or names the key. They apply only if the run exceeds them."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -126,10 +136,14 @@ class Budget:
         """Merge two budgets. If both have a key, this budget's limit wins."""
         return Budget({**other.limits, **self.limits})
 
-    def judge(self, ledger: Ledger) -> list[Verdict]:
-        """Check a run against each limit, in the order of the limits."""
+    def judge(self, ledger: Ledger, audited: Mapping[str, float] | None = None) -> list[Verdict]:
+        """Check a run against each limit, in the order of the limits. `audited` has the metrics of its audits."""
+        audited = audited or {}
+        exceeded = {key: limit for key, limit in _IMPLIED.items() if audited.get(key, 0) > limit}
+        limits = {**self.limits, **exceeded, **self.limits} if self.limits else {}
         return [
-            Verdict(key, limit, _metric(key).read(ledger), _metric(key).missing) for key, limit in self.limits.items()
+            Verdict(key, limit, audited.get(key, _metric(key).read(ledger)), _metric(key).missing)
+            for key, limit in limits.items()
         ]
 
     def __str__(self) -> str:
@@ -153,7 +167,8 @@ def is_figure(name: str) -> bool:
 
 def figures_of(ledger: Ledger) -> dict[str, float | None]:
     """Return the metrics of a run by budget key, with only the common percentiles."""
-    return {key: _metric(key).read(ledger) for key in (*_METRICS, *_COMMON_PERCENTILES)}
+    keys = [key for key in (*_METRICS, *_COMMON_PERCENTILES) if key not in AUDIT_KEYS]
+    return {key: _metric(key).read(ledger) for key in keys}
 
 
 def breach_report(broken: Iterable[Verdict], explanation: str) -> str:

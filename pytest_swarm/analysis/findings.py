@@ -23,8 +23,15 @@ class Severity(enum.StrEnum):
 _INVALID, _UNPROVEN, _CAVEAT, _NOTE = Severity
 
 
-class Code(enum.Enum):
-    """Each kind of finding, with its severity and message template. Programs match on the names."""
+class FindingKind(enum.Enum):
+    """Kinds of findings: each value is a severity and a message template. Programs match on the names."""
+
+    def __call__(self, **params: object) -> RunFinding:
+        return RunFinding(self, params)
+
+
+class Code(FindingKind):
+    """The findings about the requests. Each audit declares its own kinds."""
 
     CUT_SHORT = _INVALID, "{reason}"
     IN_FLIGHT = _INVALID, "{count} requests were still in flight when the load ended"
@@ -96,15 +103,12 @@ class Code(enum.Enum):
     BROKEN_ASSETS = _NOTE, "{assets}"
     NOT_CHECKED = _NOTE, "{limit}"
 
-    def __call__(self, **params: object) -> RunFinding:
-        return RunFinding(self, params)
-
 
 @dataclasses.dataclass(frozen=True)
 class RunFinding:
     """A reason why a run is invalid or unproven, or a limit of what it shows."""
 
-    kind: Code
+    kind: FindingKind
     params: Mapping[str, object]
     """The values in the message."""
 

@@ -53,7 +53,7 @@ def verdict_lines(result: Result, config: CheckConfig, engine: str, old_image: s
     # The losses of an unproven run have causes that a real update would not have.
     if failure or (result.broken and not result.messages(Severity.UNPROVEN)):
         lines += map(str, result.causes)
-    return [*lines, *result.ledger.change_lines()]
+    return [*lines, *result.audits.lines(config.dialect), *result.ledger.change_lines()]
 
 
 def _headline(result: Result, config: CheckConfig, engine: str, old_image: str) -> str:

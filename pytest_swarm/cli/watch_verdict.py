@@ -36,7 +36,7 @@ def verdict_lines(result: Result, dialect: Dialect) -> list[str]:
     """Return the headline, followed by the details."""
     outage = outage_of(result.ledger, result.operations[0].started)
     headline = "; ".join([_headline(result, dialect), *_undo_clauses(result), *_outage_clauses(outage, result)])
-    return [headline, *_details(result, outage)]
+    return [headline, *result.audits.lines(dialect), *_details(result, outage)]
 
 
 def noticeable_changes(result: Result) -> list[str]:

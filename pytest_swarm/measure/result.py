@@ -14,6 +14,7 @@ from pytest_swarm.analysis.findings import Code, RunFinding, Severity
 from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, verdict, violations
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.audits.collection import Audits
 from pytest_swarm.cluster.service_spec import UpdatePolicy
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
@@ -60,7 +61,7 @@ class Undo:
 
 @dataclasses.dataclass(frozen=True)
 class ChangeOutcome:
-    """How a change ended. Only a deploy command sets the fields after `failure`."""
+    """How a change ended. Only a deploy command sets the fields from `command` to `cut_short`."""
 
     failure: str = ""
     """Why the orchestrator did not complete the change."""
@@ -74,6 +75,7 @@ class ChangeOutcome:
     undo: Undo | None = None
     cut_short: str = ""
     """Why the load ended before the change did."""
+    audits: Audits = dataclasses.field(default_factory=Audits)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -90,6 +92,7 @@ class Observation:
     causes: tuple[Finding, ...] = ()
     service: ServiceInfo | None = None
     address: str = ""
+    audits: Audits = dataclasses.field(default_factory=Audits)
 
 
 class Status(enum.StrEnum):
@@ -119,6 +122,8 @@ class Result:
     service: ServiceInfo | None = None
     address: str = ""
     """The URL of a watched deploy, without its query."""
+    audits: Audits = dataclasses.field(default_factory=Audits)
+    """The checks beyond the requests: `release`, `replay`, `services`, `writes` and `schema`; None if not run."""
 
     @property
     def status(self) -> Status:
@@ -141,7 +146,7 @@ class Result:
 
     def verdict(self, dialect: Dialect = KEYWORDS) -> str:
         """Return one line with what the run proves, or why it proves nothing."""
-        return verdict(self.ledger, self.findings).render(dialect)
+        return "; ".join([verdict(self.ledger, self.findings).render(dialect), *self.audits.headlines()])
 
     def explain(self, dialect: Dialect = KEYWORDS) -> str:
         """Return the verdict, the counts, the notes, the causes and the lost requests."""
@@ -152,7 +157,7 @@ class Result:
         notes = [each.message.render(dialect) for each in self.findings if each.severity in shown]
         lines = [self.verdict(dialect), ledger.sum_line(), *notes, str(self.control), *map(str, self.causes)]
         losses = loss_groups.format_losses(ledger.losses, ledger.began, with_details=True)
-        return "\n".join([*lines, *ledger.change_lines(), *losses])
+        return "\n".join([*lines, *self.audits.lines(dialect), *ledger.change_lines(), *losses])
 
 
 def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome) -> Result:
@@ -161,7 +166,9 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
     findings = [*violations(ledger, expected), *blind_spots(ledger, expected), *observed.findings]
     findings += [Code.BROKEN_ASSETS(assets=each) for each in ledger.broken_links]
     findings += [Code.NOT_CHECKED(limit=each) for each in ledger.caveats]
-    verdicts = tuple(config.budget.judge(ledger))
+    audits = observed.audits.merged(change.audits)
+    findings += [each for audit in audits.present().values() for each in audit.findings()]
+    verdicts = tuple(config.budget.judge(ledger, audits.metrics()))
     minor = [each for each in findings if each.severity not in (Severity.INVALID, Severity.UNPROVEN)]
     if change.cut_short:
         # Other reasons, such as a phase without requests, are only consequences of the early end.
@@ -180,4 +187,5 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
         change=change,
         service=observed.service,
         address=observed.address,
+        audits=audits,
     )

@@ -26,7 +26,8 @@ def properties_of(results: Iterable[Result]) -> Iterator[tuple[str, object]]:
     for run in results:
         prefix = f"{_PREFIX}.{run.config.name}"
         yield f"{prefix}.sent", run.ledger.sent
-        yield from ((f"{prefix}.{key}", value) for key, value in figures_of(run.ledger).items() if value is not None)
+        figures = {**figures_of(run.ledger), **run.audits.metrics()}
+        yield from ((f"{prefix}.{key}", value) for key, value in figures.items() if value is not None)
         yield f"{prefix}.{_VALID}", "no" if run.messages(Severity.INVALID) else "yes"
         yield f"{prefix}.proves", "no" if run.messages(Severity.INVALID, Severity.UNPROVEN) else "yes"
         yield f"{prefix}.budget", "broken" if run.broken else "kept" if run.verdicts else "none"

@@ -11,6 +11,7 @@ from typing import Annotated, Any
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from pytest_swarm.analysis.ledger import TaskCounts
+from pytest_swarm.audits.collection import Audits
 
 # Increase it whenever a reader of the old format would misread the new one.
 SCHEMA_VERSION = 3
@@ -288,6 +289,7 @@ class RunSummary(_Part, kw_only=True):
 
     findings: list[FindingSummary] | UnsetType = UNSET
     status: Annotated[str, about("passed, over-budget, unproven, invalid or change-failed.")] | UnsetType = UNSET
+    audits: Audits | UnsetType = UNSET
 
     @property
     def has_change_failed(self) -> bool:

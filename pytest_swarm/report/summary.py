@@ -113,6 +113,7 @@ def summarize_run(run: Result) -> RunSummary:
         changes=ledger.told_changes or msgspec.UNSET,
         gaps=run.messages(Severity.UNPROVEN) or msgspec.UNSET,
         status=run.status.value,
+        audits=run.audits if run.audits.present() else msgspec.UNSET,
         findings=[FindingSummary(each.code, each.severity.value, str(each)) for each in run.findings] or msgspec.UNSET,
     )
 

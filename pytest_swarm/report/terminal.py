@@ -78,6 +78,7 @@ def run_lines(run: RunSummary) -> list[str]:
     if run.kinds:
         lines.append(f"lost: {format_kinds(run.kinds)}")
     lines += cause_lines(run)
+    lines += run.audits.lines() if run.audits else ()
     lines += [f"changed for clients: {text}" for text in run.changes or ()]
     if run.held:
         requests = "1 request" if run.held.requests == 1 else f"{run.held.requests} requests"

@@ -1,0 +1,1 @@
+"""Evidence about a release beyond its requests: services, the schema, writes and version skew. Pure."""

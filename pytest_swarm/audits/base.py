@@ -1,0 +1,30 @@
+"""What every audit offers to budgets, verdicts and reports. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct
+
+from pytest_swarm.analysis.findings import RunFinding
+from pytest_swarm.runtime.messages import Message
+
+
+class Audit(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The result of one check of a release. It is written to `summary.json` as it is, so it holds no secrets."""
+
+    def metrics(self) -> Mapping[str, float]:
+        """Return the measured values by budget key. `analysis/budget.py` declares the keys."""
+        return {}
+
+    def findings(self) -> Sequence[RunFinding]:
+        """Return why the run is unproven, and what it could not check."""
+        return ()
+
+    def headline(self) -> str:
+        """Return a clause for the verdict if something failed, such as "3 of 207 acknowledged writes lost"."""
+        return ""
+
+    def lines(self) -> Sequence[Message | str]:
+        """Return the details for the terminal."""
+        return ()

@@ -1,0 +1,45 @@
+"""The audits of one measurement. Pure."""
+
+from __future__ import annotations
+
+from msgspec import Struct, structs
+
+from pytest_swarm.audits.base import Audit
+from pytest_swarm.audits.release import ReleaseAudit
+from pytest_swarm.audits.replay import ReplayAudit
+from pytest_swarm.audits.schema import SchemaAudit
+from pytest_swarm.audits.services import ServicesAudit
+from pytest_swarm.audits.writes import WritesAudit
+from pytest_swarm.runtime.messages import KEYWORDS, Dialect, Message
+
+
+class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+    """The checks of a release beyond its requests. One that did not run is omitted."""
+
+    # Each field has a template of the same name in report/page/audits/.
+    release: ReleaseAudit | None = None
+    replay: ReplayAudit | None = None
+    services: ServicesAudit | None = None
+    writes: WritesAudit | None = None
+    schema: SchemaAudit | None = None
+
+    def present(self) -> dict[str, Audit]:
+        """Return the audits that ran, by name."""
+        return {name: audit for name, audit in structs.asdict(self).items() if audit is not None}
+
+    def merged(self, other: Audits) -> Audits:
+        """Return the audits of both."""
+        return structs.replace(self, **other.present())
+
+    def metrics(self) -> dict[str, float]:
+        """Return the measured values by budget key."""
+        return {key: value for audit in self.present().values() for key, value in audit.metrics().items()}
+
+    def headlines(self) -> list[str]:
+        """Return a clause for each audit that found a failure."""
+        return [text for audit in self.present().values() if (text := audit.headline())]
+
+    def lines(self, dialect: Dialect = KEYWORDS) -> list[str]:
+        """Return the details of all audits."""
+        lines = [line for audit in self.present().values() for line in audit.lines()]
+        return [line.render(dialect) if isinstance(line, Message) else line for line in lines]
