@@ -1,0 +1,142 @@
+"""Picks the line of a log that explains a failure, such as the message of an exception. Pure."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from enum import IntEnum
+
+MAX_LENGTH = 300
+_MAX_SCANNED = 2000
+_MAX_JSON_DEPTH = 3
+
+_ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f]")
+_TRACEBACK = "Traceback (most recent call last)"
+_FRAME = re.compile(r"\s+(at |from |File \"|\.\.\. \d+ )|#\d+ |goroutine \d+ ")
+_ACCESS = re.compile(r"\b(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) +\"?/\S*( HTTP/[\d.]+)?\"? +(\S+ )?\d{3}\b")
+_NAME = r"[\w.:\\$]"
+_TYPE = rf"(?<!{_NAME})(?:[A-Za-z]{_NAME}{{0,150}})?(?:Error|Exception|Violation|Invalid|NotFound)"
+# Each pattern matches from where the quotation starts.
+_EXCEPTION = re.compile(
+    rf"\b[A-Z]\w*(?:::[A-Z]\w*)+(?: \(|: )\S"  # Ruby: `PG::UndefinedColumn: ...`, and Rails: `Name (...)`
+    rf"|{_TYPE}(?: \[\w+\])?(?:: |\(code: \d+\): | \()\S"
+    rf"|^{_TYPE}$"
+    r"|(?:(?<=in `)|(?<=in '))[^']+': (?P<ruby>.+ \([A-Z][\w:]+\))$"
+    r"|\bpanic(?: serving \S+|ked at .+)?: "
+    r"|^fatal error: |\b(?:Fatal|Parse) error: (?! *Uncaught)"
+    r"|^error: "  # Node's PostgreSQL driver, among others
+)
+_ERROR_LEVEL = re.compile(
+    r"\b(?:ERROR|ERR|FATAL|CRITICAL|PANIC|SEVERE)\b|\[(?:E|F|error|crit|alert|emerg)\]"
+    r"|\blevel=\"?(?:error|fatal)|\berr(?:or)?=(?!nil|null|<nil>|\"\"|0\b)\S"
+)
+_FAILURE_WORDS = re.compile(
+    r"\b(?:error|exception|fatal|failed|cannot|could not|unable to|refused|denied|no such|not found|unknown column"
+    r"|does not exist|doesn't exist|violates|out of memory|segmentation fault)\b",
+    re.IGNORECASE,
+)
+_DATABASE_WORDS = re.compile(r"SQLSTATE|\bpq: |\b(?:column|relation|table|constraint)\b", re.IGNORECASE)
+_JSON_ERRORS = ("exception", "exc_info", "error", "err", "error.message", "stack_trace", "stack", "traceback")
+_JSON_MESSAGES = ("message", "msg", "event", "log")
+_JSON_LEVELS = ("level", "levelname", "severity", "log.level", "level_name")
+_PINO_ERROR = 50
+_ERROR_NAMES = frozenset({"error", "err", "fatal", "critical", "panic", "dpanic", "severe", "alert", "emergency"})
+
+
+class _Rank(IntEnum):
+    FAILURE_WORD = 1
+    ERROR_LEVEL = 2
+    DATABASE_ERROR = 3
+    EXCEPTION = 4
+
+
+def relevant_line(lines: Sequence[str]) -> str:
+    """Return the line that best explains a failure, or "" if none does. Mask the lines first: the result is cut.
+
+    An exception outranks a line at error level, which outranks a line that only mentions a failure. Of several
+    failures, the last one is quoted. Of a chain, it is the exception that the language prints last: Python's
+    outermost, which is the one that was not handled, and Java's root cause.
+    """
+    best, quoted = 0, ""
+    for rank, text in _candidates([part for line in lines for part in line.splitlines()]):
+        if rank >= best:
+            best, quoted = rank, text
+    quoted = " ".join(quoted.split())
+    return quoted if len(quoted) <= MAX_LENGTH else quoted[: MAX_LENGTH - 3] + "..."
+
+
+def _candidates(lines: Sequence[str], depth: int = 0) -> Iterator[tuple[_Rank, str]]:
+    # The column at which the open Python traceback starts; a logger may put a prefix before each line.
+    margin: int | None = None
+    for whole in lines:
+        if (entry := _json_object(whole)) is not None:
+            yield from _json_candidates(entry, depth)
+            continue
+        line = _ESCAPES.sub("", whole[:_MAX_SCANNED]).rstrip()
+        if _TRACEBACK in line:
+            start = line.index(_TRACEBACK)
+            margin = start if line[:start].strip(" |+") or "|" in line[:start] else 0
+        elif margin is not None and (name := _python_exception(line, margin)):
+            margin = None
+            yield _Rank.EXCEPTION, name
+        elif margin is not None and (line.startswith("  ") or line[margin:].startswith("  ")):
+            continue  # Source code, which may itself name an exception.
+        elif (candidate := _ranked(line)) is not None:
+            yield candidate
+
+
+def _python_exception(line: str, margin: int) -> str:
+    """Return the line if it ends a traceback. Its type may have any name, such as `DoesNotExist`."""
+    for text in (line, line[margin:]):
+        if re.match(r"(?:[\w<>]+\.)*(?:[A-Z]\w*[a-z]\w*|[a-z]*error|timeout)(?:: |:?$)", text):
+            return text
+    return ""
+
+
+def _ranked(line: str) -> tuple[_Rank, str] | None:
+    if _FRAME.match(line) or line.lstrip().startswith(("throw ", "raise ")):
+        return None
+    if (found := _EXCEPTION.search(line)) and not re.search(r"\bServer Error: ", line[: found.end()]):
+        return _Rank.EXCEPTION, found["ruby"] or line[found.start() :]
+    if _ERROR_LEVEL.search(line):
+        rank = _Rank.ERROR_LEVEL
+    elif _FAILURE_WORDS.search(line) and not _ACCESS.search(line):
+        rank = _Rank.FAILURE_WORD
+    else:
+        return None
+    return (_Rank.DATABASE_ERROR if _DATABASE_WORDS.search(line) else rank), line
+
+
+def _json_object(line: str) -> dict[str, object] | None:
+    if not line.lstrip().startswith("{"):
+        return None
+    try:
+        entry = json.loads(line)
+    except (ValueError, RecursionError):
+        return None
+    return entry if isinstance(entry, dict) else None
+
+
+def _json_candidates(entry: dict[str, object], depth: int) -> Iterator[tuple[_Rank, str]]:
+    if depth >= _MAX_JSON_DEPTH:
+        return
+    message = next((text for key in _JSON_MESSAGES if isinstance(text := entry.get(key), str)), "")
+    levels = [entry.get(key) for key in _JSON_LEVELS]
+    if any(str(each).lower() in _ERROR_NAMES or (isinstance(each, int) and each >= _PINO_ERROR) for each in levels):
+        yield _Rank.ERROR_LEVEL, _ESCAPES.sub("", message.partition("\n")[0])
+    yield from _candidates(message.splitlines(), depth + 1)
+    for key in _JSON_ERRORS:
+        if text := _error_text(entry.get(key)):
+            yield _Rank.DATABASE_ERROR, _ESCAPES.sub("", text.partition("\n")[0])
+            yield from _candidates(text.splitlines(), depth + 1)
+
+
+def _error_text(error: object) -> str:
+    """Return an error field as text. Loggers write a string, a list of lines, or an object."""
+    if isinstance(error, list):
+        return "\n".join(each for each in error if isinstance(each, str))
+    if isinstance(error, dict):
+        parts = (error.get("type") or error.get("name") or error.get("class"), error.get("message") or error.get("msg"))
+        return ": ".join(each for each in parts if isinstance(each, str))
+    return error if isinstance(error, str) else ""
