@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import json
+import math
 import shutil
 import signal
 import time
@@ -101,6 +102,7 @@ class LoadGenerator:
         self._launcher = launcher
         self._files = files
         self._settings = settings
+        self._warm_up = settings.warm_up
         self._run_id = run_id
         self._results = results
         self._is_prepared = is_prepared
@@ -123,10 +125,9 @@ class LoadGenerator:
         control = self._launcher.start_control()
         self._targets.start(self._files)
         self._launcher.start(self._config(control), self._settings.env, user_folder(self._settings))
-        if failure := wait_until(self._warmed_up, what="the first responses under load", timeout=START_SECONDS):
+        timeout = START_SECONDS + self._warm_up / (self._settings.rate or math.inf)
+        if failure := wait_until(self._warmed_up, what="the first responses under load", timeout=timeout):
             raise failure
-        # The generator has read the file. It may hold credentials, and would remain if this process were killed.
-        (self._files / CONFIG_FILE).unlink(missing_ok=True)
 
     def has_ended(self) -> bool:
         return self.has_output or not self._launcher.is_running()
@@ -207,7 +208,10 @@ class LoadGenerator:
     def _warmed_up(self) -> Done[Exception | None] | NotYet:
         """Return Done(None) after the first responses, or Done(error) if no request will succeed."""
         records = self.reader.records()
-        if len(records) < self._settings.warm_up:
+        if records:
+            # The generator has read the file. It may hold credentials, and would remain if this process were killed.
+            (self._files / CONFIG_FILE).unlink(missing_ok=True)
+        if len(records) < self._warm_up:
             failure = self._early_exit() or self._user_file_failure()
             return Done(failure) if failure else NotYet(f"{len(records)} requests have ended")
         # A load that has already ended is evaluated like any other.

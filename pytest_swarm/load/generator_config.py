@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib.metadata
 
 from pytest_swarm.load.node_targets import FILE_NAME
+from pytest_swarm.load.routes import distinct_routes
 from pytest_swarm.load.settings import LoadSettings
 from swarm_loadgen.config import ClosedLoad, Config, OpenLoad, Route, UrlClients, UserLocustfile
 
@@ -36,6 +37,7 @@ def build_config(
     """Build the configuration. `files` and `results` are folders as the generator sees them."""
     request = settings.request.with_user_agent(_user_agent())
     can_be_stopped = settings.is_open_ended or settings.locustfile is not None
+    numbers = distinct_routes(settings.routes)
     return Config(
         workload=workload,
         route=Route(settings.method, settings.path, request, settings.body_bytes, settings.body_seconds),
@@ -50,6 +52,8 @@ def build_config(
         read_timeout=settings.read_timeout,
         keep_alive=settings.keep_alive,
         cookies=settings.cookies,
+        routes=[each.as_route(request) for each in numbers],
+        order=[numbers[each] for each in settings.routes],
     )
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, Literal, TypedDict
 
 from pytest_swarm.load import validation
+from pytest_swarm.load.routes import RouteSettings, check_routes, distinct_routes
 from pytest_swarm.load.url import Destination, destination, read_connect_to, read_url
 from pytest_swarm.load.validation import invalid
 from pytest_swarm.runtime.errors import ExpectedError
@@ -147,6 +148,11 @@ class LoadSettings:
     options: Sequence[str] = dataclasses.field(default=(), repr=False)
     tags: Sequence[str] = ()
     exclude_tags: Sequence[str] = ()
+    routes: tuple[RouteSettings, ...] = dataclasses.field(default=(), repr=False)
+    """Requests that are sent in turn instead of the single one. Not a keyword of `load()`."""
+
+    def __post_init__(self) -> None:
+        check_routes(self.routes)
 
     @property
     def is_open_ended(self) -> bool:
@@ -199,6 +205,8 @@ class LoadSettings:
             return 1
         # Slow uploads need at least two requests, because `watch` sends its first request at full speed.
         count = self.users if self.rate is None else max(2 if self.body_seconds else 1, int(self.rate))
+        # Every route needs a response before the change, to compare later ones with.
+        count += len(distinct_routes(self.routes))
         return count if self.requests is None else min(self.requests, count)
 
 

@@ -27,7 +27,7 @@ _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[\x00-\x7f]+?-----END CER
 _STATUS_RANGE = re.compile(r"([1-5][0-9][0-9])(?:-([1-5][0-9][0-9]))?")
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _TAG = re.compile(r"[^-\s\x00][^\s\x00]*")
-_RESERVED_HEADERS = {
+RESERVED_HEADERS = {
     "x-request-id": "remove it, the load uses it to number its requests",
     "connection": "use {use.keep_alive} instead",
     **dict.fromkeys(("content-length", "transfer-encoding"), "remove it, the body determines it"),
@@ -111,7 +111,7 @@ def read_headers(headers: object) -> Mapping[str, str]:
     for key, value in headers.items():
         if not isinstance(key, str) or not _HEADER_NAME.fullmatch(key):
             raise invalid("headers", "has the name {key}: expected letters, digits and '-'", key=_short_repr(key))
-        if advice := _RESERVED_HEADERS.get(key.lower()):
+        if advice := RESERVED_HEADERS.get(key.lower()):
             raise invalid("headers", "has {key}: " + advice, key=key)
         if not isinstance(value, str) or not _HEADER_VALUE.fullmatch(value):
             # The value may be a secret.

@@ -9,11 +9,13 @@ from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import ContainerLauncher, copy_generator, files_of, has_local_network
 from pytest_swarm.load.node_targets import published_port, resolve_url
+from pytest_swarm.load.routes import distinct_routes
 from pytest_swarm.load.settings import BadLoad, LoadSettings
 from pytest_swarm.load.validation import read_body
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.service_target import ServiceTarget
+from swarm_loadgen import routes
 from swarm_loadgen.masking import request_values
 
 
@@ -41,7 +43,8 @@ class Series:
         published_port(through or service, workload.port)
         body = None if workload.body is None else read_body(workload.body)
         sent = request_values(workload.headers, body, workload.path)
-        self._swarm.confidential.update(sent, secret_values(workload.env.items()))
+        in_routes = routes.secret_values([each.as_route(workload.request) for each in distinct_routes(workload.routes)])
+        self._swarm.confidential.update(sent, in_routes, secret_values(workload.env.items()))
         if workload.locustfile is not None:
             # A custom locustfile runs in a fresh Locust process, as it would anywhere else.
             self._stop_prepared()

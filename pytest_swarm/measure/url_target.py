@@ -28,7 +28,7 @@ from pytest_swarm.load.launcher import ProcessLauncher
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.measurement import clear_results
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation
-from pytest_swarm.measure.url_workload import WatchOptions, address_of, fixed_rate
+from pytest_swarm.measure.url_workload import WatchOptions, address_of, fixed_rate, main_requests
 from pytest_swarm.observers.container_events import ContainerEvents
 from pytest_swarm.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections
 from pytest_swarm.runtime.console import Console
@@ -114,6 +114,8 @@ class UrlTarget:
     def _start_at_final_path(self, workload: LoadSettings) -> None:
         """Start the load, and follow one redirect within the same origin, as browsers do."""
         self._launch(workload)
+        if workload.routes:
+            return
         location = preconditions.redirect_target(self._pages(), self.workload)
         if location and (path := preconditions.path_at(workload, location)):
             self._console.note(f"note: following the redirect from {workload.shown_path} to {path}")
@@ -221,9 +223,9 @@ class UrlTarget:
         write_atomically(self._rate_file, str(rate))
 
     def _pages(self, since: float = 0.0) -> list[ClientRecord]:
-        """Return the requests for the URL itself, without its assets."""
-        records = self.generator.reader.records()
-        return [each for each in records if each.path == self.workload.shown_path and each.scheduled >= since]
+        """Return the requests for all routes, or for the URL itself without its assets."""
+        records = [each for each in self.generator.reader.records() if each.scheduled >= since]
+        return records if self.workload.routes else main_requests(records, self.workload)
 
     def _observe(
         self, output: LoadOutput, replaced: Sequence[Replacement] = (), undone: Operation | None = None
@@ -247,7 +249,7 @@ class UrlTarget:
         ledger = dataclasses.replace(
             ledger, websockets=held.get(WEBSOCKETS), streams=held.get(STREAMS), untouched_until=began
         )
-        pages = [each for each in records if each.path == self.workload.shown_path]
+        pages = main_requests(records, self.workload)
         return Observation(
             dataclasses.replace(self.workload, rate=self._rate),
             ledger,

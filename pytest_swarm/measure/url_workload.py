@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.load import rate_selection
@@ -12,6 +13,7 @@ from pytest_swarm.load.url import read_url
 from pytest_swarm.load.validation import check_path
 from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.config import SAFE_METHODS
+from swarm_loadgen.record import ClientRecord
 
 MIN_RATE, MAX_RATE = 1, 1000
 MIN_SECONDS = 0.5
@@ -60,7 +62,16 @@ def fixed_rate(workload: LoadSettings, options: WatchOptions) -> float | None:
     if workload.until is not None or workload.body_seconds:
         return rate_selection.STREAM_RATE
     # Writes are sent no more often than necessary.
-    return None if workload.method in SAFE_METHODS else rate_selection.FIRST_RATE
+    methods = {each.method for each in workload.routes} or {workload.method}
+    return None if methods <= set(SAFE_METHODS) else rate_selection.FIRST_RATE
+
+
+def main_requests(records: Sequence[ClientRecord], workload: LoadSettings) -> list[ClientRecord]:
+    """Return the requests for one endpoint: the URL itself, without its assets, or the most frequent route."""
+    if not workload.routes:
+        return [each for each in records if each.path == workload.shown_path]
+    ((main, _),) = Counter((each.method, each.name) for each in workload.routes).most_common(1)
+    return [each for each in records if (each.method, each.path) == main]
 
 
 def address_of(workload: LoadSettings) -> str:

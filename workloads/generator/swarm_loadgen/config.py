@@ -40,6 +40,8 @@ class Route:
     """The size of the filler that is sent if the method takes a body and the request has none."""
     body_seconds: float
     """How long the upload of the body takes."""
+    name: str = ""
+    """The path to record; by default the path without its query."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -115,6 +117,10 @@ class Config:
     read_timeout: float
     keep_alive: bool
     cookies: bool
+    routes: Sequence[Route] = ()
+    """Distinct routes that are sent instead of `route`, which still has the scheme and the TLS settings."""
+    order: Sequence[int] = dataclasses.field(default=(), repr=False)
+    """Indexes into `routes`, sent in a cycle."""
 
     def to_json(self) -> str:
         return json.dumps(self, default=_encode)

@@ -79,6 +79,11 @@ class SingleShotClient:
         for key in list(self._open):
             self._drop(key)
 
+    def prepare_for(self, request: Request) -> None:
+        """Assess the following responses as responses to this request."""
+        if request.expect != self._settings.expect or request.headers is not self._settings.headers:
+            self._settings = dataclasses.replace(self._settings, expect=request.expect, headers=request.headers)
+
     def send(
         self,
         request_id: str,

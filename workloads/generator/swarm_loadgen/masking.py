@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import dataclasses
+import functools
 import html
 import itertools
 import json
@@ -12,10 +13,14 @@ import re
 import urllib.parse
 from collections.abc import Iterable, Iterator, Mapping
 
+from swarm_loadgen import markers
+
 _MIN_LENGTH = 4  # shorter values, such as `1` or `en`, occur in every text
 _MIN_SUBSTRING_LENGTH = 8  # a shorter value is masked only as a whole word
 _PREFIX_LENGTH = 12  # servers truncate long tokens, so a prefix must be enough to recognise one
-_MAX_VALUES = 2000
+MAX_REQUEST_VALUES = 2000
+_MAX_VALUES = 100_000
+_MIN_INDEXED = 200  # fewer values are faster to try one by one
 _MAX_BODY_BYTES = 256 * 1024
 _PUBLIC_HEADER = re.compile(
     r"accept.*|content-(?:type|length|encoding|language)|host|origin|user-agent|cache-control|connection|te|sec-.*"
@@ -45,23 +50,52 @@ class Mask:
 
     values: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     """Sorted longest first, so that masking a short value cannot leave part of a longer one."""
+    marker_prefix: str = ""
+    """Markers are masked too: they are no secret, but would make every response look different."""
 
     @classmethod
-    def of(cls, values: Iterable[str]) -> Mask:
+    def of(cls, values: Iterable[str], *, limit: int = _MAX_VALUES, marker_prefix: str = "") -> Mask:
         """Return a mask for these values, including their URL, JSON and HTML encodings."""
         known = dict.fromkeys(each.strip() for each in values if len(each.strip()) >= _MIN_LENGTH)
-        encodings = {encoding for each in itertools.islice(known, _MAX_VALUES) for encoding in _encodings(each)}
-        return cls(tuple(sorted(encodings, key=lambda each: (-len(each), each))))
+        encodings = {encoding for each in itertools.islice(known, limit) for encoding in _encodings(each)}
+        return cls(tuple(sorted(encodings, key=lambda each: (-len(each), each))), marker_prefix)
 
     @classmethod
     def of_request(cls, headers: Mapping[str, str], body: bytes | None, path: str) -> Mask:
-        return cls.of(request_values(headers, body, path))
+        return cls.of(request_values(headers, body, path), limit=MAX_REQUEST_VALUES)
 
     def __call__(self, text: str) -> str:
-        for value in self.values:
+        if self.marker_prefix and self.marker_prefix in text:
+            text = re.sub(f"{self.marker_prefix}[0-9a-z]{{{markers.DIGITS}}}", "*", text)
+        for value in self._candidates(text):
             if value[:_PREFIX_LENGTH] in text:
                 text = _mask_value(text, value)
         return text
+
+    def __hash__(self) -> int:
+        # A mask is part of a cache key for every response.
+        return hash((len(self.values), self.values[:1]))
+
+    @functools.cached_property
+    def spanning(self) -> Mask:
+        """The mask of the values that may span tags or lines."""
+        return Mask(tuple(each for each in self.values if "<" in each or "\n" in each))
+
+    def _candidates(self, text: str) -> Iterable[str]:
+        """Return the values that may occur in the text, longest first."""
+        if len(self.values) < max(_MIN_INDEXED, len(text)):
+            return self.values
+        pieces = {text[start : start + _MIN_LENGTH] for start in range(len(text))}
+        positions = sorted(each for piece in pieces for each in self._positions.get(piece, ()))
+        return [self.values[each] for each in positions]
+
+    @functools.cached_property
+    def _positions(self) -> Mapping[str, list[int]]:
+        """The indexes of the values, by their first characters."""
+        positions: dict[str, list[int]] = {}
+        for position, value in enumerate(self.values):
+            positions.setdefault(value[:_MIN_LENGTH], []).append(position)
+        return positions
 
 
 def request_values(headers: Mapping[str, str], body: bytes | None, path: str) -> Iterator[str]:

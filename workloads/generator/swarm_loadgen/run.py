@@ -11,21 +11,21 @@ import functools
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import gevent
 from locust import stats
 from locust.env import Environment
 
 from swarm_loadgen.clients import ClientFactory, has_http2
-from swarm_loadgen.config import METHODS_WITH_BODY, REQUESTS_FILE, STREAMS_FILE, WEBSOCKETS_FILE, Config, UrlClients
+from swarm_loadgen.config import REQUESTS_FILE, STREAMS_FILE, WEBSOCKETS_FILE, Config, Route, UrlClients
 from swarm_loadgen.control import ControlProbe
 from swarm_loadgen.deadline import Deadline
 from swarm_loadgen.failures import record_failure, record_generator_failure
 from swarm_loadgen.http_client import Moment, Settings, SingleShotClient
-from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ANSWERED, UNSENT, ClientRecord
 from swarm_loadgen.record_files import FLUSH_SECONDS, RecordFile, RequestBudget, abort, write_summary
+from swarm_loadgen.routes import Routes
 from swarm_loadgen.stalls import CLOCK
 from swarm_loadgen.targets import Targets
 
@@ -56,9 +56,8 @@ class Run:
         self._targets = Targets(Path(config.targets_file))
         self._host = request.host_header or "{}:{}".format(*self._targets.current()[0])
         self._request_timeout = config.connect_timeout + route.body_seconds + config.read_timeout + _TIMEOUT_MARGIN
-        needs_filler = request.body is None and route.method in METHODS_WITH_BODY
-        self._body = b"x" * route.body_bytes if needs_filler else request.body
-        self.request = dataclasses.replace(request, mask=Mask.of_request(request.headers, request.body, route.path))
+        self._routes = Routes(config)
+        self.request = dataclasses.replace(request, mask=self._routes.mask)
         self.origin = f"{request.scheme}://{self._host}"
         self.url = self.origin + route.path
         self.budget = RequestBudget(config.requests or None)
@@ -82,12 +81,12 @@ class Run:
 
         If `retry` returns a client, that client sends the request again, and only the second attempt is recorded.
         """
-        route = self._config.route
-        seconds = 0.0 if at_full_speed else route.body_seconds
-        options: dict[str, Any] = {"method": route.method, "body": self._body, "body_seconds": seconds}
-        record = self._attempt(client, number, route.path, due, **options)
+        route = self._routes.next(number)
+        if at_full_speed:
+            route = dataclasses.replace(route, body_seconds=0.0)
+        record = self._attempt(client, number, route, due)
         if retry is not None and (other := retry(record)) is not None:
-            record = self._attempt(other, number, route.path, due, **options)
+            record = self._attempt(other, number, route, due)
             record.sent_again = True
         if record.request_class == ANSWERED and record.stage == "done":
             self.last_body_bytes = record.body_bytes
@@ -98,7 +97,8 @@ class Run:
         self, client: SingleShotClient, number: int, path: str, name: str, check: Callable[[ClientRecord], None]
     ) -> None:
         """Request another path as one request of the budget, and record it as `name`. `check` may change the record."""
-        record = self._attempt(client, number, path, None, name)
+        request = dataclasses.replace(self.request, body=None)
+        record = self._attempt(client, number, Route("GET", path, request, 0, 0.0, name), None)
         try:
             check(record)
         except Exception as error:  # noqa: BLE001 - the record names it
@@ -127,18 +127,28 @@ class Run:
         connect = functools.partial(open_stream, self.clients.new(), self._targets, self._config.route)
         self._background.append(HeldConnections(connect, self._results / STREAMS_FILE))
 
-    def _attempt(
-        self, client: SingleShotClient, number: int, path: str, due: Moment | None, name: str = "", **options: Any
-    ) -> ClientRecord:
+    def _attempt(self, client: SingleShotClient, number: int, route: Route, due: Moment | None) -> ClientRecord:
         """Send one request and return its record, even after an exception: without one, the run would never end."""
-        began, request_id, headers = due or Moment.now(), self._request_id(number), self.request.headers
+        began, request = due or Moment.now(), route.request
         try:
             host, port = self._targets.next()
+            client.prepare_for(request)
             with Deadline(self._request_timeout):
-                return client.send(request_id, host, port, path=path, headers=headers, due=due, name=name, **options)
+                return client.send(
+                    self._request_id(number),
+                    host,
+                    port,
+                    method=route.method,
+                    path=route.path,
+                    body=request.body,
+                    body_seconds=route.body_seconds,
+                    headers=request.headers,
+                    due=due,
+                    name=route.name,
+                )
         except Exception as error:  # noqa: BLE001 - the record names it
             record = self._unsent(number, began, "")
-            record.path = name or path.partition("?")[0]
+            record.path = route.name or route.path.partition("?")[0]
             record_failure(record, error, self.request.mask)
             return record
 

@@ -147,7 +147,7 @@ def _page_shape(body: Body, content: Content, mask: Mask) -> Shape:
 
 def _leading_text(body: Body, content: Content, mask: Mask) -> str:
     # Mask values that contain `<` or a newline now, because the text is later split at tags and lines.
-    spanning = Mask(tuple(each for each in mask.values if "<" in each or "\n" in each))
+    spanning = mask.spanning
     return spanning(body.text(content.data[:_PAGE_SCAN_BYTES]))
 
 

@@ -82,7 +82,7 @@ class Scheduler(User):
         parent = os.getppid()
         self._has_success = not url_clients or _send_first_request(run, self._in_flight)
         # Clients are created only now, because the first response may have determined their protocol.
-        self._assets = AssetLoader(run) if _load().assets else None
+        self._assets = AssetLoader(run) if _load().assets and not locustfiles.CONFIG.routes else None
         if locustfiles.CONFIG.cookies:
             # Clients with cookies take turns: a single client would have only one session to lose.
             self._idle += [run.clients.new() for _ in range(_MIN_SESSIONS)]

@@ -1,0 +1,52 @@
+"""Selects the route of each request, and fills in its marker. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import itertools
+import urllib.parse
+from collections.abc import Iterator, Sequence
+
+from swarm_loadgen.config import METHODS_WITH_BODY, Config, Route
+from swarm_loadgen.markers import PLACEHOLDER, marker, marker_prefix
+from swarm_loadgen.masking import MAX_REQUEST_VALUES, Mask, request_values
+
+
+class Routes:
+    """The requests of a load: its single route, or its many routes in turn."""
+
+    def __init__(self, config: Config) -> None:
+        routes = [_with_filler(each) for each in config.routes or [config.route]]
+        # Each route is sent once at the start, so that all have a response before the change.
+        self._turns = itertools.chain(routes, itertools.cycle([routes[each] for each in config.order or [0]]))
+        self._prefix = marker_prefix(config.run_id) if config.routes else ""
+        self.mask = Mask.of(secret_values([config.route, *config.routes]), marker_prefix=self._prefix)
+
+    def next(self, number: int) -> Route:
+        """Return the request with this number."""
+        route = next(self._turns)
+        return with_marker(route, marker(self._prefix, number)) if self._prefix else route
+
+
+def with_marker(route: Route, text: str) -> Route:
+    body = route.request.body and route.request.body.replace(PLACEHOLDER.encode(), text.encode())
+    request = dataclasses.replace(route.request, body=body)
+    return dataclasses.replace(route, path=route.path.replace(PLACEHOLDER, text), request=request)
+
+
+def secret_values(routes: Sequence[Route]) -> Iterator[str]:
+    """Yield what must not be recorded. Headers come first, so that no number of large bodies can displace them."""
+    for route in routes:
+        yield from request_values(route.request.headers, None, route.path)
+        if route.name:
+            hidden = set(route.path.partition("?")[0].split("/")) - {*route.name.split("/"), PLACEHOLDER}
+            yield from (*hidden, *map(urllib.parse.unquote, hidden))
+    for route in routes:
+        for value in itertools.islice(dict.fromkeys(request_values({}, route.request.body, "")), MAX_REQUEST_VALUES):
+            yield from value.split(PLACEHOLDER)
+
+
+def _with_filler(route: Route) -> Route:
+    if route.request.body is not None or route.method not in METHODS_WITH_BODY:
+        return route
+    return dataclasses.replace(route, request=dataclasses.replace(route.request, body=b"x" * route.body_bytes))
