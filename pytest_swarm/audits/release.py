@@ -2,8 +2,81 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
+
+
+class ReleaseCode(FindingKind):
+    """The findings about a release."""
+
+    MIGRATION_NOT_RUN = (
+        Severity.UNPROVEN,
+        "the one-shot service {service} still has {image}, so the new version's migration did not run: {use.image} "
+        "updates every service that runs the image",
+    )
+    OLD_IMAGE_KEPT = (
+        Severity.NOTE,
+        "{service} still runs {image}: {use.image} updates every service that runs the image",
+    )
+
+
+class ReleasedService(Struct, frozen=True, forbid_unknown_fields=True):
+    """A long-running service that the release changes or adds."""
+
+    name: str
+    old_image: Annotated[str | None, Meta(description="Null for a new service.")]
+    new_image: Annotated[str, Meta(description="The same as `old_image` if only other settings change.")]
+
+    def __str__(self) -> str:
+        if self.old_image is None:
+            return f"{self.name} is added with {self.new_image}"
+        if self.old_image == self.new_image:
+            return f"{self.name} is updated, and keeps {self.new_image}"
+        return f"{self.name} is updated from {self.old_image} to {self.new_image}"
+
+
+class MigrationRun(Struct, frozen=True, forbid_unknown_fields=True):
+    """One run of a one-shot service or of the migration command."""
+
+    service: str
+    image: str
+    is_command: Annotated[bool, Meta(description="Whether the migration command ran in place of the service's own.")]
+    seconds: float
+    failure: Annotated[str, Meta(description="Why it failed; empty if it succeeded.")] = ""
+    log: Annotated[tuple[str, ...], Meta(description="The end of its log if it failed, with secrets masked.")] = ()
+
+
+class KeptService(Struct, frozen=True, forbid_unknown_fields=True):
+    """A service that keeps an image which the release replaces in another service."""
+
+    name: str
+    image: str
+    is_one_shot: bool
 
 
 class ReleaseAudit(Audit, frozen=True, kw_only=True):
     """What a release changed, and how its migrations ended."""
+
+    services: tuple[ReleasedService, ...] = ()
+    migrations: Annotated[tuple[MigrationRun, ...], Meta(description="In the order in which they ran.")] = ()
+    kept: tuple[KeptService, ...] = ()
+
+    def findings(self) -> Sequence[RunFinding]:
+        # The migration command takes the place of a one-shot service.
+        is_migrated = any(each.is_command for each in self.migrations)
+        unproven, warning = ReleaseCode.MIGRATION_NOT_RUN, ReleaseCode.OLD_IMAGE_KEPT
+        kinds = [unproven if each.is_one_shot and not is_migrated else warning for each in self.kept]
+        return [kind(service=each.name, image=each.image) for kind, each in zip(kinds, self.kept, strict=True)]
+
+    def lines(self) -> Sequence[str]:
+        return [
+            f"{f'the migration command of {each.service}' if each.is_command else each.service} ran first with "
+            f"{each.image}, and completed in {each.seconds:.1f} s"
+            for each in self.migrations
+            if not each.failure
+        ]

@@ -14,13 +14,14 @@ from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.deployment import Deploying, Deployment
 from pytest_swarm.cli.reporting import FAILED, PASSED, UNPROVEN, Reporter
 from pytest_swarm.cluster.conditions import is_running
-from pytest_swarm.cluster.service_spec import with_policy
+from pytest_swarm.cluster.service_spec import pinned_image_of, with_policy
 from pytest_swarm.load.generator import InvalidRun, LoadFailed
 from pytest_swarm.measure.result import Status
 from pytest_swarm.measure.rolling_update import RollingUpdate
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.session.session import Session
+from pytest_swarm.stack.translation import BadStack
 
 
 @dataclasses.dataclass
@@ -49,7 +50,10 @@ def candidates(replicas: int) -> Iterator[Trial]:
 def advise(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
     """Try each policy once, then repeat the fastest until one passes `runs` times. Returns the exit status."""
     with deploying as deployment:
-        images = itertools.cycle([deployment.new_image, deployment.old_image])
+        change = deployment.release.changes.get(deployment.name)
+        if change is None:
+            raise BadStack("--update names a one-shot service, which has no update policy: name a long-running one")
+        images = itertools.cycle(map(pinned_image_of, [change.new_spec, change.old_spec]))
         trials = list(_allowed(deployment, config, reporter))
         for trial in trials:
             _try(trial, next(images), deployment, config, reporter.session)
@@ -63,7 +67,7 @@ def advise(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int
     is_unproven = all(trial.is_unproven for trial in trials)
     status = reporter.write(PASSED if best and deployment.is_restored else UNPROVEN if is_unproven else FAILED)
     engine = deployment.service.cluster.engine.title
-    unproven = f"unproven: no update showed what {config.service} loses"
+    unproven = f"unproven: no update showed what {deployment.name} loses"
     reporter.console.result([_table(trials), "", unproven if is_unproven else _advice(best, engine, reporter.session)])
     return status
 
@@ -75,7 +79,7 @@ def _allowed(deployment: Deployment, config: CheckConfig, reporter: Reporter) ->
         if is_risky and trial.parallelism >= sum(map(is_running, deployment.service.tasks())):
             reporter.console.notes(
                 f"stop-first with parallelism {trial.parallelism} is not tried, because it stops all tasks of "
-                f"{config.service}: --allow-downtime tries it"
+                f"{deployment.name}: --allow-downtime tries it"
             )
         else:
             yield trial

@@ -14,15 +14,15 @@ from pytest_swarm.load.settings import BadLoad, LoadSettings, parse_settings
 from pytest_swarm.measure.series import require_locustfile
 from pytest_swarm.options import Options
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
+from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
 from pytest_swarm.stack.translation import BadStack
 
 
 @dataclasses.dataclass(frozen=True)
 class CheckConfig:
-    """Which service to update to which image. `files` are Compose files; if empty, an existing swarm is used."""
+    """What to release, and under which load. `files` are Compose files; if empty, an existing swarm is used."""
 
-    service: str
-    image: str
+    release: ReleaseRequest
     workload: LoadSettings
     files: tuple[Path, ...] = ()
     scheme_is_given: bool = False
@@ -36,12 +36,14 @@ class CheckConfig:
     runs: int = 0
     """The number of runs that the best policy must pass in `advise`; 0 in `check`."""
     allow_downtime: bool = True
+    stack: str = ""
+    """On an existing swarm, the stack that the release is limited to."""
     dialect: Dialect = KEYWORDS
 
-    def require_replicas(self, replicas: int | None) -> None:
+    def require_replicas(self, service: str, replicas: int | None) -> None:
         """Raise BadStack if `hold` cannot work. `replicas` is None for a global service."""
         if self.hold and replicas is not None and replicas < 2:
-            raise BadStack(f"--hold needs two replicas or more, and {self.service} has {replicas}: set deploy.replicas")
+            raise BadStack(f"--hold needs two replicas or more, and {service} has {replicas}: set deploy.replicas")
 
 
 def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
@@ -53,10 +55,12 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         raise UsageError(f"{given} applies to a new cluster, but an existing swarm is named, too: remove one of them")
     if not files and not options.is_existing:
         raise UsageError("name a Compose file, or an existing swarm with --context NAME or --swarm-host URL")
-    service, image = args.update
+    if options.is_existing and args.to:
+        raise UsageError("--to applies to a new cluster: on an existing swarm, use --image or --update")
+    if args.stack and not options.is_existing:
+        raise UsageError("--stack applies to an existing swarm: remove it, or name one with --context NAME")
     return CheckConfig(
-        service=service,
-        image=image,
+        release=_release(args),
         workload=_workload(args),
         files=files,
         scheme_is_given=args.scheme is not None,
@@ -67,8 +71,27 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         restore=args.restore,
         runs=args.runs,
         allow_downtime=args.allow_downtime or bool(files),
+        stack=args.stack,
         dialect=args.dialect,
     ), options
+
+
+def _release(args: argparse.Namespace) -> ReleaseRequest:
+    updates: dict[str, str] = {}
+    for service, image in args.update:
+        if (other := updates.setdefault(service, image)) != image:
+            raise UsageError(f"--update gives {service} both {other} and {image}: remove one of them")
+    if args.runs and len(updates) > 1:
+        raise UsageError("advise finds the update policy of one service: give --update once")
+    if not (updates or args.image or args.to):
+        raise UsageError("name the new version with --image IMAGE, --update SERVICE=IMAGE or --to FILE")
+    try:
+        command = parse_command(args.migrate or ())
+    except BadStack as error:
+        raise UsageError(*error.args) from None
+    if args.migrate is not None and not command:
+        raise UsageError("--migrate is empty: give the command that migrates, such as 'python manage.py migrate'")
+    return ReleaseRequest(tuple(args.image), updates, tuple(args.to), command, args.service)
 
 
 def _workload(args: argparse.Namespace) -> LoadSettings:

@@ -6,46 +6,54 @@ import contextlib
 import dataclasses
 import functools
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.reporting import Reporter
+from pytest_swarm.cli.stack_plans import plan_versions
+from pytest_swarm.cluster.conditions import has_run_once
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.preflight import usable_node_image
 from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.host.engine_client import connect_host, docker_host_warning
 from pytest_swarm.images.services import find_images
 from pytest_swarm.load.port_discovery import discover_port, find_entrance
 from pytest_swarm.load.settings import LoadSettings
-from pytest_swarm.measure.result import Result
-from pytest_swarm.measure.rolling_update import RollingUpdate
+from pytest_swarm.measure.result import ChangeOutcome, Result
 from pytest_swarm.measure.series import Series
+from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.options import Options
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.session.clusters import session_cluster
 from pytest_swarm.session.outcome import noting_kept_clusters
-from pytest_swarm.stack.compose_files import find_file, resolve
-from pytest_swarm.stack.plan import StackPlan, name_in_nodes, plan_stack, stack_name
-from pytest_swarm.stack.stack import caveats_of, deploy, image_sources
+from pytest_swarm.stack.compose_files import find_file
+from pytest_swarm.stack.plan import StackPlan
+from pytest_swarm.stack.preparation import prepare
+from pytest_swarm.stack.provisioning import image_sources
+from pytest_swarm.stack.release import MIGRATION_SECONDS, Release
+from pytest_swarm.stack.stack import caveats_of, deploy
 from pytest_swarm.stack.translation import BadStack
 
 
 @dataclasses.dataclass
 class Deployment:
-    """A running service whose updates can be measured. The images are named as the nodes know them."""
+    """A running stack with a prepared release. The load measures `service`, and its requests enter at `through`."""
 
     series: Series
+    swarm: Swarm
+    release: Release
+    name: str
+    """The measured service, as the user calls it."""
     service: Service
     through: Service | None
     workload: LoadSettings
-    old_image: str
-    new_image: str
     hint: str = ""  # a note that suggests --reuse, printed at the end
     is_restored: bool = True
     """Set to False at the end if a service of an existing swarm could not be restored."""
 
-    def measure(self, update: RollingUpdate) -> Result:
-        return self.series.add(self.service, self.workload, self.through).run(update)
+    def measure(self, change: Callable[[ServiceTarget], ChangeOutcome]) -> Result:
+        return self.series.add(self.service, self.workload, self.through).run(change)
 
 
 Deploying = contextlib.AbstractContextManager[Deployment]
@@ -61,31 +69,28 @@ def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployme
         notes(docker_host_warning(host))
         files = [find_file(path) for path in config.files]
         node_image = usable_node_image(host, progress, [options.report_dir.resolve()] if options.report_dir else [])
-        name = stack_name(files[0].parent)
-        plan = plan_stack(name, resolve(files, progress), engine.publish_mode(), config.external_files, config.service)
-        services = plan.configuration["services"]
-        if config.service not in services:
-            raise BadStack(f"--update names {config.service}, but the stack has only {', '.join(services)}")
-        rules = services[config.service].get("deploy") or {}
-        config.require_replicas(None if rules.get("mode") == "global" else int(rules.get("replicas", 1)))
-        entrance, port = find_entrance(services, config.service, config.through, config.workload.destination)
+        plans = plan_versions(config, engine.publish_mode(), progress)
+        plan, main = plans.old, plans.request.service
+        entrance, port = find_entrance(
+            plan.configuration["services"], main, config.through, config.workload.destination
+        )
         # Everything that may be missing is reported before a cluster boots.
-        new_image = name_in_nodes(config.image, plan.images)
-        sources = image_sources(host, dataclasses.replace(plan, images={**plan.images, new_image: config.image}))
-        images = find_images(sources, host, progress)
-        notes(*plan.notes)
+        images = find_images(image_sources(host, plans.needs), host, progress)
+        notes(*plans.notes)
 
         resources.enter_context(noting_kept_clusters(session))
         booting = session_cluster(session, engine.name, host, node_image, images, reuse=options.reuse)
         cluster = resources.enter_context(booting)
-        series = Series(cluster, functools.partial(reporter.configure, f"{files[0].name}::{config.service}"))
+        series = Series(cluster, functools.partial(reporter.configure, f"{files[0].name}::{main}"))
         resources.callback(series.close)
         if config.workload.locustfile is None:
             series.prepare()
         _require_free_names(cluster, plan)
         progress(f"deploying the stack {plan.name}")
-        stack = deploy(cluster, plan)
-        service, through = stack[config.service], stack[entrance] if entrance != config.service else None
+        stack = deploy(cluster, plan, one_shot_timeout=MIGRATION_SECONDS)
+        if has_run_once(stack[main].inspect(), stack[main].tasks()) and not config.release.service:
+            main = entrance  # the file did not declare it as one-shot
+        service, through = stack[main], stack[entrance] if entrance != main else None
         workload, note = discover_port(
             cluster,
             stack[entrance],
@@ -95,8 +100,10 @@ def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployme
             scheme_is_given=config.scheme_is_given,
         )
         notes(*caveats_of(stack), note)
-        hint = _reuse_hint(options, name, cluster.boot_times.total)
-        yield Deployment(series, service, through, workload, service.deployment.image, new_image, hint)
+        hint = _reuse_hint(options, plan.name, cluster.boot_times.total)
+        request = dataclasses.replace(plans.request, service=main)
+        release = prepare(cluster, dict(stack), request, plan, plans.new)
+        yield Deployment(series, cluster, release, main, service, through, workload, hint)
 
 
 def _reuse_hint(options: Options, name: str, boot_seconds: float) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from typing import cast
 
 from pytest_swarm.cli.check_config import CheckConfig
@@ -12,71 +12,114 @@ from pytest_swarm.cli.deployment import Deployment
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.change_log import IMAGE, POLICY
 from pytest_swarm.cluster.conditions import AT_REST
-from pytest_swarm.cluster.service_spec import pinned_image_of
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, pinned_image_of
 from pytest_swarm.load.port_discovery import discover_port
 from pytest_swarm.measure.rolling_update import update_timeout
 from pytest_swarm.measure.series import Series
-from pytest_swarm.providers.existing import ExistingService, NotRestored
+from pytest_swarm.providers.existing import ExistingService, ExistingSwarm, NotRestored
 from pytest_swarm.runtime.console import Console
+from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.session.clusters import existing_swarm
+from pytest_swarm.stack.members import running_member
+from pytest_swarm.stack.preparation import prepare
+from pytest_swarm.stack.release import Release, ServiceChange
+from pytest_swarm.stack.release_plan import repository_of
 from pytest_swarm.stack.translation import BadStack
 
 
 @contextlib.contextmanager
 def on_existing_swarm(config: CheckConfig, reporter: Reporter) -> Iterator[Deployment]:
-    """Yield the running service. Its update policy is restored at the end, and with `restore` its image too."""
+    """Yield the running services. Their update policies are restored at the end, and with `restore` their images."""
     console = reporter.console
     with existing_swarm(reporter.session) as swarm:
-        service = cast(ExistingService, swarm.service(config.service))
         name, _, port = config.through.partition(":")
         if port and not port.isdecimal():
             raise BadStack(f"--through is {config.through}: expected SERVICE or SERVICE:PORT")
-        through = swarm.service(name) if name and name != config.service else None
+        release = prepare(swarm, _services_in_scope(swarm, config), config.release, through=name)
+        service = release.services[release.main]
+        through = swarm.service(name) if name and name != release.main else None
         entrance, number = through or service, int(port) if port else None
         workload, note = discover_port(
             swarm, entrance, config.workload, number, is_proxied=bool(through), scheme_is_given=config.scheme_is_given
         )
-        spec = service.inspect()["Spec"]
-        replicated = spec.get("Mode", {}).get("Replicated")
-        config.require_replicas(None if replicated is None else replicated.get("Replicas", 1))
-        old_image = pinned_image_of(spec)
+        config.require_replicas(release.main, running_member(service.inspect(), ()).replicas)
         console.notes(note)
-        console.alert(f"{swarm.name}: {_announcement(service.name, old_image, config)}")
-        series = Series(swarm, functools.partial(reporter.configure, f"{swarm.name}::{config.service}"))
-        deployment = Deployment(series, service, through, workload, old_image, config.image)
+        console.alert(f"{swarm.name}: {_announcement(release, config)}")
+        series = Series(swarm, functools.partial(reporter.configure, f"{swarm.name}::{release.main}"))
+        deployment = Deployment(series, swarm, release, release.main, service, through, workload)
         try:
             with contextlib.closing(series):
                 yield deployment
         finally:
-            deployment.is_restored = _restore(service, (IMAGE, *POLICY) if config.restore else POLICY, console)
+            changed = [cast(ExistingService, each.service) for each in release.changes.values()]
+            deployment.is_restored = _restore_all(changed, (IMAGE, *POLICY) if config.restore else POLICY, console)
 
 
-def _announcement(service: str, old_image: str, config: CheckConfig) -> str:
-    text = f"{service} is updated from {old_image} to {config.image}"
+def _services_in_scope(swarm: ExistingSwarm, config: CheckConfig) -> dict[str, Service]:
+    """Return the services that the user named, and those of their stack that run one of the repositories."""
+    request = config.release
+    named = {name: swarm.service(name) for name in filter(None, [*request.updates, request.service])}
+    specs = {each["Spec"]["Name"]: each["Spec"] for each in swarm.api.services()}
+    stacks = {name: str((spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")) for name, spec in specs.items()}
+    images = [*request.images, *(pinned_image_of(specs[each.name]) for each in named.values())]
+    repositories = set(map(repository_of, images))
+    related = sorted(name for name, spec in specs.items() if repository_of(pinned_image_of(spec)) in repositories)
+    chosen = {config.stack} if config.stack else {stacks[each.name] for each in named.values()}
+    scope = chosen or {stacks[name] for name in related}
+    if request.images and len(scope) > 1:
+        # One of them may be production.
+        found = ", ".join(sorted(each or "no stack" for each in scope))
+        raise BadStack(f"--image matches services of several stacks ({found}): choose one with --stack NAME")
+    known = {each.name for each in named.values()}
+    services = named | {name: swarm.service(name) for name in related if stacks[name] in scope and name not in known}
+    if not services:
+        where = f"the stack {config.stack}" if config.stack else swarm.name
+        raise BadStack(f"--image is {request.images[0]}, but no service of {where} runs {repository_of(images[0])}")
+    return services
+
+
+def _announcement(release: Release, config: CheckConfig) -> str:
+    changes = [f"{each.service.name} is updated from {_images(each)}" for each in release.changes.values()]
+    text, its = "; ".join(changes), "its update policy is" if len(changes) == 1 else "their update policies are"
     if config.runs:
         text += " and back several times, with other update policies; its image and its policy are restored afterwards"
-    elif config.restore:
+    elif config.restore and changes:
         text += ", and back afterwards"
-    if config.hold:
-        text += "; its update policy is changed for the hold, and restored"
-    return f"{text}; nothing else is touched"
+    if config.hold and changes:
+        text += f"; {its} changed for the hold, and restored"
+    first = [
+        f"{each} runs once with {pinned_image_of(each.spec)}, in a temporary service" for each in release.migrations
+    ]
+    lasting = ["what a migration does to the data is not undone"] if first else []
+    return "; ".join(filter(None, [*first, text, *lasting, "nothing else is touched"]))
 
 
-def _restore(service: ExistingService, settings: Collection[str], console: Console) -> bool:
-    """Restore these settings, wait until the old image runs, and return whether all of them were restored."""
-    if not service.has_changed(settings):
-        return True
-    try:
-        replaced, restoration = service.restore(settings)
-    except NotRestored as error:
-        console.notes(str(error))
-        return False
-    image = pinned_image_of(restoration.spec)
-    console.notes(*(f"{service.name} is not fully restored: {each}" for each in restoration.conflicts))
-    if image != pinned_image_of(replaced):
+def _images(change: ServiceChange) -> str:
+    return f"{pinned_image_of(change.old_spec)} to {pinned_image_of(change.new_spec)}"
+
+
+def _restore_all(services: Sequence[ExistingService], settings: Collection[str], console: Console) -> bool:
+    """Restore these settings, wait until the old images run, and return whether everything was restored."""
+    is_restored, replacing = True, []
+    # All requests are sent before the first wait, which may fail or be interrupted.
+    with defer_interrupts():
+        for service in (each for each in services if each.has_changed(settings)):
+            try:
+                replaced, restoration = service.restore(settings)
+            except NotRestored as error:
+                console.notes(str(error))
+                is_restored = False
+                continue
+            image = pinned_image_of(restoration.spec)
+            console.notes(*(f"{service.name} is not fully restored: {each}" for each in restoration.conflicts))
+            is_restored = is_restored and not restoration.conflicts
+            if image != pinned_image_of(replaced):
+                replacing.append((service, image))
+            elif restoration.spec != replaced:
+                console.notes(f"{service.name} has its own update policy again, and its image is {image}")
+    for service, image in replacing:
         console.progress(f"restoring {service.name} to {image}")
         service.wait_converged(image, timeout=update_timeout(service), ends=AT_REST)
         console.progress.clear()
-    elif restoration.spec != replaced:
-        console.notes(f"{service.name} has its own update policy again, and its image is {image}")
-    return not restoration.conflicts
+    return is_restored

@@ -11,21 +11,29 @@ from pytest_swarm.cli.request_options import add_request_options
 from pytest_swarm.options import ENGINES
 from pytest_swarm.runtime.progress import Progress
 
-_USAGE = "%(prog)s [options] FILE... --update SERVICE=IMAGE"
-
 
 def add_stack_commands(commands: Commands) -> None:
     check = commands.add_parser(
         "check",
         help="measure a rolling update of a Compose stack",
-        usage=_USAGE,
-        description="Deploy a Compose file on a disposable cluster, update a service under load, and report the lost "
+        usage="%(prog)s [options] FILE... (--image IMAGE | --update SERVICE=IMAGE | --to FILE)",
+        description="Deploy a Compose file on a disposable cluster, apply a release under load, and report the lost "
         "requests with their causes. Exit status: 0 if the update stayed within its budget, 1 if not or if the run is "
         "invalid (the measurement failed), 6 if the run is unproven (it did not test the update).",
     )
-    add = _add_update_options(check).add_argument
+    add = _add_stack_options(check).add_argument
+    text = "new image for every service that runs its repository; may be repeated"
+    add("--image", action="append", default=[], type=_image, metavar="IMAGE", help=text)
+    text = "service to update, and its new image; may be repeated"
+    add("--update", action="append", default=[], type=_update, metavar="SERVICE=IMAGE", help=text)
+    text = "Compose file of the new version; several files are merged"
+    add("--to", action="append", default=[], type=Path, metavar="FILE", help=text)
+    add("--migrate", metavar="COMMAND", help="command to run in the new image before the update")
+    text = "service to measure, and to run --migrate in (default: the changed one that receives the requests)"
+    add("--service", default="", metavar="SERVICE", help=text)
+    add("--stack", default="", metavar="NAME", help="on an existing swarm, the stack that --image applies to")
     add("--hold", type=duration, default=0.0, metavar="TIME", help="pause the update halfway for this long")
-    add("--rollback", action="store_true", help="afterwards, roll back to the old image under the same load")
+    add("--rollback", action="store_true", help="afterwards, roll back to the old images under the same load")
     _add_load_options(check)
     add_report_options(check)
     check.set_defaults(run=_run, runs=0, allow_downtime=False, dialect=FlagDialect(check))
@@ -33,11 +41,14 @@ def add_stack_commands(commands: Commands) -> None:
     advise = commands.add_parser(
         "advise",
         help="find the fastest update policy that stays within the loss budget",
-        usage=_USAGE,
+        usage="%(prog)s [options] FILE... --update SERVICE=IMAGE",
         description="Try several update policies, and print the fastest one that stays within the budget. On an "
         "existing swarm, the service's policy and image are restored afterwards.",
     )
-    add = _add_update_options(advise).add_argument
+    add = _add_stack_options(advise).add_argument
+    text = "service to update, and its new image"
+    add("--update", action="append", required=True, type=_update, metavar="SERVICE=IMAGE", help=text)
+    advise.set_defaults(image=[], to=[], migrate=None, service="", stack="")
     add("--runs", type=count, default=3, metavar="N", help="number of runs that the best policy must pass (default: 3)")
     add("--allow-downtime", action="store_true", help="on an existing swarm, also try stopping all tasks at once")
     _add_load_options(advise)
@@ -46,11 +57,10 @@ def add_stack_commands(commands: Commands) -> None:
     advise.set_defaults(run=_run, restore=True, hold=0.0, rollback=False, junitxml=None, dialect=FlagDialect(advise))
 
 
-def _add_update_options(command: argparse.ArgumentParser) -> argparse._ArgumentGroup:
+def _add_stack_options(command: argparse.ArgumentParser) -> argparse._ArgumentGroup:
     command.add_argument("files", nargs="*", metavar="FILE", type=Path, help="Compose file; several files are merged")
     group = command.add_argument_group("stack and update")
     add = group.add_argument
-    add("--update", required=True, type=_update, metavar="SERVICE=IMAGE", help="service to update, and its new image")
     text = "Compose file, as in docker stack deploy; may be repeated"
     add("-c", "--compose-file", action="append", default=[], metavar="FILE", type=Path, help=text)
     for kind in ("secret", "config"):
@@ -80,7 +90,7 @@ def _add_load_options(command: argparse.ArgumentParser) -> None:
     )
     add_options(group, "cluster")
     add("--swarm-host", metavar="URL", help="manager of an existing swarm to test: a unix, tcp or ssh URL")
-    add("--restore", action="store_true", help="on an existing swarm, restore the service's image afterwards")
+    add("--restore", action="store_true", help="on an existing swarm, restore the services' images afterwards")
     add("--durations", action="store_true", help="print the duration of each step at the end")
 
 
@@ -102,6 +112,12 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
     finally:
         if args.durations:
             reporter.console.result(map(str, progress.durations.steps))
+
+
+def _image(text: str) -> str:
+    if not text or "=" in text:
+        raise argparse.ArgumentTypeError(f"{text!r} is not an image, such as shop:2; --update takes SERVICE=IMAGE")
+    return text
 
 
 def _update(text: str) -> tuple[str, str]:

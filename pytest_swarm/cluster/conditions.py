@@ -79,11 +79,14 @@ def service_converged(
     return NotYet(f"update status is {state}") if state in _IN_PROGRESS else Done(None)
 
 
-def half_updated(service: ApiObject, tasks: Sequence[ApiObject], image: str, half: int) -> Done[None] | NotYet:
+def half_updated(
+    service: ApiObject, tasks: Sequence[ApiObject], image: str, half: int, superseded: Collection[str] = ()
+) -> Done[None] | NotYet:
     """Check that `half` tasks run `image` and none is stopping, or that the update was paused or rolled back."""
     if update_state(service) not in (*UPDATED, "updating"):
         return Done(None)
-    current = sum(is_running(task) and _has_image(task, _as_specified(service, image)) for task in tasks)
+    running = [task for task in tasks if is_running(task) and task["ID"] not in superseded]
+    current = sum(_has_image(task, _as_specified(service, image)) for task in running)
     if current < half or stopping_tasks(tasks):
         return NotYet(f"{current} of {half} tasks run {image}; {describe_tasks(tasks)}")
     return Done(None)
@@ -160,6 +163,14 @@ def may_exit(service: ApiObject) -> bool:
     """Whether a task that exits with code 0 has done its work and is not restarted."""
     policy = service["Spec"]["TaskTemplate"].get("RestartPolicy") or {}
     return _is_job(service) or policy.get("Condition") in ("none", "on-failure")
+
+
+def has_run_once(service: ApiObject, tasks: Sequence[ApiObject]) -> bool:
+    """Whether the service is one-shot: a job, or one whose tasks have done their work and stay stopped."""
+    is_done = any(state_of(task) == "complete" for task in tasks) and not any(map(is_live, tasks))
+    # A service that was scaled to 0 has no live task either.
+    is_wanted = (service["Spec"]["Mode"].get("Replicated") or {}).get("Replicas") != 0
+    return _is_job(service) or (may_exit(service) and is_done and is_wanted)
 
 
 def describe_tasks(tasks: Sequence[ApiObject], *, with_nodes: bool = True) -> str:

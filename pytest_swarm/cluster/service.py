@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from pytest_swarm.analysis.phases import Operation
@@ -13,6 +13,7 @@ from pytest_swarm.cluster import conditions, service_spec
 from pytest_swarm.cluster.access import SwarmAccess
 from pytest_swarm.cluster.conditions import AT_REST, ROLLED_BACK, UPDATED, OperationFailed, is_running
 from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.hold import Hold
 from pytest_swarm.cluster.image_names import version_names
 from pytest_swarm.cluster.observer import TaskObserver, replacements
 from pytest_swarm.cluster.service_spec import Deployment, Spec, pinned_image_of, with_image
@@ -40,7 +41,7 @@ class Service:
         self.name = deployment.name
         self.deployment = deployment
         self._spec_before_hold: Spec | None = None  # set by an update with a hold, until the next change
-        self._has_hold_policy = False  # whether the temporary update policy of a hold may still be in place
+        self.has_hold_policy = False  # whether the temporary update policy of a hold may still be in place
         self.observer = TaskObserver(self.tasks)
         self.observer.start()
 
@@ -154,8 +155,10 @@ class Service:
         timeout: float = CONVERGE_SECONDS,
         *,
         ends: Collection[str] = UPDATED,
+        to_complete: bool = False,
     ) -> None:
         """Wait until all replicas run `image`, the `superseded` tasks are replaced, and the update state is in `ends`.
+        With `to_complete`, also wait until the tasks of a one-shot service have exited.
 
         Raises DeadlineExceeded, and OperationFailed if the update ends in another state or the tasks keep failing.
         """
@@ -175,6 +178,8 @@ class Service:
                 result = conditions.service_converged(
                     service, tasks, image, superseded=superseded, down=down, ends=ends
                 )
+                if to_complete and not conditions.has_run_once(service, tasks):
+                    result = NotYet(f"it has not completed; {conditions.describe_tasks(tasks)}")
                 if isinstance(result, Done):
                     return result
                 if ended_earlier is None:
@@ -207,28 +212,18 @@ class Service:
             return ""
         return keep_alive_hint(spec, longest_drain(self.transitions, since, time.time()))
 
-    def _update_with_hold(self, image: str, hold: float, timeout: float) -> Operation:
+    def _update_with_hold(self, image: str, seconds: float, timeout: float) -> Operation:
         before: Spec = self.inspect()["Spec"]
-        tasks = sum(map(is_running, self.tasks()))
-        half = tasks // 2
-        if not half:
-            raise ValueError(f"hold needs two tasks or more, and {self.name} has {tasks}: add replicas")
-
-        def first_half(spec: Spec) -> Spec:
-            # The pause is finite: if this process is killed, nothing else resumes the update.
-            return service_spec.with_policy(with_image(spec, image), None, half, pause=hold + timeout)
-
-        def is_halfway() -> Done[None] | NotYet:
-            return conditions.half_updated(self.inspect(), self.tasks(), image, half)
+        hold = Hold(self, lambda spec: with_image(spec, image), image)
+        if not hold.half:
+            raise ValueError(f"hold needs two tasks or more, and {self.name} has {hold.tasks}: add replicas")
 
         def hold_then_resume() -> None:
-            wait_until(is_halfway, what=f"half of {self.name} to be updated", timeout=timeout, interval=_POLL_SECONDS)
-            time.sleep(hold)
-            self.reconfigure(lambda spec: {**spec, "UpdateConfig": before.get("UpdateConfig")}, timeout=timeout)
-            self._has_hold_policy = False
+            hold.wait_halfway(timeout)
+            time.sleep(seconds)
+            hold.resume(timeout)
 
-        self._has_hold_policy = True
-        operation = self._apply("update", first_half, image, timeout, after_submit=hold_then_resume)
+        operation = self._apply("update", hold.begin(seconds + timeout), image, timeout, after_submit=hold_then_resume)
         self._spec_before_hold = before
         return operation
 
@@ -261,14 +256,10 @@ class Service:
             submit(attempt, what=f"change of service {self.name}", timeout=timeout)
             has_failed = True
             try:
-                after_submit()
-                self.wait_converged(image, superseded, timeout, ends=ends)
+                with explaining_delays(self, started):
+                    after_submit()
+                    self.wait_converged(image, superseded, timeout, ends=ends)
                 has_failed = False
-            except DeadlineExceeded as error:
-                if hint := self.kept_connections(started):
-                    message, newline, log = str(error).partition("\n")
-                    raise DeadlineExceeded(f"{message}; {hint}{newline}{log}") from None
-                raise
             finally:
                 # A failed operation is recorded too: it affected clients.
                 finished = time.time()
@@ -306,3 +297,15 @@ class Service:
             if not node.is_down and (left := node.client.api.containers(all=True, filters=filters)):
                 return NotYet(f"{len(left)} containers are left on {node.name}")
         return Done(None)
+
+
+@contextlib.contextmanager
+def explaining_delays(service: Service, since: float) -> Iterator[None]:
+    """Add the advice of `kept_connections` to a DeadlineExceeded from the block."""
+    try:
+        yield
+    except DeadlineExceeded as error:
+        if hint := service.kept_connections(since):
+            message, newline, log = str(error).partition("\n")
+            raise DeadlineExceeded(f"{message}; {hint}{newline}{log}") from None
+        raise

@@ -171,8 +171,12 @@ def pinned_image_of(spec: Mapping[str, Any]) -> str:
 
 
 def with_image(spec: Mapping[str, Any], image: str) -> Spec:
+    return with_container(spec, Image=image)
+
+
+def with_container(spec: Mapping[str, Any], **fields: object) -> Spec:
     template = spec["TaskTemplate"]
-    return {**spec, "TaskTemplate": {**template, "ContainerSpec": {**template["ContainerSpec"], "Image": image}}}
+    return {**spec, "TaskTemplate": {**template, "ContainerSpec": {**template["ContainerSpec"], **fields}}}
 
 
 class ChangedSince(Exception):

@@ -58,12 +58,21 @@ def send_spec(
     even scaling would replace them all. `parameters` go into the query string. Without `registry_auth`, the nodes use
     the registry credentials that the service already has.
     """
+    _post(api, f"{service_id}/update", spec, registry_auth, {"version": version, **parameters})
+
+
+def create_from_spec(api: Any, spec: Mapping[str, Any], registry_auth: str | None = None) -> str:
+    """Create a service from a verbatim specification, and return its ID. Raises docker.errors.APIError."""
+    return str(_post(api, "create", spec, registry_auth, {}).json()["ID"])
+
+
+def _post(api: Any, path: str, spec: Mapping[str, Any], registry_auth: str | None, query: Mapping[str, object]) -> Any:
     from docker.errors import create_api_error_from_http_exception
     from requests import HTTPError
 
     response = api.post(
-        f"{api.base_url}/v{api.api_version}/services/{service_id}/update",
-        params={"version": version, **parameters},
+        f"{api.base_url}/v{api.api_version}/services/{path}",
+        params=query,
         json=spec,
         headers={"X-Registry-Auth": registry_auth} if registry_auth else {},
         timeout=api.timeout,
@@ -72,3 +81,4 @@ def send_spec(
         response.raise_for_status()
     except HTTPError as error:
         create_api_error_from_http_exception(error)
+    return response

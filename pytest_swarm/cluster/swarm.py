@@ -14,7 +14,7 @@ from pytest_swarm.cluster.conditions import AT_REST, is_running, node_is_empty, 
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import deployment_of
-from pytest_swarm.cluster.submission import submit
+from pytest_swarm.cluster.submission import create_from_spec, submit
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import wait_until
@@ -95,6 +95,11 @@ class Swarm(abc.ABC):
         self._services.append(service)
         return service
 
+    def create_service(self, spec: Mapping[str, Any]) -> str:
+        """Create a service from a specification in the Engine API's format, and return its ID without waiting."""
+        auth, what = self._registry_auth(spec), f"creation of {spec['Name']}"
+        return submit(lambda: create_from_spec(self.api, spec, auth), what=what, timeout=CONVERGE_SECONDS)
+
     def forget(self, service: object) -> None:
         """Stop tracking a service that was removed, and drop it from `services`."""
         for known in self._services:
@@ -147,6 +152,10 @@ class Swarm(abc.ABC):
         operation = Operation(f"task of {service.name} killed", started, replaced.finished, (replaced,), is_fault=True)
         self.operations.append(operation)
         return operation
+
+    def _registry_auth(self, spec: Mapping[str, Any]) -> str | None:
+        """Return the credentials for the service's image: none, because the nodes of a local cluster pull nothing."""
+        return None
 
     def _inspect_nodes(self) -> dict[str, Any]:
         return {node["Description"]["Hostname"]: node for node in self.api.nodes()}

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import dataclasses
-import time
 
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.load.generator import AFTER_SECONDS
 from pytest_swarm.load.settings import MAX_LOAD_SECONDS
 from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.measure.service_target import ServiceTarget
@@ -16,21 +14,14 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded
 
 @dataclasses.dataclass(frozen=True)
 class RollingUpdate:
-    """Updates the target's service to `image`, and then to `rollback_to`, if that is set."""
+    """Updates the target's service to `image`."""
 
     image: str
-    hold: float = 0.0
-    """How many seconds both versions serve side by side."""
-    rollback_to: str = ""
 
     def __call__(self, target: ServiceTarget) -> ChangeOutcome:
         service = target.service
         try:
-            service.update(image=self.image, hold=self.hold, timeout=update_timeout(service))
-            if self.rollback_to:
-                # The new version has to serve alone for a while, to show its own failures.
-                time.sleep(AFTER_SECONDS)
-                service.update(image=self.rollback_to, timeout=update_timeout(service))
+            service.update(image=self.image, timeout=update_timeout(service))
         except (OperationFailed, DeadlineExceeded) as error:
             # The load continues: the losses so far count, and are reported.
             return ChangeOutcome(failure=str(error))

@@ -25,6 +25,7 @@ from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.stack.stack import Stack, find_stack
 
 if TYPE_CHECKING:
     import docker
@@ -80,7 +81,7 @@ class ExistingService(Service):
             return current["Spec"], restoration
 
         command = self._changes.command(self.name, names)
-        self._has_hold_policy = False
+        self.has_hold_policy = False
         try:
             with defer_interrupts():
                 return submit(attempt, what=f"restoring {self.name}", timeout=CONVERGE_SECONDS)
@@ -93,7 +94,7 @@ class ExistingService(Service):
 
     def end_hold(self) -> None:
         """Restore the update policy after a hold that failed or was interrupted. Raises NotRestored."""
-        if self._has_hold_policy:
+        if self.has_hold_policy:
             self.restore(POLICY)
 
     def remove(self, *, timeout: float = CONVERGE_SECONDS) -> None:
@@ -101,14 +102,9 @@ class ExistingService(Service):
         raise Refused(f"{self.name} existed before the tests, so they may not remove it")
 
     def _send(self, current: Spec, change: Callable[[Spec], Spec]) -> None:
-        from docker.auth import get_config_header, resolve_repository_name
-
-        spec, auth = change(current["Spec"]), None
+        spec = change(current["Spec"])
         self._changes.record(current["Spec"], spec)
-        if cast(ExistingSwarm, self.cluster).with_registry_auth:
-            registry, _ = resolve_repository_name(image_of(spec))
-            header = get_config_header(self.cluster.api, registry)
-            auth = None if header is None else header.decode()
+        auth = cast(ExistingSwarm, self.cluster)._registry_auth(spec)
         send_spec(self.cluster.api, self.id, spec, current["Version"]["Index"], registry_auth=auth)
 
 
@@ -163,6 +159,10 @@ class ExistingSwarm(Swarm):
         """The low-level docker-py client of the connected manager."""
         return self._client.api
 
+    def stack(self, name: str) -> Stack:
+        """Return the services that `docker stack deploy` has deployed under this name. Raises BadStack if none."""
+        return find_stack(self, name)
+
     def drain(self, name: str | SwarmNode, *, timeout: float = CONVERGE_SECONDS) -> Operation:
         """Move the tasks of all services off a node. Its availability is restored after the test."""
         __tracebackhide__ = True
@@ -196,6 +196,15 @@ class ExistingSwarm(Swarm):
         if hasattr(FaultMethods, name):
             raise Refused(f"swarm.{name} needs the nodes' machines: an existing swarm is reached only through its API")
         raise Refused(f"swarm.{name} needs a local cluster, not an existing swarm")
+
+    def _registry_auth(self, spec: Mapping[str, Any]) -> str | None:
+        from docker.auth import get_config_header, resolve_repository_name
+
+        if not self.with_registry_auth:
+            return None
+        registry, _ = resolve_repository_name(image_of(spec))
+        header = get_config_header(self.api, registry)
+        return None if header is None else str(header.decode())
 
     def _require_faults(self, method: str) -> None:
         __tracebackhide__ = True

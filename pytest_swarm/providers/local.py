@@ -36,7 +36,8 @@ from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.compose_files import BadStack, find_file, resolve
 from pytest_swarm.stack.plan import plan_stack, stack_name
-from pytest_swarm.stack.stack import Stack, deploy, image_sources
+from pytest_swarm.stack.provisioning import image_sources
+from pytest_swarm.stack.stack import Stack, deploy
 
 if TYPE_CHECKING:
     import docker

@@ -11,6 +11,8 @@ from typing import Any
 
 from pytest_swarm.stack.translation import lookup, note
 
+VOLUME_PIN = "the-machine-with-"
+"""Part of each constraint that keeps a service on the node with its volumes."""
 _LOCAL_LOG_DRIVERS = ("", "json-file", "local", "none")
 _LOCAL_VOLUME_TYPES = ("", "none", "tmpfs", "bind")
 _ENGINE_LABEL = re.compile(r"^\s*engine\.labels\.")
@@ -94,12 +96,12 @@ def proxy_caveats(services: Mapping[str, Any]) -> list[str]:
 
 
 def colocate_services(
-    configuration: Mapping[str, Any], folders: Collection[str], updated: str
+    configuration: Mapping[str, Any], folders: Collection[str], updated: Collection[str]
 ) -> tuple[dict[str, str], list[str]]:
     """Return a machine name for each service that must stay on one node, and notes.
 
     Compose files assume one machine, where other services and the next version see what a service writes to a volume.
-    In a swarm, each node has its own volumes. `folders` are the bind mounts that may hold data. The `updated` service
+    In a swarm, each node has its own volumes. `folders` are the bind mounts that may hold data. An `updated` service
     is pinned even if no other service uses its volumes, unless it has several replicas: those never shared data.
     """
     services = configuration["services"]
@@ -107,12 +109,12 @@ def colocate_services(
     pinned, spread = [], []
     for members, sources in _sharing_groups(services, folders):
         names = [name for name in services if name in members]
-        if len(names) == 1 and (names != [updated] or _replicas(services[updated]) > 1):
+        if len(names) == 1 and (names[0] not in updated or _replicas(services[names[0]]) > 1):
             continue
         spread += [name for name in names if _needs_several_nodes(services[name])]
         names = [name for name in names if name not in spread]
-        if len(names) > 1 or names == [updated]:
-            machines |= dict.fromkeys(names, f"the-machine-with-{sources[0].strip('/')}")
+        if len(names) > 1 or any(name in updated for name in names):
+            machines |= dict.fromkeys(names, f"{VOLUME_PIN}{sources[0].strip('/')}")
             pinned.append(f"{' and '.join(names)} ({', '.join(sources)})")
     notes = note("each swarm node has its own volumes, so these are pinned to one node: {}", pinned, "; ")
     return machines, notes + note("{} cannot stay on one node, and may miss data on another node", spread, " and ")

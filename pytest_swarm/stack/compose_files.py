@@ -19,7 +19,7 @@ from typing import Any
 from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.stack.compose_program import compose_command
 from pytest_swarm.stack.env_errors import env_file_error
-from pytest_swarm.stack.translation import BadStack, Body, note, translate
+from pytest_swarm.stack.translation import BadStack, Body, awaited_services, note, translate
 from swarm_loadgen.masking import Mask, printable
 
 __all__ = ["BadStack", "Merged", "find_file", "resolve"]
@@ -47,6 +47,9 @@ class Merged:
     """A possible reason for a missing image or file."""
     confidential: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     """Values that no message may show: those from `.env` and `env_file`, and those of variables that look secret."""
+    depends_on: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
+    awaited: frozenset[str] = frozenset()
+    """The services whose completion another service waits for."""
 
 
 def find_file(path: Path) -> Path:
@@ -99,7 +102,9 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:
     hint = f"{', '.join(unset)} {'is' if len(unset) == 1 else 'are'} not set" if unset else ""
     configuration, ignored = translate(model, {**os.environ, **values})
     confidential = (*from_shell, *values.values(), *_confidential_environment(model, declared))
-    return Merged(configuration, str(model["name"]), tuple(filter(None, [*notes, hint, *ignored])), hint, confidential)
+    depends_on = {name: tuple(body.get("depends_on") or ()) for name, body in (model.get("services") or {}).items()}
+    all_notes = tuple(filter(None, [*notes, hint, *ignored]))
+    return Merged(configuration, str(model["name"]), all_notes, hint, confidential, depends_on, awaited_services(model))
 
 
 def _confidential_environment(model: Body, declared: Body) -> Iterator[str]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import copy
 import dataclasses
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +17,8 @@ from pytest_swarm.images.services import Build
 from pytest_swarm.stack import adaptation
 from pytest_swarm.stack.compose_files import BadStack, Merged
 from pytest_swarm.stack.mounts import Mount, Origin, find_mount, payload_problem
-from pytest_swarm.stack.translation import note, word_set
+from pytest_swarm.stack.release_plan import ReleaseRequest
+from pytest_swarm.stack.translation import lookup, note, word_set
 
 _BUILD_KEYS = word_set("args cache_from cache_to context dockerfile labels no_cache platforms pull tags target")
 """The keys of `build` that the local engine's builder supports or can ignore."""
@@ -51,15 +52,25 @@ class StackPlan:
     machines: tuple[str, ...] = ()
     """Labels that each mark one node as the stand-in for a machine in a constraint."""
     confidential: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    depends_on: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
+    one_shots: frozenset[str] = frozenset()
+    """The services that the file declares to run to completion."""
+    updated: Collection[str] = ()
 
 
 def plan_stack(
-    name: str, merged: Merged, publish_mode: PublishMode, given: Mapping[str, Path] | None = None, updated: str = ""
+    name: str,
+    merged: Merged,
+    publish_mode: PublishMode,
+    given: Mapping[str, Path] | None = None,
+    updated: Collection[str] = (),
+    previous: StackPlan | None = None,
 ) -> StackPlan:
     """Plan a stack. `given` maps the names of external secrets and configs to files.
 
-    The `updated` service is placed so that its new version finds the data of the old one. Raises BadStack if there are
-    no services, or one has no image; unavailable prerequisites are listed in `missing` instead.
+    The `updated` services are placed so that their new versions find the data of the old ones. The images of a
+    `previous` version keep their names in the nodes. Raises BadStack if there are no services, or one has no image;
+    unavailable prerequisites are listed in `missing` instead.
     """
     configuration = copy.deepcopy(dict(merged.configuration))
     services: dict[str, Any] = configuration.get("services") or {}
@@ -73,11 +84,14 @@ def plan_stack(
             raise BadStack(f"service {service} has neither an image nor a build")
         names = [f"{each}{mark}{service}" for each in dict.fromkeys([merged.project or name, name]) for mark in "-_"]
         image = body.get("image") or names[0]
-        body["image"] = tag = name_in_nodes(image, images)
-        images[tag] = image
+        tag = name_in_nodes(image, {**(previous.images if previous else {}), **images})
+        known = None if build is None else _build(build)
+        if previous and known and previous.builds.get(tag, known) != known:
+            tag = image = f"{tag}-new"  # one name, built from other sources
+        body["image"], images[tag] = tag, image
         if image == names[0]:
             other_names[tag] = tuple(names[1:])
-        if build is not None and (known := _build(build)) is not None:
+        if known is not None:
             builds[tag] = known
     mounts, notes, missing = _mounts(configuration)
     notes = [*merged.notes, *notes, *adaptation.adapt_tasks(services), *adaptation.proxy_caveats(services)]
@@ -103,7 +117,32 @@ def plan_stack(
         merged.hint,
         machines,
         merged.confidential,
+        merged.depends_on,
+        frozenset(service for service, body in services.items() if _is_one_shot(body, service in merged.awaited)),
+        updated,
     )
+
+
+def _is_one_shot(body: Mapping[str, Any], is_awaited: bool) -> bool:
+    condition = lookup(body, "deploy.restart_policy.condition") or str(body.get("restart")).partition(":")[0]
+    is_job = str(lookup(body, "deploy.mode")).endswith("-job")
+    return lookup(body, "deploy.replicas") != 0 and (
+        is_job or (is_awaited and condition in ("no", "none", "on-failure"))
+    )
+
+
+def with_new_images(plan: StackPlan, request: ReleaseRequest, old: StackPlan) -> tuple[StackPlan, ReleaseRequest]:
+    """Add the request's images to a plan, and return the request with their names in the nodes."""
+    images = dict(plan.images)
+
+    def add(image: str) -> str:
+        tag = name_in_nodes(image, {**old.images, **images})
+        images[tag] = image
+        return tag
+
+    updates = {service: add(image) for service, image in request.updates.items()}
+    request = dataclasses.replace(request, images=tuple(map(add, request.images)), updates=updates)
+    return dataclasses.replace(plan, images=images), request
 
 
 def stack_name(folder: Path) -> str:

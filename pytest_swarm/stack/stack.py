@@ -1,73 +1,26 @@
-"""Deploys a planned stack by running the unmodified `docker stack deploy` on a manager node."""
+"""A deployed stack: its services, and its releases."""
 
 from __future__ import annotations
 
-import copy
 import dataclasses
-import io
-import json
-import os
-import re
-import tarfile
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import cast
 
-from pytest_swarm.cluster.access import ClusterAccess
-from pytest_swarm.cluster.confidential import values_in_file
-from pytest_swarm.cluster.leftovers import STACK_LABELS, record_paths, record_stack, with_stack_labels
-from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
-from pytest_swarm.images.services import Source, has_image
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.images.services import has_image
 from pytest_swarm.runtime.errors import is_expected
-from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.stack.plan import StackPlan
+from pytest_swarm.stack.compose_files import find_file, resolve
+from pytest_swarm.stack.plan import StackPlan, plan_stack, with_new_images
+from pytest_swarm.stack.preparation import prepare
+from pytest_swarm.stack.provisioning import StackCluster, image_sources, provide, run_stack_deploy
+from pytest_swarm.stack.release import Release
+from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
 from pytest_swarm.stack.translation import BadStack
-from swarm_loadgen.masking import Mask, printable
-
-if TYPE_CHECKING:
-    import docker
 
 __tracebackhide__ = is_expected
-_FOLDER = "var/lib/swarm-stack"
-# Creates the missing folders and, after `--`, files, writable by any service.
-_CREATE_PATHS = """
-kind=folder
-for path; do
-  if [ "$path" = -- ]; then
-    kind=file
-  elif [ ! -e "$path" ] && [ $kind = folder ]; then
-    mkdir -p -m 777 "$path"
-  elif [ ! -e "$path" ]; then
-    mkdir -p "${path%/*}" && : >"$path"
-    chmod 666 "$path"
-    case $path in
-      */acme.json) chmod 600 "$path" ;; # Traefik rejects keys that other users can read
-      /etc/timezone) echo Etc/UTC >"$path" ;;
-    esac
-  fi
-done
-exit 0  # the task that mounts a path reports if it is missing
-"""
-_YAML_ESCAPES = re.compile("[\x7f-\x84\x86-\x9f\ufffe\uffff]")  # must be escaped in YAML, but not in JSON
-# Deploys from a folder and removes it. `env -i` hides the node's variables: the stack's are already substituted.
-_DEPLOY = """
-env -i /usr/bin/docker stack deploy --resolve-image never -c "$1/stack.json" "$2"
-status=$?
-rm -r "$1"
-exit $status
-"""
-
-
-class StackCluster(ClusterAccess, Protocol):
-    """A cluster that a stack can be deployed on."""
-
-    progress: Progress
-    directory: Path
-
-    def service(self, name: str) -> Service: ...
 
 
 class Stack(Mapping[str, Service]):
@@ -75,9 +28,11 @@ class Stack(Mapping[str, Service]):
 
     # Not a dict, whose `update` method could be mistaken for a service update.
 
-    def __init__(self, name: str, services: Mapping[str, Service]) -> None:
+    def __init__(self, name: str, services: Mapping[str, Service], plan: StackPlan | None = None) -> None:
         self.name = name
-        self._services = services
+        self._services = dict(services)
+        self._plan = plan  # None on an existing swarm
+        self._releases: list[Release] = []
 
     def __getitem__(self, name: str) -> Service:
         if name not in self._services:
@@ -90,60 +45,103 @@ class Stack(Mapping[str, Service]):
     def __len__(self) -> int:
         return len(self._services)
 
+    def prepare_release(
+        self,
+        image: str | Sequence[str] = (),
+        *,
+        update: Mapping[str, str] | None = None,
+        to: str | Path | Sequence[str | Path] = (),
+        migrate: str | Sequence[str] = (),
+        service: str = "",
+    ) -> Release:
+        """Return a release without applying it, and load its images into the nodes. Raises BadStack.
+
+        Each `image` is for all services that run its repository, and `update` maps single services to images. `to`
+        names the compose files of the new version. `migrate` is a command to run in the new version of `service`,
+        which is the one under load (default: the changed service that publishes a port).
+        """
+        images = (image,) if isinstance(image, str) else tuple(image)
+        files = tuple(find_file(Path(each)) for each in ([to] if isinstance(to, str | Path) else to))
+        request = ReleaseRequest(images, dict(update or {}), files, parse_command(migrate), service)
+        if not (images or update or files or request.migrate):
+            raise BadStack("a release needs image=, update=, to= or migrate=")
+        swarm, plan, next_plan = self._swarm, self._plan, None
+        if plan is None:
+            if files:
+                raise BadStack("to= needs a stack from deploy_stack: on an existing swarm, use image= or update=")
+            return prepare(swarm, self._services, request)
+        if files:
+            merged = resolve(files, swarm.progress)
+            next_plan = plan_stack(self.name, merged, swarm.engine.publish_mode(), None, plan.updated, plan)
+        needed, request = with_new_images(next_plan or dataclasses.replace(plan, images={}), request, plan)
+        _load_images(cast(StackCluster, swarm), needed)
+        return prepare(swarm, self._services, request, plan, next_plan)
+
+    def release(
+        self,
+        image: str | Sequence[str] = (),
+        *,
+        update: Mapping[str, str] | None = None,
+        to: str | Path | Sequence[str | Path] = (),
+        migrate: str | Sequence[str] = (),
+        service: str = "",
+        hold: float = 0.0,
+    ) -> Release:
+        """Apply the release that `prepare_release` returns: run its migrations, then update its services at once.
+        With `hold`, half of each service's tasks run the new version for that many seconds.
+
+        Raises BadStack, MigrationFailed, and the errors of `Service.update`.
+        """
+        release = self.prepare_release(image, update=update, to=to, migrate=migrate, service=service)
+        self._releases.append(release)
+        release.migrate()
+        release.update(hold)
+        return release
+
+    def rollback(self) -> None:
+        """Roll back the last `release`, also a failed one. The data stays migrated: no one-shot service runs again."""
+        if not self._releases:
+            raise ValueError(f"stack {self.name} has no release to roll back: call release() first")
+        self._releases[-1].rollback()
+        self._releases.pop()
+
     def remove(self) -> None:
         """Remove the services. Other resources are removed with the cluster, or before the next session."""
         for service in self.values():
             service.remove()
 
-
-def image_sources(host: docker.DockerClient, plan: StackPlan) -> dict[str, Source]:
-    """Return each image's source: the local engine or a build. Raises BadStack listing everything that is missing."""
-    sources: dict[str, Source] = {}
-    missing, problems = [], []
-    for tag, image in plan.images.items():
-        if found := next((name for name in (image, *plan.other_names.get(tag, ())) if has_image(host, name)), None):
-            sources[tag] = found
-        elif tag not in plan.builds:
-            missing.append(image)
-        elif not os.path.isfile(plan.builds[tag].file):
-            problems.append(f"there is no {plan.builds[tag].file}, which the image {image} is built from")
-        else:
-            sources[tag] = plan.builds[tag]
-    if len(missing) == 1:
-        problems.insert(0, f"the image {missing[0]} is not in the local engine: docker pull {missing[0]}, or build it")
-    elif missing:
-        problems.insert(0, f"the images {', '.join(missing)} are not in the local engine: pull or build them")
-    problems += plan.missing
-    if problems:
-        raise BadStack("; ".join([*problems, plan.hint] if plan.hint else problems))
-    return sources
+    @property
+    def _swarm(self) -> Swarm:
+        return cast(Swarm, next(iter(self.values())).cluster)
 
 
-def deploy(cluster: StackCluster, plan: StackPlan, timeout: float = CONVERGE_SECONDS) -> Stack:
-    """Deploy the stack and wait until every service runs. The nodes must already have the images.
+def find_stack(swarm: Swarm, name: str, plan: StackPlan | None = None) -> Stack:
+    """Return the deployed stack with this name. Raises BadStack if it has no services."""
+    found = swarm.api.services(filters={"label": f"{NAMESPACE_LABEL}={name}"})
+    names = sorted(str(each["Spec"]["Name"]) for each in found)
+    if not names:
+        raise BadStack(f"there is no stack {name!r}: docker stack ls lists the stacks")
+    return Stack(name, {each.removeprefix(f"{name}_"): swarm.service(each) for each in names}, plan)
+
+
+def deploy(cluster: Swarm, plan: StackPlan, timeout: float = CONVERGE_SECONDS, one_shot_timeout: float = 0.0) -> Stack:
+    """Deploy the stack on a local cluster whose nodes have the images. Wait until every service runs or has completed.
 
     Raises BadStack if Docker rejects the stack, OperationFailed if a task cannot start, and DeadlineExceeded.
     """
+    local = cast(StackCluster, cluster)
     with cluster.progress.durations.of(f"deploying {plan.name}"):
-        cluster.confidential.update(plan.confidential, _secret_values(plan))
-        record_stack(cluster.directory, {})
-        if plan.mounts or plan.empty:
-            archive = _archive(plan.mounts)
-            with ThreadPoolExecutor(len(cluster.nodes)) as pool:
-                list(pool.map(lambda node: _provide_mounts(node, archive, plan), cluster.nodes))
-        existing = {each["Name"] for each in cluster.api.networks()} if plan.networks else ()
-        for network in plan.networks:
-            if network not in existing:  # a reused cluster may already have it
-                cluster.api.create_network(network, driver="overlay", attachable=True, labels=STACK_LABELS)
-        _label_nodes(cluster, plan)
-        _run_stack_deploy(cluster.nodes[0], plan)
-        found = cluster.api.services(filters={"label": f"{NAMESPACE_LABEL}={plan.name}"})
-        names = sorted(str(each["Spec"]["Name"]) for each in found)
-        services = {name.removeprefix(f"{plan.name}_"): cluster.service(name) for name in names}
-        for service in services.values():
+        provide(local, plan)
+        run_stack_deploy(local.nodes[0], plan)
+        stack = find_stack(cluster, plan.name, plan)
+        for service in stack.values():
             cluster.progress(f"waiting for {service.name}")
             service.wait_converged(timeout=timeout)
-        return Stack(plan.name, services)
+        # A one-shot service counts as converged while it still runs, but a load needs its work done.
+        for name in sorted(plan.one_shots):
+            cluster.progress(f"waiting for {stack[name].name} to complete")
+            stack[name].wait_converged(timeout=one_shot_timeout or timeout, to_complete=True)
+        return stack
 
 
 def caveats_of(stack: Stack) -> list[str]:
@@ -153,102 +151,10 @@ def caveats_of(stack: Stack) -> list[str]:
     return list(dict.fromkeys(caveats))
 
 
-def _secret_values(plan: StackPlan) -> Iterator[str]:
-    for secret in (plan.configuration.get("secrets") or {}).values():
-        if "content" in secret:
-            yield from values_in_file(str(secret["content"]).encode())
-        elif "file" in secret:
-            yield from values_in_file(Path(secret["file"]).read_bytes())
-
-
-def _provide_mounts(node: Node, archive: bytes, plan: StackPlan) -> None:
-    folders = sorted(str(each.path) for each in plan.empty if not each.is_file)
-    files = [str(each.path) for each in plan.empty if each.is_file]
-    record_paths(node, [*map(str, plan.mounts), *folders, *files])
-    node.container.put_archive("/", archive)
-    node.run_command(["sh", "-c", _CREATE_PATHS, "sh", *folders, "--", *files])
-
-
-def _run_stack_deploy(manager: Node, plan: StackPlan) -> None:
-    """Upload the configuration, secrets and configs, and deploy them. None of them stays on the manager's disk."""
-    plan = dataclasses.replace(plan, configuration=with_stack_labels(plan.configuration))
-    manager.container.put_archive("/", stack_archive(plan))
-    status, output = manager.container.exec_run(["sh", "-c", _DEPLOY, "sh", f"/{_FOLDER}", plan.name])
-    if status != 0:
-        printed = printable(Mask.of(plan.confidential)(output.decode(errors="replace")))
-        raise BadStack(f"docker stack deploy: {' '.join(printed.split())}")
-
-
-def stack_archive(plan: StackPlan) -> bytes:
-    """Return a tar archive of the configuration and the files that it references."""
-    configuration = copy.deepcopy(dict(plan.configuration))
-    # A `version` selects an older schema, with which `docker stack deploy` rejects newer keys.
-    configuration.pop("version", None)
-    contents: dict[str, bytes] = {}
-    buffer = io.BytesIO()
-    with tarfile.open(fileobj=buffer, mode="w") as archive:
-        for number, path in enumerate(plan.payloads):
-            archive.add(os.path.realpath(path), f"{_FOLDER}/{number}")
-        for kind in ("secrets", "configs"):
-            for key, value in (configuration.get(kind) or {}).items():
-                if "content" in value:
-                    name = f"{_FOLDER}/{kind}-{key}"
-                    contents[name] = str(value.pop("content")).encode()
-                    value["file"] = f"/{name}"
-                elif "file" in value:
-                    value["file"] = f"/{_FOLDER}/{plan.payloads.index(Path(value['file']))}"
-        contents[f"{_FOLDER}/stack.json"] = _as_yaml(_escaped(configuration)).encode()
-        for name, content in contents.items():
-            member = tarfile.TarInfo(name)
-            member.size = len(content)
-            archive.addfile(member, io.BytesIO(content))
-    return buffer.getvalue()
-
-
-def _as_yaml(value: Any) -> str:
-    """Return JSON that is also valid YAML. Docker rejects escaped surrogate pairs."""
-    return _YAML_ESCAPES.sub(lambda found: f"\\u{ord(found[0]):04x}", json.dumps(value, ensure_ascii=False))
-
-
-def _escaped(value: Any) -> Any:
-    """Double every `$` in values (not in keys), so that `docker stack deploy` does not substitute variables again."""
-    if isinstance(value, str):
-        return value.replace("$", "$$")
-    if isinstance(value, list):
-        return [_escaped(each) for each in value]
-    return {key: _escaped(each) for key, each in value.items()} if isinstance(value, dict) else value
-
-
-def _archive(files: Sequence[Path]) -> bytes:
-    """Return a tar archive of the mounts. Raises BadStack for one that has become unreadable since planning."""
-    buffer = io.BytesIO()
-    with tarfile.open(fileobj=buffer, mode="w") as archive:
-        for path in files:
-            try:
-                # As in a bind mount, the path itself is resolved, but symlinks inside it are kept.
-                archive.add(os.path.realpath(path), str(path).lstrip("/"))
-            except OSError as error:
-                raise BadStack(f"{error.filename or path} cannot be copied: {error.strerror}") from None
-    return buffer.getvalue()
-
-
-def _label_nodes(cluster: StackCluster, plan: StackPlan) -> None:
-    """Add the labels that constraints require. Several values of one label are spread over the nodes."""
-    values: dict[str, list[str]] = {}
-    for name, value in plan.node_labels:
-        values.setdefault(name, []).append(value)
-    nodes = cluster.api.nodes() if values or plan.machines else []
-    # Only managers stand in for machines, because a service that is pinned to one may need a manager.
-    nodes.sort(key=lambda node: node["Spec"]["Role"] != "manager")
-    managers = sum(node["Spec"]["Role"] == "manager" for node in nodes)
-    previous, specs = {}, []
-    for index, node in enumerate(nodes):
-        added = {name: each[index % len(each)] for name, each in values.items()}
-        if index < managers:
-            added |= dict.fromkeys(plan.machines[index::managers], "true")
-        labels = node["Spec"].get("Labels") or {}
-        previous[node["ID"]] = {name: labels.get(name) for name in added}
-        specs.append({**node["Spec"], "Labels": labels | added})
-    record_stack(cluster.directory, previous)
-    for node, spec in zip(nodes, specs, strict=True):
-        cluster.api.update_node(node["ID"], node["Version"]["Index"], spec)
+def _load_images(cluster: StackCluster, plan: StackPlan) -> None:
+    """Load the plan's images, except those that only the nodes have, such as the ones from `swarm_images`."""
+    node = cluster.nodes[0].client
+    images = {
+        tag: name for tag, name in plan.images.items() if has_image(cluster.host, name) or not has_image(node, tag)
+    }
+    cluster.load_images(image_sources(cluster.host, dataclasses.replace(plan, images=images)))

@@ -87,8 +87,7 @@ def translate(model: Mapping[str, Any], variables: Mapping[str, str]) -> tuple[B
     ignored = _Ignored()
     declared: Mapping[str, Body] = model.get("services") or {}
     _require_definitions(model, declared)
-    dependencies = [each for body in declared.values() for each in (body.get("depends_on") or {}).items()]
-    jobs = {name for name, how in dependencies if how["condition"] == "service_completed_successfully"}
+    jobs = awaited_services(model)
     services = {name: _service(name, body, name in jobs, ignored) for name, body in declared.items()}
     notes = _add_aliases(declared, services)
     configuration: Body = {"services": services}
@@ -105,6 +104,13 @@ def translate(model: Mapping[str, Any], variables: Mapping[str, str]) -> tuple[B
             if "ipam" in entry:
                 entry["ipam"] = _ipam(entry["ipam"], name, ignored)
     return configuration, [*notes, *ignored.notes()]
+
+
+def awaited_services(model: Mapping[str, Any]) -> frozenset[str]:
+    """Return the services whose completion another service waits for."""
+    bodies = (model.get("services") or {}).values()
+    dependencies = [each for body in bodies for each in (body.get("depends_on") or {}).items()]
+    return frozenset(name for name, how in dependencies if how["condition"] == "service_completed_successfully")
 
 
 def _require_definitions(model: Mapping[str, Any], services: Mapping[str, Body]) -> None:

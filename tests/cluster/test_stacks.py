@@ -25,7 +25,7 @@ from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.stack.compose_files import resolve
 from pytest_swarm.stack.plan import plan_stack
-from pytest_swarm.stack.stack import stack_archive
+from pytest_swarm.stack.provisioning import stack_archive
 from swarm_loadgen.record import LOST_CLASSES
 from tests.cluster.proxies.conftest import PROXIES
 from tests.cluster.proxies.images import NoBinary, ensure_archive

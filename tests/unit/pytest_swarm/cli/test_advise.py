@@ -45,9 +45,9 @@ def run(outcome: Callable[[Policy, int], Result]) -> tuple[int, list[str]]:
 
     cluster = SimpleNamespace(engine=SimpleNamespace(title="Docker's swarm mode"))
     service = SimpleNamespace(deployment=SimpleNamespace(replicas=4), cluster=cluster, reconfigure=reconfigure)
-    deployed: Any = SimpleNamespace(
-        service=service, measure=measure, old_image="shop:1", new_image="shop:2", is_restored=True
-    )
+    old, new = ({"TaskTemplate": {"ContainerSpec": {"Image": image}}} for image in ("shop:1", "shop:2"))
+    release = SimpleNamespace(changes={"web": SimpleNamespace(old_spec=old, new_spec=new)})
+    deployed: Any = SimpleNamespace(service=service, name="web", release=release, measure=measure, is_restored=True)
     config, options = check_config(arguments(command="advise"))
     reporter = Reporter("advise", dataclasses.replace(options, report_dir=None), Console(Progress(None)))
     return advise(contextlib.nullcontext(deployed), config, reporter), images

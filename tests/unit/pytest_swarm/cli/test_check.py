@@ -14,6 +14,8 @@ import pytest
 
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.release import ReleaseAudit, ReleasedService
 from pytest_swarm.cli import deployment
 from pytest_swarm.cli.check import check, verdict_lines
 from pytest_swarm.cli.check_config import check_config
@@ -29,13 +31,14 @@ from tests.unit.pytest_swarm.rollouts import books, load_run
 
 BY = "web was updated to shop:2 by Docker's swarm mode in 10.0 s"
 CRASH = "the update ended as paused: update paused due to failure of task z9ld"
+WEB = Audits(release=ReleaseAudit(services=(ReleasedService("web", "shop:1", "shop:2"),)))
 USE_PATH = Message("use {use.path}")
 
 
 def result_of(fates: dict[int, str], *findings: RunFinding, failure: str = "") -> Result:
     """An update that loses these of 300 requests."""
     ledger, update = books(300, fates)
-    return dataclasses.replace(load_run(ledger, [update], findings=findings), change=ChangeOutcome(failure))
+    return dataclasses.replace(load_run(ledger, [update], findings=findings), change=ChangeOutcome(failure), audits=WEB)
 
 
 def arguments(*more: str, command: str = "check") -> Any:
@@ -53,9 +56,7 @@ def run_check(outcome: Result | Exception, *options: str) -> tuple[int, Reporter
     reporter = Reporter("check", session_options, Console(Progress(None)), args.junitxml)
     cluster = SimpleNamespace(engine=SimpleNamespace(title="Docker's swarm mode"))
     service = SimpleNamespace(cluster=cluster, kept_connections=lambda since: "")
-    deployed: Any = SimpleNamespace(
-        service=service, measure=measure, old_image="shop:1", new_image="shop:2", hint="", is_restored=True
-    )
+    deployed: Any = SimpleNamespace(service=service, measure=measure, release=None, hint="", is_restored=True)
     return check(contextlib.nullcontext(deployed), config, reporter), reporter
 
 
@@ -157,11 +158,11 @@ def test_a_stack_that_the_check_does_not_own_is_not_updated() -> None:
 def test_two_versions_side_by_side_need_two_replicas() -> None:
     config, _ = check_config(arguments("--hold", "30s"))
 
-    config.require_replicas(2)
-    config.require_replicas(None)
-    check_config(arguments())[0].require_replicas(1)
+    config.require_replicas("web", 2)
+    config.require_replicas("web", None)
+    check_config(arguments())[0].require_replicas("web", 1)
     with pytest.raises(BadStack, match=r"^--hold needs two replicas or more, and web has 1: set deploy.replicas$"):
-        config.require_replicas(1)
+        config.require_replicas("web", 1)
 
 
 @pytest.mark.parametrize(
@@ -169,7 +170,7 @@ def test_two_versions_side_by_side_need_two_replicas() -> None:
     [("", " and rolled back to shop:1 in 1.0 s: "), (CRASH, ", and the rollback to shop:1 failed ")],
 )
 def test_the_verdict_includes_the_rollback(failure: str, text: str) -> None:
-    operations = (Operation("update", 0.0, 1.0), Operation("update", 6.0, 7.0))
+    operations = (Operation("update", 0.0, 1.0), Operation("rollback", 6.0, 7.0))
     result = dataclasses.replace(result_of({}, failure=failure), operations=operations)
 
-    assert f" by swarmd in 1.0 s{text}" in verdict_lines(result, check_config(arguments())[0], "swarmd", "shop:1")[0]
+    assert f" by swarmd in 1.0 s{text}" in verdict_lines(result, check_config(arguments())[0], "swarmd")[0]

@@ -16,7 +16,7 @@ import pytest
 from pytest_swarm.cli.main import main
 from pytest_swarm.load import probe
 from pytest_swarm.load.generator import LoadFailed
-from pytest_swarm.measure import rolling_update
+from pytest_swarm.measure import release_change
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.providers.existing import connect
 from pytest_swarm.runtime.progress import Progress
@@ -54,6 +54,7 @@ class Manager:
             "GET /nodes": [node],
             "GET /info": {"Swarm": {"NodeID": "n1"}},
             "GET /services/web": lambda _: {"ID": "web", "Version": {"Index": 1}, "Spec": self.spec, **self.status},
+            "GET /services": lambda _: [{"ID": "web", "Spec": self.spec}],
             "GET /tasks": self._tasks,
             "POST /services/web/update": self._update,
         }
@@ -95,7 +96,7 @@ def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Manager
     monkeypatch.setattr(ServiceTarget, "start", lambda *_: None)
     monkeypatch.setattr(ServiceTarget, "abort", lambda *_: None)
     monkeypatch.setattr(ServiceTarget, "finish", finish)
-    monkeypatch.setattr(rolling_update, "AFTER_SECONDS", 0)
+    monkeypatch.setattr(release_change, "AFTER_SECONDS", 0)
     manager = Manager()
     with engine_at(tmp_path / "manager.sock") as engine:
         engine.answers |= manager.answers()

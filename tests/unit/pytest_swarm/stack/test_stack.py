@@ -14,7 +14,8 @@ from docker.errors import APIError, ImageNotFound
 
 from pytest_swarm.stack.compose_files import BadStack, Merged
 from pytest_swarm.stack.plan import StackPlan, plan_stack
-from pytest_swarm.stack.stack import Stack, caveats_of, image_sources, stack_archive
+from pytest_swarm.stack.provisioning import image_sources, stack_archive
+from pytest_swarm.stack.stack import Stack, caveats_of
 
 
 def plan(hint: str = "", **configuration: Any) -> StackPlan:

@@ -1,0 +1,80 @@
+"""Changes several services at once, as one operation."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import time
+from collections.abc import Callable, Collection, Iterator, Sequence
+
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.cluster.access import SwarmAccess
+from pytest_swarm.cluster.hold import Hold
+from pytest_swarm.cluster.image_names import version_names
+from pytest_swarm.cluster.observer import replacements
+from pytest_swarm.cluster.service import Service, explaining_delays
+from pytest_swarm.cluster.service_spec import Spec, pinned_image_of
+from pytest_swarm.runtime.errors import is_expected
+
+__tracebackhide__ = is_expected
+
+
+@dataclasses.dataclass(frozen=True)
+class Step:
+    """The change of one service. `superseded` are the tasks to replace although they run `image`."""
+
+    service: Service
+    change: Callable[[Spec], Spec]
+    image: str
+    superseded: Collection[str] = ()
+
+
+@contextlib.contextmanager
+def recorded(swarm: SwarmAccess, name: str, steps: Sequence[Step], main: Service) -> Iterator[list[Operation]]:
+    """Record the block as one operation, also if it fails, and add that to the yielded list.
+
+    A load compares the versions of one service, so only the `main` service provides the images. It also provides the
+    slots, unless only other services change.
+    """
+    own = next((step for step in steps if step.service is main), None)
+    images = version_names(pinned_image_of(main.inspect()["Spec"]), own.image) if own else ()
+    followed = main if own or not steps else steps[0].service
+    result: list[Operation] = []
+    has_failed = True
+    with followed.observer.follow():
+        started = time.time()
+        try:
+            yield result
+            has_failed = False
+        finally:
+            finished = time.time()
+            replaced = replacements(followed.transitions, started, finished)
+            name = f"failed {name}" if has_failed else name
+            result.append(Operation(name, started, finished, replaced, images, has_failed))
+            swarm.operations += result
+
+
+def roll_out(steps: Sequence[Step], hold: float, timeout: float) -> None:
+    """Submit all changes, as `docker stack deploy` does, and wait until every service has converged.
+
+    With `hold`, half of each service's tasks are replaced first; a single task keeps the old version until the hold
+    ends. Raises DeadlineExceeded if a service needs more than `timeout` seconds, and OperationFailed.
+    """
+    started = time.time()
+    holds = [Hold(step.service, step.change, step.image, step.superseded) for step in steps] if hold else []
+    held = {step.service: each for step, each in zip(steps, holds, strict=False) if each.half}
+    for service, each in held.items():
+        # A service's pause must outlast the wait for all the others.
+        service.reconfigure(each.begin(hold + timeout * len(held)), timeout=timeout)
+    for service, each in held.items():
+        with explaining_delays(service, started):
+            each.wait_halfway(timeout)
+    time.sleep(hold)
+    for step in steps:
+        if step.service in held:
+            held[step.service].resume(timeout)
+        else:
+            step.service.reconfigure(step.change, timeout=timeout)
+    for step in steps:
+        with explaining_delays(step.service, started):
+            step.service.wait_converged(step.image, step.superseded, timeout)

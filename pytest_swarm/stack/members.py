@@ -1,0 +1,45 @@
+"""Describes the services of a compose file, or of a running stack, for planning a release."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from pytest_swarm.cluster.conditions import ApiObject, has_run_once, may_exit
+from pytest_swarm.cluster.service_spec import pinned_image_of
+from pytest_swarm.stack.plan import StackPlan
+from pytest_swarm.stack.release_plan import Member
+from pytest_swarm.stack.translation import lookup
+
+
+def planned_members(plan: StackPlan) -> dict[str, Member]:
+    """Return the services of a plan. One that exits without being declared as one-shot shows only when it runs."""
+
+    def member(name: str, body: Mapping[str, Any]) -> Member:
+        is_global, replicas = lookup(body, "deploy.mode") == "global", lookup(body, "deploy.replicas")
+        return Member(
+            image=body["image"],
+            is_one_shot=name in plan.one_shots,
+            may_exit=lookup(body, "deploy.restart_policy.condition") in ("none", "on-failure"),
+            publishes=bool(body.get("ports")),
+            has_healthcheck=bool(lookup(body, "healthcheck.test")),
+            replicas=None if is_global else int(1 if replicas is None else replicas),
+            depends_on=tuple(plan.depends_on.get(name, ())),
+        )
+
+    return {name: member(name, body) for name, body in plan.configuration["services"].items()}
+
+
+def running_member(service: ApiObject, tasks: Sequence[ApiObject], planned: Member | None = None) -> Member:
+    """Describe a deployed service. Only its compose file knows its dependencies."""
+    spec = service["Spec"]
+    replicated = spec["Mode"].get("Replicated")
+    return Member(
+        image=pinned_image_of(spec),
+        is_one_shot=has_run_once(service, tasks) or (planned is not None and planned.is_one_shot),
+        may_exit=may_exit(service),
+        publishes=bool(lookup(spec, "EndpointSpec.Ports")),
+        has_healthcheck=(lookup(spec, "TaskTemplate.ContainerSpec.Healthcheck.Test") or ["NONE"]) != ["NONE"],
+        replicas=None if replicated is None else int(replicated.get("Replicas", 1)),
+        depends_on=planned.depends_on if planned else (),
+    )

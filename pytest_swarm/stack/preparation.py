@@ -1,0 +1,123 @@
+"""Prepares the release of a running stack: finds each service's next specification, and changes none of them."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import secrets
+from collections.abc import Mapping, MutableMapping
+from typing import Any, cast
+
+from pytest_swarm.audits.release import KeptService
+from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.one_shot import remove_service, with_command
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, with_image
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.stack.drafts import draft_body, from_draft
+from pytest_swarm.stack.members import planned_members, running_member
+from pytest_swarm.stack.plan import StackPlan
+from pytest_swarm.stack.provisioning import StackCluster, provide, run_stack_deploy
+from pytest_swarm.stack.release import Migration, Release, ServiceChange
+from pytest_swarm.stack.release_plan import (
+    Member,
+    ReleaseRequest,
+    dependencies_of,
+    in_dependency_order,
+    left_behind,
+    main_service,
+    new_images,
+)
+from pytest_swarm.stack.translation import BadStack, lookup
+
+__tracebackhide__ = is_expected
+
+
+def prepare(
+    swarm: Swarm,
+    services: MutableMapping[str, Service],
+    request: ReleaseRequest,
+    plan: StackPlan | None = None,
+    next_plan: StackPlan | None = None,
+    through: str = "",
+) -> Release:
+    """Prepare a release of the services, which `plan` has deployed. `next_plan` stands for the request's files.
+
+    The request names images as the nodes know them. Raises BadStack.
+    """
+    found = {name: service.inspect() for name, service in services.items()}
+    declared = planned_members(plan) if plan else {}
+    running = {name: running_member(found[name], services[name].tasks(), declared.get(name)) for name in found}
+    old = {name: each["Spec"] for name, each in found.items()}
+    members, new = dict(running), {}
+    if plan and next_plan:
+        specs = _next_specs(swarm, services, old, plan, next_plan)
+        new = {name: spec for name, spec in specs.items() if spec != old.get(name)}
+        members |= {name: _next_member(each, running.get(name)) for name, each in planned_members(next_plan).items()}
+    new |= {name: with_image(new.get(name) or old[name], image) for name, image in new_images(request, members).items()}
+    if not new and not request.migrate:
+        raise BadStack("the release changes no service: the new compose file describes what is already running")
+    main = main_service(request, {name: members[name] for name in running}, new, through)
+    lasting = {name: spec for name, spec in new.items() if not members[name].is_one_shot}
+    added = {name: spec for name, spec in lasting.items() if name not in old}
+
+    def needs(name: str) -> tuple[str, ...]:
+        return tuple(sorted(dependencies_of([name], members).intersection(added)))
+
+    one_shots = in_dependency_order(new.keys() - lasting.keys(), members)
+    migrations = [Migration(name, new[name], needs=needs(name)) for name in one_shots]
+    if request.migrate:
+        spec = with_command(new.get(main) or old[main], request.migrate, _node_of(services[main]))
+        migrations.append(Migration(main, spec, is_command=True, needs=needs(main)))
+    images = {name: pinned_image_of(spec) for name, spec in new.items()}
+    kept = [
+        KeptService(name, running[name].image, running[name].is_one_shot) for name in left_behind(running, images, new)
+    ]
+    changes = {name: ServiceChange(services[name], old[name], spec) for name, spec in lasting.items() if name in old}
+    return Release(swarm, services, main, changes, added, migrations, kept)
+
+
+def _next_member(planned: Member, running: Member | None) -> Member:
+    has_exited = running is not None and running.is_one_shot and planned.may_exit
+    return dataclasses.replace(planned, is_one_shot=planned.is_one_shot or has_exited)
+
+
+def _next_specs(
+    swarm: Swarm, services: Mapping[str, Service], old: Mapping[str, Spec], plan: StackPlan, next_plan: StackPlan
+) -> dict[str, Spec]:
+    """Return the specifications of the next plan's services. Its networks, secrets and configs are created too."""
+    cluster = cast(StackCluster, swarm)  # only a local cluster has a plan
+    bodies: Mapping[str, Any] = next_plan.configuration["services"]
+    # Copying a mount again would overwrite what the services have written there.
+    mounts = tuple(each for each in next_plan.mounts if each not in plan.mounts)
+    provide(cluster, dataclasses.replace(next_plan, mounts=mounts), _homes(swarm, services, next_plan))
+    drafts = {name: f"draft-{secrets.token_hex(3)}-{number}" for number, name in enumerate(bodies)}
+    configuration = {**next_plan.configuration, "services": {drafts[name]: draft_body(bodies[name]) for name in bodies}}
+    with contextlib.ExitStack() as cleanup:
+        for draft in drafts.values():
+            cleanup.callback(remove_service, swarm, f"{plan.name}_{draft}")
+        run_stack_deploy(cluster.nodes[0], dataclasses.replace(next_plan, configuration=configuration))
+        specs = {name: swarm.api.inspect_service(f"{plan.name}_{draft}")["Spec"] for name, draft in drafts.items()}
+    return {name: from_draft(specs[name], drafts[name], name, bodies[name], old.get(name)) for name in bodies}
+
+
+def _homes(swarm: Swarm, services: Mapping[str, Service], plan: StackPlan) -> dict[str, str]:
+    """Return the node of each machine that has one: it has the label, or runs a service that is pinned to it."""
+    homes = {}
+    for name, body in plan.configuration["services"].items():
+        constraints = lookup(body, "deploy.placement.constraints") or ()
+        for label in plan.machines:
+            if (
+                name in services
+                and f"node.labels.{label} == true" in constraints
+                and (node := _node_of(services[name]))
+            ):
+                homes[label] = node
+    labelled = {label: node["ID"] for node in swarm.api.nodes() for label in node["Spec"].get("Labels") or ()}
+    return homes | {label: labelled[label] for label in plan.machines if label in labelled}
+
+
+def _node_of(service: Service) -> str:
+    """Return the ID of a node that runs the service, or "" if none does."""
+    return next((str(task["NodeID"]) for task in service.tasks() if is_running(task)), "")

@@ -1,0 +1,177 @@
+"""A release of a stack: migrations first, then the update of all changed services, and possibly their rollback."""
+
+from __future__ import annotations
+
+import dataclasses
+import time
+from collections.abc import Collection, Mapping, MutableMapping, Sequence
+
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService
+from pytest_swarm.cluster.conditions import OperationFailed, is_live
+from pytest_swarm.cluster.one_shot import run_once
+from pytest_swarm.cluster.rollout import Step, recorded, roll_out
+from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
+from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, with_image
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.stack.drafts import replaces_tasks
+
+__tracebackhide__ = is_expected
+MIGRATION_SECONDS = 900.0
+_MAX_UPDATE_SECONDS = 3600.0  # no load lasts longer
+
+
+class MigrationFailed(OperationFailed):
+    """A one-shot service or the migration command failed. The message ends with its log, with secrets masked."""
+
+
+@dataclasses.dataclass(frozen=True)
+class ServiceChange:
+    """A long-running service with its specifications before and after a release, in the Engine API's format."""
+
+    service: Service
+    # Hidden from assertion messages, because a variable may be a secret.
+    old_spec: Spec = dataclasses.field(repr=False)
+    new_spec: Spec = dataclasses.field(repr=False)
+
+    @property
+    def is_image_only(self) -> bool:
+        """Whether nothing but the image changes."""
+        return with_image(self.old_spec, pinned_image_of(self.new_spec)) == self.new_spec
+
+
+@dataclasses.dataclass(frozen=True)
+class Migration:
+    """A one-shot service, or with `is_command` the migration command in the service `name`."""
+
+    name: str
+    spec: Spec = dataclasses.field(repr=False)
+    is_command: bool = False
+    needs: tuple[str, ...] = ()
+    """The new long-running services that it depends on."""
+
+    def __str__(self) -> str:
+        return f"the migration command of {self.name}" if self.is_command else f"the one-shot service {self.name}"
+
+
+@dataclasses.dataclass(eq=False)
+class Release:
+    """A prepared release. Call `migrate`, `update` and optionally `rollback`, in this order."""
+
+    swarm: Swarm = dataclasses.field(repr=False)
+    services: MutableMapping[str, Service] = dataclasses.field(repr=False)
+    """The services of the stack, to which the release adds its new ones."""
+    main: str
+    """The service whose versions and slots the operations describe."""
+    changes: Mapping[str, ServiceChange]
+    """The long-running services that change, by name."""
+    added: Mapping[str, Spec] = dataclasses.field(default_factory=dict, repr=False)
+    """The specifications of the new long-running services, by name."""
+    migrations: Sequence[Migration] = ()
+    """What runs to completion before the update, in order."""
+    kept: Sequence[KeptService] = ()
+    """The services that keep an image which the release replaces elsewhere."""
+
+    def __post_init__(self) -> None:
+        self._runs: list[MigrationRun] = []
+        self._created: list[str] = []
+        self._old_tasks: dict[str, frozenset[str]] | None = None
+
+    def migrate(self, *, timeout: float = MIGRATION_SECONDS) -> list[Operation]:
+        """Run each migration once, for at most `timeout` seconds. Raises MigrationFailed at the first that fails."""
+        return [self._migrate(migration, timeout) for migration in self.migrations]
+
+    def update(self, hold: float = 0.0, *, timeout: float | None = None) -> Operation | None:
+        """Update all changed services at once, and start the new ones. Returns None if there are neither.
+
+        With `hold`, half of each service's tasks run the new version for that many seconds. Raises OperationFailed,
+        and DeadlineExceeded after `timeout` seconds (default: as long as the update policies may need).
+        """
+        self._old_tasks = {name: _live_tasks(each.service) for name, each in self.changes.items()}
+        if not self.changes and not self.added:
+            return None
+        steps = [_step(each, each.new_spec, self._old_tasks[name]) for name, each in self.changes.items()]
+        timeout = timeout or self._longest_update()
+        with recorded(self.swarm, "update", steps, self.services[self.main]) as operations:
+            # The changed services may call the new ones, and the new ones may not start without the changed ones.
+            self._create(self.added)
+            roll_out(steps, hold, timeout)
+            self._wait_for(self.added, timeout)
+        return operations[0]
+
+    def rollback(self, *, timeout: float | None = None) -> Operation | None:
+        """Return the changed services to their old specifications, and remove the new ones. The data stays migrated,
+        and no one-shot service runs again. Returns None if nothing was changed. Raises as `update` does.
+        """
+        old_tasks = self._old_tasks or {}
+        if not old_tasks and not self._created:
+            return None
+        changes = [(self.changes[name], tasks) for name, tasks in old_tasks.items()]
+        # After a failed update, some old tasks may still run.
+        steps = [_step(each, each.old_spec, _live_tasks(each.service) - tasks) for each, tasks in changes]
+        timeout = timeout or self._longest_update()
+        with recorded(self.swarm, "rollback", steps, self.services[self.main]) as operations:
+            roll_out(steps, 0.0, timeout)
+            while self._created:
+                self.services.pop(self._created.pop()).remove(timeout=timeout)
+        self._old_tasks = None
+        return operations[0]
+
+    def audit(self) -> ReleaseAudit:
+        """Return what the release changes, and how its migrations have ended so far."""
+        changed = [
+            ReleasedService(name, pinned_image_of(each.old_spec), pinned_image_of(each.new_spec))
+            for name, each in self.changes.items()
+        ]
+        added = [ReleasedService(name, None, pinned_image_of(spec)) for name, spec in self.added.items()]
+        return ReleaseAudit(services=(*changed, *added), migrations=tuple(self._runs), kept=tuple(self.kept))
+
+    def _migrate(self, migration: Migration, timeout: float) -> Operation:
+        self._create(migration.needs)
+        self._wait_for(migration.needs, CONVERGE_SECONDS)
+        started = time.time()
+        ended = run_once(self.swarm, migration.spec, timeout)
+        name = "failed migration" if ended.failure else "migration"
+        operation = Operation(name, started, time.time(), has_failed=bool(ended.failure))
+        self.swarm.operations.append(operation)
+        image = pinned_image_of(migration.spec)
+        seconds = round(operation.seconds, 3)
+        self._runs.append(MigrationRun(migration.name, image, migration.is_command, seconds, ended.failure, ended.log))
+        if ended.failure:
+            reason = f"{migration} failed with {image}: {ended.failure}"
+            raise MigrationFailed("\n    ".join([f"{reason}\nIts log ends:", *ended.log]) if ended.log else reason)
+        return operation
+
+    def _create(self, names: Collection[str]) -> None:
+        from docker.errors import APIError
+
+        for name in names:
+            if name not in self._created:
+                try:
+                    self.services[name] = self.swarm.service(self.swarm.create_service(self.added[name]))
+                except APIError as error:
+                    raise OperationFailed(f"the swarm rejected the new service {name}: {error.explanation}") from None
+                self._created.append(name)
+
+    def _wait_for(self, names: Collection[str], timeout: float) -> None:
+        for name in names:
+            self.services[name].wait_converged(timeout=timeout)
+
+    def _longest_update(self) -> float:
+        longest = max((each.service.longest_update() for each in self.changes.values()), default=CONVERGE_SECONDS)
+        return min(longest, _MAX_UPDATE_SECONDS)
+
+
+def _live_tasks(service: Service) -> frozenset[str]:
+    return frozenset(task["ID"] for task in service.tasks() if is_live(task))
+
+
+def _step(change: ServiceChange, target: Spec, tasks: Collection[str]) -> Step:
+    """Return the step to the `target` specification, which replaces these tasks."""
+    image = pinned_image_of(target)
+    if change.is_image_only:
+        # Other clients of an existing swarm may change other settings meanwhile.
+        return Step(change.service, lambda spec: with_image(spec, image), image)
+    superseded = tasks if replaces_tasks(change.old_spec, change.new_spec) else ()
+    return Step(change.service, lambda _: target, image, superseded)
