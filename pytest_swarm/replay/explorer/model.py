@@ -1,0 +1,99 @@
+"""The explorer's input and result, and what it sees of a page. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+import msgspec
+
+
+@dataclass(frozen=True)
+class Login:
+    user: str
+    password: str = field(repr=False)
+
+
+@dataclass(frozen=True)
+class Exploration:
+    pages: int = 0
+    """The number of distinct routes that were opened."""
+    actions: int = 0
+    """The number of clicks and form submissions."""
+    is_complete: bool = False
+    """Whether nothing was left to try before the time ran out."""
+    login_failure: str = ""
+    """Why the login failed. Empty if it succeeded, or if there was no login."""
+
+
+class Job(msgspec.Struct, frozen=True):
+    """What the browser's process reads from its standard input."""
+
+    base_url: str
+    start: str
+    login: Login | None
+    allow_writes: bool
+    browser: str
+    """The path of the browser's program."""
+
+
+class Update(msgspec.Struct, frozen=True):
+    """A line that the browser's process writes to its standard output."""
+
+    exploration: Exploration
+    route: str = ""
+    error: str = ""
+    is_last: bool = False
+    """The last line has no counts, and may have an error."""
+
+
+class Field(msgspec.Struct, frozen=True):
+    """An editable field of a form."""
+
+    index: int = 0
+    """The element's position in the page's latest survey."""
+    type: str = "text"
+    name: str = ""
+    hints: str = ""
+    """The label, placeholder, id and autocomplete attribute."""
+    value: str = ""
+    """For a checkbox or a radio button: not empty if one of its group is checked."""
+    is_required: bool = False
+    options: tuple[tuple[str, str], ...] = ()
+    """The value and text of each choice."""
+    min: str = ""
+    max: str = ""
+    max_length: int = -1
+
+
+class Control(msgspec.Struct, frozen=True):
+    """Something visible to click, with the fields that belong to it."""
+
+    index: int = 0
+    label: str = ""
+    hints: str = ""
+    """The attributes that may reveal its purpose, including those of its icon."""
+    shape: str = ""
+    """Its tag and classes, which the items of a list or a menu share."""
+    target: str = ""
+    """The address that it sends a request to, if the page says so."""
+    method: str = ""
+    """The method of the form that it submits; empty if it submits none."""
+    heading: str = ""
+    """The title of the dialog that it is in."""
+    fields: tuple[Field, ...] = ()
+
+
+class Link(msgspec.Struct, frozen=True):
+    url: str
+    label: str = ""
+    is_anchor: bool = True
+    """False for an address in an attribute or in the text."""
+
+
+class Survey(msgspec.Struct, frozen=True):
+    """What a page offers at one moment."""
+
+    url: str = ""
+    links: tuple[Link, ...] = ()
+    controls: tuple[Control, ...] = ()
+    alerts: tuple[str, ...] = ()

@@ -1,0 +1,153 @@
+"""One browser tab: opens pages, clicks, and waits until the page has come to rest."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from dataclasses import dataclass
+from typing import Any
+
+import msgspec
+from playwright.async_api import BrowserContext, Dialog, Error, Page, Request, Response
+
+from pytest_swarm.replay.explorer.danger import SAFE_METHODS, is_dangerous_text
+from pytest_swarm.replay.explorer.model import Control, Survey
+from pytest_swarm.replay.explorer.routes import route_of
+from pytest_swarm.replay.markers import new_marker
+
+SETTLE_SECONDS = 8.0
+POLL_SECONDS = 2.0
+"""A script's GET that takes longer is taken for a long poll, and is not waited for."""
+BLANK_SECONDS = 2.0
+QUIET_MILLISECONDS = 600
+MAX_ROUNDS = 6
+"""How often a page may send further requests before it counts as loaded: some never stop."""
+
+
+@dataclass(frozen=True)
+class Exchange:
+    method: str
+    route: str
+    status: int
+    is_page: bool
+
+    @property
+    def is_write(self) -> bool:
+        return self.method not in SAFE_METHODS
+
+
+class Tab:
+    def __init__(self, context: BrowserContext) -> None:
+        self._context = context
+        self._page: Page | None = None
+        self._in_flight: dict[Request, float] = {}
+        """The time until which each request is waited for."""
+        self._started = 0
+        self.exchanges: list[Exchange] = []
+        """The responses to the latest `open` or `click`."""
+        self.survey = Survey()
+
+    async def open(self, url: str) -> Survey:
+        page = self._page or await self._new_page()
+        self.exchanges, self.survey = [], Survey()
+        self._in_flight.clear()
+        try:
+            if page.url == url and "#" in url:
+                await page.reload(wait_until="domcontentloaded")
+            else:
+                await page.goto(url, wait_until="domcontentloaded")
+        except Error as error:
+            if "Download is starting" in error.message or "ERR_ABORTED" in error.message:
+                return self.survey
+            # Chromium is about to show its error page, which would interrupt the next navigation.
+            with contextlib.suppress(Error):
+                await page.wait_for_url("chrome-error://**", wait_until="commit", timeout=1000)
+            if not self.exchanges:
+                raise
+            return self.survey
+        return await self.settle()
+
+    async def fill(self, entries: dict[int, str]) -> Survey:
+        await self._call("fill", list(entries.items()))
+        return await self.settle()
+
+    async def click(self, control: Control) -> Survey:
+        self.exchanges = []
+        await self._call("click", control.index)
+        return await self.settle()
+
+    async def settle(self) -> Survey:
+        """Wait until no request is in flight and the document has stopped changing, and survey it."""
+        began, rounds = time.monotonic(), 0
+        while (now := time.monotonic()) < began + SETTLE_SECONDS and rounds < MAX_ROUNDS:
+            if any(now < until for until in self._in_flight.values()):
+                await asyncio.sleep(0.01)
+                continue
+            started = self._started
+            is_blank = await self._call("quiet", QUIET_MILLISECONDS)
+            if started != self._started or is_blank is None:
+                rounds += 1
+            elif not is_blank or now > began + BLANK_SECONDS:
+                break
+        text = await self._call("survey")
+        self.survey = msgspec.json.decode(text, type=Survey) if text else Survey()
+        return self.survey
+
+    async def discard(self) -> None:
+        """Give up a page that hangs or has crashed. The next `open` takes a new one."""
+        page, self._page, self.survey = self._page, None, Survey()
+        if page is not None:
+            with contextlib.suppress(Error, TimeoutError):
+                async with asyncio.timeout(3):
+                    await page.close()
+
+    async def _call(self, function: str, argument: object = None) -> Any:
+        """Call a function of page.js. Return None if the page navigated meanwhile."""
+        assert self._page is not None
+        try:
+            return await self._page.evaluate(f"argument => window.__explorer?.{function}(argument)", argument)
+        except Error as error:
+            if "context was destroyed" not in error.message:
+                raise
+            return None
+
+    async def _new_page(self) -> Page:
+        page = self._page = await self._context.new_page()
+        page.on("request", self._on_request)
+        page.on("response", self._on_response)
+        page.on("requestfinished", self._on_end)
+        page.on("requestfailed", self._on_end)
+        page.on("dialog", _on_dialog)
+        page.on("popup", _on_popup)
+        return page
+
+    def _on_request(self, request: Request) -> None:
+        if request.resource_type in ("document", "script", "stylesheet", "xhr", "fetch"):
+            may_poll = request.method == "GET" and request.resource_type in ("xhr", "fetch")
+            self._in_flight[request] = time.monotonic() + (POLL_SECONDS if may_poll else SETTLE_SECONDS)
+            self._started += 1
+
+    def _on_response(self, response: Response) -> None:
+        request = response.request
+        if request.resource_type in ("document", "xhr", "fetch"):
+            is_page = request.resource_type == "document" and request.frame.parent_frame is None
+            self.exchanges.append(Exchange(request.method, route_of(request.url), response.status, is_page))
+            if is_page:  # the requests of the page before it may never report their end
+                self._in_flight = {each: until for each, until in self._in_flight.items() if each is request}
+
+    def _on_end(self, request: Request) -> None:
+        self._in_flight.pop(request, None)
+
+
+async def _on_dialog(dialog: Dialog) -> None:
+    with contextlib.suppress(Error):
+        if dialog.type != "beforeunload" and is_dangerous_text(dialog.message):
+            await dialog.dismiss()
+        else:
+            await dialog.accept(dialog.default_value or new_marker())
+
+
+async def _on_popup(page: Page) -> None:
+    with contextlib.suppress(Error):
+        await page.close()
