@@ -21,7 +21,7 @@ return run;
 """
 ONLY_REQUESTS = """
 const { plots } = figures.get(arguments[0]);
-for (const name of ["rates", "times"]) plots[name].root.style.display = "none";
+for (const name of ["rates", "latency"]) plots[name].root.style.display = "none";
 return arguments[0].querySelector(".plots");
 """
 UP_TO_CHART = """

@@ -332,10 +332,11 @@ def test_all_of_the_analysis_is_pure() -> None:
 
 
 def test_the_plugin_imports_only_pure_modules_of_the_load_generator() -> None:
-    """The others import gevent, or expect to run in Locust's process."""
+    """The others import gevent, or expect to run in Locust's process. Describing a response only reads a clock."""
+    allowed = {*pure_modules(), "swarm_loadgen.content", "swarm_loadgen.shapes"}
 
     def is_allowed(module: str, imported: str) -> bool:
-        return not imported.startswith("swarm_loadgen.") or imported in pure_modules()
+        return not imported.startswith("swarm_loadgen.") or imported in allowed
 
     assert violations(plugin_sources(), is_allowed) == []
 

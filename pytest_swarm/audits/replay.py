@@ -2,8 +2,195 @@
 
 from __future__ import annotations
 
+import enum
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
+from pytest_swarm.runtime.messages import Message
+
+_ROWS_SHOWN = 10
+_EXCLUDED_SHOWN = 3
+
+
+class Combination(enum.StrEnum):
+    """Which version gets which requests, and when."""
+
+    OLD = "old"
+    NEW = "new"
+    NEW_WRITES = "new-writes"
+    OLD_WRITES = "old-writes"
+    OLD_RESTARTED = "old-restarted"
+    ROLLED_BACK = "rolled-back"
+
+    def describe(self, old: str, new: str) -> str:
+        """Return the end of a sentence such as "2 routes fail ..."."""
+        return _DESCRIPTIONS[self].format(old=old, new=new)
+
+
+_DESCRIPTIONS = {
+    Combination.OLD: "on {old} after the migration of {new}",
+    Combination.NEW: "on {new}",
+    Combination.NEW_WRITES: "with writes on {new} and reads on {old}",
+    Combination.OLD_WRITES: "with writes on {old} and reads on {new}",
+    Combination.OLD_RESTARTED: "on a task of {old} that starts after {new}",
+    Combination.ROLLED_BACK: "on {old} after the rollback",
+}
+
+
+class Outcome(enum.StrEnum):
+    """The result of a route in one combination, from the least to the most significant."""
+
+    SKIPPED = "skipped"
+    PASSED = "passed"
+    CHANGED = "changed"
+    FAILED = "failed"
+
+
+class ReplayCode(FindingKind):
+    NOTHING_REPEATS = Severity.UNPROVEN, "none of the recorded routes can be replayed successfully on the old version"
+    ONLY_LOGIN = (
+        Severity.UNPROVEN,
+        "{refused} of {total} recorded routes only ask for a login: log in with {use.login}, or in your tests",
+    )
+    SESSION_EXPIRED = (
+        Severity.UNPROVEN,
+        "the recorded session has expired, so {count} routes were not replayed: do not log out, and let sessions last "
+        "ten minutes",
+    )
+    MOSTLY_SKIPPED = (
+        Severity.UNPROVEN,
+        "{count} of {total} routes stopped repeating on both versions, because of a rate limit or a quota",
+    )
+    NOT_SIDE_BY_SIDE = Severity.NOTE, "the versions were replayed one after the other, not side by side: {reason}"
+    LOCAL_STATE = (
+        Severity.NOTE,
+        "{count} routes fail between two tasks of the old version too, as with sessions in memory: they were not split "
+        "between versions",
+    )
+    RESTART_UNTESTED = Severity.NOTE, "no task of the old version was started after the migration: {reason}"
+    WRITES_NOT_REPLAYED = Severity.NOTE, "{count} recorded writes were not replayed: {use.allow_writes} allows that"
+    RECORDING_LIMITED = Severity.NOTE, "{limit}"
+
+
+class _Part(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    method: str
+    route: Annotated[str, Meta(description="The path, with * in place of ids.")]
+
+
+class RouteResult(_Part, frozen=True, kw_only=True):
+    """One row of the matrix."""
+
+    cells: Annotated[dict[Combination, Outcome], Meta(description="The outcome in each combination that was run.")]
+    change: Annotated[str, Meta(description="How a successful response differs from the control.")] = ""
+
+
+class RouteFailure(_Part, frozen=True, kw_only=True):
+    """The first failed request of a route in one combination."""
+
+    combination: Combination
+    version: Annotated[str, Meta(description="The version that received the request.")]
+    status: Annotated[int, Meta(description="0 without a response.")]
+    detail: str
+    exception: Annotated[str, Meta(description="The relevant line of the log, or the message in the response.")] = ""
+    after: Annotated[str, Meta(description="The preceding write, if it went to the other version.")] = ""
+
+    def __str__(self) -> str:
+        what = str(self.status) if self.status >= 400 else self.detail
+        return ", ".join(filter(None, [f"{self.method} {self.route}", what, self.exception and f"`{self.exception}`"]))
+
+
+class ExcludedRoute(_Part, frozen=True, kw_only=True):
+    """A recorded route that does not repeat on the old version alone."""
+
+    reason: str
+
+
+class Notice(Struct, frozen=True, forbid_unknown_fields=True):
+    """A finding of the replay, before it is rendered."""
+
+    code: str
+    params: dict[str, str | int]
 
 
 class ReplayAudit(Audit, frozen=True, kw_only=True):
-    """The routes that fail in a combination of the old and the new version."""
+    """A recorded visit, replayed against each combination of the old and the new version."""
+
+    old: str
+    new: str
+    combinations: list[Combination]
+    routes: list[RouteResult]
+    failures: list[RouteFailure]
+    excluded: list[ExcludedRoute]
+    restart_failure: Annotated[str, Meta(description="Why the old version cannot start after the new one.")] = ""
+    is_logged_in: bool = False
+    notices: list[Notice] = []  # noqa: RUF012 - msgspec copies the default
+    recording_seconds: float = 0.0
+    seconds: Annotated[float, Meta(description="How long the control and all replays took.")] = 0.0
+
+    def metrics(self) -> Mapping[str, float]:
+        return {"routes_failed": len(self.routes) if self.restart_failure else len(self.failing_rows())}
+
+    def findings(self) -> Sequence[RunFinding]:
+        found = [ReplayCode[each.code](**each.params) for each in self.notices]
+        # A failure is evidence, however little else was covered.
+        return [each for each in found if not (self.headline() and each.severity is Severity.UNPROVEN)]
+
+    def failing_rows(self) -> list[RouteFailure]:
+        """Return the first failure of each route."""
+        first: dict[tuple[str, str], RouteFailure] = {}
+        for each in self.failures:
+            first.setdefault((each.method, each.route), each)
+        return list(first.values())
+
+    def by_severity(self) -> list[RouteResult]:
+        """Return the routes, the failed and the changed ones first."""
+        return sorted(self.routes, key=lambda each: (Outcome.FAILED not in each.cells.values(), not each.change))
+
+    def where(self, failure: RouteFailure) -> str:
+        return failure.combination.describe(self.old, self.new)
+
+    def headline(self) -> str:
+        restart = self.restart_failure and f"{self.old} cannot start again after {self.new}: {self.restart_failure}"
+        if not self.failures:
+            return restart
+        first = self.failures[0]
+        count = sum(each.combination is first.combination for each in self.failures)
+        text = f"{count} of {len(self.routes)} routes {'fails' if count == 1 else 'fail'} {self.where(first)}: {first}"
+        return "; ".join(filter(None, [text, restart]))
+
+    def lines(self) -> Sequence[Message | str]:
+        notes = [each.message for each in self.findings() if each.severity is Severity.NOTE]
+        return [self._summary(), *self._failure_lines(), *self._change_lines(), *self._excluded_lines(), *notes]
+
+    def _summary(self) -> str:
+        writes = sum(each.method not in ("GET", "HEAD", "OPTIONS") for each in self.routes)
+        scope = f"{writes} of them writes" if writes else "no writes"
+        session = "logged in" if self.is_logged_in else "not logged in"
+        result = f"{len(self.failing_rows())} failed" if self.failures else "none failed"
+        return f"replayed {len(self.routes)} routes ({scope}, {session}) on {', '.join(self.combinations)}: {result}"
+
+    def _failure_lines(self) -> Iterator[str]:
+        rows, shown = self.failing_rows(), set()
+        for row in rows[:_ROWS_SHOWN]:
+            same = [each.combination for each in self.failures if (each.method, each.route) == (row.method, row.route)]
+            yield f"    {row.method} {row.route} {row.detail}: {', '.join(same)}"
+            if row.exception and row.exception not in shown:
+                shown.add(row.exception)
+                yield f"        {row.version}: {row.exception}"
+        if len(rows) > _ROWS_SHOWN:
+            yield f"    and {len(rows) - _ROWS_SHOWN} more routes: see report.html"
+
+    def _change_lines(self) -> Iterator[str]:
+        if changed := [each for each in self.routes if each.change]:
+            more = f" (and {len(changed) - 1} more routes)" if len(changed) > 1 else ""
+            yield f"changed for clients: {changed[0].method} {changed[0].route} {changed[0].change}{more}"
+
+    def _excluded_lines(self) -> Iterator[str]:
+        if self.excluded:
+            names = ", ".join(f"{each.method} {each.route}" for each in self.excluded[:_EXCLUDED_SHOWN])
+            more = f" and {len(self.excluded) - _EXCLUDED_SHOWN} more" if len(self.excluded) > _EXCLUDED_SHOWN else ""
+            yield f"excluded, because they do not repeat on the old version: {names}{more}"

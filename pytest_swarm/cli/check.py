@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
+from collections.abc import Iterator
 
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.resolution import resolution_line
@@ -10,10 +12,15 @@ from pytest_swarm.audits.release import ReleaseCode
 from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.check_headline import headline
 from pytest_swarm.cli.deployment import Deploying, Deployment
-from pytest_swarm.cli.reporting import FAILED, PASSED, Reporter, exit_status
+from pytest_swarm.cli.reporting import FAILED, PASSED, UNPROVEN, Reporter, exit_status
 from pytest_swarm.load.generator import InvalidRun, LoadFailed
-from pytest_swarm.measure.release_change import ReleaseChange
+from pytest_swarm.load.node_targets import resolve_url
+from pytest_swarm.load.proxy_route import wait_for_route
+from pytest_swarm.measure.release_change import NoStages, ReleaseChange, ReleaseStages
 from pytest_swarm.measure.result import Result, Status
+from pytest_swarm.replay.recording import NothingRecorded
+from pytest_swarm.replay.sites import stack_site
+from pytest_swarm.replay.skew_check import SkewCheck
 from pytest_swarm.runtime.errors import message_of
 
 
@@ -29,9 +36,13 @@ def check(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
 
 def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) -> int:
     console, service, began = reporter.console, deployment.service, time.time()
-    change = ReleaseChange(deployment.release, config.hold, config.rollback)
     try:
-        result = deployment.measure(change)
+        with _stages(deployment, config) as stages:
+            result = deployment.measure(ReleaseChange(deployment.release, config.hold, config.rollback, stages))
+    except NothingRecorded as error:
+        reporter.session.any_failed = True
+        console.result([f"unproven: {message_of(error, config.dialect)}; nothing was updated"])
+        return UNPROVEN
     except (InvalidRun, LoadFailed) as error:
         reporter.session.any_failed = True
         console.result([message_of(error, config.dialect), *getattr(error, "__notes__", ())])
@@ -43,6 +54,20 @@ def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) ->
     if status == PASSED:
         console.notes(resolution_line(result.ledger))
     return status
+
+
+@contextlib.contextmanager
+def _stages(deployment: Deployment, config: CheckConfig) -> Iterator[ReleaseStages]:
+    """Record a visit, if the configuration has a source for one, and make it the deployment's load."""
+    if config.sources is None:
+        yield NoStages()
+        return
+    swarm, workload, entrance = deployment.swarm, deployment.workload, deployment.through or deployment.service
+    wait_for_route(swarm, deployment.service, entrance, workload)
+    site = stack_site(deployment.release, entrance, resolve_url(swarm, entrance, workload))
+    with contextlib.closing(SkewCheck(site, config.sources, swarm.progress)) as stages:
+        deployment.workload = stages.prepare(workload, config.given_rate)
+        yield stages
 
 
 def verdict_lines(result: Result, config: CheckConfig, engine: str) -> list[str]:

@@ -8,14 +8,18 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pytest_swarm.cli.arguments import options_from
+from pytest_swarm.cli.replay_options import sources_from
 from pytest_swarm.cli.request_options import request_keywords
 from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.load.settings import BadLoad, LoadSettings, parse_settings
 from pytest_swarm.measure.series import require_locustfile
 from pytest_swarm.options import Options
+from pytest_swarm.replay.recording import Sources
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
 from pytest_swarm.stack.translation import BadStack
+
+_DEFAULT_RATE = 20.0
 
 
 @dataclasses.dataclass(frozen=True)
@@ -39,6 +43,9 @@ class CheckConfig:
     stack: str = ""
     """On an existing swarm, the stack that the release is limited to."""
     dialect: Dialect = KEYWORDS
+    sources: Sources | None = None
+    """What to record and replay, if anything."""
+    given_rate: float | None = None
 
     def require_replicas(self, service: str, replicas: int | None) -> None:
         """Raise BadStack if `hold` cannot work. `replicas` is None for a global service."""
@@ -59,9 +66,10 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         raise UsageError("--to applies to a new cluster: on an existing swarm, use --image or --update")
     if args.stack and not options.is_existing:
         raise UsageError("--stack applies to an existing swarm: remove it, or name one with --context NAME")
+    release, workload = _release(args), _workload(args)
     return CheckConfig(
-        release=_release(args),
-        workload=_workload(args),
+        release=release,
+        workload=workload,
         files=files,
         scheme_is_given=args.scheme is not None,
         through=_through(args),
@@ -73,6 +81,8 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         allow_downtime=args.allow_downtime or bool(files),
         stack=args.stack,
         dialect=args.dialect,
+        sources=None if args.runs else sources_from(args, workload, is_disposable=bool(files)),
+        given_rate=args.rate,
     ), options
 
 
@@ -96,7 +106,7 @@ def _release(args: argparse.Namespace) -> ReleaseRequest:
 
 def _workload(args: argparse.Namespace) -> LoadSettings:
     request = request_keywords(args)
-    keywords = {"rate": args.rate, "targets": "all-nodes", **request}
+    keywords = {"rate": _DEFAULT_RATE if args.rate is None else args.rate, "targets": "all-nodes", **request}
     if args.locustfile is not None:
         # The file defines its own paths and expected statuses.
         request = {name: value for name, value in request.items() if name not in ("path", "expect")}

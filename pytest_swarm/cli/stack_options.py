@@ -7,6 +7,7 @@ from pathlib import Path
 
 from pytest_swarm.cli.arguments import Commands, add_options, add_report_options, count, duration
 from pytest_swarm.cli.dialects import FlagDialect
+from pytest_swarm.cli.replay_options import add_replay_options
 from pytest_swarm.cli.request_options import add_request_options
 from pytest_swarm.options import ENGINES
 from pytest_swarm.runtime.progress import Progress
@@ -34,6 +35,7 @@ def add_stack_commands(commands: Commands) -> None:
     add("--stack", default="", metavar="NAME", help="on an existing swarm, the stack that --image applies to")
     add("--hold", type=duration, default=0.0, metavar="TIME", help="pause the update halfway for this long")
     add("--rollback", action="store_true", help="afterwards, roll back to the old images under the same load")
+    add_replay_options(check)
     _add_load_options(check)
     add_report_options(check)
     check.set_defaults(run=_run, runs=0, allow_downtime=False, dialect=FlagDialect(check))
@@ -77,7 +79,7 @@ def _add_load_options(command: argparse.ArgumentParser) -> None:
     add(
         "--port", type=count, metavar="N", help="published port to send requests to (default: the one that speaks HTTP)"
     )
-    add("--rate", type=float, default=20.0, metavar="N", help="requests per second (default: %(default)g)")
+    add("--rate", type=float, metavar="N", help="requests per second (default: 20, or less for a slow recording)")
     add("--locustfile", type=Path, metavar="FILE", help="run this Locust file instead of the built-in load")
     add("--users", type=count, default=10, metavar="N", help="number of users for --locustfile (default: 10)")
     group = command.add_argument_group("cluster")

@@ -1,0 +1,94 @@
+"""The options that record a visit and replay it, for `check` and `watch`."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from typing import TYPE_CHECKING
+
+from pytest_swarm.cli.arguments import duration, not_empty
+from pytest_swarm.host.entry_point import UsageError
+
+if TYPE_CHECKING:
+    from pytest_swarm.load.settings import LoadSettings
+    from pytest_swarm.replay.explorer import Login
+    from pytest_swarm.replay.recording import Sources
+
+LOGIN_VARIABLE = "SWARM_ROLLOUT_LOGIN"
+_EXPLORE_SECONDS = 90.0
+
+
+def add_replay_options(command: argparse.ArgumentParser) -> None:
+    description = "Record a visit to the old version, replay it against both versions, and use it as the load."
+    add = command.add_argument_group("version skew", description).add_argument
+    text = "shell command that runs your end-to-end tests against $BASE_URL"
+    add("--run", dest="tests", type=not_empty, metavar="COMMAND", help=text)
+    add("--explore", action="store_true", help="explore the site with a browser: follow links and submit forms")
+    add("--login", metavar="USER:PASSWORD", help=f"account for --explore (default: ${LOGIN_VARIABLE})")
+    add(
+        "--explore-time",
+        type=duration,
+        metavar="TIME",
+        help=f"time limit of --explore (default: {_EXPLORE_SECONDS:g}s)",
+    )
+    text = "path or URL of the site to request; may be repeated"
+    add("--visit", action="append", default=[], type=not_empty, metavar="PATH", help=text)
+    text = "submit forms and replay writes outside a disposable cluster, too"
+    add("--allow-writes", action="store_true", help=text)
+
+
+def sources_from(args: argparse.Namespace, workload: LoadSettings, *, is_disposable: bool) -> Sources | None:
+    """Return None if nothing is to be recorded. Raises UsageError, also if the browser is missing."""
+    from pytest_swarm.replay.explorer import require_browser
+    from pytest_swarm.replay.recording import Sources
+    from pytest_swarm.runtime.errors import ExpectedError
+
+    if not args.explore and (args.login is not None or args.explore_time is not None):
+        raise UsageError(f"{'--explore-time' if args.login is None else '--login'} needs --explore: add it")
+    if not (args.tests or args.explore or args.visit):
+        if args.allow_writes:
+            raise UsageError("--allow-writes applies to a recording: add --run or --explore")
+        return None
+    login = _login(args.login) if args.explore else None
+    if args.explore:
+        try:
+            require_browser()
+        except ExpectedError as error:
+            raise UsageError(str(error)) from None
+    paths = [_path(each, workload) for each in args.visit]
+    return Sources(
+        command=args.tests or "",
+        explore_seconds=(args.explore_time or _EXPLORE_SECONDS) if args.explore else 0.0,
+        login=login,
+        paths=(workload.path, *paths) if paths and workload.method == "GET" else tuple(paths),
+        start=workload.path,
+        allow_writes=is_disposable or args.allow_writes,
+    )
+
+
+def _login(given: str | None) -> Login | None:
+    from pytest_swarm.replay.explorer import Login
+
+    text = os.environ.get(LOGIN_VARIABLE) or None if given is None else given
+    if text is None:
+        return None
+    user, _, password = text.partition(":")
+    if not password:
+        # Not shown: it may be the password.
+        raise UsageError(f"{LOGIN_VARIABLE if given is None else '--login'} lacks a password: expected USER:PASSWORD")
+    return Login(user, password)
+
+
+def _path(text: str, workload: LoadSettings) -> str:
+    from pytest_swarm.load.url import read_url
+
+    own = workload.url or "http://localhost"
+    problem = "--visit needs a path such as /orders, without spaces, or a URL of the site under test"
+    try:
+        site = read_url(own)
+        url = read_url(f"{site.scheme}://{site.host_header}{text}" if text.startswith("/") else text)
+    except ValueError:
+        raise UsageError(problem) from None
+    if (url.scheme, url.host_header) != (site.scheme, site.host_header):
+        raise UsageError(problem)
+    return url.path

@@ -1,0 +1,91 @@
+"""Turns a recording into the routes of a load, so that lost requests are counted on all of them."""
+
+from __future__ import annotations
+
+import dataclasses
+import itertools
+import re
+from collections.abc import Sequence
+from http import HTTPStatus
+from typing import cast
+
+from pytest_swarm.load.routes import MAX_ENTRIES, RouteSettings
+from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.load.validation import METHODS
+from pytest_swarm.replay.bindings import MARKER
+from pytest_swarm.replay.comparison import asks_for_login, record_of
+from pytest_swarm.replay.markers import new_marker
+from pytest_swarm.replay.messages import Request
+from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, Send
+from pytest_swarm.replay.steps import Step, has_password
+from swarm_loadgen.config import Method
+
+_DESTRUCTIVE = re.compile(r"(?:log|sign)[-_]?(?:out|off)|revoke|delete|remove|destroy", re.IGNORECASE)
+_WRITE_INTERVAL_SECONDS = 10.0
+_READS_PER_WRITE = 9
+"""Writes are rare, so that they neither use up quotas nor slow down the lists."""
+_MAX_UTILISATION = 0.25
+_MIN_RATE = 2.0
+_VERIFICATIONS = 2
+
+
+def capture(replayer: Replayer, steps: Sequence[Step], old: Send) -> list[Attempt]:
+    """Replay the steps that destroy nothing, and return one request for each route that a load can repeat."""
+    harmless = [each for each in steps if each.request.method != "DELETE" and not _DESTRUCTIVE.search(each.route)]
+    by_route: dict[tuple[str, str], Attempt] = {}
+    for each in replayer.replay(harmless, Routing(old, old)):
+        is_useful = each.is_good and each.response.status < HTTPStatus.BAD_REQUEST and each.request.method in METHODS
+        # Repeated logins are slow by design, and lock accounts.
+        if is_useful and not has_password(each.request) and not asks_for_login(record_of(each.response, replayer.mask)):
+            by_route[each.step.name] = each
+    return list(by_route.values())
+
+
+def verified(replayer: Replayer, captured: Sequence[Attempt], old: Send) -> list[Attempt]:
+    """Return the captured requests that still succeed when they are sent unchanged, after the writes among them."""
+    remaining = sorted(captured, key=lambda each: not each.step.is_write)
+    for _ in range(_VERIFICATIONS):
+        again = [replayer.judged(each.step, _with_markers(each, new_marker()), old) for each in remaining]
+        remaining = [
+            dataclasses.replace(first, response=second.response)
+            for first, second in zip(remaining, again, strict=True)
+            if second.is_good and second.response.status == first.response.status
+        ]
+    return remaining
+
+
+def with_routes(workload: LoadSettings, attempts: Sequence[Attempt], rate: float | None) -> LoadSettings:
+    """Return the workload with these routes. Without a `rate`, slow routes lower the workload's own."""
+    reads = [each for each in attempts if not each.step.is_write]
+    if not reads or workload.rate is None:
+        return workload
+    latency = sum(each.response.finished - each.response.started for each in reads) / len(reads)
+    rate = rate or min(workload.rate, max(_MIN_RATE, round(_MAX_UTILISATION / max(latency, 0.001))))
+    writes = [_route(each) for each in attempts if each.step.is_write]
+    length = max(len(reads), _READS_PER_WRITE * len(writes), round(rate * _WRITE_INTERVAL_SECONDS))
+    routes = list(itertools.islice(itertools.cycle(map(_route, reads)), min(length, MAX_ENTRIES - len(writes))))
+    for index, write in enumerate(writes):
+        routes.insert(index * (len(routes) // len(writes)), write)
+    return dataclasses.replace(workload, routes=tuple(routes), rate=rate, cookies=False)
+
+
+def _with_markers(attempt: Attempt, marker: str) -> Request:
+    """Replace the markers that the step itself introduced. Others refer to what earlier steps created."""
+    request, recorded = attempt.request, attempt.step.request.body.decode("latin-1")
+    is_own = iter([each in attempt.step.markers for each in MARKER.findall(recorded)])
+    body = MARKER.sub(lambda found: marker if next(is_own, False) else found[0], request.body.decode("latin-1"))
+    return dataclasses.replace(request, body=body.encode("latin-1"))
+
+
+def _route(attempt: Attempt) -> RouteSettings:
+    request = _with_markers(attempt, "{id}")
+    # A rejected write may only have used up a quota. The replay decides that, by comparing the versions.
+    last = HTTPStatus.INTERNAL_SERVER_ERROR if attempt.step.is_write else HTTPStatus.BAD_REQUEST
+    return RouteSettings(
+        method=cast(Method, request.method),
+        path=request.target,
+        headers=dict(request.headers),
+        body=request.body or None,
+        expect=frozenset(range(HTTPStatus.OK, last)),
+        name=attempt.step.route,
+    )

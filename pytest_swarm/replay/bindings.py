@@ -1,0 +1,119 @@
+"""Maps recorded values to their counterparts in one replay, so that a request uses what was just issued. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from urllib.parse import quote, unquote
+
+from pytest_swarm.replay.fields import Field, rewrite_fields
+from pytest_swarm.replay.issued import MIN_DISTINCT_LENGTH, Issued, resource_name
+from pytest_swarm.replay.messages import Request
+
+Key = tuple[str, str]
+"""A resource and a recorded value. The resource is ANYWHERE or WHOLE_FIELD for values that are not short ids."""
+ANYWHERE, WHOLE_FIELD = "", "="
+MARKER = re.compile(r"zqx[a-z]{6}")
+"""Only lowercase letters, so that a marker is valid in names, slugs, e-mail addresses and URLs."""
+
+
+def key_of(issued: Issued) -> Key:
+    return ANYWHERE if len(issued.value) >= MIN_DISTINCT_LENGTH else issued.resource, issued.value
+
+
+class Bindings:
+    """The replacements of one replay. A value without a replacement is sent as it was recorded."""
+
+    def __init__(self) -> None:
+        self._values: dict[Key, str] = {}
+        self._missing: set[Key] = set()
+
+    def bind(self, key: Key, value: str) -> None:
+        self._values[key] = value
+        self._missing.discard(key)
+
+    def learn(self, recorded: Sequence[Issued], replayed: Sequence[Issued]) -> None:
+        """Pair the values that two responses to the same step issued in the same place."""
+        now = defaultdict(list)
+        for each in replayed:
+            now[each.place].append(each.value)
+        for each in recorded:
+            if values := now[each.place]:
+                # A page may have fewer forms than before, and then one token serves for all.
+                self.bind(key_of(each), values.pop(0) if len(values) > 1 else values[0])
+
+    def lose(self, keys: Iterable[Key]) -> None:
+        """Note that a step failed to create these values."""
+        self._missing.update(keys)
+
+    def can_render(self, request: Request) -> bool:
+        """Whether the request uses nothing that a failed step should have created."""
+        return not self._missing or self._missing.isdisjoint(_keys_in(request, self._missing))
+
+    def used_by(self, request: Request) -> set[Key]:
+        return set(_keys_in(request, self._values))
+
+    def render(self, request: Request) -> Request:
+        """Return the recorded request with the values of this replay."""
+
+        def replace(field: Field) -> str:
+            return next((self._values[key] for key in _keys_of(field, request) if key in self._values), field.value)
+
+        changed = {old: new for (scope, old), new in self._values.items() if scope == ANYWHERE and old != new}
+        text = _text_of(request)
+        pairs = {old: new for each in changed.items() for old, new in _encodings(*each) if old in text}
+        request = rewrite_fields(request, replace)
+        if not pairs:
+            return request
+        pattern = re.compile("|".join(map(re.escape, sorted(pairs, key=len, reverse=True))))
+
+        def substitute(text: str) -> str:
+            return pattern.sub(lambda found: pairs[found[0]], text)
+
+        return dataclasses.replace(
+            request,
+            target=substitute(request.target),
+            headers=tuple((name, substitute(value)) for name, value in request.headers),
+            body=substitute(request.body.decode("latin-1")).encode("latin-1"),
+        )
+
+
+def _encodings(old: str, new: str) -> Iterator[tuple[str, str]]:
+    """Clients encode a value for a URL or a form, and decode a cookie for a header."""
+    if not (old + new).isascii() or not new.isprintable():
+        return
+    yield quote(old, safe=""), quote(new, safe="")
+    if unquote(old + new).isascii() and unquote(new).isprintable():
+        yield unquote(old), unquote(new)
+    yield old, new
+
+
+def _text_of(request: Request) -> str:
+    # The Referer names the previous page, on which a request does not depend.
+    headers = (value for name, value in request.headers if name.lower() != "referer")
+    return "\n".join([request.target, *headers, request.body.decode("latin-1")])
+
+
+def _keys_of(field: Field, request: Request) -> Iterator[Key]:
+    """Yield the keys under which a field's value may be bound."""
+    yield WHOLE_FIELD, field.value
+    if resource := resource_name(field.name):
+        yield resource, field.value
+    elif field.is_in_path:
+        yield "/", field.value
+    else:  # a plain `id` refers to a resource in the path
+        yield from ((name, field.value) for each in request.path.split("/") if (name := resource_name(each)))
+
+
+def _keys_in(request: Request, keys: Iterable[Key]) -> Iterator[Key]:
+    text, candidates = _text_of(request), set[Key]()
+
+    def collect(field: Field) -> str:
+        candidates.update(_keys_of(field, request))
+        return field.value
+
+    rewrite_fields(request, collect)
+    text += unquote(text)
+    return (key for key in keys if key in candidates or (key[0] == ANYWHERE and key[1] in text))

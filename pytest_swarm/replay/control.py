@@ -1,0 +1,84 @@
+"""The control: replays a recording on the old version alone, to find the steps that repeat and how to send them."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Iterator, Sequence
+from http import HTTPStatus
+
+from pytest_swarm.replay.bindings import MARKER
+from pytest_swarm.replay.comparison import Judgement, record_of
+from pytest_swarm.replay.fields import fields_of
+from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, Send, Strategy
+from pytest_swarm.replay.steps import Step
+
+_MAX_ROUNDS = 3
+_UNIQUE_FIELD = re.compile(r"name|title|slug|e-?mail|login|label|sku|^(?:id|uuid|key|code|user|tag)$", re.IGNORECASE)
+_MIN_UNIQUE_LENGTH = 3
+_REFUSALS = (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY)
+"""How frameworks reject a stale CSRF token."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Control:
+    steps: list[Step]
+    """The steps that repeat."""
+    excluded: dict[Step, Judgement] = dataclasses.field(repr=False)
+
+
+def establish_control(replayer: Replayer, steps: Sequence[Step], old: Send, *, can_log_in: bool) -> Control:
+    """Choose the replayer's strategy, and drop steps until all that remain repeat."""
+    routing = Routing(old, old)
+    replayer.strategy = Strategy(keeps_session=not can_log_in)
+    attempts = replayer.replay(steps, routing)
+    for improve in (_with_unique_values, _with_recorded_session):
+        previous = replayer.strategy
+        replayer.strategy = improve(previous, attempts)
+        trial = replayer.replay(steps, routing) if replayer.strategy != previous else attempts
+        if _count_good(trial) > _count_good(attempts):
+            attempts = trial
+        else:
+            replayer.strategy = previous
+    excluded: dict[Step, Judgement] = {}
+    for rounds in range(_MAX_ROUNDS + 1):
+        excluded |= {each.step: each.judgement for each in attempts if not each.is_good}
+        good = [each for each in attempts if each.is_good]
+        for each in good:
+            replayer.expected[each.step].append(record_of(each.response, replayer.mask))
+        if rounds == _MAX_ROUNDS or (rounds and len(good) == len(attempts)):
+            break
+        attempts = replayer.replay([each.step for each in good], routing)
+    return Control([each.step for each in good], excluded)
+
+
+def _count_good(attempts: Sequence[Attempt]) -> int:
+    return sum(each.is_good for each in attempts)
+
+
+def _with_unique_values(strategy: Strategy, attempts: Sequence[Attempt]) -> Strategy:
+    """A rejected write may repeat a name that must be unique."""
+    unique: dict[Step, Sequence[str]] = {}
+    claimed: set[str] = set()
+    for each in attempts:
+        is_rejected = each.response.status and not each.is_good and not each.judgement.is_signed_out
+        # A value that an earlier write was accepted with, such as the user of a login, must stay as it is.
+        values = [value for value in _names_in(each.step) if value not in claimed] if each.step.is_write else []
+        claimed.update(values)
+        if is_rejected and values and not each.step.markers:
+            unique[each.step] = values
+    return dataclasses.replace(strategy, unique=unique)
+
+
+def _names_in(step: Step) -> Iterator[str]:
+    for name, value, is_in_path in fields_of(step.request):
+        is_text = len(value) >= _MIN_UNIQUE_LENGTH and not value.isdecimal() and not MARKER.search(value)
+        if is_text and not is_in_path and _UNIQUE_FIELD.search(name):
+            yield value
+
+
+def _with_recorded_session(strategy: Strategy, attempts: Sequence[Attempt]) -> Strategy:
+    """A login may not repeat, or a token may reach the client in a way that is not recognised."""
+    failed = [each for each in attempts if not each.is_good]
+    is_refused = any(each.judgement.is_signed_out or each.response.status in _REFUSALS for each in failed)
+    return dataclasses.replace(strategy, keeps_session=True) if is_refused else strategy

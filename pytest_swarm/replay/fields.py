@@ -1,0 +1,80 @@
+"""Reads and rewrites the named values of a request: path segments, query, form fields and JSON members. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
+from urllib.parse import quote, quote_plus, unquote, unquote_plus
+
+from pytest_swarm.replay.messages import Request
+
+_FORM = "application/x-www-form-urlencoded"
+_MAX_DEPTH = 20
+
+
+class Field(NamedTuple):
+    name: str
+    """For a path segment, the segment before it."""
+    value: str
+    is_in_path: bool = False
+
+
+Rewrite = Callable[[Field], str]
+
+
+def fields_of(request: Request) -> list[Field]:
+    found: list[Field] = []
+
+    def collect(field: Field) -> str:
+        found.append(field)
+        return field.value
+
+    rewrite_fields(request, collect)
+    return found
+
+
+def rewrite_fields(request: Request, rewrite: Rewrite) -> Request:
+    """Replace each value by the result of `rewrite`. Whatever is not replaced keeps its bytes."""
+    path, mark, query = request.target.partition("?")
+    target = "/".join(_segments(path, rewrite)) + mark + _form(query, rewrite)
+    body = request.body
+    if (document := request.json()) is not None and isinstance(document, dict | list):
+        if (changed := _json(document, "", rewrite, _MAX_DEPTH)) != document:
+            body = json.dumps(changed).encode()
+    elif request.media_type == _FORM:
+        body = _form(body.decode("latin-1"), rewrite).encode("latin-1")
+    return dataclasses.replace(request, target=target, body=body)
+
+
+def _segments(path: str, rewrite: Rewrite) -> Iterator[str]:
+    previous = ""
+    for segment in path.split("/"):
+        value = unquote(segment)
+        new = rewrite(Field(previous, value, is_in_path=True)) if value else value
+        yield segment if new == value else quote(new, safe="@")
+        previous = value
+
+
+def _form(form: str, rewrite: Rewrite) -> str:
+    parts = []
+    for part in form.split("&"):
+        name, _, encoded = part.partition("=")
+        value = unquote_plus(encoded)
+        new = rewrite(Field(unquote_plus(name), value)) if value else value
+        parts.append(part if new == value else f"{name}={quote_plus(new)}")
+    return "&".join(parts)
+
+
+def _json(value: Any, name: str, rewrite: Rewrite, depth: int) -> Any:
+    if isinstance(value, dict) and depth:
+        return {key: _json(each, key, rewrite, depth - 1) for key, each in value.items()}
+    if isinstance(value, list) and depth:
+        return [_json(each, name, rewrite, depth - 1) for each in value]
+    if isinstance(value, str) and value:
+        return rewrite(Field(name, value))
+    if type(value) is int:
+        new = rewrite(Field(name, str(value)))
+        return int(new) if new.isdecimal() else value
+    return value

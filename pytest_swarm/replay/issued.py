@@ -1,0 +1,107 @@
+"""Finds the values that a response issues to its client: cookies, tokens, and the ids of what it created. Pure."""
+
+from __future__ import annotations
+
+import html
+import re
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+from urllib.parse import parse_qsl, unquote, urlsplit
+
+from pytest_swarm.replay.messages import Request, Response
+
+MIN_DISTINCT_LENGTH = 8
+"""A value of this length is recognised anywhere. A shorter one, such as the id 7, needs the name of its resource."""
+_MAX_VALUES = 200
+_MAX_DEPTH = 6
+_TOKEN_NAME = re.compile(
+    r"[cx]srf|token|nonce|session|secret|jwt|^__\w+state|^access$|^refresh$|api_?key", re.IGNORECASE
+)
+_ID_NAME = re.compile(r"(?:^|_)(?:id|pk|uuid|guid|key|code|slug|number|version)$|[a-z](?:Id|ID)$|^$")
+_ID_SUFFIX = re.compile(r"[_-]?(?:ids?|pk|uuid)$")
+_VERBS = frozenset({"add", "create", "new"})
+_TAG = re.compile(r"<(?:input|meta)\b[^<>]{0,4000}>", re.IGNORECASE)
+_ATTRIBUTE = re.compile(r"""\b(name|value|content)\s*=\s*(?:"([^"]*)"|'([^']*)')""", re.IGNORECASE)
+_SCRIPT_TOKEN = re.compile(r"""([cx]srf[\w-]{0,20}|token)["']?\s*[:=]\s*["']([^"'\s]{8,2000})["']""", re.IGNORECASE)
+
+
+class Issued(NamedTuple):
+    """`place` identifies the same value in another response to the same step."""
+
+    place: tuple[str, ...]
+    value: str
+    resource: str = ""
+    """What an id refers to, such as `order`; empty for cookies and tokens."""
+
+
+def issued_by(request: Request, response: Response) -> list[Issued]:
+    """Return the issued values. Only a write issues ids: those in a list depend on the data of the moment."""
+    found = [*_in_headers(request, response)]
+    if response.media_type.endswith("json"):
+        found += _in_json(response.json(), (), _resource_of(request.path) if request.is_write else "")
+    elif "html" in response.media_type:
+        found += _in_page(response.body.decode(errors="replace"))
+    usable = (each for each in found if len(each.value) >= (1 if each.resource else MIN_DISTINCT_LENGTH))
+    return list(dict.fromkeys(usable))[:_MAX_VALUES]
+
+
+def resource_name(name: str) -> str:
+    """Reduce `orders`, `order_id` and `orderIds` to `order`."""
+    word = _ID_SUFFIX.sub("", name.lower()).replace("-", "_")
+    return re.sub(r"(?:ies|e?s|e|y)$", "", word)
+
+
+def _resource_of(path: str) -> str:
+    names = [each for each in path.split("/") if each and each.lower() not in _VERBS and not each.isdecimal()]
+    return (resource_name(names[-1]) if names else "") or "/"
+
+
+def _in_headers(request: Request, response: Response) -> Iterator[Issued]:
+    for name, value in response.headers:
+        name = name.lower()
+        if name == "set-cookie":
+            cookie, _, content = value.partition(";")[0].partition("=")
+            yield Issued(("cookie", cookie.strip()), content.strip().strip('"'))
+        elif name in ("etag", "authorization") or _TOKEN_NAME.search(name):
+            yield Issued(("header", name), value.removeprefix("Bearer "))
+        elif name == "location":
+            yield from _in_location(value, is_write=request.is_write)
+
+
+def _in_location(location: str, *, is_write: bool) -> Iterator[Issued]:
+    try:
+        parts = urlsplit(location)
+    except ValueError:
+        return
+    yield from (Issued(("query", name), value) for name, value in parse_qsl(parts.query) if "/" not in value)
+    segments = [unquote(each) for each in parts.path.split("/")] if is_write else []
+    for index, segment in enumerate(segments):
+        if re.search(r"\d", segment):
+            yield Issued(
+                ("location", str(len(segments)), str(index)), segment, _resource_of("/".join(segments[:index]))
+            )
+
+
+def _in_json(value: Any, place: tuple[str, ...], resource: str) -> Iterator[Issued]:
+    """`resource` is empty if only tokens count."""
+    name = place[-1] if place else ""
+    if isinstance(value, dict) and len(place) < _MAX_DEPTH:
+        for key, each in value.items():
+            yield from _in_json(each, (*place, key), resource)
+    elif isinstance(value, list) and len(value) == 1 and resource and len(place) < _MAX_DEPTH:
+        yield from _in_json(value[0], place, resource)
+    elif isinstance(value, str) and _TOKEN_NAME.search(name):
+        yield Issued(("json", *place), value)
+    elif resource and type(value) in (str, int) and _ID_NAME.search(name):
+        # `order_id` names its resource; a plain `id` belongs to the object around it, or else to the request's path.
+        owners = [each for each in place[-2:-1] if each not in ("data", "result")]
+        named = resource_name(name) if _ID_SUFFIX.search(name.lower()) else ""
+        yield Issued(("json", *place), str(value), named or (owners and resource_name(owners[0])) or resource)
+
+
+def _in_page(page: str) -> Iterator[Issued]:
+    for tag in _TAG.findall(page):
+        attributes = {name.lower(): html.unescape(one or other) for name, one, other in _ATTRIBUTE.findall(tag)}
+        if _TOKEN_NAME.search(name := attributes.get("name", "")):
+            yield Issued(("field", name), attributes.get("value") or attributes.get("content", ""))
+    yield from (Issued(("script", name), value) for name, value in _SCRIPT_TOKEN.findall(page))

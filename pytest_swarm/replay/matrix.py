@@ -1,0 +1,128 @@
+"""Collects the attempts of each combination into the matrix of routes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.exceptions import relevant_line
+from pytest_swarm.audits.replay import (
+    Combination,
+    ExcludedRoute,
+    Notice,
+    Outcome,
+    ReplayCode,
+    RouteFailure,
+    RouteResult,
+)
+from pytest_swarm.replay.comparison import asks_for_login, record_of
+from pytest_swarm.replay.control import Control
+from pytest_swarm.replay.replayer import Attempt
+from pytest_swarm.replay.steps import Step
+from pytest_swarm.replay.versions import LogLine, Version
+from swarm_loadgen.masking import Mask, request_values
+
+_RANK = {outcome: rank for rank, outcome in enumerate(Outcome)}
+_LOG_SLACK_SECONDS = 0.15
+
+Name = tuple[str, str]
+
+
+def notice(code: ReplayCode, **params: str | int) -> Notice:
+    return Notice(code.name, params)
+
+
+class Matrix:
+    def __init__(self, control: Control, mask: Mask) -> None:
+        self._control = control
+        self._mask = mask
+        self._cells: dict[Name, dict[Combination, Outcome]] = {each.name: {} for each in control.steps}
+        self._changes: dict[Name, str] = {}
+        self._signed_out: set[Name] = set()
+        self.combinations: list[Combination] = []
+        self.failures: list[RouteFailure] = []
+
+    def add(self, combination: Combination, attempts: Sequence[Attempt], writes: Version, reads: Version) -> None:
+        """Add one pass. The logs are read only if it has a failure."""
+        self.combinations.append(combination)
+        logs: dict[Version, Sequence[LogLine]] = {}
+        last_write = ""
+        for attempt in attempts:
+            step, judgement = attempt.step, attempt.judgement
+            cells, version = self._cells[step.name], writes if step.is_write else reads
+            before = cells.get(combination, Outcome.SKIPPED)
+            cells[combination] = max(before, judgement.outcome, key=_RANK.__getitem__)
+            if judgement.outcome is Outcome.CHANGED:
+                self._changes.setdefault(step.name, f"{judgement.detail} on {version.name}")
+            elif judgement.outcome is Outcome.SKIPPED and judgement.is_signed_out:
+                self._signed_out.add(step.name)
+            elif judgement.outcome is Outcome.FAILED and before is not Outcome.FAILED:
+                if version not in logs:
+                    logs[version] = version.log(attempt.response.started)
+                after = last_write if version is not writes else ""
+                self.failures.append(self._failure(combination, attempt, version.name, logs[version], after))
+            last_write = " ".join(step.name) if step.is_write else last_write
+
+    def routes(self) -> list[RouteResult]:
+        return [
+            RouteResult(method=method, route=route, cells=cells, change=self._changes.get((method, route), ""))
+            for (method, route), cells in self._cells.items()
+        ]
+
+    def excluded(self) -> list[ExcludedRoute]:
+        """Return the routes none of whose steps repeats."""
+        reasons = {
+            step.name: why.detail for step, why in self._control.excluded.items() if step.name not in self._cells
+        }
+        return [ExcludedRoute(method=method, route=route, reason=why) for (method, route), why in reasons.items()]
+
+    def notices(self) -> Iterator[Notice]:
+        """Yield why the matrix proves nothing, however green it is."""
+        if found := control_problem(self._control, self._mask):
+            yield found
+        skipped = {name for name, cells in self._cells.items() if cells and set(cells.values()) == {Outcome.SKIPPED}}
+        if 2 * len(skipped) > len(self._cells):
+            is_expired = 2 * len(skipped & self._signed_out) > len(skipped)
+            code = ReplayCode.SESSION_EXPIRED if is_expired else ReplayCode.MOSTLY_SKIPPED
+            yield notice(code, count=len(skipped), total=len(self._cells))
+
+    def _failure(
+        self, combination: Combination, attempt: Attempt, version: str, log: Sequence[LogLine], after: str
+    ) -> RouteFailure:
+        request, response, judgement = attempt.request, attempt.response, attempt.judgement
+        lines = [each for each in log if response.started <= each.time <= response.finished + _LOG_SLACK_SECONDS]
+        # What was logged before the response ended comes first: later lines may belong to the next request.
+        for candidates in ([each for each in lines if each.time <= response.finished], lines):
+            if exception := relevant_line([each.text for each in candidates]):
+                break
+        own = Mask.of(request_values({}, request.body, request.target))
+        text = self._mask(own(exception))
+        for redact in dict.fromkeys(each.redact for each in lines):
+            text = redact(text)
+        return RouteFailure(
+            method=request.method,
+            route=attempt.step.route,
+            combination=combination,
+            version=version,
+            status=response.status,
+            detail=judgement.detail,
+            exception=text or own(judgement.message),
+            after=after,
+        )
+
+
+def control_problem(control: Control, mask: Mask) -> Notice | None:
+    """Return why the steps that repeat cannot test a release."""
+
+    def names(steps: Sequence[Step]) -> set[Name]:
+        return {each.name for each in steps}
+
+    records = {each: record_of(each.response, mask) for each in control.steps}
+    working = names([each for each, record in records.items() if 0 < (record.status or 0) < 400])
+    refused = names([each for each, record in records.items() if asks_for_login(record)])
+    working -= refused - names([each for each, record in records.items() if not asks_for_login(record)])
+    expired = names([each for each, why in control.excluded.items() if why.is_signed_out]) - working
+    if len(expired) > len(working):
+        return notice(ReplayCode.SESSION_EXPIRED, count=len(expired))
+    if refused - working and len(refused - working) >= len(working):
+        return notice(ReplayCode.ONLY_LOGIN, refused=len(refused - working), total=len(names(control.steps)))
+    return None if working else notice(ReplayCode.NOTHING_REPEATS)

@@ -1,0 +1,104 @@
+"""Records a visit to the old version: the team's tests, a browser that explores the site, and single URLs."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+import threading
+import urllib.parse
+from collections.abc import Callable
+
+from pytest_swarm.measure.process import RunningCommand
+from pytest_swarm.replay import explorer
+from pytest_swarm.replay.messages import MAX_BODY_BYTES, Request, Response
+from pytest_swarm.replay.steps import Exchange, is_asset
+from pytest_swarm.replay.transport import Upstream, send
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.messages import Message
+
+MAX_EXCHANGES = 5000
+MAX_COMMAND_SECONDS = 900.0
+_MAX_RECORDED_BYTES = 200 * 1024 * 1024
+_URL_VARIABLES = ("BASE_URL", "PYTEST_BASE_URL", "PLAYWRIGHT_TEST_BASE_URL", "CYPRESS_BASE_URL")
+
+
+class NothingRecorded(ExpectedError):
+    """The visit gave nothing to replay, so the release is not tested."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Sources:
+    """What visits the old version. Several sources add up to one recording."""
+
+    command: str = dataclasses.field(default="", repr=False)
+    explore_seconds: float = 0.0
+    """0 for no exploration."""
+    login: explorer.Login | None = None
+    paths: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    start: str = dataclasses.field(default="/", repr=False)
+    allow_writes: bool = False
+
+
+class Recorder:
+    """Collects the proxy's exchanges in memory, up to the limits."""
+
+    def __init__(self) -> None:
+        self.exchanges: list[Exchange] = []
+        self.limits: dict[str, None] = {}
+        """What was not recorded, in the order of occurrence."""
+        self._bytes = 0
+        self._lock = threading.Lock()
+
+    def __call__(self, request: Request, response: Response) -> None:
+        if is_asset(request, response):
+            return
+        with self._lock:
+            if len(request.body) > MAX_BODY_BYTES:
+                self.limits[f"requests with a body of more than {MAX_BODY_BYTES // 2**20} MB were not recorded"] = None
+            elif len(self.exchanges) >= MAX_EXCHANGES or self._bytes > _MAX_RECORDED_BYTES:
+                self.limits[f"only the first {len(self.exchanges)} requests were recorded"] = None
+            else:
+                self._bytes += len(request.body) + len(response.body)
+                self.exchanges.append((request, response))
+
+
+def visit(sources: Sources, base_url: str, recorder: Recorder, progress: Callable[[str], None]) -> None:
+    """Let each source send its requests to the proxy at `base_url`. Raises NothingRecorded."""
+    proxy = Upstream("127.0.0.1", urllib.parse.urlsplit(base_url).port or 0)
+    for path in sources.paths:
+        send(proxy, Request("GET", path, headers=(("Host", "127.0.0.1"), ("User-Agent", "swarm-rollout"))))
+    if sources.command:
+        _run_tests(sources.command, base_url, recorder)
+    if sources.explore_seconds:
+        _explore(sources, base_url, recorder, progress)
+
+
+def _run_tests(command: str, base_url: str, recorder: Recorder) -> None:
+    variables = [f"{name}={base_url}" for name in _URL_VARIABLES]
+    variables += [f"{name}=127.0.0.1,{os.environ.get(name, '')}".rstrip(",") for name in ("no_proxy", "NO_PROXY")]
+    before = len(recorder.exchanges)
+    # Standard output is reserved for the verdict.
+    running = RunningCommand(["env", *variables, "sh", "-c", f"exec >&2\n{command}"])
+    try:
+        has_ended = running.wait(MAX_COMMAND_SECONDS)
+        status = running.status
+    finally:
+        running.end()
+    if len(recorder.exchanges) == before:
+        template = "the command of {name.tests} sent no request, and exited with {status}: make it use $BASE_URL"
+        raise NothingRecorded(Message(template, status=status))
+    if not has_ended:
+        recorder.limits[f"the tests were ended after {MAX_COMMAND_SECONDS:g} s"] = None
+    elif status:
+        recorder.limits[f"the tests failed on the old version (exit status {status}), so routes may be missing"] = None
+
+
+def _explore(sources: Sources, base_url: str, recorder: Recorder, progress: Callable[[str], None]) -> None:
+    seconds = sources.explore_seconds
+    found = explorer.explore(
+        base_url, sources.start, sources.login, seconds, progress, allow_writes=sources.allow_writes
+    )
+    if found.login_failure:
+        raise NothingRecorded(Message("{name.login} failed: {reason}", reason=found.login_failure))
+    if not found.is_complete:
+        recorder.limits[f"the exploration reached its limit of {seconds:g} s: --explore-time raises it"] = None

@@ -1,0 +1,124 @@
+"""Replays the steps of a recording, each against the version that a routing chooses for it."""
+
+from __future__ import annotations
+
+import dataclasses
+import time
+from collections.abc import Callable, Mapping, Sequence
+from http import HTTPStatus
+
+from pytest_swarm.audits.replay import Outcome
+from pytest_swarm.replay.bindings import ANYWHERE, WHOLE_FIELD, Bindings, key_of
+from pytest_swarm.replay.comparison import Judgement, judge, record_of
+from pytest_swarm.replay.issued import Issued, issued_by
+from pytest_swarm.replay.markers import fresh
+from pytest_swarm.replay.messages import Request, Response
+from pytest_swarm.replay.steps import Step
+from swarm_loadgen.masking import Mask
+from swarm_loadgen.record import ClientRecord
+
+MAX_PASS_SECONDS = 120.0
+"""The remaining steps of a slower pass are skipped."""
+
+Send = Callable[[Request], Response]
+
+
+@dataclasses.dataclass(frozen=True)
+class Routing:
+    """Where writes and reads go. `other` maps a version to the one that serves beside it."""
+
+    writes: Send
+    reads: Send
+    other: Mapping[Send, Send] = dataclasses.field(default_factory=dict)
+
+
+@dataclasses.dataclass(frozen=True)
+class Strategy:
+    """How a replay departs from the recording. The control finds the strategy under which most steps repeat."""
+
+    keeps_session: bool = False
+    """Whether the recorded cookies and tokens are sent, instead of those that the replay's own login receives."""
+    unique: Mapping[Step, Sequence[str]] = dataclasses.field(default_factory=dict, repr=False)
+    """The values that a step must not send twice, such as the name of a user that it creates."""
+
+
+@dataclasses.dataclass(frozen=True, repr=False)
+class Attempt:
+    step: Step
+    request: Request
+    response: Response
+    judgement: Judgement
+
+    @property
+    def is_good(self) -> bool:
+        return self.judgement.outcome in (Outcome.PASSED, Outcome.CHANGED)
+
+
+class Replayer:
+    """`expected` has the responses of each step on the old version, beginning with the recorded one."""
+
+    def __init__(self, steps: Sequence[Step], mask: Mask) -> None:
+        self.mask = mask
+        self.strategy = Strategy()
+        self.expected: dict[Step, list[ClientRecord]] = {each: [record_of(each.response, mask)] for each in steps}
+
+    def replay(self, steps: Sequence[Step], routing: Routing) -> list[Attempt]:
+        bindings, attempts, deadline = Bindings(), [], time.monotonic() + MAX_PASS_SECONDS
+        for step in steps:
+            if time.monotonic() > deadline:
+                attempt = _skipped(step, f"was not reached within {MAX_PASS_SECONDS:g} s")
+            elif not bindings.can_render(step.request):
+                attempt = _skipped(step, "depends on a step that failed")
+            else:
+                attempt = self._confirmed(step, bindings, routing)
+            self._learn(attempt, bindings)
+            attempts.append(attempt)
+        return attempts
+
+    def judged(self, step: Step, request: Request, send: Send) -> Attempt:
+        response = send(request)
+        return Attempt(step, request, response, judge(response, self.expected[step], self.mask, is_write=step.is_write))
+
+    def _confirmed(self, step: Step, bindings: Bindings, routing: Routing) -> Attempt:
+        """Send a step. A failure counts only if it recurs, and a rejection only if the other version accepts the step.
+
+        Otherwise a locked database, a quota that earlier replays used up, or a slow job would be taken for skew.
+        """
+        send = routing.writes if step.is_write else routing.reads
+        first = self._attempt(step, bindings, send)
+        if first.judgement.outcome is not Outcome.FAILED or not routing.other or not first.response.status:
+            return first
+        other = routing.other.get(send, send)
+        is_rejection = first.response.status < HTTPStatus.INTERNAL_SERVER_ERROR
+        if is_rejection and other is not send:
+            reference = self._attempt(step, bindings, other)
+            if not reference.is_good and reference.response.status == first.response.status:
+                skipped = dataclasses.replace(first.judgement, outcome=Outcome.SKIPPED)
+                return dataclasses.replace(first, judgement=skipped)
+        second = self._attempt(step, bindings, send)
+        return second if second.is_good else first
+
+    def _attempt(self, step: Step, bindings: Bindings, send: Send) -> Attempt:
+        for marker in step.markers:
+            bindings.bind((ANYWHERE, marker), fresh(marker))
+        for value in self.strategy.unique.get(step, ()):
+            bindings.bind((WHOLE_FIELD, value), fresh(value))
+        return self.judged(step, bindings.render(step.request), send)
+
+    def _learn(self, attempt: Attempt, bindings: Bindings) -> None:
+        step = attempt.step
+        if attempt.is_good:
+            bindings.learn(self._followed(step), issued_by(attempt.request, attempt.response))
+        elif step.is_write:
+            # A write that only echoes an id, such as an update, has not created it.
+            sent = step.request.target + step.request.body.decode("latin-1")
+            created = [key_of(each) for each in step.issued if each.resource and each.value not in sent]
+            bindings.lose([*created, *((ANYWHERE, each) for each in step.markers)])
+            bindings.lose((WHOLE_FIELD, each) for each in self.strategy.unique.get(step, ()))
+
+    def _followed(self, step: Step) -> list[Issued]:
+        return [each for each in step.issued if each.resource or not self.strategy.keeps_session]
+
+
+def _skipped(step: Step, reason: str) -> Attempt:
+    return Attempt(step, step.request, Response(0), Judgement(Outcome.SKIPPED, reason))

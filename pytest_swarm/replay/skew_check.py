@@ -1,0 +1,229 @@
+"""The stages of a replay around a release: record, control, and one pass for each combination of versions."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.replay import Combination, Notice, ReplayAudit, ReplayCode
+from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.replay import as_load
+from pytest_swarm.replay.control import establish_control
+from pytest_swarm.replay.copies import START_SECONDS, Copy, CopyFailed, RequestPath
+from pytest_swarm.replay.matrix import Matrix, control_problem, notice
+from pytest_swarm.replay.messages import Request
+from pytest_swarm.replay.proxy import serving
+from pytest_swarm.replay.recording import NothingRecorded, Recorder, Sources, visit
+from pytest_swarm.replay.replayer import Attempt, Replayer, Routing
+from pytest_swarm.replay.sites import Site
+from pytest_swarm.replay.steps import MAX_ROUTES, Step, is_logged_in, secrets_of, steps_of
+from pytest_swarm.replay.versions import Version
+from pytest_swarm.runtime.progress import Progress
+from swarm_loadgen.masking import Mask
+
+
+class SkewCheck:
+    """Call `prepare` before the load starts, the `after_` methods during the release, and `close` at the end."""
+
+    def __init__(self, site: Site, sources: Sources, progress: Progress) -> None:
+        self._site = site
+        self._sources = sources
+        self._progress = progress
+        self._copies = contextlib.ExitStack()
+        self._path: RequestPath | None = None
+        self._notices: list[Notice] = []
+        self._passes: dict[Combination, list[Attempt]] = {}
+        self._new: tuple[Copy, Version] | None = None
+        self._restart_failure = ""
+        self._seconds = self._recording_seconds = 0.0
+
+    def prepare(self, workload: LoadSettings, rate: float | None) -> LoadSettings:
+        """Record, establish the control, and return the recording as a load. Raises NothingRecorded."""
+        old = self._site.live(self._site.old)
+        with self._start_twin() as twin:
+            steps = self._record(old, workload)
+            with self._timed("replaying the recording on the old version"):
+                self._control = establish_control(
+                    self._replayer, steps, old.send, can_log_in=self._sources.allow_writes
+                )
+                if problem := control_problem(self._control, self._replayer.mask):
+                    raise NothingRecorded(ReplayCode[problem.code](**problem.params).message)
+                self._matrix = Matrix(self._control, self._replayer.mask)
+                captured = as_load.capture(self._replayer, self._control.steps, old.send)
+                self._on_copies = self._split = self._control.steps
+                if twin is not None:
+                    self._compare_with_twin(twin, old)
+                return as_load.with_routes(workload, as_load.verified(self._replayer, captured, old.send), rate)
+
+    def after_migration(self) -> None:
+        with self._timed("replaying the recording on both versions"):
+            new = self._start_new()
+            old = self._site.live(self._site.old)
+            self._replay(Combination.OLD, self._control.steps, old, old, new)
+            if new is None or self._path is None:
+                return
+            self._replay(Combination.NEW, self._on_copies, new, new, old)
+            # The new version has now written whatever may keep the old one from starting.
+            with contextlib.closing(Copy(self._path, self._site.old, is_new=False)) as restarted:
+                with contextlib.suppress(CopyFailed):  # the next call reports it
+                    restarted.start()
+                if any(each.is_write for each in self._split):
+                    self._replay(Combination.NEW_WRITES, self._split, new, old)
+                    self._replay(Combination.OLD_WRITES, self._split, old, new)
+                self._replay_on_restarted(restarted, new)
+
+    def after_update(self) -> None:
+        if Combination.NEW not in self._passes:
+            with self._timed("replaying the recording on the new version"):
+                new = self._site.live(self._site.new)
+                self._replay(Combination.NEW, self._control.steps, new, new)
+
+    def after_rollback(self) -> None:
+        with self._timed("replaying the recording after the rollback"):
+            old, new = self._site.live(self._site.old), None
+            if self._new is not None:
+                with contextlib.suppress(CopyFailed):
+                    new = self._new[0].ready(*self._probe(), timeout=0)
+            self._replay(Combination.ROLLED_BACK, self._control.steps, old, old, new)
+
+    def audits(self) -> Audits:
+        audit = ReplayAudit(
+            old=self._site.old,
+            new=self._site.new,
+            combinations=self._matrix.combinations,
+            routes=self._matrix.routes(),
+            failures=self._matrix.failures,
+            excluded=self._matrix.excluded(),
+            restart_failure=self._replayer.mask(self._restart_failure),
+            is_logged_in=self._is_logged_in,
+            notices=[*self._matrix.notices(), *self._notices],
+            recording_seconds=self._recording_seconds,
+            seconds=self._seconds,
+        )
+        return Audits(replay=audit)
+
+    def close(self) -> None:
+        self._copies.close()
+
+    @contextlib.contextmanager
+    def _timed(self, step: str) -> Iterator[None]:
+        started = time.monotonic()
+        self._progress(step)
+        with self._progress.durations.of(step):
+            yield
+        self._seconds += time.monotonic() - started
+
+    def _record(self, old: Version, workload: LoadSettings) -> list[Step]:
+        recorder, started = Recorder(), time.monotonic()
+        self._progress("recording a visit to the old version")
+        self._progress.clear()
+        proxy = serving(lambda _: old.upstream, self._site.origin, tuple(workload.headers.items()), recorder)
+        with self._progress.durations.of("recording"), proxy as base_url:
+            visit(self._sources, base_url, recorder, self._progress.update)
+        self._recording_seconds = time.monotonic() - started
+        secrets = secrets_of(recorder.exchanges)
+        self._site.confidential.update(secrets)
+        self._is_logged_in = is_logged_in(recorder.exchanges)
+        exchanges = [each for each in recorder.exchanges if self._sources.allow_writes or not each[0].is_write]
+        if len(exchanges) < len(recorder.exchanges):
+            self._notices.append(notice(ReplayCode.WRITES_NOT_REPLAYED, count=len(recorder.exchanges) - len(exchanges)))
+        steps, beyond = steps_of(exchanges)
+        limits = [
+            *recorder.limits,
+            *([f"{beyond} routes beyond the first {MAX_ROUTES} were not replayed"] * bool(beyond)),
+        ]
+        self._notices += [notice(ReplayCode.RECORDING_LIMITED, limit=each) for each in limits]
+        self._replayer = Replayer(steps, Mask.of(secrets))
+        return steps
+
+    @contextlib.contextmanager
+    def _start_twin(self) -> Iterator[Copy | None]:
+        """Start a second copy of the old version. It shows what fails between any two tasks, whatever their version."""
+        with contextlib.ExitStack() as cleanup:
+            twin = None
+            try:
+                if self._site.find_path is not None:
+                    self._path = self._site.find_path()
+                    twin = cleanup.enter_context(contextlib.closing(Copy(self._path, self._site.old, is_new=False)))
+                    twin.start()
+            except CopyFailed as error:
+                twin = None
+                self._run_alone(str(error))
+            yield twin
+
+    def _compare_with_twin(self, copy: Copy, old: Version) -> None:
+        steps = self._control.steps
+        try:
+            twin = copy.ready(*self._probe(), timeout=START_SECONDS / 2)
+        except CopyFailed as error:
+            self._run_alone(f"a second task of the old version did not start: {error}")
+            return
+        attempts = self._replayer.replay(steps, Routing(old.send, twin.send))
+        if any(each.is_write for each in steps):
+            attempts += self._replayer.replay(steps, Routing(twin.send, old.send))
+        if not copy.was_reached():
+            self._run_alone("no request reached a copy of a service that the release changes")
+        elif local := {each.step for each in attempts if not each.is_good}:
+            self._split = [each for each in steps if each not in local]
+            alone = self._replayer.replay(steps, Routing(twin.send, twin.send))
+            self._on_copies = [each.step for each in alone if each.is_good]
+            # A step that fails on the twin alone, too, has only stopped repeating.
+            if count := len({each.name for each in local.intersection(self._on_copies)}):
+                self._notices.append(notice(ReplayCode.LOCAL_STATE, count=count))
+
+    def _start_new(self) -> Version | None:
+        """This also migrates, if the application does that when it starts."""
+        if self._path is None:
+            return None
+        copy = self._copies.enter_context(contextlib.closing(Copy(self._path, self._site.new, is_new=True)))
+        try:
+            copy.start()
+            self._new = copy, copy.ready(*self._probe())
+        except CopyFailed as error:
+            copy.close()
+            self._run_alone(f"{self._site.new} did not start beside the old version: {error}")
+            return None
+        return self._new[1]
+
+    def _replay_on_restarted(self, copy: Copy, new: Version) -> None:
+        try:
+            copy.start()
+            restarted = copy.ready(*self._probe())
+        except CopyFailed as error:
+            if error.has_exited:
+                self._restart_failure = str(error)
+            else:
+                self._notices.append(notice(ReplayCode.RESTART_UNTESTED, reason=str(error)))
+        else:
+            self._replay(Combination.OLD_RESTARTED, self._on_copies, restarted, restarted, new)
+
+    def _run_alone(self, reason: str) -> None:
+        self._path = None
+        self._notices.append(notice(ReplayCode.NOT_SIDE_BY_SIDE, reason=reason))
+
+    def _probe(self) -> tuple[Request, int]:
+        """Return a harmless request, and its status on the old version."""
+        read = next((each for each in self._control.steps if not each.is_write), None)
+        host = ("Host", self._site.origin.partition("://")[2])
+        return (read.request, read.response.status) if read else (Request("GET", "/", headers=(host,)), 404)
+
+    def _replay(
+        self, name: Combination, steps: Sequence[Step], writes: Version, reads: Version, beside: Version | None = None
+    ) -> None:
+        self._progress.update(f"replaying {len(steps)} requests {name.describe(self._site.old, self._site.new)}")
+        pair = (writes.send, (beside or reads).send)
+        attempts = self._replayer.replay(steps, Routing(writes.send, reads.send, dict([pair, pair[::-1]])))
+        if name in (Combination.OLD_RESTARTED, Combination.ROLLED_BACK):
+            attempts += self._read_new_data(reads)
+        self._passes[name] = attempts
+        self._matrix.add(name, attempts, writes, reads)
+
+    def _read_new_data(self, old: Version) -> Iterator[Attempt]:
+        """Read what the new version created. It may have been deleted since, so only a server error counts."""
+        for each in self._passes.get(Combination.NEW, ()):
+            if each.is_good and not each.step.is_write and each.request.target != each.step.request.target:
+                tries = (self._replayer.judged(each.step, each.request, old.send) for _ in range(2))
+                if all((last := attempt).response.status >= 500 for attempt in tries):
+                    yield last

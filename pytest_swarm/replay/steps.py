@@ -1,0 +1,132 @@
+"""Turns recorded exchanges into the steps of a replay: a few for each route, and those they depend on. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+
+from pytest_swarm.replay.bindings import MARKER, Bindings, Key, key_of
+from pytest_swarm.replay.fields import fields_of
+from pytest_swarm.replay.issued import Issued, issued_by
+from pytest_swarm.replay.messages import Request, Response
+from swarm_loadgen.masking import Mask, printable, request_values
+from swarm_loadgen.placeholders import location_without_secrets
+
+MAX_ROUTES = 300
+_STEPS_PER_ROUTE = 1.3
+_MIN_STEPS = 120
+"""A recording of up to this many steps is replayed whole."""
+_MAX_ROUTE_LENGTH = 120
+_MIN_SECRET_LENGTH = 12  # a shorter value, such as the password "admin", may be an ordinary part of a path
+_ASSET_TYPE = re.compile(r"image/|font/|audio/|video/|text/css|text/event-stream|.*(?:javascript|wasm|font)")
+_ASSET_PATH = re.compile(r"\.(?:m?js|css|map|ico|png|jpe?g|gif|svg|webp|woff2?|ttf|eot|webmanifest)$", re.IGNORECASE)
+_SECRET_FIELD = re.compile(r"pass|pwd|secret|token|key|auth|credential", re.IGNORECASE)
+
+Exchange = tuple[Request, Response]
+
+
+@dataclasses.dataclass(frozen=True, eq=False, repr=False)
+class Step:
+    """One recorded request. `route` is its path as reports show it, without ids and secrets."""
+
+    request: Request
+    response: Response
+    route: str
+    markers: tuple[str, ...] = ()
+    """The markers that this request is the first to send."""
+
+    @property
+    def name(self) -> tuple[str, str]:
+        return self.request.method, self.route
+
+    @functools.cached_property
+    def is_write(self) -> bool:
+        return self.request.is_write
+
+    @functools.cached_property
+    def issued(self) -> list[Issued]:
+        return issued_by(self.request, self.response)
+
+
+def is_asset(request: Request, response: Response) -> bool:
+    """Whether the exchange is a script, style or image. Their names change with every build; `--assets` tests them."""
+    is_file = _ASSET_PATH.search(request.path) or _ASSET_TYPE.match(response.media_type)
+    return request.method in ("GET", "HEAD") and bool(is_file)
+
+
+def has_password(request: Request) -> bool:
+    return any("pass" in each.name.lower() and not each.is_in_path for each in fields_of(request))
+
+
+def is_logged_in(exchanges: Iterable[Exchange]) -> bool:
+    """Whether a request with credentials was accepted."""
+    accepted = (request for request, response in exchanges if 0 < response.status < 400)
+    return any(each.header("authorization") or each.header("x-api-key") or has_password(each) for each in accepted)
+
+
+def secrets_of(exchanges: Iterable[Exchange]) -> set[str]:
+    """Return the cookies, credentials and tokens that the requests carry."""
+    found: set[str] = set()
+    for request, _ in exchanges:
+        headers = {name: value for name, value in request.headers if name.lower() != "referer"}
+        found.update(request_values(headers, None, ""))
+        named = (each for each in fields_of(request) if not each.is_in_path)
+        found.update(each.value for each in named if _SECRET_FIELD.search(each.name))
+    return found
+
+
+def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[Step], int]:
+    """Return the steps to replay, and the number of routes beyond MAX_ROUTES."""
+    steps = list(_all_steps(exchanges))
+    routes = list(dict.fromkeys(each.name for each in steps))
+    allowed = set(routes[:MAX_ROUTES])
+    kept = _first_of_each([each for each in steps if each.name in allowed], len(allowed))
+    return _with_dependencies(steps, kept), len(routes) - len(allowed)
+
+
+def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
+    mask = Mask.of(each for each in secrets_of(exchanges) if len(each) >= _MIN_SECRET_LENGTH)
+    seen: set[str] = set()
+    for request, response in exchanges:
+        markers = set(MARKER.findall(request.target + request.body.decode("latin-1"))) - seen
+        # A search for a marker creates nothing.
+        new = tuple(sorted(markers)) if request.is_write else ()
+        seen.update(new)
+        yield Step(request, response, _route_of(request, mask), new)
+
+
+def _route_of(request: Request, mask: Mask) -> str:
+    segments = ("*" if MARKER.search(each) else each for each in mask(request.path).split("/"))
+    route = f"{location_without_secrets('/'.join(segments))} {request.graphql()[1]}".strip()
+    return printable(route)[:_MAX_ROUTE_LENGTH]
+
+
+def _first_of_each(steps: Sequence[Step], routes: int) -> set[Step]:
+    """Keep as many repetitions of each route and status as fit the limit; at least one."""
+    seen: Counter[tuple[str, str, int]] = Counter()
+    ranks = {}
+    for step in steps:
+        seen[*step.name, step.response.status] += 1
+        ranks[step] = seen[*step.name, step.response.status]
+    limit = max(_MIN_STEPS, round(_STEPS_PER_ROUTE * routes), len(seen))
+    return set(sorted(steps, key=lambda each: (ranks[each], not each.is_write))[:limit])
+
+
+def _with_dependencies(steps: Sequence[Step], kept: set[Step]) -> list[Step]:
+    """Add the steps that issued the tokens and ids that the kept ones use."""
+    issuers: dict[Key, list[int]] = {}
+    everything = Bindings()
+    for index, step in enumerate(steps):
+        for each in step.issued:
+            issuers.setdefault(key_of(each), []).append(index)
+        everything.learn(step.issued, step.issued)
+    needed = set(kept)
+    for index in reversed(range(len(steps))):
+        for key in everything.used_by(steps[index].request) if steps[index] in needed else ():
+            earlier = [steps[each] for each in issuers[key] if each < index]
+            if earlier and needed.isdisjoint(earlier):
+                needed.add(earlier[0])
+    return [each for each in steps if each in needed]
