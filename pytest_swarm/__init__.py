@@ -36,10 +36,14 @@ if TYPE_CHECKING:
     from pytest_swarm.plugin.load import LoadRun as LoadRun
     from pytest_swarm.plugin.run import BudgetBroken as BudgetBroken
     from pytest_swarm.plugin.run import Run as Run
+    from pytest_swarm.plugin.version_skew import Record as Record
+    from pytest_swarm.plugin.version_skew import Recording as Recording
+    from pytest_swarm.plugin.version_skew import VersionSwitch as VersionSwitch
     from pytest_swarm.plugin.watch import Watch as Watch
     from pytest_swarm.providers.existing import ExistingSwarm as ExistingSwarm
     from pytest_swarm.providers.existing import Refused as Refused
     from pytest_swarm.providers.local import Cluster as Cluster
+    from pytest_swarm.replay.recording import NothingRecorded as NothingRecorded
     from pytest_swarm.runtime.errors import SwarmError as SwarmError
     from pytest_swarm.runtime.waiting import DeadlineExceeded as DeadlineExceeded
     from pytest_swarm.stack.compose_files import BadStack as BadStack
@@ -66,9 +70,11 @@ _HOMES = {
     "measure.result": ("Result",),
     "plugin.load": ("Load", "LoadRun"),
     "plugin.run": ("BudgetBroken", "Run"),
+    "plugin.version_skew": ("Record", "Recording", "VersionSwitch"),
     "plugin.watch": ("Watch",),
     "providers.existing": ("ExistingSwarm", "Refused"),
     "providers.local": ("Cluster",),
+    "replay.recording": ("NothingRecorded",),
     "runtime.errors": ("SwarmError",),
     "runtime.waiting": ("DeadlineExceeded",),
     "stack.compose_files": ("BadStack",),

@@ -65,8 +65,8 @@ def _stages(deployment: Deployment, config: CheckConfig) -> Iterator[ReleaseStag
     swarm, workload, entrance = deployment.swarm, deployment.workload, deployment.through or deployment.service
     wait_for_route(swarm, deployment.service, entrance, workload)
     site = stack_site(deployment.release, entrance, resolve_url(swarm, entrance, workload))
-    with contextlib.closing(SkewCheck(site, config.sources, swarm.progress)) as stages:
-        deployment.workload = stages.prepare(workload, config.given_rate)
+    with contextlib.closing(SkewCheck(site, swarm.progress, allow_writes=config.sources.allow_writes)) as stages:
+        deployment.workload = stages.prepare(config.sources, workload, config.given_rate)
         yield stages
 
 

@@ -5,8 +5,11 @@ from __future__ import annotations
 import argparse
 import contextlib
 import dataclasses
+import functools
+from collections.abc import Callable
 
 from pytest_swarm.cli.arguments import options_from
+from pytest_swarm.cli.replay_options import sources_from
 from pytest_swarm.cli.reporting import UNPROVEN, Reporter, exit_status
 from pytest_swarm.cli.request_options import request_keywords
 from pytest_swarm.cli.watch_verdict import NAME_THE_VERSION, noticeable_changes, verdict_lines
@@ -19,8 +22,12 @@ from pytest_swarm.measure import undo_command
 from pytest_swarm.measure.deploy_command import DeployCommand
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.process import CannotRun, display_name, require_command
+from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.measure.url_target import UrlTarget
 from pytest_swarm.measure.url_workload import WatchOptions, address_of, fixed_rate, url_workload
+from pytest_swarm.replay.recording import NothingRecorded
+from pytest_swarm.replay.sites import url_site
+from pytest_swarm.replay.skew_check import SkewCheck
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.progress import Progress
@@ -30,6 +37,10 @@ from swarm_loadgen.config import HELD_CLIENTS
 
 def watch(args: argparse.Namespace, progress: Progress) -> int:
     """Run the command under load, report, and return the exit status."""
+    while args.command[0].startswith(("http://", "https://")) and len(args.command) > 1:
+        args.visit.append(args.command.pop(0))
+        if args.command[0].startswith("-") and args.command[0] != "--":
+            raise UsageError("write the options before the URLs: swarm-rollout watch OPTIONS URL URL -- COMMAND")
     command, undo = _deploy_command(args), args.undo or ""
     session_options = options_from(args, engines=())
     given = {field.name: getattr(args, field.name) for field in dataclasses.fields(WatchOptions)}
@@ -38,22 +49,30 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
         workload = url_workload(request_keywords(args), options)
     except BadLoad as error:
         raise UsageError(*error.args) from None
+    sources = sources_from(args, workload, is_disposable=False)
     console = Console(progress, is_quiet=args.quiet)
     reporter = Reporter("watch", session_options, console, args.junitxml)
-    deploy, target = DeployCommand(command, undo, console), UrlTarget(options, console)
+    deploy = DeployCommand(command, undo, console)
     not_run = f"`{display_name(command)}` was NOT run"
-    with contextlib.closing(deploy), contextlib.closing(target):
+    with contextlib.closing(deploy), contextlib.ExitStack() as cleanup:
         try:
             require_command(command)
             if undo:
                 undo_command.require_shell_command(undo)
+            change: Callable[[UrlTarget], ChangeOutcome] = deploy
+            if sources is not None:
+                skew = SkewCheck(url_site(workload), console.progress, allow_writes=sources.allow_writes)
+                workload = skew.prepare(sources, workload, options.rate)
+                options = dataclasses.replace(options, rate=workload.rate)
+                change = functools.partial(_deploy_and_replay, deploy, skew)
+            target = cleanup.enter_context(contextlib.closing(UrlTarget(options, console)))
             _announce(workload, options, undo, console)
-            result = Measurement(target, workload, reporter.configure(f"watch::{address_of(workload)}")).run(deploy)
+            result = Measurement(target, workload, reporter.configure(f"watch::{address_of(workload)}")).run(change)
         except CannotRun as error:
             return reporter.fail(str(error), error.status)
         except NoSuchHost as error:
             raise UsageError(str(error)) from None
-        except (InvalidRun, LoadFailed, DeadlineExceeded) as error:
+        except (InvalidRun, LoadFailed, DeadlineExceeded, NothingRecorded) as error:
             if deploy.has_started:
                 raise
             return reporter.fail(f"{message_of(error, args.dialect)}; {not_run}", UNPROVEN)
@@ -65,6 +84,16 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
         status = reporter.record(result, exit_status(result, if_invalid=UNPROVEN), lines)
         console.result([lines[0], *noticeable_changes(result)] if console.is_quiet else lines)
         return reporter.write(status)
+
+
+def _deploy_and_replay(deploy: DeployCommand, skew: SkewCheck, target: UrlTarget) -> ChangeOutcome:
+    """Only the deploy decides which version responds, so the replay runs once, after it."""
+    outcome = deploy(target)
+    if outcome.was_interrupted or outcome.exit_status:
+        return outcome
+    with contextlib.suppress(NoSuchHost):
+        (skew.after_rollback if outcome.undo else skew.after_update)()
+    return dataclasses.replace(outcome, audits=skew.audits())
 
 
 def _deploy_command(args: argparse.Namespace) -> list[str]:
@@ -82,8 +111,10 @@ def _announce(workload: LoadSettings, options: WatchOptions, undo: str, console:
     where = f" at {destination.host}:{destination.port}" if destination.has_explicit_host else ""
     extras = f"; {HELD_CLIENTS} WebSockets to {options.websocket.partition('?')[0]}" if options.websocket else ""
     extras += "; the page's assets" if workload.assets else ""
+    routes = len(set(workload.routes))
+    what = f"{routes} recorded routes of" if routes else workload.method
     console.note(
-        f"{workload.method} {address_of(workload)}{where}: {rate} requests per second, until {options.after:g} s after "
+        f"{what} {address_of(workload)}{where}: {rate} requests per second, until {options.after:g} s after "
         f"the command{extras}; no other host is contacted"
     )
     if variable := unused_proxy(workload.scheme, destination.host):

@@ -6,6 +6,7 @@ import argparse
 
 from pytest_swarm.cli.arguments import Commands, add_report_options, duration, not_empty
 from pytest_swarm.cli.dialects import UrlDialect
+from pytest_swarm.cli.replay_options import add_replay_options
 from pytest_swarm.cli.request_options import add_request_options
 from pytest_swarm.runtime.progress import Progress
 
@@ -14,15 +15,16 @@ def add_watch_command(commands: Commands) -> None:
     watch = commands.add_parser(
         "watch",
         help="measure the requests that any deploy command loses",
-        usage="%(prog)s [options] URL -- COMMAND...",
+        usage="%(prog)s [options] URL... -- COMMAND...",
         description="Send requests to a URL while a command deploys, and report the lost requests. Neither Docker nor "
         "a cluster is needed. Exit status: 0 if the run stayed within its budget, 1 if not, 6 if the run is invalid "
         "(the measurement failed) or unproven (it did not test the deploy). If the command fails, its status is used.",
     )
-    watch.add_argument("url", metavar="URL", help="URL to send requests to")
+    watch.add_argument("url", metavar="URL", help="URL to send requests to; further URLs are like --visit")
     # Everything after its first word belongs to the command.
     watch.add_argument("command", nargs=argparse.PARSER, metavar="COMMAND", help="deploy command, after --")
     add_request_options(watch, has_url=True)
+    add_replay_options(watch)
     add = watch.add_argument_group("load").add_argument
     add("--rate", type=float, metavar="N", help="requests per second (default: 20 to 250, depending on the latency)")
     add("--after", type=duration, metavar="TIME", help="how long to send requests after the command (default: 5s)")

@@ -58,15 +58,17 @@ class ReleaseChange:
     stages: ReleaseStages = dataclasses.field(default_factory=NoStages)
 
     def __call__(self, _: ServiceTarget) -> ChangeOutcome:
-        failure = ""
         try:
-            self._apply()
+            return self.apply()
         except (OperationFailed, DeadlineExceeded) as error:
             # The load continues: the losses so far count, and are reported.
-            failure = str(error)
+            return self._outcome(str(error))
+
+    def _outcome(self, failure: str) -> ChangeOutcome:
         return ChangeOutcome(failure, audits=Audits(release=self.release.audit()).merged(self.stages.audits()))
 
-    def _apply(self) -> None:
+    def apply(self) -> ChangeOutcome:
+        """Raises OperationFailed and DeadlineExceeded."""
         release, stages = self.release, self.stages
         if release.migrate():
             # The old version has to serve alone on the migrated data for a while, to show its own failures.
@@ -79,3 +81,4 @@ class ReleaseChange:
             time.sleep(AFTER_SECONDS)
             release.rollback()
             stages.after_rollback()
+        return self._outcome("")

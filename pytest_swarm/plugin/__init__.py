@@ -22,6 +22,7 @@ from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session, has_regressed, load_baseline
 
 _EXITS_WITHOUT_FAILURE = (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
+_VERSION_SKEW_FIXTURES = ("version_combination", "_swarm_version_routing")
 _FIXTURES_NAME = "pytest_swarm.fixtures"
 """Projects may name this plugin in `pytest_plugins` or with -p."""
 
@@ -119,6 +120,10 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if len(chosen.engines) > 1 and "swarm_engine" in metafunc.fixturenames:
         # With this scope, pytest groups the tests by engine, so only one cluster runs at a time.
         metafunc.parametrize("swarm_engine", chosen.engines, indirect=True, scope="session")
+    if metafunc.definition.get_closest_marker(markers.VERSION_SKEW):
+        metafunc.fixturenames += [name for name in _VERSION_SKEW_FIXTURES if name not in metafunc.fixturenames]
+        # With this scope, all tests run in one combination before the release advances to the next.
+        metafunc.parametrize("version_combination", markers.COMBINATIONS, indirect=True, scope="session")
     repeat = chosen.repeat
     if repeat > 1 and "swarm" in metafunc.fixturenames:
         metafunc.fixturenames.append("swarm_repetition")
@@ -135,6 +140,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
     yield
+    item.stash[markers.HAS_PASSED_KEY] = True
     markers.require_completed_load(item)
 
 

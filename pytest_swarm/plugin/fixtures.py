@@ -13,7 +13,7 @@ import pytest
 
 from pytest_swarm.host.engine_client import connect_host, docker_host_warning
 from pytest_swarm.plugin.errors import as_failure
-from pytest_swarm.plugin.markers import LOADS_KEY, marked_budget
+from pytest_swarm.plugin.markers import CONTROL, LOADS_KEY, marked_budget
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.report.junit import properties_of
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from pytest_swarm.cluster.swarm import Swarm
     from pytest_swarm.measure.result import MeasureConfig
     from pytest_swarm.plugin.load import Load
+    from pytest_swarm.plugin.version_skew import Record, VersionSwitch
     from pytest_swarm.plugin.watch import Watch
     from pytest_swarm.providers.existing import ExistingSwarm
     from pytest_swarm.providers.local import Cluster
@@ -177,6 +178,38 @@ def watch(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
     with sigterm_as_interrupt(), contextlib.ExitStack() as cleanup:
         fixture = Watch(lambda name: _configure(request, root, name), Console(session.progress), cleanup)
         yield from _recording(request, fixture)
+
+
+@pytest.fixture
+def record(load: Load) -> Iterator[Record]:
+    """Record requests to the old version, to replay them during a release: `with record(release) as recording:`."""
+    from pytest_swarm.plugin.version_skew import Record
+
+    with contextlib.ExitStack() as cleanup:
+        yield Record(load, cleanup)
+
+
+@pytest.fixture(scope="session")
+def version_switch(swarm: Swarm) -> Iterator[VersionSwitch]:
+    """Provides the `base_url` for tests marked `version_skew`: `version_switch.serve(release)`."""
+    from pytest_swarm.plugin.version_skew import VersionSwitch
+
+    with contextlib.ExitStack() as cleanup:
+        yield VersionSwitch(cleanup)
+
+
+@pytest.fixture(scope="session")
+def version_combination(request: pytest.FixtureRequest) -> str:
+    """The combination of versions that a test marked `version_skew` runs against, such as `new-writes`."""
+    return str(getattr(request, "param", CONTROL))
+
+
+@pytest.fixture
+def _swarm_version_routing(
+    request: pytest.FixtureRequest, base_url: str, version_switch: VersionSwitch, version_combination: str
+) -> Iterator[None]:
+    with as_failure(session_of(request.config)), version_switch._selected(version_combination, request.node):
+        yield
 
 
 def _configure(request: pytest.FixtureRequest, root: Path, name: str) -> MeasureConfig:

@@ -8,7 +8,7 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import UpdatePolicy
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.load.settings import LoadOptions, parse_settings
+from pytest_swarm.load.settings import LoadOptions, LoadSettings, parse_settings
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.series import Series
 from pytest_swarm.measure.service_target import ServiceTarget
@@ -46,5 +46,8 @@ class Load:
 
     def __call__(self, service: Service, *, through: Service | None = None, **settings: Unpack[LoadOptions]) -> LoadRun:
         """Prepare a load on the service, sent `through` a proxy if one is given. Raises BadLoad for bad settings."""
-        self.runs.append(LoadRun(self._series.add(service, parse_settings(settings), through)))
+        return self._prepare(service, parse_settings(settings), through)
+
+    def _prepare(self, service: Service, workload: LoadSettings, through: Service | None) -> LoadRun:
+        self.runs.append(LoadRun(self._series.add(service, workload, through)))
         return self.runs[-1]

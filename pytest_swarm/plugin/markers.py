@@ -13,11 +13,17 @@ if TYPE_CHECKING:
     from pytest_swarm.plugin.watch import Watch
 
 LOSS_BUDGET = "loss_budget"
+VERSION_SKEW = "version_skew"
+CONTROL = "control"
+COMBINATIONS = (CONTROL, "old", "new", "new-writes", "old-writes", "old-restarted", "rolled-back")
+"""In the order of a release. Spelled out, because importing the audits would slow down every start of pytest."""
 MARKERS = (
     "cluster: the test boots a cluster, so it needs a Docker Engine; deselect with -m 'not cluster'",
     f"{LOSS_BUDGET}(lost=0, duplicates=0, p99='2s', ...): limits that each load of the test must stay within; "
     "overrides the same keys of --swarm-loss-budget",
+    f"{VERSION_SKEW}: run the test against each combination of the old and the new version, through base_url",
 )
+HAS_PASSED_KEY: pytest.StashKey[bool] = pytest.StashKey()
 LOADS_KEY: pytest.StashKey[list[Load | Watch]] = pytest.StashKey()
 """The `load` and `watch` fixtures that a test uses."""
 

@@ -30,6 +30,7 @@ class Run:
         self._measurement = measurement
         self._invalid = invalid  # the statuses that raise InvalidRun
         self._result: Result | None = None
+        self._outcome = ChangeOutcome()
         config = measurement.config
         self.scenario: str = config.scenario
         self.name: str = config.name
@@ -62,7 +63,7 @@ class Run:
         if error is not None:
             self._measurement.target.abort(error)
             return
-        result = self._result = self._measurement.finish(ChangeOutcome())
+        result = self._result = self._measurement.finish(self._outcome)
         self.control, self.verdicts, self.causes = result.control, list(result.verdicts), result.causes
         self.violations, self.gaps = result.messages(Severity.INVALID), result.messages(Severity.UNPROVEN)
         self.doubt = "; ".join(result.messages(Severity.CAVEAT))

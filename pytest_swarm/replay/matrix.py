@@ -17,7 +17,7 @@ from pytest_swarm.audits.replay import (
 from pytest_swarm.replay.comparison import asks_for_login, record_of
 from pytest_swarm.replay.control import Control
 from pytest_swarm.replay.replayer import Attempt
-from pytest_swarm.replay.steps import Step
+from pytest_swarm.replay.steps import Step, secrets_of
 from pytest_swarm.replay.versions import LogLine, Version
 from swarm_loadgen.masking import Mask, request_values
 
@@ -94,7 +94,7 @@ class Matrix:
         for candidates in ([each for each in lines if each.time <= response.finished], lines):
             if exception := relevant_line([each.text for each in candidates]):
                 break
-        own = Mask.of(request_values({}, request.body, request.target))
+        own = Mask.of([*secrets_of([(request, response)]), *request_values({}, request.body, request.target)])
         text = self._mask(own(exception))
         for redact in dict.fromkeys(each.redact for each in lines):
             text = redact(text)

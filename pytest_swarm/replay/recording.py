@@ -15,6 +15,7 @@ from pytest_swarm.replay.steps import Exchange, is_asset
 from pytest_swarm.replay.transport import Upstream, send
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.messages import Message
+from pytest_swarm.runtime.progress import Progress
 
 MAX_EXCHANGES = 5000
 MAX_COMMAND_SECONDS = 900.0
@@ -62,15 +63,16 @@ class Recorder:
                 self.exchanges.append((request, response))
 
 
-def visit(sources: Sources, base_url: str, recorder: Recorder, progress: Callable[[str], None]) -> None:
+def visit(sources: Sources, base_url: str, recorder: Recorder, progress: Progress) -> None:
     """Let each source send its requests to the proxy at `base_url`. Raises NothingRecorded."""
     proxy = Upstream("127.0.0.1", urllib.parse.urlsplit(base_url).port or 0)
     for path in sources.paths:
         send(proxy, Request("GET", path, headers=(("Host", "127.0.0.1"), ("User-Agent", "swarm-rollout"))))
     if sources.command:
+        progress.clear()
         _run_tests(sources.command, base_url, recorder)
     if sources.explore_seconds:
-        _explore(sources, base_url, recorder, progress)
+        _explore(sources, base_url, recorder, progress.update)
 
 
 def _run_tests(command: str, base_url: str, recorder: Recorder) -> None:

@@ -25,37 +25,54 @@ from swarm_loadgen.masking import Mask
 
 
 class SkewCheck:
-    """Call `prepare` before the load starts, the `after_` methods during the release, and `close` at the end."""
+    """Call `prepare` (or `recording` and `establish`) before the load, the `after_` methods during it, and `close`."""
 
-    def __init__(self, site: Site, sources: Sources, progress: Progress) -> None:
+    def __init__(self, site: Site, progress: Progress, *, allow_writes: bool) -> None:
         self._site = site
-        self._sources = sources
         self._progress = progress
+        self._allow_writes = allow_writes
+        self._recorder = Recorder()
         self._copies = contextlib.ExitStack()
         self._path: RequestPath | None = None
+        self._twin: Copy | None = None
+        self._new: Copy | None = None
         self._notices: list[Notice] = []
         self._passes: dict[Combination, list[Attempt]] = {}
-        self._new: tuple[Copy, Version] | None = None
         self._restart_failure = ""
         self._seconds = self._recording_seconds = 0.0
 
-    def prepare(self, workload: LoadSettings, rate: float | None) -> LoadSettings:
-        """Record, establish the control, and return the recording as a load. Raises NothingRecorded."""
-        old = self._site.live(self._site.old)
-        with self._start_twin() as twin:
-            steps = self._record(old, workload)
-            with self._timed("replaying the recording on the old version"):
-                self._control = establish_control(
-                    self._replayer, steps, old.send, can_log_in=self._sources.allow_writes
-                )
-                if problem := control_problem(self._control, self._replayer.mask):
-                    raise NothingRecorded(ReplayCode[problem.code](**problem.params).message)
-                self._matrix = Matrix(self._control, self._replayer.mask)
-                captured = as_load.capture(self._replayer, self._control.steps, old.send)
-                self._on_copies = self._split = self._control.steps
-                if twin is not None:
-                    self._compare_with_twin(twin, old)
-                return as_load.with_routes(workload, as_load.verified(self._replayer, captured, old.send), rate)
+    def prepare(self, sources: Sources, workload: LoadSettings, rate: float | None) -> LoadSettings:
+        """Record what the sources send, and return what `establish` does."""
+        self._progress("recording a visit to the old version")
+        with self.recording(workload) as base_url:
+            visit(sources, base_url, self._recorder, self._progress)
+        return self.establish(workload, rate)
+
+    @contextlib.contextmanager
+    def recording(self, workload: LoadSettings) -> Iterator[str]:
+        """Yield the base URL of a proxy that records the requests to the old version."""
+        started, old = time.monotonic(), self._site.live(self._site.old)
+        self._start_twin()
+        proxy = serving(lambda _: old.upstream, self._site.origin, tuple(workload.headers.items()), self._recorder)
+        with self._progress.durations.of("recording"), proxy as base_url:
+            yield base_url
+        self._recording_seconds += time.monotonic() - started
+
+    def establish(self, workload: LoadSettings, rate: float | None) -> LoadSettings:
+        """Establish the control, and return the recording as a load. Raises NothingRecorded."""
+        steps, old = self._steps(), self._site.live(self._site.old)
+        with self._timed("replaying the recording on the old version"):
+            self._control = establish_control(self._replayer, steps, old.send, can_log_in=self._allow_writes)
+            if problem := control_problem(self._control, self._replayer.mask):
+                raise NothingRecorded(ReplayCode[problem.code](**problem.params).message)
+            self._matrix = Matrix(self._control, self._replayer.mask)
+            captured = as_load.capture(self._replayer, self._control.steps, old.send)
+            self._on_copies = self._split = self._control.steps
+            if self._twin is not None:
+                self._compare_with_twin(self._twin, old)
+                self._twin.close()
+            # Verified last, because a replay's login may end the session of the load.
+            return as_load.with_routes(workload, as_load.verified(self._replayer, captured, old.send), rate)
 
     def after_migration(self) -> None:
         with self._timed("replaying the recording on both versions"):
@@ -85,7 +102,7 @@ class SkewCheck:
             old, new = self._site.live(self._site.old), None
             if self._new is not None:
                 with contextlib.suppress(CopyFailed):
-                    new = self._new[0].ready(*self._probe(), timeout=0)
+                    new = self._new.ready(*self._probe(), timeout=0)
             self._replay(Combination.ROLLED_BACK, self._control.steps, old, old, new)
 
     def audits(self) -> Audits:
@@ -97,7 +114,7 @@ class SkewCheck:
             failures=self._matrix.failures,
             excluded=self._matrix.excluded(),
             restart_failure=self._replayer.mask(self._restart_failure),
-            is_logged_in=self._is_logged_in,
+            is_logged_in=is_logged_in(self._recorder.exchanges),
             notices=[*self._matrix.notices(), *self._notices],
             recording_seconds=self._recording_seconds,
             seconds=self._seconds,
@@ -115,43 +132,34 @@ class SkewCheck:
             yield
         self._seconds += time.monotonic() - started
 
-    def _record(self, old: Version, workload: LoadSettings) -> list[Step]:
-        recorder, started = Recorder(), time.monotonic()
-        self._progress("recording a visit to the old version")
-        self._progress.clear()
-        proxy = serving(lambda _: old.upstream, self._site.origin, tuple(workload.headers.items()), recorder)
-        with self._progress.durations.of("recording"), proxy as base_url:
-            visit(self._sources, base_url, recorder, self._progress.update)
-        self._recording_seconds = time.monotonic() - started
-        secrets = secrets_of(recorder.exchanges)
+    def _steps(self) -> list[Step]:
+        recorded, limits = self._recorder.exchanges, self._recorder.limits
+        if not recorded:
+            raise NothingRecorded("no request was recorded: send requests to the recording's base URL")
+        secrets = secrets_of(recorded)
         self._site.confidential.update(secrets)
-        self._is_logged_in = is_logged_in(recorder.exchanges)
-        exchanges = [each for each in recorder.exchanges if self._sources.allow_writes or not each[0].is_write]
-        if len(exchanges) < len(recorder.exchanges):
-            self._notices.append(notice(ReplayCode.WRITES_NOT_REPLAYED, count=len(recorder.exchanges) - len(exchanges)))
+        exchanges = [each for each in recorded if self._allow_writes or not each[0].is_write]
+        if len(exchanges) < len(recorded):
+            self._notices.append(notice(ReplayCode.WRITES_NOT_REPLAYED, count=len(recorded) - len(exchanges)))
         steps, beyond = steps_of(exchanges)
-        limits = [
-            *recorder.limits,
-            *([f"{beyond} routes beyond the first {MAX_ROUTES} were not replayed"] * bool(beyond)),
-        ]
+        if beyond:
+            limits[f"{beyond} routes beyond the first {MAX_ROUTES} were not replayed"] = None
         self._notices += [notice(ReplayCode.RECORDING_LIMITED, limit=each) for each in limits]
         self._replayer = Replayer(steps, Mask.of(secrets))
         return steps
 
-    @contextlib.contextmanager
-    def _start_twin(self) -> Iterator[Copy | None]:
+    def _start_twin(self) -> None:
         """Start a second copy of the old version. It shows what fails between any two tasks, whatever their version."""
-        with contextlib.ExitStack() as cleanup:
-            twin = None
-            try:
-                if self._site.find_path is not None:
-                    self._path = self._site.find_path()
-                    twin = cleanup.enter_context(contextlib.closing(Copy(self._path, self._site.old, is_new=False)))
-                    twin.start()
-            except CopyFailed as error:
-                twin = None
-                self._run_alone(str(error))
-            yield twin
+        if self._site.find_path is None or self._twin is not None:
+            return
+        try:
+            self._path = self._site.find_path()
+            twin = self._copies.enter_context(contextlib.closing(Copy(self._path, self._site.old, is_new=False)))
+            twin.start()
+        except CopyFailed as error:
+            self._run_alone(str(error))
+        else:
+            self._twin = twin
 
     def _compare_with_twin(self, copy: Copy, old: Version) -> None:
         steps = self._control.steps
@@ -180,12 +188,13 @@ class SkewCheck:
         copy = self._copies.enter_context(contextlib.closing(Copy(self._path, self._site.new, is_new=True)))
         try:
             copy.start()
-            self._new = copy, copy.ready(*self._probe())
+            new = copy.ready(*self._probe())
         except CopyFailed as error:
             copy.close()
             self._run_alone(f"{self._site.new} did not start beside the old version: {error}")
             return None
-        return self._new[1]
+        self._new = copy
+        return new
 
     def _replay_on_restarted(self, copy: Copy, new: Version) -> None:
         try:

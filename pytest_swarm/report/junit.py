@@ -15,6 +15,7 @@ from pytest_swarm.host.writable import add_path_to_disk_full
 from swarm_loadgen.masking import printable
 
 if TYPE_CHECKING:
+    from pytest_swarm.audits.replay import ReplayAudit
     from pytest_swarm.measure.result import Result
 
 _PREFIX = "swarm"
@@ -35,22 +36,39 @@ def properties_of(results: Iterable[Result]) -> Iterator[tuple[str, object]]:
 
 
 def write_junit(path: Path, command: str, name: str, run: Result, failure: str) -> None:
-    """Write a file in pytest's layout, with the run of a command as its only test. An empty `failure` is a pass."""
+    """Write a file in pytest's layout, with a test for the run and each replayed route. An empty `failure` passes."""
     root = ElementTree.Element("testsuites")
-    counts = {"tests": "1", "failures": str(int(bool(failure))), "errors": "0", "skipped": "0"}
     duration = f"{run.operations[0].seconds if run.operations else 0:.3f}"
-    suite = ElementTree.SubElement(root, "testsuite", {"name": "swarm-rollout", **counts, "time": duration})
+    suite = ElementTree.SubElement(root, "testsuite", {"name": "swarm-rollout", "time": duration})
     test = ElementTree.SubElement(suite, "testcase", {"classname": command, "name": name, "time": duration})
     properties = ElementTree.SubElement(test, "properties")
     for key, value in properties_of([run]):
         ElementTree.SubElement(properties, "property", {"name": key, "value": str(value)})
     if failure:
         ElementTree.SubElement(test, "failure", {"message": failure.partition("\n")[0]}).text = failure
+    if run.audits.replay is not None:
+        _add_routes(suite, f"{command}.routes", run.audits.replay)
+    for attribute, tag in (("tests", "testcase"), ("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
+        suite.set(attribute, str(len(suite.findall(f".//{tag}"))))
     path.parent.mkdir(parents=True, exist_ok=True)
     # ElementTree writes control characters unescaped, and XML forbids them.
     text = printable(ElementTree.tostring(root, encoding="unicode"))
     with add_path_to_disk_full(path):
         path.write_text(f"<?xml version='1.0' encoding='utf-8'?>\n{text}", encoding="utf-8")
+
+
+def _add_routes(suite: ElementTree.Element, classname: str, replay: ReplayAudit) -> None:
+    def case(method: str, route: str) -> ElementTree.Element:
+        return ElementTree.SubElement(suite, "testcase", {"classname": classname, "name": f"{method} {route}"})
+
+    for row in replay.routes:
+        test = case(row.method, row.route)
+        failures = [each for each in replay.failures if (each.method, each.route) == (row.method, row.route)]
+        if lines := [f"fails {replay.where(each)}: {each}" for each in failures]:
+            ElementTree.SubElement(test, "failure", {"message": lines[0]}).text = "\n".join(lines)
+    for each in replay.excluded:
+        message = f"does not repeat on the old version: it {each.reason}"
+        ElementTree.SubElement(case(each.method, each.route), "skipped", {"message": message})
 
 
 def has_load(properties: Iterable[tuple[str, object]]) -> bool:

@@ -1,0 +1,128 @@
+"""The recording proxy, and the pure rules of a replay."""
+
+from __future__ import annotations
+
+import json
+import socket
+from urllib.parse import urlsplit
+
+import pytest
+import requests
+
+from pytest_swarm.replay import copy_specs
+from pytest_swarm.replay.bindings import Bindings
+from pytest_swarm.replay.issued import issued_by
+from pytest_swarm.replay.messages import MAX_BODY_BYTES, Request, Response
+from pytest_swarm.replay.proxy import serving
+from pytest_swarm.replay.recording import Recorder
+from pytest_swarm.replay.steps import MAX_ROUTES, steps_of
+from pytest_swarm.replay.transport import Upstream
+from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
+
+PUBLIC = "https://shop.example"
+JSON = (("Content-Type", "application/json"),)
+
+
+def test_the_application_sees_its_public_origin_and_the_client_the_proxy() -> None:
+    received = []
+
+    def respond(request: Received) -> Reply:
+        received.append(request)
+        page = f'<a href="{PUBLIC}/a"></a><a href="{PUBLIC}.other.example/">'
+        return 201, {"Location": f"{PUBLIC}/next", "Content-Type": "text/html"}, page
+
+    recorder = Recorder()
+    with (
+        function_server(respond) as port,
+        serving(lambda _: Upstream("127.0.0.1", port), PUBLIC, (("X-Key", "k"),), recorder) as base_url,
+        requests.Session() as client,
+    ):
+        client.trust_env = False
+        response = client.post(f"{base_url}/", iter([b"a=", b"1"]), headers={"Origin": base_url})
+        client.post(f"{base_url}/large", b"x" * (MAX_BODY_BYTES + 1))
+
+    headers = received[0].headers
+    assert (headers["Host"], headers["Origin"], headers["X-Key"], received[0].body) == (PUBLIC[8:], PUBLIC, "k", "a=1")
+    assert response.headers["Location"] == f"{base_url}/next"
+    assert response.text == f'<a href="{base_url}/a"></a><a href="{PUBLIC}.other.example/">'
+    assert (len(received), len(recorder.exchanges)) == (2, 1)
+    assert list(recorder.limits) == ["requests with a body of more than 1 MB were not recorded"]
+
+
+@pytest.mark.parametrize(("target", "status"), [("http://127.0.0.1:1/", b"400"), ("/", b"502")])
+def test_the_proxy_reaches_only_its_upstream(target: str, status: bytes) -> None:
+    with function_server(lambda _: (0, {}, "")) as port, serving(lambda _: Upstream("127.0.0.1", port), PUBLIC) as url:
+        client = socket.create_connection(("127.0.0.1", urlsplit(url).port), timeout=10)
+        with client:
+            client.sendall(f"GET {target} HTTP/1.1\r\nHost: a\r\n\r\n".encode())
+            assert client.recv(100).split()[1] == status
+
+
+@pytest.mark.parametrize(
+    ("path", "document", "later", "expected"),
+    [
+        ("/users/7/orders", '{"id": %d}', "/users/7/orders/7?page=7", "/users/7/orders/9?page=7"),
+        ("/categories/add", '{"data": {"id": %d}}', "/items?category_id=7", "/items?category_id=9"),
+        ("/rpc", '{"runId": "%d"}', "/get?run_id=7&id=7", "/get?run_id=9&id=7"),
+        ("/bills", "%d", "/bills?id=7", "/bills?id=9"),
+        ("/login", '{"token": "a/b+cdefg%d"}', "/x?t=a%2Fb%2Bcdefg7", "/x?t=a%2Fb%2Bcdefg9"),
+    ],
+)
+def test_an_issued_value_is_replaced_only_where_it_is_meant(
+    path: str, document: str, later: str, expected: str
+) -> None:
+    bindings, request = Bindings(), Request("POST", path)
+    bindings.learn(*(issued_by(request, Response(200, headers=JSON, body=(document % n).encode())) for n in (7, 9)))
+
+    assert bindings.render(Request("GET", later)).target == expected
+
+
+def test_a_long_recording_keeps_every_route_and_the_steps_that_issued_its_tokens() -> None:
+    def page(number: int) -> tuple[Request, Response]:
+        body = f'<input name="csrf" value="token-{number:04}">'.encode()
+        return Request("GET", f"/items/{number}"), Response(200, headers=(("Content-Type", "text/html"),), body=body)
+
+    write = Request("POST", "/save", headers=JSON, body=b'{"csrf": "token-0190"}'), Response(200)
+
+    steps, beyond = steps_of([*map(page, range(200)), write])
+
+    assert (len(steps), beyond) == (121, 0)
+    assert [each.request.target for each in steps[-2:]] == ["/items/190", "/save"]
+
+
+def test_routes_beyond_the_limit_are_counted() -> None:
+    steps, beyond = steps_of([(Request("GET", f"/page{n}"), Response(200)) for n in range(MAX_ROUTES + 2)])
+    assert (len(steps), beyond) == (MAX_ROUTES, 2)
+
+
+@pytest.mark.parametrize(
+    ("query", "route", "is_write"),
+    [
+        ("query Cart { a }", "/graphql Cart", False),
+        ("{ me }", "/graphql me", False),
+        ("mutation { pay }", "/graphql pay", True),
+    ],
+)
+def test_graphql_operations_are_routes(query: str, route: str, is_write: bool) -> None:
+    (step,), _ = steps_of([(Request("POST", "/graphql", body=json.dumps({"query": query}).encode()), Response(200))])
+    assert (step.route, step.is_write) == (route, is_write)
+
+
+def test_a_copy_cannot_be_discovered() -> None:
+    template = {
+        "ContainerSpec": {"Labels": {"traefik.enable": "true"}},
+        "Networks": [{"Target": "n", "Aliases": ["web"]}],
+    }
+    spec = {"Name": "w" * 63, "Labels": {"traefik.enable": "true"}, "TaskTemplate": template}
+
+    copy = copy_specs.copy_spec(spec, "copy1", "node", {}, {})
+
+    assert len(copy["Name"]) == 63
+    assert "traefik" not in str(copy)
+    assert copy["TaskTemplate"]["Networks"] == [{"Target": "n"}]
+
+
+def test_ports_on_the_loopback_do_not_count() -> None:
+    sockets = ["0B00007F:A1B2 00000000:0000 0A", "00000000:1F40 00000000:0000 0A", "0200000A:1F41 0300000A:0050 01"]
+    sockets += [f"{'0' * 24}01000000:0016 {'0' * 32}:0000 0A", f"{'0' * 32}:0050 {'0' * 32}:0000 0A"]
+    assert copy_specs.listening_ports("".join(f"  {n}: {each} 0\n" for n, each in enumerate(sockets))) == {8000, 80}
