@@ -1,0 +1,92 @@
+"""Version skew on a cluster: a recording finds the broken write, also behind a proxy, and so do marked tests."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import requests
+
+from pytest_swarm import Cluster, Record
+from tests.cluster.test_stacks import CHECK_SECONDS, STACKS, local_images, traefik  # noqa: F401 - fixtures
+from tests.documents import CHECKOUT, examples
+
+pytestmark = pytest.mark.cluster
+
+COMPOSE = STACKS / "skewed" / "compose.yml"
+HEADLINE = (
+    "1 of 3 routes fails on stack-shop:1 after the migration of stack-shop:2: POST /orders, 500, "
+    '`IntegrityError: null value in column "badge"`'
+)
+TESTS = """
+import os, requests
+url = os.environ["BASE_URL"]
+requests.get(f"{url}/")
+requests.get(f"{url}/orders/{requests.post(f'{url}/orders').json()['id']}")
+"""
+ROUTER = {
+    "traefik.enable": "true",
+    "traefik.http.routers.web.rule": "Host(`shop.example`)",
+    "traefik.http.routers.web.tls": "true",
+    "traefik.http.services.web.loadbalancer.server.port": "8080",
+}
+TRAEFIK = {
+    "image": "stack-traefik:3",
+    "command": ["/traefik", "--providers.swarm.exposedbydefault=false", "--entrypoints.tls.address=:443"],
+    "ports": ["443:443"],
+    "volumes": ["/var/run/docker.sock:/var/run/docker.sock:ro"],
+    "deploy": {"placement": {"constraints": ["node.role == manager"]}},
+}
+
+
+@pytest.mark.gate
+def test_a_recording_finds_the_write_that_the_migration_breaks(swarm: Cluster, record: Record) -> None:
+    stack = swarm.deploy_stack(COMPOSE)
+    with record(stack.prepare_release("stack-shop:2")) as recording, requests.Session() as client:
+        client.trust_env = False
+        client.get(f"{recording.base_url}/")
+        order = client.post(f"{recording.base_url}/orders").json()["id"]
+        assert client.get(f"{recording.base_url}/orders/{order}").json() == {"version": 1}
+
+    run = recording.replay()
+
+    replay = run.result.audits.replay
+    assert replay.headline() == HEADLINE, run.explain()
+    assert [each.combination for each in replay.failures] == ["old", "old-writes", "old-restarted"]
+    assert {each.record.path for each in run.ledger.entries} == {"/", "/orders", "/orders/*"}
+
+
+@pytest.mark.usefixtures("traefik")
+def test_the_version_is_chosen_behind_the_stacks_own_proxy(tmp_path: Path, swarm_engine: str) -> None:
+    """Traefik finds its upstreams through Docker's API, routes by host name, and terminates TLS."""
+    proxied = {"services": {"edge": TRAEFIK, "web": {"deploy": {"labels": ROUTER}}}}
+    (tmp_path / "proxied.json").write_text(json.dumps(proxied))
+    (tmp_path / "tests.py").write_text(TESTS)
+    command = [sys.executable, "-m", "pytest_swarm", "check", str(COMPOSE), "proxied.json", "--image", "stack-shop:2"]
+    command += ["--through", "edge", "--url", "https://shop.example/", "-k", "--nodes", "2", "--engine", swarm_engine]
+    command += ["--rollback", "--run", f"{sys.executable} tests.py"]
+
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=CHECK_SECONDS, check=False)
+
+    assert HEADLINE in result.stdout, result.stdout + result.stderr
+    assert "POST /orders returns 500 instead of 201: old, old-writes, old-restarted, rolled-back\n" in result.stdout
+    assert result.returncode == 1
+
+
+def test_the_example_runs_a_test_against_each_combination(tmp_path: Path, swarm_engine: str) -> None:
+    page = CHECKOUT / "docs/version-skew.md"
+    (example,) = [each.source for each in examples("python") if each.path == page and "version_switch" in each.source]
+    source = example.replace('"compose.yml"', repr(str(COMPOSE))).replace("shop:2", "stack-shop:2")
+    (tmp_path / "test_shop.py").write_text(source.replace(', json={"item": "tea"}', ""))
+    command = [sys.executable, "-m", "pytest", "--swarm-nodes=2", f"--swarm-engine={swarm_engine}", "-rfEp"]
+
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=CHECK_SECONDS, check=False)
+
+    lines = [line.split() for line in result.stdout.splitlines() if "test_shop.py::test_order[" in line]
+    outcomes = {words[1].partition("[")[2].rstrip("]"): words[0] for words in lines}
+    failed, passed = ("old", "old-writes", "old-restarted", "rolled-back"), ("control", "new", "new-writes")
+    assert outcomes == dict.fromkeys(failed, "FAILED") | dict.fromkeys(passed, "PASSED"), result.stdout
+    assert "This test ran on stack-shop:1 after the migration of stack-shop:2." in result.stdout
