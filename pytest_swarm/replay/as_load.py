@@ -26,23 +26,24 @@ _READS_PER_WRITE = 9
 """Writes are rare, so that they neither use up quotas nor slow down the lists."""
 _MAX_UTILISATION = 0.25
 _MIN_RATE = 2.0
+_CANDIDATES = 2
 _VERIFICATIONS = 2
 
 
 def capture(replayer: Replayer, steps: Sequence[Step], old: Send) -> list[Attempt]:
-    """Replay the steps that destroy nothing, and return one request for each route that a load can repeat."""
+    """Replay the steps that destroy nothing, and return the first requests of each route that a load may send."""
     harmless = [each for each in steps if each.request.method != "DELETE" and not _DESTRUCTIVE.search(each.route)]
-    by_route: dict[tuple[str, str], Attempt] = {}
+    by_route: dict[tuple[str, str], list[Attempt]] = {}
     for each in replayer.replay(harmless, Routing(old, old)):
         is_useful = each.is_good and each.response.status < HTTPStatus.BAD_REQUEST and each.request.method in METHODS
         # Repeated logins are slow by design, and lock accounts.
         if is_useful and not has_password(each.request) and not asks_for_login(record_of(each.response, replayer.mask)):
-            by_route[each.step.name] = each
-    return list(by_route.values())
+            by_route.setdefault(each.step.name, []).append(each)
+    return [each for attempts in by_route.values() for each in attempts[:_CANDIDATES]]
 
 
 def verified(replayer: Replayer, captured: Sequence[Attempt], old: Send) -> list[Attempt]:
-    """Return the captured requests that still succeed when they are sent unchanged, after the writes among them."""
+    """Return one request for each route that still succeeds when it is sent unchanged, after the writes."""
     remaining = sorted(captured, key=lambda each: not each.step.is_write)
     for _ in range(_VERIFICATIONS):
         again = [replayer.judged(each.step, _with_markers(each, new_marker()), old) for each in remaining]
@@ -51,7 +52,7 @@ def verified(replayer: Replayer, captured: Sequence[Attempt], old: Send) -> list
             for first, second in zip(remaining, again, strict=True)
             if second.is_good and second.response.status == first.response.status
         ]
-    return remaining
+    return list({each.step.name: each for each in remaining}.values())
 
 
 def with_routes(workload: LoadSettings, attempts: Sequence[Attempt], rate: float | None) -> LoadSettings:

@@ -12,7 +12,7 @@ with open("/version") as file:
 def respond(method, path):
     if method == "POST":
         if VERSION == "1" and os.path.exists("/data/schema-2"):
-            print('IntegrityError: null value in column "badge"', file=sys.stderr, flush=True)
+            sys.stderr.write('IntegrityError: null value in column "badge"\n')
             return 500, "{}"
         number = int.from_bytes(os.urandom(3))
         with open(f"/data/{number}", "w"):
