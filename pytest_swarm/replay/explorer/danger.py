@@ -29,7 +29,7 @@ _ACCESS = phrases(
 )
 """Pages about these can be read, but nothing is changed. In another language, labels would no longer warn."""
 _WARNING_STYLE = phrases("danger|destructive")
-_LANGUAGE_PARAMETERS = ("lang", "language", "locale", "hl")
+_SETS_LANGUAGE = re.compile(r"[/?&](?:set_?|_)?(?:lang|language|locale|hl)[/=][a-z]{2,3}(?![a-z])", re.IGNORECASE)
 _OPERATION = re.compile(
     r"""(?:^|[&"])(?:_?method|_?action|op|do|cmd|intent|operationName)(?:=|"\s*:\s*"|"\r\n\r\n)([\w.-]+)"""
     r"|\bmutation\b[^{]{0,300}\{(?:\\n|\s)*(\w+)"
@@ -58,8 +58,9 @@ def is_dangerous_request(method: str, url: str, body: str = "") -> bool:
 
 
 def is_dangerous_link(link: Link) -> bool:
-    changes_language = any(name in _LANGUAGE_PARAMETERS for name, _ in parse_qsl(urlsplit(link.url).query))
-    return changes_language or is_dangerous_request("GET", link.url) or bool(_DESTRUCTIVE.search(words(link.label)))
+    if _SETS_LANGUAGE.search(link.url) or _DESTRUCTIVE.search(words(link.label)):
+        return True
+    return is_dangerous_request("GET", link.url)
 
 
 def is_dangerous_control(control: Control, page_url: str) -> bool:

@@ -179,7 +179,7 @@ class Frontier:
     def _rank(self, control: Control, is_revealed: bool) -> int:
         """Rank 0 is a form in a dialog that has just opened. Buttons that every page has come last."""
         if control.method == "POST" or _CREATES.search(words(control.label)):
-            return 0 if is_revealed and control.fields else 1
+            return 0 if is_revealed and (control.fields or control.method) else 1
         return 4 if self._tries[identity(control)] else 2
 
     def _is_allowed(self, control: Control, url: str) -> bool:

@@ -32,6 +32,7 @@
   const opened = [];
   window.open = (url) => { opened.push(String(url)); return null; };
   window.print = () => {};
+  delete window.SharedWorker; // it would outlive its page; scripts do without, as on some phones
   const noAnimation = new CSSStyleSheet();
   noAnimation.replaceSync("*,::before,::after{transition-duration:0s!important;animation-duration:0s!important;" +
     "animation-iteration-count:1!important;scroll-behavior:auto!important}");

@@ -9,6 +9,7 @@ _ID = re.compile(
     r"""\d[\d.:_-]*                      # a number, a date or a version
       | (?=.*\d)[0-9a-f-]{7,}            # a UUID or a hash
       | (?=(?:.*\d){2})[\w=~-]{14,}      # a token
+      | (?-i:(?=.*[a-z])(?=.*[A-Z]))(?=.*\d).{8,}  # a short token
       | .*(?:zqx[a-z]{6}|@|%40).*        # named by a marker or an e-mail address
     """,
     re.VERBOSE | re.IGNORECASE,

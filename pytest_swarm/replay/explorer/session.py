@@ -28,6 +28,8 @@ class Session:
         self._form: Control | None = None
         self._form_url = ""
         self._logins = 0
+        self._public_routes: set[str] = set()
+        """Routes that look signed out even with a session."""
         self._has_basic_auth = False
         self._shows_login_link = False
         """Whether pages link to the login form even with a session."""
@@ -66,24 +68,28 @@ class Session:
         return self._tab.survey
 
     def is_signed_out(self, survey: Survey, requested: str) -> bool:
-        if self._form is None or self._logins >= MAX_LOGINS or self.is_login_page(requested):
+        if self._form is None or self._logins >= MAX_LOGINS:
+            return False
+        if route_of(requested) in (route_of(self._form_url), *self._public_routes):
             return False
         form = login_form.password_form(survey)
         if form is not None and identity(form) == identity(self._form):
             return True
         links = login_form.login_links(survey)
-        return self.is_login_page(survey.url) or (not self._shows_login_link and any(map(self.is_login_page, links)))
+        return self._is_login_page(survey.url) or (not self._shows_login_link and any(map(self._is_login_page, links)))
 
-    def is_login_page(self, url: str) -> bool:
+    def _is_login_page(self, url: str) -> bool:
         route = route_of(self._form_url)
         return bool(self._form_url and url) and route != "/" and route_of(url) == route
 
-    async def renew(self) -> str:
-        """Log in again if the login form is offered. Return why that failed, or an empty string."""
+    async def renew(self, url: str) -> str:
+        """Log in again if the login form is offered, and open `url`. Return why that failed, or an empty string."""
         self._logins += 1
         await self.open(self._form_url)
         failure = await self._submit()
         self._shows_login_link |= failure is None
+        if self.is_signed_out(await self.open(url), url):
+            self._public_routes.add(route_of(url))
         return failure or ""
 
     async def _submit(self) -> str | None:

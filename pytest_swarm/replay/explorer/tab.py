@@ -43,6 +43,8 @@ class Tab:
         self._page: Page | None = None
         self._in_flight: dict[Request, float] = {}
         """The time until which each request is waited for."""
+        self._endless: set[str] = set()
+        """The routes of streams and long polls, which are waited for only once."""
         self._started = 0
         self.exchanges: list[Exchange] = []
         """The responses to the latest `open` or `click`."""
@@ -90,6 +92,8 @@ class Tab:
                 rounds += 1
             elif not is_blank or now > began + BLANK_SECONDS:
                 break
+        overdue = [each for each, until in self._in_flight.items() if until <= time.monotonic()]
+        self._endless.update(route_of(each.url) for each in overdue if each.resource_type != "document")
         text = await self._call("survey")
         self.survey = msgspec.json.decode(text, type=Survey) if text else Survey()
         return self.survey
@@ -123,7 +127,8 @@ class Tab:
         return page
 
     def _on_request(self, request: Request) -> None:
-        if request.resource_type in ("document", "script", "stylesheet", "xhr", "fetch"):
+        is_endless = request.method == "GET" and route_of(request.url) in self._endless
+        if request.resource_type in ("document", "script", "stylesheet", "xhr", "fetch") and not is_endless:
             may_poll = request.method == "GET" and request.resource_type in ("xhr", "fetch")
             self._in_flight[request] = time.monotonic() + (POLL_SECONDS if may_poll else SETTLE_SECONDS)
             self._started += 1
@@ -138,6 +143,8 @@ class Tab:
 
     def _on_end(self, request: Request) -> None:
         self._in_flight.pop(request, None)
+        if request.failure is None:
+            self._endless.discard(route_of(request.url))  # it was only slow
 
 
 async def _on_dialog(dialog: Dialog) -> None:

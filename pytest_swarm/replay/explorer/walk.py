@@ -80,9 +80,9 @@ class Walk:
         survey = await self._session.open(url)
         if not self._session.is_signed_out(survey, url):
             return survey
-        if failure := await self._session.renew():
+        if failure := await self._session.renew(url):
             self._login_failure, self._session = f"the session ended, and at the next login {failure}", None
-        return await self._tab.open(url)
+        return self._tab.survey
 
     async def _visit(self, step: Step) -> bool:
         return self._frontier.see(await self._open(step.url), step)

@@ -1,0 +1,59 @@
+"""The order of the explorer's steps, and when it stops."""
+
+from pytest_swarm.replay.explorer.frontier import FRUITLESS_CLICKS, Frontier, Step
+from pytest_swarm.replay.explorer.model import Control, Link, Survey
+
+SITE = "http://127.0.0.1:8000"
+FORM = Control(label="Save", method="POST", target=f"{SITE}/notes")
+
+
+def seen(*paths: str, controls: tuple[Control, ...] = (), allow_writes: bool = True) -> Frontier:
+    frontier = Frontier(SITE, allow_writes=allow_writes)
+    frontier.see(Survey(f"{SITE}/", tuple(Link(SITE + path) for path in paths), controls), Step(f"{SITE}/"))
+    return frontier
+
+
+def drain(frontier: Frontier) -> list[str]:
+    done = []
+    while step := frontier.next():
+        done.append(step.clicks[-1].label if step.clicks else step.url.removeprefix(SITE))
+        if not step.clicks:
+            frontier.see(Survey(step.url), step)
+        frontier.finish(step, 1.0, [], saw_new=False)
+    return done
+
+
+def test_new_routes_come_before_a_second_example_and_there_is_no_third() -> None:
+    assert drain(seen("/n/1", "/n/2", "/n/3", "/logout", "/about")) == ["/n/1", "/about", "/n/2"]
+
+
+def test_many_articles_do_not_delay_other_routes() -> None:
+    articles = [f"/docs/{first}{second}" for first in "ghijk" for second in "ghijk"]
+    assert drain(seen(*articles, "/settings")).index("/settings") < 15
+
+
+def test_a_form_is_submitted_early_on_a_large_site() -> None:
+    assert drain(seen(*(f"/{each}" for each in "ghijklmn"), controls=(FORM,))).index("Save") < 4
+
+
+def test_forms_are_left_out_without_writes() -> None:
+    assert drain(seen(controls=(FORM, Control(label="More")), allow_writes=False)) == ["More"]
+
+
+def test_similar_buttons_that_lead_nowhere_are_given_up() -> None:
+    days = tuple(Control(label=day, shape="td day") for day in ("Mo", "Tu", "We", "Th", "Fr", "Sa"))
+    assert len(drain(seen(controls=days))) == FRUITLESS_CLICKS
+
+
+def test_a_dialog_is_submitted_while_it_is_open() -> None:
+    button = Control(label="Add")
+    frontier, step = seen("/about"), Step(f"{SITE}/", (button,))
+    frontier.see(Survey(step.url, controls=(button, FORM)), step, Survey(step.url, controls=(button,)))
+    assert frontier.next() == Step(step.url, (button, FORM))
+
+
+def test_pages_are_opened_again_after_a_write() -> None:
+    frontier = seen("/list")
+    assert drain(frontier) == ["/list"]
+    frontier.wrote(Step(f"{SITE}/new", (FORM,)), f"{SITE}/")
+    assert drain(frontier) == ["/", "/list"]
