@@ -25,7 +25,7 @@ _DESTRUCTIVE = phrases(
 _ACCESS = phrases(
     r"password|passwd|2 ?fa|mfa|t?otp|two factor|webauthn|passkeys?|sudo|permissions?|roles?|transfer|regenerate|rotate"
     r"|(?:change|update|set|primary) (?:e ?mail|user ?name)|(?:accounts?|user|profile|settings|me) e ?mails?"
-    r"|sign ?up|register|lock|block|unpublish|archive|clear|reset|lang|language|locale"
+    r"|sign ?up|register|lock|block|unpublish|archive|clear|reset|lang|language|locale|english"
 )
 """Pages about these can be read, but nothing is changed. In another language, labels would no longer warn."""
 _WARNING_STYLE = phrases("danger|destructive")

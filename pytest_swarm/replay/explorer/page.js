@@ -1,7 +1,7 @@
 // Runs in every page before its own scripts. It reports what the page offers and carries out clicks; Python decides.
 (() => {
   const MAX_ELEMENTS = 6000, MAX_LINKS = 1500, MAX_CONTROLS = 300, MAX_FIELDS = 100, MAX_OPTIONS = 30;
-  const QUIET_MS = 40, SHORT_TIMER_MS = 350;
+  const QUIET_MS = 40, SHORT_TIMER_MS = 350, BLANK_LENGTH = 100;
   const FIELDS = "input:not([type=hidden],[type=submit],[type=button],[type=image],[type=reset]),select,textarea";
   const DIALOG = "dialog,[role=dialog],[role=alertdialog],.modal";
   const SCRIPTED = "[data-method],[data-turbo-method],[hx-post],[hx-put],[hx-patch],[hx-delete]";
@@ -162,6 +162,7 @@
 
   function survey() {
     elements = [];
+    if (!document.contentType.includes("html")) return JSON.stringify({ url: location.href });
     const all = [...walk(document)].slice(0, MAX_ELEMENTS), scopes = new Map([[null, []]]);
     const fieldsOf = (scope) => {
       if (!scopes.has(scope)) {
@@ -219,7 +220,8 @@
     do await pause(10);
     while (performance.now() < end && (timers.size || performance.now() - changedAt < QUIET_MS));
     timers.clear();
-    return document.scripts.length > 0 && !document.querySelector("a[href],button,input");
+    return document.scripts.length > 0 && (document.body?.innerText ?? "").length < BLANK_LENGTH &&
+      ![...walk(document)].some((each) => each.matches("a[href],button,input") && isVisible(each));
   }
 
   Object.defineProperty(window, "__explorer", { value: { survey, fill, click, quiet } });

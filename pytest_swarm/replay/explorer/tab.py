@@ -19,7 +19,13 @@ from pytest_swarm.replay.markers import new_marker
 SETTLE_SECONDS = 8.0
 POLL_SECONDS = 2.0
 """A script's GET that takes longer is taken for a long poll, and is not waited for."""
+BODY_SECONDS = 0.3
+"""The wait for the body of a script's request: it never ends if it is a stream, or if the script does not read it."""
+START_SECONDS = 25.0
+"""The limit while a page is blank, as while a single-page application starts."""
 BLANK_SECONDS = 2.0
+"""How long a blank page may be idle. The first page gets longer, because all else depends on it."""
+CALL_SECONDS = 15.0
 QUIET_MILLISECONDS = 600
 MAX_ROUNDS = 6
 """How often a page may send further requests before it counts as loaded: some never stop."""
@@ -46,6 +52,7 @@ class Tab:
         self._endless: set[str] = set()
         """The routes of streams and long polls, which are waited for only once."""
         self._started = 0
+        self._has_shown = False
         self.exchanges: list[Exchange] = []
         """The responses to the latest `open` or `click`."""
         self.survey = Survey()
@@ -81,19 +88,26 @@ class Tab:
 
     async def settle(self) -> Survey:
         """Wait until no request is in flight and the document has stopped changing, and survey it."""
-        began, rounds = time.monotonic(), 0
-        while (now := time.monotonic()) < began + SETTLE_SECONDS and rounds < MAX_ROUNDS:
+        began = active_at = time.monotonic()
+        rounds, is_blank = 0, not self._has_shown
+        while rounds < MAX_ROUNDS and (now := time.monotonic()) < began + (
+            START_SECONDS if is_blank else SETTLE_SECONDS
+        ):
             if any(now < until for until in self._in_flight.values()):
+                active_at = now
                 await asyncio.sleep(0.01)
                 continue
             started = self._started
             is_blank = await self._call("quiet", QUIET_MILLISECONDS)
             if started != self._started or is_blank is None:
-                rounds += 1
-            elif not is_blank or now > began + BLANK_SECONDS:
+                active_at = time.monotonic()
+                rounds += not is_blank
+            elif not is_blank or now > active_at + (BLANK_SECONDS if self._has_shown else SETTLE_SECONDS):
                 break
+        self._has_shown = True
         overdue = [each for each, until in self._in_flight.items() if until <= time.monotonic()]
-        self._endless.update(route_of(each.url) for each in overdue if each.resource_type != "document")
+        unanswered = (each for each in overdue if each.resource_type != "document" and each.timing["responseStart"] < 0)
+        self._endless.update(route_of(each.url) for each in unanswered)
         text = await self._call("survey")
         self.survey = msgspec.json.decode(text, type=Survey) if text else Survey()
         return self.survey
@@ -110,7 +124,8 @@ class Tab:
         """Call a function of page.js. Return None if the page navigated meanwhile."""
         assert self._page is not None
         try:
-            return await self._page.evaluate(f"argument => window.__explorer?.{function}(argument)", argument)
+            async with asyncio.timeout(CALL_SECONDS):  # evaluate has no timeout of its own
+                return await self._page.evaluate(f"argument => window.__explorer?.{function}(argument)", argument)
         except Error as error:
             if "context was destroyed" not in error.message:
                 raise
@@ -140,6 +155,8 @@ class Tab:
             self.exchanges.append(Exchange(request.method, route_of(request.url), response.status, is_page))
             if is_page:  # the requests of the page before it may never report their end
                 self._in_flight = {each: until for each, until in self._in_flight.items() if each is request}
+            elif request.resource_type != "document" and request in self._in_flight:
+                self._in_flight[request] = time.monotonic() + BODY_SECONDS
 
     def _on_end(self, request: Request) -> None:
         self._in_flight.pop(request, None)

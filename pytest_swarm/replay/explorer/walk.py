@@ -20,7 +20,7 @@ from pytest_swarm.replay.explorer.tab import Tab
 from pytest_swarm.replay.explorer.values import entries
 from pytest_swarm.replay.markers import new_marker
 
-STEP_SECONDS = 15.0
+STEP_SECONDS = 35.0
 LOGIN_SECONDS = 60.0
 MAX_FAILURES = 10
 """After this many failed steps in a row, the browser or the application is gone."""
