@@ -20,7 +20,7 @@ from pytest_swarm.replay.explorer.tab import Tab
 from pytest_swarm.replay.explorer.values import entries
 from pytest_swarm.replay.markers import new_marker
 
-STEP_SECONDS = 15.0
+STEP_SECONDS = 35.0
 LOGIN_SECONDS = 60.0
 MAX_FAILURES = 10
 """After this many failed steps in a row, the browser or the application is gone."""
@@ -80,9 +80,9 @@ class Walk:
         survey = await self._session.open(url)
         if not self._session.is_signed_out(survey, url):
             return survey
-        if failure := await self._session.renew():
+        if failure := await self._session.renew(url):
             self._login_failure, self._session = f"the session ended, and at the next login {failure}", None
-        return await self._tab.open(url)
+        return self._tab.survey
 
     async def _visit(self, step: Step) -> bool:
         return self._frontier.see(await self._open(step.url), step)
