@@ -71,6 +71,10 @@ class ReplayCode(FindingKind):
         "{count} routes fail between two tasks of the old version too, as with sessions in memory: they were not split "
         "between versions",
     )
+    ASSETS_MISSING = (
+        Severity.NOTE,
+        "{new} lacks assets of the old version, which pages that are still open may request: {paths}",
+    )
     RESTART_UNTESTED = Severity.NOTE, "no task of the old version was started after the migration: {reason}"
     WRITES_NOT_REPLAYED = Severity.NOTE, "{count} recorded writes were not replayed: {use.allow_writes} allows that"
     RECORDING_LIMITED = Severity.NOTE, "{limit}"

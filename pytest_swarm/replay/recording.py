@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import os
+import re
 import threading
 import urllib.parse
 from collections.abc import Callable
@@ -20,6 +21,8 @@ from pytest_swarm.runtime.progress import Progress
 MAX_EXCHANGES = 5000
 MAX_COMMAND_SECONDS = 900.0
 _MAX_RECORDED_BYTES = 200 * 1024 * 1024
+_MAX_ASSETS = 50
+_CODE = re.compile(r"javascript|css")
 _URL_VARIABLES = ("BASE_URL", "PYTEST_BASE_URL", "PLAYWRIGHT_TEST_BASE_URL", "CYPRESS_BASE_URL")
 
 
@@ -45,16 +48,19 @@ class Recorder:
 
     def __init__(self) -> None:
         self.exchanges: list[Exchange] = []
+        self.assets: dict[str, Request] = {}
+        """The requests for scripts and styles, by path."""
         self.limits: dict[str, None] = {}
         """What was not recorded, in the order of occurrence."""
         self._bytes = 0
         self._lock = threading.Lock()
 
     def __call__(self, request: Request, response: Response) -> None:
-        if is_asset(request, response):
-            return
         with self._lock:
-            if len(request.body) > MAX_BODY_BYTES:
+            if is_asset(request, response):
+                if response.status == 200 and _CODE.search(response.media_type) and len(self.assets) < _MAX_ASSETS:
+                    self.assets[request.path] = request
+            elif len(request.body) > MAX_BODY_BYTES:
                 self.limits[f"requests with a body of more than {MAX_BODY_BYTES // 2**20} MB were not recorded"] = None
             elif len(self.exchanges) >= MAX_EXCHANGES or self._bytes > _MAX_RECORDED_BYTES:
                 self.limits[f"only the first {len(self.exchanges)} requests were recorded"] = None

@@ -6,6 +6,7 @@ import contextlib
 import time
 from collections.abc import Iterator, Sequence
 
+from pytest_swarm.analysis.changes import format_paths
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.replay import Combination, Notice, ReplayAudit, ReplayCode
 from pytest_swarm.load.settings import LoadSettings
@@ -22,6 +23,7 @@ from pytest_swarm.replay.steps import MAX_ROUTES, Step, is_logged_in, secrets_of
 from pytest_swarm.replay.versions import Version
 from pytest_swarm.runtime.progress import Progress
 from swarm_loadgen.masking import Mask
+from swarm_loadgen.server_text import safe_path
 
 
 class SkewCheck:
@@ -226,8 +228,16 @@ class SkewCheck:
         attempts = self._replayer.replay(steps, Routing(writes.send, reads.send, dict([pair, pair[::-1]])))
         if name in (Combination.OLD_RESTARTED, Combination.ROLLED_BACK):
             attempts += self._read_new_data(reads)
+        if name is Combination.NEW:
+            self._check_assets(reads)
         self._passes[name] = attempts
         self._matrix.add(name, attempts, writes, reads)
+
+    def _check_assets(self, new: Version) -> None:
+        """Hashed names change with every build, so a missing asset is only a note."""
+        assets, mask = self._recorder.assets, self._replayer.mask
+        if missing := [safe_path(path, mask) for path, request in assets.items() if new.send(request).status == 404]:
+            self._notices.append(notice(ReplayCode.ASSETS_MISSING, new=new.name, paths=format_paths(missing)))
 
     def _read_new_data(self, old: Version) -> Iterator[Attempt]:
         """Read what the new version created. It may have been deleted since, so only a server error counts."""

@@ -19,6 +19,7 @@ from tests.unit.pytest_swarm.function_server import Received, Reply, function_se
 
 PASSWORD = "otter-swims-far"
 PAGE, JSON = {"Content-Type": "text/html"}, {"Content-Type": "application/json"}
+SCRIPT = {"Content-Type": "text/javascript"}
 NOT_NULL = 'IntegrityError: null value in column "badge" violates not-null constraint'
 
 
@@ -47,7 +48,7 @@ class Task:
         database.writes += request.method == "POST"
         session = request.headers.get("Cookie", "").removeprefix("sessionid=")
         if request.path == "/app.js":
-            return 200, {"Content-Type": "text/javascript"}, ""
+            return 404 if self.has("renamed script") and self.version == 2 else 200, SCRIPT, ""
         if request.path == "/login":
             if request.method == "GET":
                 return 200, PAGE, '<html><input type="password" name="password"></html>'

@@ -116,7 +116,12 @@ def test_an_old_version_that_cannot_start_again_fails_all_routes(check: Check) -
 
 @pytest.mark.parametrize(
     ("fault", "notes"),
-    [("quota", []), ("sessions in memory", ["local-state"]), ("exclusive lock", ["not-side-by-side"])],
+    [
+        ("quota", []),
+        ("renamed script", ["assets-missing"]),
+        ("sessions in memory", ["local-state"]),
+        ("exclusive lock", ["not-side-by-side"]),
+    ],
 )
 def test_what_is_not_version_skew_raises_no_alarm(check: Check, fault: str, notes: list[str]) -> None:
     audit, *_ = check(fault)
