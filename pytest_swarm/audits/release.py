@@ -19,6 +19,11 @@ class ReleaseCode(FindingKind):
         "the one-shot service {service} still has {image}, so the new version's migration did not run: {use.image} "
         "updates every service that runs the image",
     )
+    ONE_SHOT_UNDECLARED = (
+        Severity.UNPROVEN,
+        "{service} was taken for a long-running service, but has exited, so it did not run before the update: let a "
+        "service depend on it with the condition service_completed_successfully, or set deploy.mode to replicated-job",
+    )
     OLD_IMAGE_KEPT = (
         Severity.NOTE,
         "{service} still runs {image}: {use.image} updates every service that runs the image",
@@ -31,12 +36,13 @@ class ReleasedService(Struct, frozen=True, forbid_unknown_fields=True):
     name: str
     old_image: Annotated[str | None, Meta(description="Null for a new service.")]
     new_image: Annotated[str, Meta(description="The same as `old_image` if only other settings change.")]
+    has_exited: Annotated[bool, Meta(description="Whether it turned out to be a one-shot service.")] = False
 
     def __str__(self) -> str:
         if self.old_image is None:
             return f"{self.name} is added with {self.new_image}"
         if self.old_image == self.new_image:
-            return f"{self.name} is updated, and keeps {self.new_image}"
+            return f"{self.name} is updated, and keeps the image {self.new_image}"
         return f"{self.name} is updated from {self.old_image} to {self.new_image}"
 
 
@@ -71,7 +77,8 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
         is_migrated = any(each.is_command for each in self.migrations)
         unproven, warning = ReleaseCode.MIGRATION_NOT_RUN, ReleaseCode.OLD_IMAGE_KEPT
         kinds = [unproven if each.is_one_shot and not is_migrated else warning for each in self.kept]
-        return [kind(service=each.name, image=each.image) for kind, each in zip(kinds, self.kept, strict=True)]
+        kept = [kind(service=each.name, image=each.image) for kind, each in zip(kinds, self.kept, strict=True)]
+        return kept + [ReleaseCode.ONE_SHOT_UNDECLARED(service=each.name) for each in self.services if each.has_exited]
 
     def lines(self) -> Sequence[str]:
         return [

@@ -13,6 +13,7 @@ from pytest_swarm.cli.deployment import Deploying, Deployment
 from pytest_swarm.cli.reporting import FAILED, PASSED, Reporter, exit_status
 from pytest_swarm.load.generator import InvalidRun, LoadFailed
 from pytest_swarm.measure.release_change import ReleaseChange
+from pytest_swarm.measure.release_scope import scope_line
 from pytest_swarm.measure.result import Result, Status
 from pytest_swarm.runtime.errors import message_of
 
@@ -46,7 +47,7 @@ def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) ->
 
 
 def verdict_lines(result: Result, config: CheckConfig, engine: str) -> list[str]:
-    """Return the headline, followed by the broken limits, the causes and the changes for clients."""
+    """Return the headline, followed by the broken limits, the causes, the changes for clients and the scope."""
     if result.status is Status.INVALID:
         return [result.explain(config.dialect)]
     failure = result.change.failure
@@ -55,7 +56,8 @@ def verdict_lines(result: Result, config: CheckConfig, engine: str) -> list[str]
     # The losses of an unproven run have causes that a real update would not have.
     if failure or (result.broken and not result.messages(Severity.UNPROVEN)):
         lines += map(str, result.causes)
-    return [*lines, *result.audits.lines(config.dialect), *result.ledger.change_lines()]
+    scope = scope_line(result.ledger, result.settings, has_more=result.audits.replay is not None)
+    return [*lines, *result.audits.lines(config.dialect), *result.ledger.change_lines(), scope]
 
 
 def _warnings(result: Result, config: CheckConfig) -> list[str]:

@@ -23,7 +23,7 @@ from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.session.clusters import existing_swarm
 from pytest_swarm.stack.members import running_member
 from pytest_swarm.stack.preparation import prepare
-from pytest_swarm.stack.release import Release, ServiceChange
+from pytest_swarm.stack.release import Release
 from pytest_swarm.stack.release_plan import repository_of
 from pytest_swarm.stack.translation import BadStack
 
@@ -80,23 +80,17 @@ def _services_in_scope(swarm: ExistingSwarm, config: CheckConfig) -> dict[str, S
 
 
 def _announcement(release: Release, config: CheckConfig) -> str:
-    changes = [f"{each.service.name} is updated from {_images(each)}" for each in release.changes.values()]
-    text, its = "; ".join(changes), "its update policy is" if len(changes) == 1 else "their update policies are"
+    text, count = release.summary(), len(release.changes)
     if config.runs:
         text += " and back several times, with other update policies; its image and its policy are restored afterwards"
-    elif config.restore and changes:
-        text += ", and back afterwards"
-    if config.hold and changes:
-        text += f"; {its} changed for the hold, and restored"
-    first = [
-        f"{each} runs once with {pinned_image_of(each.spec)}, in a temporary service" for each in release.migrations
-    ]
-    lasting = ["what a migration does to the data is not undone"] if first else []
-    return "; ".join(filter(None, [*first, text, *lasting, "nothing else is touched"]))
-
-
-def _images(change: ServiceChange) -> str:
-    return f"{pinned_image_of(change.old_spec)} to {pinned_image_of(change.new_spec)}"
+    elif config.restore and count:
+        text += ", and back afterwards" if count == 1 else "; their images are restored afterwards"
+    if config.hold and count:
+        policies = "its update policy is" if count == 1 else "their update policies are"
+        text += f"; {policies} changed for the hold, and restored"
+    if release.migrations:
+        text += "; what a migration does to the data is not undone"
+    return f"{text}; nothing else is touched"
 
 
 def _restore_all(services: Sequence[ExistingService], settings: Collection[str], console: Console) -> bool:

@@ -5,16 +5,18 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import secrets
+import time
 from collections.abc import Mapping, MutableMapping
 from typing import Any, cast
 
 from pytest_swarm.audits.release import KeptService
-from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.conditions import AT_REST, is_running
 from pytest_swarm.cluster.one_shot import remove_service, with_command
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.stack.drafts import draft_body, from_draft
 from pytest_swarm.stack.members import planned_members, running_member
 from pytest_swarm.stack.plan import StackPlan
@@ -28,10 +30,12 @@ from pytest_swarm.stack.release_plan import (
     left_behind,
     main_service,
     new_images,
+    repository_of,
 )
 from pytest_swarm.stack.translation import BadStack, lookup
 
 __tracebackhide__ = is_expected
+_EXIT_SECONDS = 30.0
 
 
 def prepare(
@@ -46,6 +50,7 @@ def prepare(
 
     The request names images as the nodes know them. Raises BadStack.
     """
+    _let_one_shots_exit(services, request)
     found = {name: service.inspect() for name, service in services.items()}
     declared = planned_members(plan) if plan else {}
     running = {name: running_member(found[name], services[name].tasks(), declared.get(name)) for name in found}
@@ -76,6 +81,19 @@ def prepare(
     ]
     changes = {name: ServiceChange(services[name], old[name], spec) for name, spec in lasting.items() if name in old}
     return Release(swarm, services, main, changes, added, migrations, kept)
+
+
+def _let_one_shots_exit(services: Mapping[str, Service], request: ReleaseRequest) -> None:
+    """Wait a while for the release's services that are never restarted: only its exit identifies a one-shot service."""
+    deadline = time.monotonic() + _EXIT_SECONDS
+    repositories = {*map(repository_of, [*request.images, *request.updates.values()])}
+    for service in services.values():
+        spec = service.inspect()["Spec"]
+        is_affected = bool(request.to) or repository_of(pinned_image_of(spec)) in repositories
+        is_unrestarted = lookup(spec, "TaskTemplate.RestartPolicy.Condition") == "none"
+        if is_affected and is_unrestarted and not service.published_ports and _node_of(service):
+            with contextlib.suppress(DeadlineExceeded):
+                service.wait_converged(timeout=max(0.0, deadline - time.monotonic()), ends=AT_REST, to_complete=True)
 
 
 def _next_member(planned: Member, running: Member | None) -> Member:

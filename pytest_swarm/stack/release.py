@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import time
 from collections.abc import Collection, Mapping, MutableMapping, Sequence
 
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService
-from pytest_swarm.cluster.conditions import OperationFailed, is_live
+from pytest_swarm.cluster.conditions import OperationFailed, has_run_once, is_live
 from pytest_swarm.cluster.one_shot import run_once
 from pytest_swarm.cluster.rollout import Step, recorded, roll_out
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, with_image
+from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.stack.drafts import replaces_tasks
@@ -76,6 +78,7 @@ class Release:
     def __post_init__(self) -> None:
         self._runs: list[MigrationRun] = []
         self._created: list[str] = []
+        self._exited: set[str] = set()
         self._old_tasks: dict[str, frozenset[str]] | None = None
 
     def migrate(self, *, timeout: float = MIGRATION_SECONDS) -> list[Operation]:
@@ -107,7 +110,8 @@ class Release:
         old_tasks = self._old_tasks or {}
         if not old_tasks and not self._created:
             return None
-        changes = [(self.changes[name], tasks) for name, tasks in old_tasks.items()]
+        self._find_exited()
+        changes = [(self.changes[name], tasks) for name, tasks in old_tasks.items() if name not in self._exited]
         # After a failed update, some old tasks may still run.
         steps = [_step(each, each.old_spec, _live_tasks(each.service) - tasks) for each, tasks in changes]
         timeout = timeout or self._longest_update()
@@ -118,13 +122,24 @@ class Release:
         self._old_tasks = None
         return operations[0]
 
+    def summary(self) -> str:
+        """Return one line that lists what the release will do."""
+        first = [
+            f"{each} runs once with {pinned_image_of(each.spec)}, in a temporary service" for each in self.migrations
+        ]
+        return "; ".join([*first, *map(str, self.audit().services)])
+
     def audit(self) -> ReleaseAudit:
         """Return what the release changes, and how its migrations have ended so far."""
+        self._find_exited()
         changed = [
-            ReleasedService(name, pinned_image_of(each.old_spec), pinned_image_of(each.new_spec))
+            ReleasedService(name, pinned_image_of(each.old_spec), pinned_image_of(each.new_spec), name in self._exited)
             for name, each in self.changes.items()
         ]
-        added = [ReleasedService(name, None, pinned_image_of(spec)) for name, spec in self.added.items()]
+        added = [
+            ReleasedService(name, None, pinned_image_of(spec), name in self._exited)
+            for name, spec in self.added.items()
+        ]
         return ReleaseAudit(services=(*changed, *added), migrations=tuple(self._runs), kept=tuple(self.kept))
 
     def _migrate(self, migration: Migration, timeout: float) -> Operation:
@@ -142,6 +157,13 @@ class Release:
             reason = f"{migration} failed with {image}: {ended.failure}"
             raise MigrationFailed("\n    ".join([f"{reason}\nIts log ends:", *ended.log]) if ended.log else reason)
         return operation
+
+    def _find_exited(self) -> None:
+        """Note the one-shot services that were new or still running when the release was prepared."""
+        for name in [*self.changes, *self._created]:
+            with contextlib.suppress(*api_errors()):
+                if has_run_once(self.services[name].inspect(), self.services[name].tasks()):
+                    self._exited.add(name)
 
     def _create(self, names: Collection[str]) -> None:
         from docker.errors import APIError

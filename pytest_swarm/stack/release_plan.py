@@ -143,7 +143,8 @@ def main_service(request: ReleaseRequest, members: Mapping[str, Member], changed
     def rank(name: str) -> tuple[int, ...]:
         member = members[name]
         is_entrance, is_named = name == through, name in request.updates
-        return is_entrance, member.publishes, is_named, name in upstreams, member.has_healthcheck, not member.may_exit
+        hints = name in upstreams, member.has_healthcheck, not member.may_exit
+        return is_entrance, member.replicas != 0, member.publishes, is_named, *hints
 
     candidates = [name for name in changed if name in lasting] or lasting
     # A changed proxy may stand in front of a changed service, but all requests reach the proxy itself.

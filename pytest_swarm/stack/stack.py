@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import cast
@@ -93,6 +94,10 @@ class Stack(Mapping[str, Service]):
         Raises BadStack, MigrationFailed, and the errors of `Service.update`.
         """
         release = self.prepare_release(image, update=update, to=to, migrate=migrate, service=service)
+        if self._plan is None:
+            self._swarm.progress(f"stack {self.name}: {release.summary()}")
+        for finding in release.audit().findings():
+            warnings.warn(str(finding), stacklevel=2)
         self._releases.append(release)
         release.migrate()
         release.update(hold)

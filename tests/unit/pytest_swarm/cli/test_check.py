@@ -21,6 +21,7 @@ from pytest_swarm.cli.check import check, verdict_lines
 from pytest_swarm.cli.check_config import check_config
 from pytest_swarm.cli.main import _parser
 from pytest_swarm.cli.reporting import FAILED, UNPROVEN, Reporter
+from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.load.generator import InvalidRun
 from pytest_swarm.measure.result import ChangeOutcome, Result
 from pytest_swarm.runtime.console import Console
@@ -98,7 +99,8 @@ def test_the_verdict_and_the_status(capsys: pytest.CaptureFixture[str], outcome,
 
     printed = capsys.readouterr()
     assert found == status
-    assert [line for line in printed.out.splitlines() if not line.startswith("written: ")] == lines
+    assert [line for line in printed.out.splitlines() if not line.startswith(("written: ", "scope: "))] == lines
+    assert ("\nscope: 1 route, not logged in, no writes" in printed.out) == isinstance(outcome, Result)
     assert ("would have been detected" in printed.err) == (status == 0)
     assert reporter.session.any_failed is bool(status)
     assert Path("swarm-report/summary.json").exists() == isinstance(outcome, Result)
@@ -174,3 +176,37 @@ def test_the_verdict_includes_the_rollback(failure: str, text: str) -> None:
     result = dataclasses.replace(result_of({}, failure=failure), operations=operations)
 
     assert f" by swarmd in 1.0 s{text}" in verdict_lines(result, check_config(arguments())[0], "swarmd")[0]
+
+
+@pytest.mark.parametrize(
+    ("names", "failure", "text"),
+    [
+        (["migration", "update"], "", "web, worker and cache were updated to shop:2 by swarmd in 1.0 s: 0 of 300"),
+        (["failed migration"], CRASH, "the migration failed after 10.0 s, so no service was updated: 0 of 300"),
+        (["migration", "failed update"], CRASH, "the update of web, worker and cache to shop:2 by swarmd failed "),
+        (["migration"], "", "only the migration ran, in 10.0 s: 0 of 300"),
+    ],
+)
+def test_the_verdict_names_the_whole_release(names: list[str], failure: str, text: str) -> None:
+    changed = [ReleasedService(name, "shop:1", "shop:2") for name in ("web", "worker")]
+    audits = Audits(release=ReleaseAudit(services=(*changed, ReleasedService("cache", None, "redis:7"))))
+    operations = tuple(Operation(name, 0.0, 1.0) for name in names)
+    result = dataclasses.replace(result_of({}, failure=failure), operations=operations, audits=audits)
+
+    assert verdict_lines(result, check_config(arguments())[0], "swarmd")[0].startswith(text)
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("check compose.yml", "name the new version with --image"),
+        ("check compose.yml --update web=a:1 --update web=a:2", "gives web both a:1 and a:2"),
+        ("check compose.yml --image a:2 --migrate=", "--migrate is empty"),
+        ("check compose.yml --image a:2 --stack shop", "--stack applies to an existing swarm"),
+        ("check --context staging --to new.yml", "--to applies to a new cluster"),
+        ("advise compose.yml --update web=a:2 --update worker=a:2", "give --update once"),
+    ],
+)
+def test_an_unclear_release_is_a_usage_error(words: str, message: str) -> None:
+    with pytest.raises(UsageError, match=message):
+        check_config(_parser().parse_args(words.split()))

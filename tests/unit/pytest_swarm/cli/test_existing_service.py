@@ -41,6 +41,7 @@ class Manager:
         }
         self.changes: list[dict[str, Any]] = []
         self.after: dict[int, Callable[[], object]] = {}
+        self.others: list[dict[str, Any]] = []
         self.accepts = 100
         self.status: dict[str, Any] = {}
 
@@ -54,7 +55,7 @@ class Manager:
             "GET /nodes": [node],
             "GET /info": {"Swarm": {"NodeID": "n1"}},
             "GET /services/web": lambda _: {"ID": "web", "Version": {"Index": 1}, "Spec": self.spec, **self.status},
-            "GET /services": lambda _: [{"ID": "web", "Spec": self.spec}],
+            "GET /services": lambda _: [{"Spec": each} for each in (self.spec, *self.others)],
             "GET /tasks": self._tasks,
             "POST /services/web/update": self._update,
         }
@@ -182,6 +183,20 @@ def test_the_policy_is_restored_though_another_client_has_deployed(
     assert manager.images[-1] == "shop:3"
     assert (manager.spec["UpdateConfig"], manager.spec["Labels"]) == (POLICY, {"team": "shop"})
     assert "web is not fully restored: another client has set its image to shop:3" in capsys.readouterr().err
+
+
+def test_an_image_is_not_released_to_several_stacks(manager: Manager, capsys: pytest.CaptureFixture[str]) -> None:
+    manager.spec["Labels"] = {"com.docker.stack.namespace": "staging"}
+    manager.others = [manager.spec | {"Name": "live_web", "Labels": {"com.docker.stack.namespace": "live"}}]
+    words = ["check", "--swarm-host", manager.url, "--image", NEW]
+
+    assert main(words) != 0
+    assert "several stacks (live, staging): choose one with --stack NAME" in capsys.readouterr().err
+    assert manager.images == []
+
+    main([*words, "--stack", "staging"])
+    assert f": web is updated from {OLD} to {NEW}; nothing else is touched" in capsys.readouterr().err
+    assert manager.images == [NEW]
 
 
 def test_a_refused_restore_prints_the_command(manager: Manager, capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,0 +1,82 @@
+"""The order of a release's steps under load, its findings, and the scope of its verdict."""
+
+from __future__ import annotations
+
+import dataclasses
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+import pytest
+
+from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService
+from pytest_swarm.audits.replay import ReplayAudit
+from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.measure import release_change
+from pytest_swarm.measure.release_change import ReleaseChange
+from pytest_swarm.measure.release_scope import scope_line
+from pytest_swarm.stack.release import MigrationFailed
+from tests.unit.pytest_swarm.rollouts import books
+
+STEPS = ["migrate", "after_migration", "update", "after_update", "rollback", "after_rollback"]
+
+
+@pytest.mark.parametrize(("error", "steps"), [(None, STEPS), (MigrationFailed("exit 3"), STEPS[:1])])
+def test_the_stages_run_between_the_steps(monkeypatch: pytest.MonkeyPatch, error, steps: list[str]) -> None:
+    monkeypatch.setattr(release_change, "AFTER_SECONDS", 0)
+    both, replay = mock.Mock(), mock.Mock(ReplayAudit)
+    both.migrate.side_effect = error
+    both.audit.return_value, both.audits.return_value = ReleaseAudit(), Audits(replay=replay)
+
+    outcome = ReleaseChange(both, rollback=True, stages=both)(mock.Mock())
+
+    assert [name for name, *_ in both.method_calls] == [*steps, "audit", "audits"]
+    assert (outcome.failure, outcome.audits) == (str(error or ""), Audits(release=ReleaseAudit(), replay=replay))
+
+
+MIGRATE = KeptService("migrate", "shop:1", is_one_shot=True)
+
+
+@pytest.mark.parametrize(
+    ("audit", "severities"),
+    [
+        (ReleaseAudit(kept=(MIGRATE, KeptService("worker", "shop:1", is_one_shot=False))), ["unproven", "note"]),
+        (ReleaseAudit(kept=(MIGRATE,), migrations=(MigrationRun("web", "shop:2", True, 1.0),)), ["note"]),
+        (ReleaseAudit(services=(ReleasedService("init", "shop:1", "shop:2", has_exited=True),)), ["unproven"]),
+    ],
+)
+def test_a_migration_that_did_not_run_first_leaves_the_run_unproven(audit: ReleaseAudit, severities) -> None:
+    assert [each.severity for each in audit.findings()] == severities
+
+
+def ledger_of(*requests: str) -> Ledger:
+    ledger, _ = books(len(requests), users=1)
+    records = [
+        dataclasses.replace(entry.record, method=request.split()[0], path=request.split()[1])
+        for entry, request in zip(ledger.entries, requests, strict=True)
+    ]
+    entries = [dataclasses.replace(entry, record=record) for entry, record in zip(ledger.entries, records, strict=True)]
+    return dataclasses.replace(ledger, entries=tuple(entries))
+
+
+@pytest.mark.parametrize(
+    ("requests", "settings", "expected"),
+    [
+        (["GET /", "GET /app.js"], {}, "1 route, not logged in, no writes; --explore --login tests the other pages"),
+        (["GET /", "GET /"], {"headers": {"Authorization": "x"}}, "1 route, logged in, no writes"),
+        (["POST /a", "POST /a"], {}, "1 route, not logged in, 2 writes"),
+        (["GET /a/1", "GET /a/2?b=c", "PUT /a/1"], {"locustfile": Path("a.py")}, "2 routes, login unknown, 1 write"),
+    ],
+)
+def test_the_scope_counts_routes_and_writes(requests: list[str], settings: dict[str, Any], expected: str) -> None:
+    line = scope_line(ledger_of(*requests), LoadSettings(**settings))
+
+    assert line.startswith(f"scope: {expected}")
+    assert ("--read-back" in line) == ("--explore" in expected)
+
+
+def test_no_option_is_suggested_beside_losses_or_other_checks() -> None:
+    assert "--" not in scope_line(books(20, {15: "reset"})[0], LoadSettings())
+    assert "--" not in scope_line(books(20)[0], LoadSettings(), has_more=True)
