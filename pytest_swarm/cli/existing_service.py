@@ -12,6 +12,7 @@ from pytest_swarm.cli.deployment import Deployment
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.change_log import IMAGE, POLICY
 from pytest_swarm.cluster.conditions import AT_REST
+from pytest_swarm.cluster.one_shot import is_temporary
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, pinned_image_of
 from pytest_swarm.load.port_discovery import discover_port
@@ -64,7 +65,8 @@ def _services_in_scope(swarm: ExistingSwarm, config: CheckConfig) -> dict[str, S
     stacks = {name: str((spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")) for name, spec in specs.items()}
     images = [*request.images, *(pinned_image_of(specs[each.name]) for each in named.values())]
     repositories = set(map(repository_of, images))
-    related = sorted(name for name, spec in specs.items() if repository_of(pinned_image_of(spec)) in repositories)
+    related = [name for name in sorted(specs) if repository_of(pinned_image_of(specs[name])) in repositories]
+    related = [name for name in related if not is_temporary(specs[name])]
     chosen = {config.stack} if config.stack else {stacks[each.name] for each in named.values()}
     scope = chosen or {stacks[name] for name in related}
     if request.images and len(scope) > 1:

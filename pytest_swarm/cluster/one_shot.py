@@ -25,6 +25,7 @@ from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
+_OWNER = "migration"
 _START_SECONDS = 300.0  # includes pulling the image
 _REMOVAL_SECONDS = 30.0
 _POLL_SECONDS = 0.2
@@ -63,11 +64,16 @@ def temporary_spec(spec: Mapping[str, Any], suffix: str) -> Spec:
     networks = [{"Target": each["Target"]} for each in template.get("Networks") or spec.get("Networks") or ()]
     return {
         "Name": f"{spec['Name'][:_MAX_NAME_PREFIX]}-once-{suffix}",
-        "Labels": {SERVICE_LABEL: "migration"},
+        "Labels": {SERVICE_LABEL: _OWNER},
         "TaskTemplate": {**template, "Networks": networks, "RestartPolicy": {"Condition": "none"}},
         "Mode": spec["Mode"],
         "EndpointSpec": {"Mode": "dnsrr"},
     }
+
+
+def is_temporary(spec: Mapping[str, Any]) -> bool:
+    """Whether this is the copy of a migration, which a killed process may have left."""
+    return (spec.get("Labels") or {}).get(SERVICE_LABEL) == _OWNER
 
 
 def run_once(swarm: Swarm, spec: Spec, timeout: float) -> Exit:

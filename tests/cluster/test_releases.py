@@ -17,7 +17,8 @@ from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.stack.release import MigrationFailed
 from pytest_swarm.stack.stack import Stack
-from tests.cluster.test_stacks import CHECK_SECONDS, local_images  # noqa: F401 - a fixture
+from pytest_swarm.stack.translation import BadStack
+from tests.cluster.test_stacks import CHECK_SECONDS, STACKS, local_images  # noqa: F401 - a fixture
 
 pytestmark = pytest.mark.cluster
 
@@ -131,6 +132,18 @@ def test_a_failed_migration_shows_its_log_and_updates_nothing(swarm: Cluster, st
     reason = f"the one-shot service migrate failed with {NEW}: task: non-zero exit (3)"
     assert str(caught.value) == f"{reason}\nIts log ends:\n    no column for *"
     assert (names(swarm), running(stack["web"])) == (services, web)
+
+
+@pytest.mark.parametrize("name", ["once", "modern", "everywhere", "database"])
+def test_the_same_file_changes_no_service(swarm: Cluster, name: str) -> None:
+    """The specifications that are derived from drafts equal those of `docker stack deploy`."""
+    (file,) = (STACKS / name).glob("*.y*ml")
+    stack = swarm.deploy_stack(file)
+    try:
+        with pytest.raises(BadStack, match="the release changes no service"):
+            stack.prepare_release(to=file)
+    finally:
+        stack.remove()
 
 
 def check(*arguments: object) -> subprocess.CompletedProcess[str]:

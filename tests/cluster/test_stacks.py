@@ -141,12 +141,12 @@ def test_a_service_that_nobody_asked_has_lost_nothing_and_proved_nothing(tmp_pat
         (STATEFUL, "web=stack-shop:2"),
         ("everywhere", "agent=stack-shop:2"),
         ("built", "web=stack-shop:2"),
-        ("office", "shop=stack-shop:2"),
-        ("once", "web=stack-shop:2"),
+        ("office", "stack-shop:2"),
+        ("once", "stack-shop:2"),
     ],
 )
 def test_a_stack_is_checked_by_one_command(tmp_path: Path, stack: str, update: str, engine: str) -> None:
-    result = check(stack, tmp_path, "--update", update, "--engine", engine)
+    result = check(stack, tmp_path, "--update" if "=" in update else "--image", update, "--engine", engine)
 
     assert result.returncode in ((0,) if engine == "orchestrator" else (0, 1, UNPROVEN)), result.stdout + result.stderr
     summary = json.loads((tmp_path / "summary.json").read_text())
