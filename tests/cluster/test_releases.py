@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -17,12 +18,12 @@ from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.stack.release import MigrationFailed
 from pytest_swarm.stack.stack import Stack
-from pytest_swarm.stack.translation import BadStack
-from tests.cluster.test_stacks import CHECK_SECONDS, STACKS, local_images  # noqa: F401 - a fixture
 
 pytestmark = pytest.mark.cluster
 
-OLD, NEW = "stack-shop:1", "stack-shop:2"
+CHECK_SECONDS = 300.0
+REPOSITORY = f"release-shop-{os.getpid()}"  # other processes remove their images when they end
+OLD, NEW = f"{REPOSITORY}:1", f"{REPOSITORY}:2"
 PASSWORD = "otter-swims-far"
 QUICK = {"parallelism": 0, "monitor": "200ms"}
 SERVER = {"image": OLD, "environment": {"BLOCK_SECONDS": "0", "GRACEFUL": "1"}, "stop_grace_period": "2s"}
@@ -69,6 +70,17 @@ def journal(swarm: Cluster, stack: Stack) -> list[str]:
 
 def names(swarm: Cluster) -> set[str]:
     return {each["Spec"]["Name"] for each in swarm.api.services()}
+
+
+@pytest.fixture(scope="module", autouse=True)
+def local_images(swarm_host: Any, swarm_images: Mapping[str, Path]) -> Iterator[None]:
+    archives = {name.rpartition(":")[2]: path for name, path in swarm_images.items()}
+    for tag in "12":
+        entrypoint = ['ENTRYPOINT ["/docker-swarm-test"]']
+        swarm_host.api.import_image_from_data(archives[tag].read_bytes(), REPOSITORY, tag, changes=entrypoint)
+    yield
+    for image in (OLD, NEW):
+        swarm_host.images.remove(image, force=True)
 
 
 @pytest.fixture
@@ -132,18 +144,6 @@ def test_a_failed_migration_shows_its_log_and_updates_nothing(swarm: Cluster, st
     reason = f"the one-shot service migrate failed with {NEW}: task: non-zero exit (3)"
     assert str(caught.value) == f"{reason}\nIts log ends:\n    no column for *"
     assert (names(swarm), running(stack["web"])) == (services, web)
-
-
-@pytest.mark.parametrize("name", ["once", "modern", "everywhere", "database"])
-def test_the_same_file_changes_no_service(swarm: Cluster, name: str) -> None:
-    """The specifications that are derived from drafts equal those of `docker stack deploy`."""
-    (file,) = (STACKS / name).glob("*.y*ml")
-    stack = swarm.deploy_stack(file)
-    try:
-        with pytest.raises(BadStack, match="the release changes no service"):
-            stack.prepare_release(to=file)
-    finally:
-        stack.remove()
 
 
 def check(*arguments: object) -> subprocess.CompletedProcess[str]:

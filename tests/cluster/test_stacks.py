@@ -26,6 +26,7 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.stack.compose_files import resolve
 from pytest_swarm.stack.plan import plan_stack
 from pytest_swarm.stack.provisioning import stack_archive
+from pytest_swarm.stack.translation import BadStack
 from swarm_loadgen.record import LOST_CLASSES
 from tests.cluster.proxies.conftest import PROXIES
 from tests.cluster.proxies.images import NoBinary, ensure_archive
@@ -172,6 +173,18 @@ def test_the_words_of_docker_compose_keep_their_meaning(swarm: Cluster) -> None:
     try:
         assert set(stack) == {"web", "cache"}
         assert stack["web"].inspect()["Spec"]["Mode"] == {"Replicated": {"Replicas": 2}}
+    finally:
+        stack.remove()
+
+
+@pytest.mark.parametrize("name", ["once", "modern", "everywhere", "database"])
+def test_the_same_file_changes_no_service(swarm: Cluster, name: str) -> None:
+    """The specifications that are derived from drafts equal those of `docker stack deploy`."""
+    (file,) = (STACKS / name).glob("*.y*ml")
+    stack = swarm.deploy_stack(file)
+    try:
+        with pytest.raises(BadStack, match="the release changes no service"):
+            stack.prepare_release(to=file)
     finally:
         stack.remove()
 
