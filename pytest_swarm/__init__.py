@@ -47,6 +47,8 @@ if TYPE_CHECKING:
     from pytest_swarm.runtime.errors import SwarmError as SwarmError
     from pytest_swarm.runtime.waiting import DeadlineExceeded as DeadlineExceeded
     from pytest_swarm.stack.compose_files import BadStack as BadStack
+    from pytest_swarm.stack.release import MigrationFailed as MigrationFailed
+    from pytest_swarm.stack.release import Release as Release
     from pytest_swarm.stack.stack import Stack as Stack
 
 _HOMES = {
@@ -78,6 +80,7 @@ _HOMES = {
     "runtime.errors": ("SwarmError",),
     "runtime.waiting": ("DeadlineExceeded",),
     "stack.compose_files": ("BadStack",),
+    "stack.release": ("MigrationFailed", "Release"),
     "stack.stack": ("Stack",),
 }
 _HOME_OF = {name: module for module, names in _HOMES.items() for name in names}

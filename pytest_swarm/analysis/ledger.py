@@ -250,7 +250,12 @@ class Ledger:
         changes = [operation for operation in done if not operation.is_fault]
         if not done:
             return "while nothing was changed"
-        what = "update" if all(each.name in ("update", "failed update") for each in changes) else "change"
+        names = [each.name.removeprefix("failed ") for each in changes]
+        # A release's migrations belong to its update, and its rollback is another update.
+        if "update" in names and {*names} <= {"migration", "update", "rollback"}:
+            what, changes = "update", [each for each in changes if not each.name.endswith("migration")]
+        else:
+            what = "change"
         count, what = (len(changes), what) if changes else (len(done), "fault")
         return f"in {count} {what}{'' if count == 1 else 's'}"
 
