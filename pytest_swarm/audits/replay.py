@@ -172,10 +172,11 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
 
     def _summary(self) -> str:
         writes = sum(each.method not in ("GET", "HEAD", "OPTIONS") for each in self.routes)
-        scope = f"{writes} of them writes" if writes else "no writes"
+        scope = f"{writes or 'no'} write{'s' * (writes != 1)}"
         session = "logged in" if self.is_logged_in else "not logged in"
         result = f"{len(self.failing_rows())} failed" if self.failures else "none failed"
-        return f"replayed {len(self.routes)} routes ({scope}, {session}) on {', '.join(self.combinations)}: {result}"
+        where = f"in {len(self.combinations)} version combination{'s' * (len(self.combinations) != 1)}"
+        return f"replayed {len(self.routes)} routes ({scope}, {session}) {where}: {result}"
 
     def _failure_lines(self) -> Iterator[str]:
         rows, shown = self.failing_rows(), set()

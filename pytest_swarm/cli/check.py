@@ -81,8 +81,9 @@ def verdict_lines(result: Result, config: CheckConfig, engine: str) -> list[str]
     # The losses of an unproven run have causes that a real update would not have.
     if failure or (result.broken and not result.messages(Severity.UNPROVEN)):
         lines += map(str, result.causes)
-    scope = scope_line(result.ledger, result.settings, has_more=result.audits.replay is not None)
-    return [*lines, *result.audits.lines(config.dialect), *result.ledger.change_lines(), scope]
+    # A replay states its own scope.
+    scope = [] if result.audits.replay else [scope_line(result.ledger, result.settings)]
+    return [*lines, *result.audits.lines(config.dialect), *result.ledger.change_lines(), *scope]
 
 
 def _warnings(result: Result, config: CheckConfig) -> list[str]:

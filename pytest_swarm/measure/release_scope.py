@@ -44,17 +44,15 @@ def scope_of(ledger: Ledger, settings: LoadSettings) -> Scope:
     writes = sum(record.method.upper() in _WRITE_METHODS for record in records)
     has_credentials = any(word in name.lower() for name in settings.headers for word in _CREDENTIAL_HEADERS)
     is_logged_in = has_credentials or any(record.shape and record.shape.signed_in for record in records)
-    if settings.locustfile is None and not settings.routes:
+    if settings.locustfile is None:
         # The built-in load has one route: its other requests load that page's assets, or read a write back.
         return Scope(min(len(records), 1), is_logged_in, writes)
     return Scope(len(_routes(records)), is_logged_in or None, writes)
 
 
-def scope_line(ledger: Ledger, settings: LoadSettings, *, has_more: bool = False) -> str:
-    """Return the scope for the verdict of `check`. `has_more` means that other checks went beyond the load."""
+def scope_line(ledger: Ledger, settings: LoadSettings) -> str:
+    """Return the scope for the verdict of `check`."""
     scope = scope_of(ledger, settings)
-    if has_more:
-        return f"scope of the load: {scope}"
     return f"scope: {scope}" + (f"; {_MORE}" if scope.is_minimal and not ledger.lost else "")
 
 

@@ -79,4 +79,3 @@ def test_the_scope_counts_routes_and_writes(requests: list[str], settings: dict[
 
 def test_no_option_is_suggested_beside_losses_or_other_checks() -> None:
     assert "--" not in scope_line(books(20, {15: "reset"})[0], LoadSettings())
-    assert "--" not in scope_line(books(20)[0], LoadSettings(), has_more=True)
