@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from pytest_swarm.cli.arguments import duration
 from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.load.validation import METHODS, SCHEMES
 from swarm_loadgen.config import is_grpc
@@ -54,13 +55,17 @@ def add_request_options(command: argparse.ArgumentParser, *, has_url: bool = Fal
     add("--connect-to", action="append", metavar="HOST1:PORT1:HOST2:PORT2", help=text)
     add("-k", "--insecure", action="store_true", help="do not verify the server's certificate")
     add("--cacert", type=Path, metavar="FILE", help="CA certificates to verify the server with, as PEM")
+    text = "read each write back at this path, such as '/orders/{id}'; {id} in the request becomes a unique marker"
+    add("--read-back", metavar="PATH", help=text)
+    add("--read-back-contains", metavar="TEXT", help="text that shows a write as stored, or its job as done")
+    add("--read-back-timeout", type=duration, metavar="TIME", help="how long a write may take to appear (default: 30s)")
     command.set_defaults(keywords=keywords)
 
 
 def request_keywords(args: argparse.Namespace) -> dict[str, Any]:
     """Return the keywords of `load()`. Raises UsageError for a header or file that cannot be read."""
     keywords = {name: getattr(args, name) for name in args.keywords}
-    keywords = {name: value for name, value in keywords.items() if value not in (None, False)}
+    keywords = {name: value for name, value in keywords.items() if value is not None and value is not False}
     headers = _headers(keywords.pop("headers", ()))
     content_type = next((value for name, value in headers.items() if name.lower() == "content-type"), None)
     is_binary = (content_type or "").startswith(_GRPC)

@@ -82,6 +82,7 @@ def _announce(workload: LoadSettings, options: WatchOptions, undo: str, console:
     where = f" at {destination.host}:{destination.port}" if destination.has_explicit_host else ""
     extras = f"; {HELD_CLIENTS} WebSockets to {options.websocket.partition('?')[0]}" if options.websocket else ""
     extras += "; the page's assets" if workload.assets else ""
+    extras += f"; each write is read back at {workload.read_back.partition('?')[0]}" if workload.read_back else ""
     console.note(
         f"{workload.method} {address_of(workload)}{where}: {rate} requests per second, until {options.after:g} s after "
         f"the command{extras}; no other host is contacted"

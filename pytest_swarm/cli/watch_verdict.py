@@ -59,8 +59,8 @@ def _headline(result: Result, dialect: Dialect) -> str:
         return f"{url}: {command} {what}: {result.verdict(dialect)}"
     if result.status in (Status.INVALID, Status.UNPROVEN):
         return f"{url}, {command} in {seconds}: {result.verdict(dialect)}"
-    if caveats := result.messages(Severity.CAVEAT):
-        return "; ".join([f"{url}, {command} in {seconds}: {so_far}", *caveats])
+    if caveats := [each.message.render(dialect) for each in result.findings if each.severity is Severity.CAVEAT]:
+        return "; ".join([f"{url}, {command} in {seconds}: {so_far}", *caveats, *result.audits.headlines()])
     return f"{url} was updated by {command} in {seconds}: {result.verdict(dialect)}"
 
 
@@ -100,7 +100,8 @@ def _details(result: Result, outage: Outage) -> Iterator[str]:
             yield _ADVICE[finding.kind]
     if change.cut_short and not change.was_interrupted:
         yield f"only a part of the run was measured, with {ledger.lost} of {ledger.sent} lost"
-    pages = [entry for entry in ledger.entries if entry.record.path == result.settings.shown_path]
+    paths = {each.name for each in result.settings.routes} or {result.settings.shown_path}
+    pages = [entry for entry in ledger.entries if entry.record.path in paths]
     if change.undo:
         was_early = is_still_old_version([entry.record for entry in pages], began, change.undo.started)
         yield from undo_lines(change.undo, ledger, began, was_early=was_early)

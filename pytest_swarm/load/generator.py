@@ -9,23 +9,25 @@ import math
 import shutil
 import signal
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Protocol
 
 from pytest_swarm.analysis.guards import Control, LoadOutput
 from pytest_swarm.load.first_responses import diagnose, has_success, warm_up_timeout
-from pytest_swarm.load.generator_config import STOP_FILE, build_config, builtin_workload, user_workload
+from pytest_swarm.load.generator_config import END_FILE, STOP_FILE, build_config, builtin_workload, user_workload
 from pytest_swarm.load.launcher import CONFIG_FILE, Launcher, copy_generator
 from pytest_swarm.load.locust_output import exit_reason, user_errors
 from pytest_swarm.load.node_targets import NodeTargets
+from pytest_swarm.load.read_back import trial_failure
 from pytest_swarm.load.record_reader import RecordReader
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.runtime.errors import ExpectedError, SwarmError
 from pytest_swarm.runtime.messages import Message
-from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.config import CONTROL_FILE, REQUESTS_FILE, SUMMARY_FILE, Config, UrlClients
 from swarm_loadgen.record import ClientRecord, Instant
+from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE, Trial, final_read_seconds
 
 START_SECONDS = 60.0
 AFTER_SECONDS = 5.0
@@ -128,6 +130,8 @@ class LoadGenerator:
         timeout = START_SECONDS + self._warm_up / (self._settings.rate or math.inf)
         if failure := wait_until(self._warmed_up, what="the first responses under load", timeout=timeout):
             raise failure
+        if self._settings.read_back is not None and has_success(self.reader.records()):
+            self._require_read_back(self._settings.read_back)
 
     def has_ended(self) -> bool:
         return self.has_output or not self._launcher.is_running()
@@ -158,7 +162,22 @@ class LoadGenerator:
         else:
             timeout += self._settings.deadline
         wait_until(self._ended, what="the end of the load", timeout=timeout)
+        self.read_writes()
         return self.output()
+
+    def read_writes(self, is_cancelled: Callable[[], bool] = lambda: False) -> None:
+        """After the load, wait for the last reads of its writes, if any. If they fail, their file is missing."""
+        if self._settings.read_back is None:
+            return
+
+        def ended() -> Done[None] | NotYet:
+            is_over = (self._results / WRITES_FILE).exists() or is_cancelled() or not self._launcher.is_running()
+            return Done(None) if is_over else NotYet("still reading")
+
+        (self._files / END_FILE).touch()
+        seconds = final_read_seconds(self._settings.read_back_timeout, self.reader.counts().total())
+        with contextlib.suppress(DeadlineExceeded):
+            wait_until(ended, what="the reads of the writes", timeout=seconds + self._trial_seconds)
 
     def stop_sending(self) -> None:
         """Make an open-ended load finish its in-flight requests and write its summary."""
@@ -191,8 +210,9 @@ class LoadGenerator:
     def stop(self) -> None:
         """Stop the generator. Only a finished load gets time to write Locust's reports. Safe without `start`."""
         self._targets.stop()
+        is_reading = self._settings.read_back is not None and not (self._results / WRITES_FILE).exists()
         try:
-            self._launcher.stop(_REPORT_SECONDS if self._is_finished else 0.0)
+            self._launcher.stop(_REPORT_SECONDS if self._is_finished and not is_reading else 0.0)
         finally:
             shutil.rmtree(self._files, ignore_errors=True)
 
@@ -221,6 +241,25 @@ class LoadGenerator:
             cause = diagnose(records, has_locustfile=self._has_user_file)
             return Done(InvalidRun(Message("no request succeeded before the update: {cause}", cause=cause)))
         return NotYet(f"none of {len(records)} requests has succeeded")
+
+    @property
+    def _trial_seconds(self) -> float:
+        """A bound for the timeout of a write, and for the reads that are in flight when it passes."""
+        return self._settings.read_back_timeout + 3 * self._settings.longest_request + _END_MARGIN_SECONDS
+
+    def _require_read_back(self, template: str) -> None:
+        """Wait until a write has been read back. Raises InvalidRun if reads cannot show a lost write."""
+        __tracebackhide__ = True
+        file = self._results / TRIAL_FILE
+
+        def tried() -> Done[Trial] | NotYet:
+            if failure := self._early_exit():
+                raise failure
+            return Done(Trial(**json.loads(file.read_text()))) if file.exists() else NotYet("no write was read back")
+
+        trial = wait_until(tried, what="an acknowledged write", timeout=self._trial_seconds)
+        if trial.problem:
+            raise InvalidRun(trial_failure(trial, template, self._settings.read_back_timeout))
 
     def _ended(self) -> Done[None] | NotYet:
         # A built-in load is complete with its summary. A user's file may still set Locust's exit code.

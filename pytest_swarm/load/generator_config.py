@@ -7,9 +7,10 @@ import importlib.metadata
 from pytest_swarm.load.node_targets import FILE_NAME
 from pytest_swarm.load.routes import distinct_routes
 from pytest_swarm.load.settings import LoadSettings
-from swarm_loadgen.config import ClosedLoad, Config, OpenLoad, Route, UrlClients, UserLocustfile
+from swarm_loadgen.config import ClosedLoad, Config, OpenLoad, ReadBack, Route, UrlClients, UserLocustfile
 
 STOP_FILE = "stop"
+END_FILE = "change-ended"
 
 
 def builtin_workload(settings: LoadSettings, url_clients: UrlClients | None = None) -> ClosedLoad | OpenLoad:
@@ -54,7 +55,15 @@ def build_config(
         cookies=settings.cookies,
         routes=[each.as_route(request) for each in numbers],
         order=[numbers[each] for each in settings.routes],
+        read_back=_read_back(settings, files),
     )
+
+
+def _read_back(settings: LoadSettings, files: str) -> ReadBack | None:
+    if settings.read_back is None:
+        return None
+    contains = settings.read_back_contains or ""
+    return ReadBack(settings.read_back, contains, settings.read_back_timeout, f"{files}/{END_FILE}")
 
 
 def _user_agent() -> str:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
-from pytest_swarm.load import validation
+from pytest_swarm.load import read_back, validation
 from pytest_swarm.load.routes import RouteSettings, check_routes, distinct_routes
 from pytest_swarm.load.url import Destination, destination, read_connect_to, read_url
 from pytest_swarm.load.validation import invalid
@@ -69,6 +69,9 @@ class LoadOptions(TypedDict, total=False):
     cacert: str | None
     contains: str | None
     until: str | None
+    read_back: str | None
+    read_back_contains: str | None
+    read_back_timeout: float
     env: Mapping[str, str]
     options: Sequence[str]
     tags: Sequence[str]
@@ -98,6 +101,10 @@ class LoadSettings:
     `expect` lists the successful statuses, by default 2xx: 307, (200, 404), range(200, 400) or "200-399". Redirects are
     not followed. A response must also contain `contains` and end with `until`, ignoring whitespace. Without `until`, a
     stream that a stopping task ends cleanly counts as a success.
+
+    With `read_back`, such as "/orders/{id}", each request is a write: `{id}` in its path, headers and body becomes a
+    unique marker. An acknowledged write must appear at that path within `read_back_timeout`, with the text
+    `read_back_contains` if that is set, and must still be there at the end.
 
     `url` sets the scheme, the host name and the path, as a proxy in front of the service sees them. Requests go to the
     URL's port if it is published. `connect_to` redirects them, as in curl: "shop.example:443::8443". Unless `insecure`
@@ -143,6 +150,9 @@ class LoadSettings:
     expect: int | str | Iterable[int] = SUCCESS_STATUSES
     contains: str | None = None
     until: str | None = None
+    read_back: str | None = dataclasses.field(default=None, repr=False)
+    read_back_contains: str | None = None
+    read_back_timeout: float = 30.0
     locustfile: Path | None = None
     env: Mapping[str, str] = dataclasses.field(default_factory=dict, repr=False)
     options: Sequence[str] = dataclasses.field(default=(), repr=False)
@@ -206,7 +216,7 @@ class LoadSettings:
         # Slow uploads need at least two requests, because `watch` sends its first request at full speed.
         count = self.users if self.rate is None else max(2 if self.body_seconds else 1, int(self.rate))
         # Every route needs a response before the change, to compare later ones with.
-        count += len(distinct_routes(self.routes))
+        count += len(distinct_routes(self.routes)) * (2 if self.read_back else 1)
         return count if self.requests is None else min(self.requests, count)
 
 
@@ -303,6 +313,7 @@ def _read_request(values: dict[str, Any]) -> None:
         _check_encodings("assets", values["headers"])
     _read_url(values)
     validation.check_path(values.get("path", "/"))
+    read_back.read_keywords(values)
     validation.check_choice("method", method, validation.METHODS)
     validation.check_choice("scheme", values.get("scheme", "http"), validation.SCHEMES)
     if values.get("scheme") == "https" and values.get("first_source_port") is not None:

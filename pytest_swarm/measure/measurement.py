@@ -14,6 +14,8 @@ from typing import Generic, Protocol, TypeVar
 from pytest_swarm.analysis.scenario_names import folder_name
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
+from pytest_swarm.measure.writes import with_writes
+from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE
 
 
 class Target(Protocol):
@@ -64,7 +66,7 @@ class Measurement(Generic[T]):
 
     def finish(self, outcome: ChangeOutcome) -> Result:
         __tracebackhide__ = True
-        return evaluate(self.target.finish(outcome), self.config, outcome)
+        return evaluate(with_writes(self.target.finish(outcome), self.config.results), self.config, outcome)
 
 
 def results_directory(root: Path, scenario: str, name: str) -> Path:
@@ -77,5 +79,5 @@ def results_directory(root: Path, scenario: str, name: str) -> Path:
 def clear_results(directory: Path) -> None:
     """Remove the records of an earlier run."""
     directory.mkdir(parents=True, exist_ok=True)
-    for name in ("requests.jsonl", "control.jsonl", "end.json"):
+    for name in ("requests.jsonl", "control.jsonl", "end.json", TRIAL_FILE, WRITES_FILE):
         (directory / name).unlink(missing_ok=True)

@@ -43,8 +43,9 @@ class Series:
         published_port(through or service, workload.port)
         body = None if workload.body is None else read_body(workload.body)
         sent = request_values(workload.headers, body, workload.path)
+        in_read = request_values({}, None, workload.read_back or "")
         in_routes = routes.secret_values([each.as_route(workload.request) for each in distinct_routes(workload.routes)])
-        self._swarm.confidential.update(sent, in_routes, secret_values(workload.env.items()))
+        self._swarm.confidential.update(sent, in_routes, in_read, secret_values(workload.env.items()))
         if workload.locustfile is not None:
             # A custom locustfile runs in a fresh Locust process, as it would anywhere else.
             self._stop_prepared()

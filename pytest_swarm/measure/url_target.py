@@ -33,6 +33,7 @@ from pytest_swarm.observers.container_events import ContainerEvents
 from pytest_swarm.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.messages import Message
+from pytest_swarm.runtime.signals import handling_signals
 from swarm_loadgen.config import HELD_CLIENTS, STREAMS_FILE, WEBSOCKETS_FILE, UrlClients
 from swarm_loadgen.record import ClientRecord
 
@@ -88,6 +89,8 @@ class UrlTarget:
         self.end_deploy()
         if not self._is_stopping:
             self.generator.finish(self.options.after)
+        elif self.workload.read_back and self.generator.has_output and not change.was_interrupted:
+            self._read_writes()
         output = self.generator.output() if self.generator.has_output else self.generator.partial_output()
         ran = change.undo
         undone = Operation("undo", ran.started, ran.finished, has_failed=bool(ran.failure)) if ran else None
@@ -110,6 +113,14 @@ class UrlTarget:
         """Return the limits that the verdict would report as broken."""
         ledger = self._observe(self.generator.partial_output()).ledger
         return undo.broken_in_the_end(self._config.budget, ledger, self._began)
+
+    def _read_writes(self) -> None:
+        """Wait for the last reads. A signal ends the wait, and the verdict is still printed."""
+        signals: list[object] = []
+        self._console.progress("reading the writes back")
+        with handling_signals(signals.append):
+            self.generator.read_writes(lambda: bool(signals))
+        self._console.progress.clear()
 
     def _start_at_final_path(self, workload: LoadSettings) -> None:
         """Start the load, and follow one redirect within the same origin, as browsers do."""

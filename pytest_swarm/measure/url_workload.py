@@ -63,7 +63,7 @@ def fixed_rate(workload: LoadSettings, options: WatchOptions) -> float | None:
         return rate_selection.STREAM_RATE
     # Writes are sent no more often than necessary.
     methods = {each.method for each in workload.routes} or {workload.method}
-    return None if methods <= set(SAFE_METHODS) else rate_selection.FIRST_RATE
+    return None if methods <= set(SAFE_METHODS) and not workload.read_back else rate_selection.FIRST_RATE
 
 
 def main_requests(records: Sequence[ClientRecord], workload: LoadSettings) -> list[ClientRecord]:

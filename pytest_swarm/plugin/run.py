@@ -12,6 +12,7 @@ from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.audits.writes import WritesAudit
 from pytest_swarm.load.generator import InvalidRun
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.measurement import Measurement
@@ -103,6 +104,13 @@ class Run:
     def duplicates(self) -> int:
         """The number of requests that the service completed more than once; always 0 if it logs no request ids."""
         return self.ledger.duplicates
+
+    @property
+    def writes(self) -> WritesAudit:
+        """What became of the writes: `acknowledged`, `lost`, `late`, `duplicated`, ... Needs `read_back`."""
+        if (audit := self.result.audits.writes) is None:
+            raise RuntimeError("no write was read back: this needs a load with read_back= that ran to its end")
+        return audit
 
     @property
     def versions(self) -> set[str]:

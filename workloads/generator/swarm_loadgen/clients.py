@@ -48,6 +48,15 @@ class ClientFactory:
         client.is_kept = keep_alive
         return client
 
+    def new_reader(self) -> SingleShotClient:
+        """Return a client for requests outside the load, without text checks, cookie jar or fixed source port."""
+        settings = dataclasses.replace(
+            self._settings(0), contains="", until="", keep_alive=False, keeps_cookies=False, source_port=None
+        )
+        if self.http2_only:
+            return self._http2_client("reader", settings, is_shared=False)
+        return SingleShotClient("reader", settings)
+
     def negotiates_http2(self, target: str) -> bool:
         """Whether the server at HOST:PORT selects HTTP/2 in the TLS handshake, and h2 is installed."""
         settings = dataclasses.replace(self._settings(0), protocols=("h2", "http/1.1"))

@@ -95,6 +95,20 @@ class UserLocustfile:
 
 
 @dataclasses.dataclass(frozen=True)
+class ReadBack:
+    """Each request of the single route is a write, and is read back."""
+
+    path: str = dataclasses.field(repr=False)
+    """A template; see `read_rules.py`."""
+    contains: str
+    """Text that the read of a stored write has. Empty for none."""
+    timeout: float
+    """How long a write may take to appear."""
+    end_file: str
+    """The change has ended once this file exists."""
+
+
+@dataclasses.dataclass(frozen=True)
 class Config:
     """Everything that the generator needs for one run."""
 
@@ -121,6 +135,7 @@ class Config:
     """Distinct routes that are sent instead of `route`, which still has the scheme and the TLS settings."""
     order: Sequence[int] = dataclasses.field(default=(), repr=False)
     """Indexes into `routes`, sent in a cycle."""
+    read_back: ReadBack | None = None
 
     def to_json(self) -> str:
         return json.dumps(self, default=_encode)
@@ -131,7 +146,7 @@ class Config:
         return config
 
 
-_TYPES = {each.__name__: each for each in (Config, Route, ClosedLoad, OpenLoad, UrlClients, UserLocustfile)}
+_TYPES = {each.__name__: each for each in (Config, Route, ClosedLoad, OpenLoad, UrlClients, UserLocustfile, ReadBack)}
 
 
 def _encode(value: object) -> dict[str, Any]:

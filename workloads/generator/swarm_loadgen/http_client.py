@@ -84,6 +84,13 @@ class SingleShotClient:
         if request.expect != self._settings.expect or request.headers is not self._settings.headers:
             self._settings = dataclasses.replace(self._settings, expect=request.expect, headers=request.headers)
 
+    def with_cookies(self, headers: Mapping[str, str], path: str) -> Mapping[str, str]:
+        """Return the headers, with the cookies that this client would send to the path."""
+        result = dict(headers)
+        if self._cookies is not None:
+            self._add_cookies(result, _header_name(result, "Cookie"), path, "")
+        return result
+
     def send(
         self,
         request_id: str,

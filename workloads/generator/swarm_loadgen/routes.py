@@ -19,19 +19,27 @@ class Routes:
         routes = [_with_filler(each) for each in config.routes or [config.route]]
         # Each route is sent once at the start, so that all have a response before the change.
         self._turns = itertools.chain(routes, itertools.cycle([routes[each] for each in config.order or [0]]))
-        self._prefix = marker_prefix(config.run_id) if config.routes else ""
-        self.mask = Mask.of(secret_values([config.route, *config.routes]), marker_prefix=self._prefix)
+        self._write = _with_filler(config.route) if config.read_back else None
+        # Beside many routes, every second request is the write.
+        self._is_write = itertools.cycle([self._write is not None, *([False] if config.routes else [])])
+        self.prefix = marker_prefix(config.run_id) if config.routes or config.read_back else ""
+        in_read = request_values({}, None, config.read_back.path if config.read_back else "")
+        values = itertools.chain(in_read, secret_values([config.route, *config.routes]))
+        self.mask = Mask.of(values, marker_prefix=self.prefix)
 
-    def next(self, number: int) -> Route:
-        """Return the request with this number."""
-        route = next(self._turns)
-        return with_marker(route, marker(self._prefix, number)) if self._prefix else route
+    def next(self, number: int) -> tuple[Route, bool]:
+        """Return the request with this number, and whether it is a write to read back."""
+        write = self._write if next(self._is_write) else None
+        route = write or next(self._turns)
+        return _with_marker(route, marker(self.prefix, number)) if self.prefix else route, write is not None
 
 
-def with_marker(route: Route, text: str) -> Route:
+def _with_marker(route: Route, text: str) -> Route:
     body = route.request.body and route.request.body.replace(PLACEHOLDER.encode(), text.encode())
-    request = dataclasses.replace(route.request, body=body)
-    return dataclasses.replace(route, path=route.path.replace(PLACEHOLDER, text), request=request)
+    headers = {name: value.replace(PLACEHOLDER, text) for name, value in route.request.headers.items()}
+    request = dataclasses.replace(route.request, body=body, headers=headers)
+    name = route.name or route.path.partition("?")[0]
+    return dataclasses.replace(route, path=route.path.replace(PLACEHOLDER, text), request=request, name=name)
 
 
 def secret_values(routes: Sequence[Route]) -> Iterator[str]:

@@ -23,11 +23,13 @@ from swarm_loadgen.control import ControlProbe
 from swarm_loadgen.deadline import Deadline
 from swarm_loadgen.failures import record_failure, record_generator_failure
 from swarm_loadgen.http_client import Moment, Settings, SingleShotClient
+from swarm_loadgen.read_back import ReadBackRun
 from swarm_loadgen.record import ANSWERED, UNSENT, ClientRecord
 from swarm_loadgen.record_files import FLUSH_SECONDS, RecordFile, RequestBudget, abort, write_summary
 from swarm_loadgen.routes import Routes
 from swarm_loadgen.stalls import CLOCK
 from swarm_loadgen.targets import Targets
+from swarm_loadgen.write_reader import WriteReader
 
 if TYPE_CHECKING:
     from swarm_loadgen.held_connections import HeldConnections
@@ -62,6 +64,11 @@ class Run:
         self.url = self.origin + route.path
         self.budget = RequestBudget(config.requests or None)
         self.clients = ClientFactory(config, self.request)
+        # Reads have their own turns, so that they do not change which targets the load uses.
+        reader = WriteReader(self.clients, Targets(Path(config.targets_file)), self._request_timeout)
+        self._read_back = (
+            ReadBackRun(config.read_back, reader, self._routes.prefix, self._results) if config.read_back else None
+        )
         self.last_body_bytes = 0
         """The size of the last successful response, assets aside."""
         if self.clients.http2_only and not has_http2():
@@ -81,13 +88,15 @@ class Run:
 
         If `retry` returns a client, that client sends the request again, and only the second attempt is recorded.
         """
-        route = self._routes.next(number)
+        route, is_write = self._routes.next(number)
         if at_full_speed:
             route = dataclasses.replace(route, body_seconds=0.0)
         record = self._attempt(client, number, route, due)
         if retry is not None and (other := retry(record)) is not None:
             record = self._attempt(other, number, route, due)
-            record.sent_again = True
+            record.sent_again, client = True, other
+        if is_write and self._read_back is not None:
+            self._read_back.add(number, route, record, client)
         if record.request_class == ANSWERED and record.stage == "done":
             self.last_body_bytes = record.body_bytes
         self._record(record)
@@ -174,6 +183,8 @@ class Run:
             each.stop()
         # The plugin continues from here, without waiting for Locust's reports.
         write_summary(self._results, budget.total, budget.in_flight, started=budget.started, finished=budget.finished)
+        if self._read_back is not None:
+            self._read_back.finish()
         # Locust's CSV needs time for the last figures.
         gevent.sleep(2 * _CSV_SECONDS)
         assert self._environment.runner is not None

@@ -11,15 +11,18 @@ from pathlib import Path
 
 import pytest
 
+from pytest_swarm.load.generator_config import build_config, builtin_workload
 from pytest_swarm.load.routes import RouteSettings
-from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.load.settings import LoadSettings, parse_settings
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig
 from pytest_swarm.measure.url_target import UrlTarget
 from pytest_swarm.measure.url_workload import WatchOptions, url_workload
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.progress import Progress
+from swarm_loadgen.config import Config
 from swarm_loadgen.masking import Mask
+from swarm_loadgen.routes import Routes
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 
 HOME = RouteSettings(path="/", name="/")
@@ -35,6 +38,20 @@ ADD = RouteSettings(
 SECRETS = "tokenword queryword cookieword routeword bodyword"
 
 
+def test_each_route_is_sent_once_before_the_cycle_and_writes_alternate_with_them() -> None:
+    settings = parse_settings({"rate": 1, "path": "/w/{id}", "read_back": "/r/{id}?k=readword"})
+    settings = dataclasses.replace(settings, routes=(HOME, HOME, LOG, ADD))
+    config = build_config(settings, builtin_workload(settings), "run", "", "", "")
+    routes = Routes(Config.from_json(config.to_json()))
+
+    sent = [routes.next(number) for number in range(1, 15)]
+
+    assert {(route.name, is_write) for route, is_write in sent[::2]} == {("/w/{id}", True)}
+    assert [route.name for route, _ in sent[1::2]] == ["/", LOG.name, ADD.name, "/", "/", LOG.name, ADD.name]
+    assert routes.mask(f"{SECRETS} readword {sent[0][0].path}") == "* * * * * * /w/*"
+
+
+@pytest.mark.soak
 def test_routes_are_sent_in_turn_with_their_own_statuses_and_no_secret_is_recorded(tmp_path: Path) -> None:
     seen: list[Received] = []
     state = {"version": "1"}

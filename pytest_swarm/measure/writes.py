@@ -1,0 +1,44 @@
+"""Adds what became of the writes to the observation of any target."""
+
+from __future__ import annotations
+
+import dataclasses
+import http
+import json
+from pathlib import Path
+
+from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.writes import WriteFinding, audit_writes
+from pytest_swarm.measure.result import Observation
+from swarm_loadgen.record import ANSWERED
+from swarm_loadgen.write_record import WRITES_FILE, WriteRecord
+
+
+def with_writes(observed: Observation, results: Path) -> Observation:
+    """Return the observation with the audit of its writes, or with a caveat if they were only accepted."""
+    settings, ledger, doubts = observed.settings, observed.ledger, observed.findings_if_passing
+    accepted = sum(
+        each.record.status == http.HTTPStatus.ACCEPTED and each.request_class == ANSWERED for each in ledger.entries
+    )
+    if settings.read_back is None:
+        # A locustfile can check its own jobs, and cannot be combined with reading back.
+        caveats = [WriteFinding.ACCEPTED_ONLY(count=accepted)] if accepted and settings.locustfile is None else []
+        return dataclasses.replace(observed, findings=[*observed.findings, *caveats])
+    if not (results / WRITES_FILE).exists():
+        return dataclasses.replace(observed, findings_if_passing=[*doubts, WriteFinding.WRITES_NOT_READ()])
+    with (results / WRITES_FILE).open(encoding="utf-8") as lines:
+        writes = [WriteRecord(**json.loads(line)) for line in lines]
+    audit = audit_writes(
+        writes,
+        settings.read_back_timeout,
+        min((each.started for each in observed.operations), default=ledger.began),
+        failed={each.record.request_id for each in ledger.losses},
+        are_accepted=accepted > 0,
+        has_expected_text=settings.read_back_contains is not None,
+    )
+    return dataclasses.replace(
+        observed,
+        audits=observed.audits.merged(Audits(writes=audit)),
+        # A lost write itself shows that something was deployed.
+        findings_if_passing=() if audit.lost else [*doubts, *audit.doubts()],
+    )
