@@ -120,7 +120,8 @@ def _details(result: Result, outage: Outage) -> Iterator[str]:
         yield from ledger.broken_links
     yield from (*ledger.caveats, *_upload_lines(result), *held_lines(ledger, only_cut=False))
     yield _latency_line(ledger)
-    if not (ledger.lost or change.was_interrupted) and result.status in (Status.PASSED, Status.OVER_BUDGET):
+    has_losses = ledger.lost or result.audits.headlines()
+    if not (has_losses or change.was_interrupted) and result.status in (Status.PASSED, Status.OVER_BUDGET):
         yield from filter(None, [resolution_line(ledger)])
         share = share_bound(_DEPLOYS)
         yield f"one deploy is one sample: after {_DEPLOYS} without a loss, fewer than {share} of deploys lose requests"

@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.soak, pytest.mark.usefixtures("sh
 
 JOBS = Path(__file__).with_name("jobs")
 BASE = "swarm-rollout-test-celery"
-RATE, TIMEOUT, CHECK_SECONDS = 3, 25, 600
+RATE, TIMEOUT, CHECK_SECONDS = 2, 15, 600
 STACKS = pytest.mark.parametrize("files", [["compose.yml"], ["compose.yml", "advised.yml"]], ids=["plain", "advised"])
 
 

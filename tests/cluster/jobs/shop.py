@@ -4,8 +4,9 @@ import os
 import sys
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
-from celery import Celery
+from celery import Celery, signals
 from redis import Redis
 
 JOB_SECONDS = 3
@@ -13,6 +14,11 @@ JOB_SECONDS = 3
 store = Redis("redis")
 app = Celery(broker="redis://redis/1")
 app.conf.task_acks_late = app.conf.task_reject_on_worker_lost = "ACKS_LATE" in os.environ
+
+
+@signals.worker_ready.connect
+def report_ready(**_):
+    Path("/tmp/ready").touch()
 
 
 @app.task(name="ship")
@@ -42,4 +48,4 @@ class Handler(BaseHTTPRequestHandler):
 if __name__ == "__main__":
     if sys.argv[1] == "web":
         ThreadingHTTPServer(("", 8080), Handler).serve_forever()
-    app.worker_main(["worker", "--concurrency=16", "--without-mingle", "--without-gossip"])
+    app.worker_main(["worker", "--concurrency=8", "--without-mingle", "--without-gossip"])
