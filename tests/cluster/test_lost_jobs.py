@@ -52,6 +52,7 @@ def ground_truth(nodes: Iterable[Any]) -> tuple[int, set[str]]:
 
 @STACKS
 def test_lost_jobs_are_counted_in_a_test(swarm: Cluster, load: Load, files: list[str]) -> None:
+    swarm.load_images({"jobs-shop:2": "jobs-shop:2"})
     stack = swarm.deploy_stack(*(JOBS / each for each in files))
     with load(
         stack["worker"],
