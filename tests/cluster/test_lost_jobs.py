@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from pytest_swarm.cluster import persistent
 from pytest_swarm.images.debian_base import stream_root_file_system
 from pytest_swarm.images.services import has_image, import_error
 from pytest_swarm.plugin.load import Load
@@ -82,7 +83,7 @@ def test_lost_jobs_fail_a_check(swarm_host: docker.DockerClient, tmp_path: Path,
         result = subprocess.run(command, capture_output=True, text=True, timeout=CHECK_SECONDS, check=False)
         output = result.stdout + result.stderr
         assert result.returncode == ("advised.yml" not in files), output
-        accepted, missing = ground_truth(swarm_host.containers.list(filters={"name": name}))
+        accepted, missing = ground_truth(persistent.find(swarm_host, name).nodes.values())
     finally:
         subprocess.run([*program, "cluster", "rm", name], capture_output=True, timeout=CHECK_SECONDS, check=False)
 
