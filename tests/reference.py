@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest_swarm
-from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.load.settings import LoadOptions, LoadSettings
 from pytest_swarm.plugin import fixtures
 
 PAGE = Path(__file__).parents[1] / "docs" / "reference.md"
@@ -84,7 +84,8 @@ def _class(each: type) -> Iterator[str]:
     if methods := list(_methods(definition, _constants(each))):
         yield "\n".join(["Methods:", "", *methods])
     if each is pytest_swarm.Load:
-        settings = ", ".join(f"`{_declared(field)}`" for field, _ in _fields(_definition(LoadSettings)))
+        declared = (_declared(field) for field, _ in _fields(_definition(LoadSettings)))
+        settings = ", ".join(f"`{each}`" for each in declared if each.partition(":")[0] in LoadOptions.__annotations__)
         yield f"The settings, which [Write a test](first-test.md#loads) explains: {settings}."
 
 

@@ -113,6 +113,7 @@ def _announce(workload: LoadSettings, options: WatchOptions, undo: str, console:
     extras += "; the page's assets" if workload.assets else ""
     routes = len(set(workload.routes))
     what = f"{routes} recorded routes of" if routes else workload.method
+    extras += f"; each write is read back at {workload.read_back.partition('?')[0]}" if workload.read_back else ""
     console.note(
         f"{what} {address_of(workload)}{where}: {rate} requests per second, until {options.after:g} s after "
         f"the command{extras}; no other host is contacted"
