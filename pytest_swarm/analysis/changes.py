@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import bisect
 import dataclasses
+import operator
 import statistics
+from array import array
 from collections import defaultdict
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from pytest_swarm.analysis.differences import FACTOR, Code, Difference, ResponseBaseline, difference
 from pytest_swarm.analysis.json_values import changed_values
@@ -19,6 +23,8 @@ _PATHS_SHOWN = 3
 _MIN_COUNT = 3
 _MIN_LATENCY_SAMPLES = 20
 _NOTICEABLE_SECONDS = 0.2
+
+_scheduled = operator.attrgetter("scheduled")
 
 Records = Sequence[ClientRecord]
 
@@ -51,46 +57,138 @@ class Change:
         return f"{path} {self.what}{', persistently' if self.is_lasting else ''}: {responses}"
 
 
+class Reclassified(NamedTuple):
+    """A response that the comparison has found to be a loss, or no longer finds to be one."""
+
+    record: ClientRecord
+    difference: Difference
+    is_loss: bool
+
+
+class _Endpoint:
+    """The responses of one endpoint since the change, in the order of their requests, and how each one differs."""
+
+    def __init__(self, before: Records) -> None:
+        self.before = before
+        self.after: list[ClientRecord] = []
+        self._baseline = ResponseBaseline(before)
+        self._differences: list[Difference | None] = []
+        self._suspects: dict[Difference, list[int]] = defaultdict(list)
+        """For each difference that would be a loss, the positions in `after` of the responses that have it."""
+        self._confirmed: dict[Difference, int] = {}
+        """For each of those that is significant, the number of responses with which it became so."""
+
+    def add(self, records: Records) -> Iterator[Reclassified]:
+        """Add responses. Requests end out of order, so those that were sent later are taken back and added again."""
+        start = bisect.bisect_right(self.after, min(map(_scheduled, records)), key=_scheduled)
+        tail = sorted([*self.after[start:], *records], key=_scheduled)
+        while len(self.after) > start:
+            yield from self._pop()
+        for record in tail:
+            new = difference(record, self._baseline)
+            self.after.append(record)
+            self._differences.append(new)
+            if new and new.error:
+                yield from self._suspect_last(new)
+
+    def _suspect_last(self, new: Difference) -> Iterator[Reclassified]:
+        positions = self._suspects[new]
+        positions.append(len(self.after) - 1)
+        # A loss that was significant at any time remains a loss: --undo may already have acted on it.
+        if new in self._confirmed:
+            yield Reclassified(self.after[-1], new, True)
+        elif self._is_significant(new, positions):
+            self._confirmed[new] = len(positions)
+            yield from (Reclassified(self.after[each], new, True) for each in positions)
+
+    def _pop(self) -> Iterator[Reclassified]:
+        if (new := self._differences.pop()) and new.error:
+            positions = self._suspects[new]
+            if self._confirmed.get(new) == len(positions):
+                del self._confirmed[new]
+                yield from (Reclassified(self.after[each], new, False) for each in positions)
+            elif new in self._confirmed:
+                yield Reclassified(self.after[-1], new, False)
+            positions.pop()
+        self.after.pop()
+
+    def _is_significant(self, new: Difference, positions: Sequence[int]) -> bool:
+        # Only a request that sent cookies can have one replaced.
+        comparable = self._baseline.with_cookies if new.code is Code.COOKIE else self._baseline.count
+        count = len(positions)
+        return count >= _MIN_COUNT and is_significant(count, positions[-1] - positions[0] + 1, comparable)
+
+    def _changed_values(self) -> Mapping[Hashable, Difference]:
+        """Return the differences in JSON values, by document. Equal documents are compared only once."""
+        examples = {_document(each): each for each in self.after if each.values}
+        found = changed_values(self.before, list(examples.values()))
+        return {key: found[each.request_id] for key, each in examples.items() if each.request_id in found}
+
+    def changes(self, ended: float) -> Iterator[Change]:
+        """Yield the significant differences that are not losses. `ended` is the end of the last operation."""
+        after, by_value = self.after, self._changed_values()
+        found: dict[Difference, array[int]] = defaultdict(lambda: array("L"))
+        for position, new in enumerate(self._differences):
+            if new is None and by_value:
+                new = by_value.get(_document(after[position]))
+            if new and not new.error:
+                found[new].append(position)
+        settled = bisect.bisect_left(after, min(ended, after[-1].scheduled), key=_scheduled)
+        final = [after[at] for at in range(settled, len(after)) if self._differences[at] not in self._confirmed]
+        affected: dict[Difference, Records] = {
+            new: [after[each] for each in positions]
+            for new, positions in found.items()
+            if self._is_significant(new, positions)
+        }
+        affected[Difference(Code.SLOWER)] = _if_slower(self.before, final)
+        for new, records in affected.items():
+            if good := [each for each in records if each.request_class == ANSWERED]:
+                late = sum(each.scheduled >= after[settled].scheduled for each in good)
+                yield Change(common_path(good), new, len(good), good[0].scheduled, 0 < len(final) == late)
+
+
+class Comparison:
+    """Compares responses with those that ended before a change `began`. They may be added all at once, or in parts."""
+
+    def __init__(self, records: Records, began: float) -> None:
+        self._began = began
+        before = _by_endpoint(each for each in records if each.finished < began and each.request_class == ANSWERED)
+        self._endpoints = {key: _Endpoint(responses) for key, responses in before.items()}
+
+    def add(self, records: Records) -> Iterator[Reclassified]:
+        """Add responses, and yield how that reclassifies them and earlier ones, in order. Must be consumed."""
+        for key, responses in _by_endpoint(each for each in records if each.finished >= self._began).items():
+            if key in self._endpoints:
+                yield from self._endpoints[key].add(responses)
+
+    def changes(self, ended: float) -> tuple[Change, ...]:
+        changes: dict[Difference, list[Change]] = defaultdict(list)
+        for change in (each for one in self._endpoints.values() if one.after for each in one.changes(ended)):
+            changes[change.difference].append(change)
+        return tuple(sorted(map(_merge_paths, changes.values()), key=lambda each: each.first))
+
+
 def compare(records: Records, began: float, ended: float) -> tuple[Records, tuple[Change, ...]]:
     """Return the records with new sign-outs, error pages and browser rejections as losses, and the other changes."""
     records = with_rejections(records, began)
+    comparison = Comparison(records, began)
+    # Added all at once, no response ceases to be a loss.
+    lost = {id(each.record): each.difference for each in comparison.add(records)}
+    if lost:
+        records = [_as_loss(each, lost[id(each)]) if id(each) in lost else each for each in records]
+    return records, comparison.changes(ended)
+
+
+def _by_endpoint(records: Iterable[ClientRecord]) -> Mapping[tuple[str, str], Records]:
     by_endpoint = defaultdict(list)
     for record in records:
         if record.shape is not None and record.error not in MISSING_ASSET:
             by_endpoint[record.method, path_without_ids(record.path)].append(record)
-    lost: dict[str, ClientRecord] = {}
-    changes: dict[Difference, list[Change]] = defaultdict(list)
-    for responses in by_endpoint.values():
-        before = [each for each in responses if each.request_class == ANSWERED and each.finished < began]
-        after = [each for each in responses if each.finished >= began]
-        if not before or not after:
-            continue
-        found = dict(_significant_differences(before, after))
-        lost |= {each.request_id: _as_loss(each, new) for new in found if new.error for each in found[new]}
-        settled = min(ended, max(each.scheduled for each in after))
-        final = [each for each in after if each.scheduled >= settled and each.request_id not in lost]
-        found[Difference(Code.SLOWER)] = _if_slower(before, final)
-        for new, affected in found.items():
-            if not new.error and (good := [each for each in affected if each.request_class == ANSWERED]):
-                changes[new].append(_change(new, good, {each.request_id for each in final}))
-    merged = sorted(map(_merge_paths, changes.values()), key=lambda each: each.first)
-    return [lost.get(each.request_id, each) for each in records] if lost else records, tuple(merged)
+    return by_endpoint
 
 
-def _significant_differences(before: Records, after: Records) -> Iterator[tuple[Difference, Records]]:
-    found: dict[Difference, dict[int, ClientRecord]] = defaultdict(dict)
-    baseline, by_value = ResponseBaseline(before), changed_values(before, after)
-    for position, record in enumerate(sorted(after, key=lambda each: each.scheduled)):
-        if new := difference(record, baseline) or by_value.get(record.request_id):
-            found[new][position] = record
-    for new, affected in found.items():
-        positions = list(affected)
-        # Only a request that sent cookies can have one replaced.
-        comparable = baseline.with_cookies if new.code is Code.COOKIE else baseline.count
-        # A loss that was significant at any time remains a loss: --undo may already have acted on it.
-        counts = range(1, len(positions) + 1) if new.error else [len(positions)]
-        if any(n >= _MIN_COUNT and is_significant(n, positions[n - 1] - positions[0] + 1, comparable) for n in counts):
-            yield new, list(affected.values())
+def _document(record: ClientRecord) -> Hashable:
+    return record.request_class, record.values, record.shape and record.shape.keys
 
 
 def _if_slower(before: Records, final: Records) -> Records:
@@ -103,12 +201,7 @@ def _if_slower(before: Records, final: Records) -> Records:
 
 
 def _as_loss(record: ClientRecord, new: Difference) -> ClientRecord:
-    return dataclasses.replace(record, request_class=HTTP_ERROR, error=new.error, detail=f"the response {new}")
-
-
-def _change(new: Difference, affected: Records, final_ids: Set[str]) -> Change:
-    is_lasting = bool(final_ids) and final_ids <= {each.request_id for each in affected}
-    return Change(common_path(affected), new, len(affected), min(each.scheduled for each in affected), is_lasting)
+    return record.altered(request_class=HTTP_ERROR, error=new.error, detail=f"the response {new}")
 
 
 def common_path(records: Records) -> str:
@@ -124,13 +217,15 @@ def _merge_paths(changes: Sequence[Change]) -> Change:
 
 def without_broken_links(records: Records, began: float) -> tuple[Records, list[str]]:
     """Drop the requests for assets that were already missing before the change, and return notes that list them."""
-    broken = dict.fromkeys(each.path for each in records if each.error in MISSING_ASSET and each.finished < began)
+    broken = dict.fromkeys(each.path for each in records if each.finished < began and each.error in MISSING_ASSET)
     # A page with many assets is not checked completely before the change begins.
     unavailable = {
         each.path: each.status
         for each in records
         if each.is_baseline and each.path not in broken and (each.error in MISSING_ASSET or _is_client_error(each))
     }
+    if not (broken or unavailable):
+        return records, []
     counted = [
         each
         for each in records

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Sequence
+from typing import TypeVar
+
+import msgspec
 
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.kinds import describe_kind, kind_of
@@ -13,9 +16,18 @@ from swarm_loadgen.record import LOST_CLASSES, ClientRecord
 RECEIVED = "received"
 FINISHED = "finished"
 
+_Class = TypeVar("_Class", bound=type[msgspec.Struct])
 
-@dataclasses.dataclass(frozen=True)
-class ServerEvent:
+
+def _with_dataclass_functions(cls: _Class) -> _Class:
+    """Make `dataclasses.replace` and `asdict` work on a struct. A long run creates structs ten times as fast."""
+    fields = dataclasses.make_dataclass(cls.__name__, cls.__struct_fields__).__dataclass_fields__  # type: ignore[attr-defined]
+    cls.__dataclass_fields__ = fields  # type: ignore[attr-defined]
+    return cls
+
+
+@_with_dataclass_functions
+class ServerEvent(msgspec.Struct, frozen=True, gc=False):
     """One line of the service log: a task has `received` or `finished` a request."""
 
     event: str
@@ -26,8 +38,8 @@ class ServerEvent:
     version: str | None = None
 
 
-@dataclasses.dataclass(frozen=True)
-class Entry:
+@_with_dataclass_functions
+class Entry(msgspec.Struct, frozen=True, gc=False):
     """One request: the client's record, the tasks that received and finished it, and its class."""
 
     record: ClientRecord

@@ -12,24 +12,28 @@ Counts are integers, and are never rounded into percentages.
 from __future__ import annotations
 
 import dataclasses
+import functools
 import itertools
 import math
-from collections import Counter, defaultdict
+import operator
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.changes import Change, compare, without_broken_links
 from pytest_swarm.analysis.connection_tracking import TaskPlace
-from pytest_swarm.analysis.entry import FINISHED, RECEIVED, Entry, ServerEvent
+from pytest_swarm.analysis.entry import Entry, ServerEvent
 from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.kinds import UNVERSIONED, format_kinds
-from pytest_swarm.analysis.phases import Phase, phase_at
+from pytest_swarm.analysis.log_join import join
+from pytest_swarm.analysis.phases import Phase
 from pytest_swarm.analysis.rejections import rejection_notes
 from swarm_loadgen.reading_limits import limit_caveats
 from swarm_loadgen.record import ANSWERED, CLASSES, DUPLICATE, HTTP_ERROR, LOST_CLASSES, UNSENT, ClientRecord, Instant
 
 _LOG_LAG_SECONDS = 2.0  # how late a log line may arrive on a busy machine
 _CHANGES_SHOWN = 20
+_scheduled, _finished = operator.attrgetter("scheduled"), operator.attrgetter("finished")
 
 
 class LedgerError(Exception):
@@ -72,7 +76,7 @@ class Ledger:
     caveats: tuple[str, ...] = ()
     """Notes on response parts that were left unchecked, and on what browsers already rejected before the change."""
 
-    @property
+    @functools.cached_property
     def began(self) -> float:
         """When the first request was scheduled, in seconds since the epoch."""
         return min((entry.record.scheduled for entry in self.entries), default=0.0)
@@ -102,17 +106,17 @@ class Ledger:
         """The number of successful responses that differ from those before the change."""
         return sum(change.count for change in self.changes)
 
-    @property
+    @functools.cached_property
     def lost_before(self) -> int:
         """The number of requests that were lost before the first change."""
-        return sum(entry.was_lost_before for entry in self.entries)
+        return sum(entry.was_lost_before for entry in self.losses)
 
-    @property
+    @functools.cached_property
     def is_logged(self) -> bool:
         """Whether the service logged any of these requests."""
         return any(entry.received or entry.finished for entry in self.entries)
 
-    @property
+    @functools.cached_property
     def unlogged(self) -> int:
         """The number of successful requests that the service did not log as finished. Each may hide a duplicate.
 
@@ -121,13 +125,13 @@ class Ledger:
         deaths = {each.started for phase in self.phases for each in phase.operations if each.killed}
         return sum(
             not entry.finished and not any(abs(entry.record.finished - death) < _LOG_LAG_SECONDS for death in deaths)
-            for entry in self._successes()
+            for entry in self._successes
         )
 
-    @property
+    @functools.cached_property
     def losses(self) -> tuple[Entry, ...]:
         """The lost requests."""
-        return tuple(entry for entry in self.entries if entry.is_lost)
+        return tuple(entry for entry in self.entries if entry.request_class in LOST_CLASSES)
 
     @property
     def held(self) -> tuple[Entry, ...]:
@@ -142,6 +146,8 @@ class Ledger:
     @property
     def tasks(self) -> tuple[TaskCounts, ...]:
         """The request counts of each task, ordered by name. Empty if the service does not log its requests."""
+        if not self.is_logged:
+            return ()
         received = Counter(_origin(event) for entry in self.entries for event in entry.received)
         finished = Counter(_origin(event) for entry in self.entries for event in entry.finished)
         return tuple(
@@ -153,37 +159,40 @@ class Ledger:
     def versions(self) -> set[str]:
         """The versions that responded: from the `X-Version` header, or else the images of the tasks."""
         if self.names_versions:
-            return {entry.record.version for entry in self._successes() if entry.record.version is not None}
-        return {entry.led_to.image for entry in self._successes() if entry.led_to is not None}
+            return set(self._named_versions)
+        return {entry.led_to.image for entry in self._successes if entry.led_to is not None}
 
     @property
     def names_versions(self) -> bool:
         """Whether the responses report a version."""
-        return any(entry.record.version is not None for entry in self._successes())
+        return bool(self._named_versions)
 
     @property
     def longest_gap(self) -> float:
         """The longest downtime in seconds. Downtime that ended before the first change does not count."""
         return self.longest_silence[0]
 
-    @property
+    @functools.cached_property
     def longest_silence(self) -> tuple[float, float]:
         """The longest downtime in seconds, and when it began."""
         if not self.entries:
             return 0.0, 0.0
-        first = min(entry.record.end for entry in self.entries)
-        moments = [Instant(self.began, first.stalled), *sorted(entry.record.end for entry in self._successes())]
+        records = [entry.record for entry in self.entries]
+        successes = sorted([entry.record for entry in self._successes], key=_finished)
+        start = Instant(self.began, min(records, key=_finished).end.stalled)
+        last = successes[-1].end if successes else start
         # A request that was sent before the last response and hangs beyond it is not downtime: no more were sent.
-        trailing = [entry.record.end for entry in self.entries if entry.record.scheduled >= moments[-1].time]
-        moments.append(max(trailing, default=moments[-1]))
+        end = max((each.end for each in records if each.scheduled >= last.time), default=last)
         # Nor is the wait for slow responses after the load has ended.
-        last_due = max(entry.record.scheduled for entry in self.entries)
-        gaps = [
-            (later.since(earlier), earlier.time)
-            for earlier, later in itertools.pairwise(moments)
-            if earlier.time <= last_due and later.time > self.untouched_until
-        ]
-        return max(gaps, default=(0.0, moments[-1].time))
+        last_due = max(map(_scheduled, records))
+        edges = [(start, successes[0].end), (last, end)] if successes else [(start, end)]
+        longest = (-math.inf, end.time)
+        # Stalls only shorten a gap, so most gaps need no closer look.
+        inner = ((a.end, b.end) for a, b in itertools.pairwise(successes) if b.finished - a.finished >= longest[0])
+        for earlier, later in itertools.chain(edges, inner):
+            if earlier.time <= last_due and later.time > self.untouched_until:
+                longest = max(longest, (later.since(earlier), earlier.time))
+        return max(longest[0], 0.0), longest[1]
 
     @property
     def operations_seconds(self) -> float:
@@ -194,7 +203,7 @@ class Ledger:
             if any(not operation.is_fault for operation in phase.operations)
         )
 
-    @property
+    @functools.cached_property
     def rate(self) -> float:
         """Requests sent per second, between the first and the last. 0 for a single request."""
         due = [entry.record.scheduled for entry in self.entries if entry.request_class != UNSENT]
@@ -212,8 +221,9 @@ class Ledger:
 
         `phase` selects the requests that were scheduled in phases of that name.
         """
-        records = (each.record for each in self._successes() if phase in (None, each.phase.name))
-        return latency_percentile(records, percent)
+        if phase is None:
+            return _at_rank(self._latencies, percent)
+        return latency_percentile((each.record for each in self._successes if each.phase.name == phase), percent)
 
     def sum_line(self) -> str:
         """Format the counts by class, such as `sent 500 = 492 answered + 8 reset`. Empty classes are omitted."""
@@ -254,8 +264,17 @@ class Ledger:
         count, what = (len(changes), what) if changes else (len(done), "fault")
         return f"in {count} {what}{'' if count == 1 else 's'}"
 
+    @functools.cached_property
     def _successes(self) -> tuple[Entry, ...]:
         return tuple(entry for entry in self.entries if entry.request_class == ANSWERED)
+
+    @functools.cached_property
+    def _latencies(self) -> Sequence[float]:
+        return sorted(entry.record.seconds for entry in self._successes if entry.record.timed)
+
+    @functools.cached_property
+    def _named_versions(self) -> frozenset[str]:
+        return frozenset(version for entry in self._successes if (version := entry.record.version) is not None)
 
 
 def share_bound(runs: int) -> str:
@@ -279,7 +298,7 @@ def classify(
     Without `strict_versions`, versions are ignored unless every successful response has one.
     """
     counted, broken_links = without_broken_links(records if strict_versions else _without_versions(records), began)
-    return Classified(*compare(_fail_unversioned(counted), began, ended), broken_links)
+    return Classified(*compare(_fail_unversioned(counted) if strict_versions else counted, began, ended), broken_links)
 
 
 def balance(
@@ -295,30 +314,14 @@ def balance(
 
     `led_to` maps request ids to the tasks that their connections were routed to.
     """
-    # A log line may be read twice, live and again at the end: equal events count once.
-    log = sorted(set(events), key=lambda each: (each.time, each.task))
-    received, finished = _by_request(log, RECEIVED), _by_request(log, FINISHED)
     operations = [operation for phase in phases for operation in phase.operations]
     began = min((each.started for each in operations), default=math.inf)
     ended = max((each.finished for each in operations), default=math.inf)
     counted, changes, broken_links = classify(records, began, ended, strict_versions=strict_versions)
     requested -= len(records) - len(counted)
-    is_logged = any(record.request_id in received or record.request_id in finished for record in counted)
-    entries = tuple(
-        Entry(
-            record=record,
-            request_class=_final_class(record, times_finished=len(finished.get(record.request_id, ()))),
-            phase=phase_at(phases, record.scheduled),
-            ended_in=phase_at(phases, record.finished),
-            received=tuple(received.get(record.request_id, ())),
-            finished=tuple(finished.get(record.request_id, ())),
-            is_logged=is_logged,
-            led_to=(led_to or {}).get(record.request_id),
-        )
-        for record in sorted(counted, key=lambda each: each.request_id)
-    )
+    entries = tuple(join(_in_order(counted), events, phases, led_to or {}))
     counts = Counter(entry.request_class for entry in entries)
-    _check_balance(entries, counts, requested)
+    _check_balance(counts, requested)
     classes = {name: counts[name] for name in CLASSES}
     caveats = (*limit_caveats(each.reading_limit for each in records), *rejection_notes(counted, began))
     return Ledger(
@@ -330,39 +333,34 @@ def _without_versions(records: Sequence[ClientRecord]) -> Sequence[ClientRecord]
     """Ignore versions if only some responses report one: a deploy may be the first to add the header."""
     if all(each.version is not None for each in records if each.request_class == ANSWERED):
         return records
-    return [each if each.version is None else dataclasses.replace(each, version=None) for each in records]
+    return [each if each.version is None else each.altered(version=None) for each in records]
 
 
 def _fail_unversioned(records: Sequence[ClientRecord]) -> Sequence[ClientRecord]:
     """Turn a response without a version into an http-error, if others from the same URL have one."""
     versioned = {(record.method, record.path) for record in records if record.version is not None}
     return [
-        dataclasses.replace(each, request_class=HTTP_ERROR, error=UNVERSIONED, detail="the response has no version")
+        each.altered(request_class=HTTP_ERROR, error=UNVERSIONED, detail="the response has no version")
         if each.request_class == ANSWERED and each.version is None and (each.method, each.path) in versioned
         else each
         for each in records
     ]
 
 
-def _final_class(record: ClientRecord, times_finished: int) -> str:
-    """A lost request stays lost, however often the service finished it."""
-    return DUPLICATE if record.request_class == ANSWERED and times_finished > 1 else record.request_class
+def _in_order(records: Sequence[ClientRecord]) -> list[ClientRecord]:
+    """Sort the records by id. Raises LedgerError if an id is repeated."""
+    ids = [each.request_id for each in records]
+    # `sorted` asks for the keys in order. This way, each id is unpacked only once.
+    ordered = sorted(records, key=functools.partial(next, iter(ids)))
+    ids.sort()
+    if repeated := {one for one, following in itertools.pairwise(ids) if one == following}:
+        raise LedgerError(f"{len(repeated)} requests have more than one record, first {min(repeated)}")
+    return ordered
 
 
-def _by_request(log: Iterable[ServerEvent], event: str) -> Mapping[str, list[ServerEvent]]:
-    by_request = defaultdict(list)
-    for each in log:
-        if each.event == event:
-            by_request[each.request_id].append(each)
-    return by_request
-
-
-def _check_balance(entries: Sequence[Entry], counts: Counter[str], requested: int) -> None:
+def _check_balance(counts: Counter[str], requested: int) -> None:
     if unknown := sorted(set(counts) - set(CLASSES)):
         raise LedgerError(f"records of unknown class: {', '.join(unknown)}")
-    repeated = [key for key, n in Counter(entry.record.request_id for entry in entries).items() if n > 1]
-    if repeated:
-        raise LedgerError(f"{len(repeated)} requests have more than one record, first {min(repeated)}")
     if counts.total() != requested:
         raise LedgerError(f"{requested} requests were scheduled, but {counts.total()} were recorded")
 
@@ -372,7 +370,10 @@ def _origin(event: ServerEvent) -> tuple[str, str, str | None]:
 
 
 def nearest_rank(values: Iterable[float], percent: float) -> float | None:
-    ascending = sorted(values)
+    return _at_rank(sorted(values), percent)
+
+
+def _at_rank(ascending: Sequence[float], percent: float) -> float | None:
     return ascending[max(0, math.ceil(percent / 100 * len(ascending)) - 1)] if ascending else None
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
-from collections.abc import Sequence
+import operator
+from collections.abc import Iterable, Iterator
 
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
@@ -31,17 +32,22 @@ class Outage:
 
 def outage_of(ledger: Ledger, began: float) -> Outage:
     """Return the longest outage since the deploy began."""
-    seconds, started = dataclasses.replace(ledger, untouched_until=began).longest_silence
-    last = sorted(ledger.entries, key=lambda entry: entry.record.scheduled)[-_LAST_LOST:]
-    successes = sorted(entry.record.finished for entry in ledger.entries if entry.request_class == ANSWERED)
+    since_began = ledger if ledger.untouched_until == began else dataclasses.replace(ledger, untouched_until=began)
+    seconds, started = since_began.longest_silence
+    last = sorted(ledger.entries, key=operator.attrgetter("record.scheduled"))[-_LAST_LOST:]
     if last and all(entry.is_lost for entry in last):
-        since = max(successes, default=began)
+        since = max(_successes(ledger), default=began)
         lasted = max(entry.record.finished for entry in ledger.entries) - since
         # A service that loses requests now and then may lose the last ones by chance, but not for this long.
         if since <= started or lasted >= _LONG_SECONDS:
             return Outage(since, lasted, True, is_open=True)
-    is_long = seconds >= max(_LONG_SECONDS, _LONG_FACTOR * _longest_interval(successes, began)) and any(
-        _overlap(each, started, started + seconds) >= (0 if each.is_lost else seconds / 2) for each in ledger.entries
+    is_long = (
+        seconds >= _LONG_SECONDS
+        and seconds >= _LONG_FACTOR * _longest_interval(_successes(ledger), began)
+        and any(
+            _overlap(each, started, started + seconds) >= (0 if each.is_lost else seconds / 2)
+            for each in ledger.entries
+        )
     )
     return Outage(started, seconds, is_long, is_open=False)
 
@@ -50,5 +56,10 @@ def _overlap(entry: Entry, started: float, finished: float) -> float:
     return min(entry.record.finished, finished) - max(entry.record.scheduled, started)
 
 
-def _longest_interval(moments: Sequence[float], until: float) -> float:
-    return max((later - earlier for earlier, later in itertools.pairwise(moments) if later < until), default=0.0)
+def _successes(ledger: Ledger) -> Iterator[float]:
+    return (entry.record.finished for entry in ledger.entries if entry.request_class == ANSWERED)
+
+
+def _longest_interval(moments: Iterable[float], until: float) -> float:
+    earlier = sorted(moment for moment in moments if moment < until)
+    return max((following - moment for moment, following in itertools.pairwise(earlier)), default=0.0)

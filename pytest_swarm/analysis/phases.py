@@ -110,7 +110,10 @@ def _only_faults(phase: Phase) -> bool:
 
 def phase_at(phases: Sequence[Phase], moment: float) -> Phase:
     """Return the phase that contains this time. A time outside the run belongs to the first or the last phase."""
-    return next((phase for phase in phases if moment < phase.finished), phases[-1])
+    for phase in phases:
+        if moment < phase.finished:
+            return phase
+    return phases[-1]
 
 
 def with_first_served(operations: Iterable[Operation], first_served: Mapping[str, float]) -> list[Operation]:

@@ -5,8 +5,8 @@ Downtime is detected if a new connection is attempted during it.
 
 from __future__ import annotations
 
-import itertools
 import math
+import operator
 from collections.abc import Iterable
 
 from pytest_swarm.analysis.ledger import Ledger
@@ -29,9 +29,9 @@ def shortest_gap_seen(ledger: Ledger) -> float | None:
     if not changes:
         return None
     # A request on a keep-alive connection cannot be refused.
-    sent = [entry.record for entry in ledger.entries if entry.request_class != UNSENT and not entry.record.reused]
-    # A busy machine may send a request later than scheduled.
-    moments = (record.scheduled + record.lateness for record in sent)
+    sent = (entry.record for entry in ledger.entries if entry.request_class != UNSENT and not entry.record.reused)
+    # A busy machine may send a request later than scheduled. A sum with 0 would only take memory.
+    moments = (record.scheduled + record.lateness if record.lateness else record.scheduled for record in sent)
     return shortest_seen(moments, min(each.started for each in changes), max(each.finished for each in changes))
 
 
@@ -50,7 +50,7 @@ def shortest_seen(moments: Iterable[float], started: float, finished: float) -> 
     if not within or finished <= started:
         return None
     edges = [started, *within, finished]
-    pauses = sorted((later - earlier for earlier, later in itertools.pairwise(edges)), reverse=True)
+    pauses = sorted(map(operator.sub, edges[1:], edges), reverse=True)
     allowed = _MISS_PROBABILITY * (finished - started)
     total = 0.0
     for count, pause in enumerate(pauses, 1):

@@ -5,44 +5,158 @@ Cumulative limits, such as `lost`, and the downtime are checked during the deplo
 
 from __future__ import annotations
 
+import bisect
 import dataclasses
-import itertools
 import math
+import operator
+from collections import Counter
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.budget import Budget, Verdict
-from pytest_swarm.analysis.ledger import Ledger, balance, classify
+from pytest_swarm.analysis.changes import Comparison, without_broken_links
+from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation, Phase
-from swarm_loadgen.record import ANSWERED, LOST_CLASSES, ClientRecord, Instant
+from pytest_swarm.analysis.rejections import with_rejections
+from swarm_loadgen.record import ANSWERED, CLASSES, HTTP_ERROR, LOST_CLASSES, ClientRecord, Instant
 
 _DOWNTIME = "longest_gap"
-_CUMULATIVE = (*(name.replace("-", "_") for name in LOST_CLASSES), "lost", "ratio", "seconds_with_loss", "update")
+_SECONDS_WITH_LOSS = "seconds_with_loss"
+_COUNTS = (*(name.replace("-", "_") for name in LOST_CLASSES), "lost", _SECONDS_WITH_LOSS)
+_CUMULATIVE = (*_COUNTS, "ratio", "update")
 _RECORD_LAG_SECONDS = 1.0
 """How late a busy machine may record a response. This lag must not roll back a good deploy."""
+_end = operator.attrgetter("end")
+
+
+class BudgetMonitor:
+    """Checks a budget while a deploy that `began` at this moment runs. A check costs only as much as its new records.
+
+    It takes the steps of `classify` in `ledger.py`, which judges a record by the reference alone: the requests before
+    the deploy, and the first one for each asset. Only a late addition to the reference makes it start over.
+    """
+
+    def __init__(self, budget: Budget, began: float) -> None:
+        self._budget = budget
+        self._began = began
+        self._records: list[ClientRecord] = []
+        self._start_over()
+
+    def add(self, records: Sequence[ClientRecord]) -> None:
+        """Count the records that were written since the last call."""
+        self._records += records
+        if any(self._is_reference(each) or each.scheduled < self._origin for each in records):
+            self._start_over()
+        elif records:
+            self._count(self._screen([*self._reference, *records])[self._counted_reference :])
+
+    def broken(self, update: Operation, now: Instant, remaining: int = 0) -> list[Verdict]:
+        """Return the limits that the records so far exceed, whatever the remaining requests do.
+
+        Losses before the deploy do not count, because a rollback cannot help them. `remaining` is the least number of
+        requests still to be sent, which may bring `ratio` back within its limit.
+        """
+        if not self._total:
+            return []
+        limits, phase = self._budget.limits, Phase(update.name, update.started, update.finished, (update,))
+        totals = Ledger((), (phase,), self._total + remaining, {name: self._lost[name] for name in CLASSES})
+        cumulative = Budget({key: limit for key, limit in limits.items() if key in _CUMULATIVE})
+        verdicts = cumulative.judge(totals, {_SECONDS_WITH_LOSS: len(self._lost_by_second)})
+        if _DOWNTIME in limits:
+            now = now._replace(time=now.time - _RECORD_LAG_SECONDS)
+            verdicts.append(Verdict(_DOWNTIME, limits[_DOWNTIME], self._downtime.longest(now)))
+        return [_rounded_up(each) for each in verdicts if not each.is_kept]
+
+    def _is_reference(self, record: ClientRecord) -> bool:
+        return record.finished < self._began or bool(record.is_baseline)
+
+    def _screen(self, records: Sequence[ClientRecord]) -> Sequence[ClientRecord]:
+        return with_rejections(without_broken_links(records, self._began)[0], self._began)
+
+    def _start_over(self) -> None:
+        self._reference = list(filter(self._is_reference, self._records))
+        self._counted_reference = len(self._screen(self._reference))
+        counted = self._screen(self._records)
+        self._comparison = Comparison(counted, self._began)
+        self._origin = min((each.scheduled for each in counted), default=math.inf)
+        self._total = 0
+        self._lost = Counter[str]()
+        self._lost_by_second = Counter[int]()
+        self._downtime = _Downtime(self._began, self._budget.limits.get(_DOWNTIME, math.inf))
+        self._count(counted)
+
+    def _count(self, records: Sequence[ClientRecord]) -> None:
+        self._total += len(records)
+        for record in records:
+            self._tally(record, record.request_class, 1)
+        for record, _, is_loss in self._comparison.add(records):
+            self._tally(record, record.request_class, -1 if is_loss else 1)
+            self._tally(record, HTTP_ERROR, 1 if is_loss else -1)
+
+    def _tally(self, record: ClientRecord, request_class: str, step: int) -> None:
+        """Add a record to a class, or with a `step` of -1 remove it."""
+        if request_class == ANSWERED and _DOWNTIME in self._budget.limits:
+            (self._downtime.add if step > 0 else self._downtime.remove)(record)
+        elif request_class in LOST_CLASSES and record.finished >= self._began:
+            second = int(record.scheduled - self._origin)
+            self._lost[request_class] += step
+            self._lost_by_second[second] += step
+            if not self._lost_by_second[second]:
+                del self._lost_by_second[second]
+
+
+class _Downtime:
+    """The intervals between successful responses that exceed a limit. Time before the deploy `began` does not count."""
+
+    def __init__(self, began: float, limit: float) -> None:
+        self._began = began
+        self._limit = limit
+        self._successes: list[ClientRecord] = []
+        self._excessive: dict[int, float] = {}
+        """The length of each such interval, by the identity of the record that precedes it."""
+
+    def add(self, record: ClientRecord) -> None:
+        successes = self._successes
+        is_last = not successes or successes[-1].finished < record.finished
+        index = len(successes) if is_last else bisect.bisect_right(successes, record.end, key=_end)
+        successes.insert(index, record)
+        self._measure(index - 1)
+        self._measure(index)
+
+    def remove(self, record: ClientRecord) -> None:
+        index = bisect.bisect_left(self._successes, record.end, key=_end)
+        while self._successes[index] is not record:
+            index += 1
+        del self._successes[index]
+        self._excessive.pop(id(record), None)
+        self._measure(index - 1)
+
+    def longest(self, now: Instant) -> float:
+        """Return the longest interval, including the one that lasts until `now`. Exact only above the limit."""
+        return max([*self._excessive.values(), *(self._between(each.end, now) for each in self._successes[-1:]), 0.0])
+
+    def _measure(self, index: int) -> None:
+        if index >= 0:
+            earlier, *following = self._successes[index : index + 2]
+            self._excessive.pop(id(earlier), None)
+            if following and (seconds := self._between(earlier.end, following[0].end)) > self._limit:
+                self._excessive[id(earlier)] = seconds
+
+    def _between(self, earlier: Instant, later: Instant) -> float:
+        return min(later.since(earlier), later.time - self._began)
 
 
 def broken_now(
     budget: Budget, records: Sequence[ClientRecord], update: Operation, now: Instant, remaining: int = 0
 ) -> list[Verdict]:
-    """Return the limits that the `records` so far exceed, whatever the remaining requests do.
+    """Return what a `BudgetMonitor` finds in these records."""
+    monitor = BudgetMonitor(budget, update.started)
+    monitor.add(records)
+    return monitor.broken(update, now, remaining)
 
-    Losses before the deploy do not count, because a rollback cannot help them. `remaining` is the least number of
-    requests still to be sent, which may bring `ratio` back within its limit.
-    """
-    records = classify(records, update.started, update.finished, strict_versions=False).records
-    if not records:
-        return []
-    lost = [each for each in records if each.request_class in LOST_CLASSES and each.finished >= update.started]
-    # Add the first request as a dummy success, because `seconds_with_loss` counts its intervals from it.
-    first = min(records, key=lambda each: each.scheduled)
-    counted = [dataclasses.replace(first, request_id="", request_class=ANSWERED), *lost]
-    phases = (Phase(update.name, update.started, update.finished, (update,)),)
-    ledger = balance(counted, [], phases, len(counted), strict_versions=False)
-    cumulative = Budget({key: limit for key, limit in budget.limits.items() if key in _CUMULATIVE})
-    verdicts = cumulative.judge(dataclasses.replace(ledger, requested=len(records) + remaining))
-    if _DOWNTIME in budget.limits:
-        verdicts.append(Verdict(_DOWNTIME, budget.limits[_DOWNTIME], _downtime(records, update.started, now)))
-    return [_rounded_up(each) for each in verdicts if not each.is_kept]
+
+def needs_verdict(budget: Budget) -> bool:
+    """Whether `broken_in_the_end` can find anything that a `BudgetMonitor` has not."""
+    return any(key not in (*_COUNTS, _DOWNTIME) for key in budget.limits)
 
 
 def broken_in_the_end(budget: Budget, ledger: Ledger, began: float) -> list[Verdict]:
@@ -63,20 +177,15 @@ def broken_in_the_end(budget: Budget, ledger: Ledger, began: float) -> list[Verd
     ]
 
 
-def have_ended(records: Sequence[ClientRecord], moment: float) -> bool:
-    """Whether all requests that were due before a moment are recorded. Requests are numbered as they become due."""
+def have_ended(records: Sequence[ClientRecord], moment: float, omitted: int = 0) -> bool:
+    """Whether all requests that were due before a moment are recorded. Requests are numbered as they become due.
+
+    `omitted` is the number of further records, all of which were written before that moment.
+    """
     numbers = {int(each.request_id.rpartition("-")[2]): each.scheduled for each in records}
     following = min((number for number, due in numbers.items() if due >= moment), default=None)
-    return following is not None and sum(number < following for number in numbers) == following - 1
+    return following is not None and omitted + sum(number < following for number in numbers) == following - 1
 
 
 def _rounded_up(broken: Verdict) -> Verdict:
     return dataclasses.replace(broken, seen=math.ceil((broken.seen or 0) * 10_000) / 10_000)
-
-
-def _downtime(records: Sequence[ClientRecord], began: float, now: Instant) -> float:
-    """Return the longest downtime since the deploy began, including one that has not ended yet."""
-    successes = sorted(each.end for each in records if each.request_class == ANSWERED)
-    moments = [*successes, now._replace(time=now.time - _RECORD_LAG_SECONDS)]
-    gaps = (min(later.since(earlier), later.time - began) for earlier, later in itertools.pairwise(moments))
-    return max(gaps, default=0.0)

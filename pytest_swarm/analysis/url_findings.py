@@ -18,10 +18,10 @@ def as_sent(record: ClientRecord) -> ClientRecord:
 
     The deploy may keep this machine busy with an image build, and that delay is not the service's.
     """
-    late = record.lateness
-    return dataclasses.replace(
-        record, scheduled=record.scheduled + late, started_monotonic=record.started_monotonic + late, lateness=0.0
-    )
+    if record.lateness:
+        record = dataclasses.replace(record)
+        record.count_from_sending()
+    return record
 
 
 def until_next_request(operation: Operation, records: Sequence[ClientRecord]) -> Operation:

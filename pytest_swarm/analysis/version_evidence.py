@@ -5,7 +5,9 @@ Evidence is a value that no response had before the command, in a signal (a head
 
 from __future__ import annotations
 
+import functools
 import math
+from array import array
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
@@ -34,8 +36,13 @@ Signal = Callable[[ClientRecord], str | None]
 """Reads one value from a response; None if the response was not sampled for it."""
 
 
+@functools.lru_cache(maxsize=256)
+def _parse_fingerprint(imprint: str) -> Fingerprint:
+    return Fingerprint(*imprint.split(".", 3))
+
+
 def _from_fingerprint(part: Callable[[Fingerprint], str]) -> Signal:
-    return lambda record: None if record.imprint is None else part(Fingerprint(*record.imprint.split(".", 3)))
+    return lambda record: None if record.imprint is None else part(_parse_fingerprint(record.imprint))
 
 
 _IDENTITY: Sequence[Signal] = (
@@ -58,6 +65,7 @@ class ResponseHistory:
         good = sorted((each for each in records if each.request_class == ANSWERED), key=lambda each: each.scheduled)
         self._before = [each for each in good if each.finished < began]
         self._since = [each for each in good if each.scheduled >= began]
+        self._changed: dict[Signal, bool] = {}
 
     def have_changed(self) -> bool:
         """Whether the responses identify another version or server. `classify` compares their structure."""
@@ -86,9 +94,12 @@ class ResponseHistory:
         return len({value in known for value in after[-min(_TAIL, math.ceil(len(after) / 2)) :]}) > 1
 
     def _has_changed(self, signal: Signal) -> bool:
-        before, since = _values(self._before, signal), _values(self._since, signal)
-        half = len(before) // 2
-        return _has_new_values(before, since) and not _has_new_values(before[:half], before[half:])
+        if signal not in self._changed:
+            before = _values(self._before, signal)
+            half = len(before) // 2
+            is_stable = not _has_new_values(before[:half], before[half:])
+            self._changed[signal] = is_stable and _has_new_values(before, _values(self._since, signal))
+        return self._changed[signal]
 
 
 def _values(records: Sequence[ClientRecord], signal: Signal) -> list[str]:
@@ -99,7 +110,7 @@ def _has_new_values(baseline: Sequence[str], later: Sequence[str]) -> bool:
     if not baseline or not later:
         return False
     known = Counter(baseline)
-    positions = [index for index, value in enumerate(later) if value not in known]
+    positions = array("L", (index for index, value in enumerate(later) if value not in known))
     # Values that occur only once show how often a new value appears without any change.
     one_offs = list(known.values()).count(1) if len(baseline) > 1 else 0
     # The few responses of a slow service cannot reach the strict level, and a real deploy would be reported as
@@ -140,13 +151,13 @@ def _hit_limit(last: Sequence[ClientRecord], previous: Sequence[ClientRecord]) -
 
 def _last_requests(records: Sequence[ClientRecord]) -> Mapping[str, dict[str, ClientRecord]]:
     """Return the last request on each connection, in order, for each client that uses keep-alive."""
-    keep_alive = {_client(each) for each in records if each.reused}
+    keep_alive = {_client(each.connection or "") for each in records if each.reused}
     by_client: dict[str, dict[str, ClientRecord]] = defaultdict(dict)
     for each in sorted(records, key=lambda record: record.scheduled):
-        if each.connection and _client(each) in keep_alive:
-            by_client[_client(each)][each.connection] = each
+        if (connection := each.connection) and (client := _client(connection)) in keep_alive:
+            by_client[client][connection] = each
     return by_client
 
 
-def _client(record: ClientRecord) -> str:
-    return (record.connection or "").rpartition("-")[0]  # a connection is named CLIENT-NUMBER
+def _client(connection: str) -> str:
+    return connection.rpartition("-")[0]  # a connection is named CLIENT-NUMBER

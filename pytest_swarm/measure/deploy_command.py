@@ -139,10 +139,8 @@ class DeployCommand:
         deadline = time.monotonic() + seconds
         while not (is_done() or self._must_stop_now or time.monotonic() >= deadline):
             if time.monotonic() >= self._next_check:
-                started = time.monotonic()
                 self._check()
-                # Checks get slower as records accumulate: leave at least half of the time to the load generator.
-                self._next_check = time.monotonic() + max(_CHECK_SECONDS, time.monotonic() - started)
+                self._next_check = time.monotonic() + _CHECK_SECONDS
             else:
                 time.sleep(_POLL_SECONDS)
 
@@ -175,9 +173,12 @@ class DeployCommand:
             self._console.progress(f"the command has ended; sending requests for another {after:g} s")
             # The verdict leaves out later requests: they could break the budget after the last check.
             until = target.counted_until = target.deploy.finished + after
-            records = target.generator.reader.records
+            reader = target.generator.reader
+            earlier = reader.counts().total() if time.time() < until else 0
             self._wait(
-                lambda: not self._may_undo or (time.time() > until and have_ended(records(), until)),
+                lambda: (
+                    not self._may_undo or (time.time() > until and have_ended(reader.records(earlier), until, earlier))
+                ),
                 after + target.workload.longest_request,
             )
             self._check(is_final=True)

@@ -60,7 +60,7 @@ def figure_of(timeline: Timeline) -> dict[str, Any]:
 
 def packed(figure: Mapping[str, Any]) -> str:
     """Encode a figure for the page and for pytest-xdist: JSON, gzip, base64."""
-    return base64.b64encode(gzip.compress(msgspec.json.encode(figure), mtime=0)).decode()
+    return base64.b64encode(gzip.compress(msgspec.json.encode(figure), compresslevel=6, mtime=0)).decode()
 
 
 def lane_label(lane: Lane) -> str:

@@ -8,11 +8,12 @@ from __future__ import annotations
 import dataclasses
 import heapq
 import math
+import operator
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
 from pytest_swarm.analysis.entry import Entry
-from pytest_swarm.analysis.ledger import Ledger, latency_percentile
+from pytest_swarm.analysis.ledger import Ledger, nearest_rank
 from pytest_swarm.analysis.phases import Operation, Replacement
 from swarm_loadgen.record import ANSWERED, CLASSES, UNSENT
 
@@ -22,12 +23,15 @@ _BINS_MAX = 60
 # Each lane needs room for its label: at least two rows, and at least 1/_LANES_READABLE of all rows.
 _LANES_READABLE = 40
 
+MOST_SUCCESS_BARS = 20_000
+"""A run with more successful requests has bars for only a sample of them. All other requests have one."""
+
 OPERATION, FAULT, PART = "operation", "fault", "part"
 
 Span = tuple[float, float]
 
 
-@dataclasses.dataclass(frozen=True)
+@dataclasses.dataclass(frozen=True, slots=True)
 class Bar:
     """One request, from its start to its end on the client. Its row is in the lane of the task that received it."""
 
@@ -95,11 +99,11 @@ class Timeline:
 
 def build_timeline(ledger: Ledger, operations: Sequence[Operation]) -> Timeline:
     """Lay out the requests of a run, and its operations clipped to the run."""
-    records = [entry.record for entry in ledger.entries]
-    origin = min((record.scheduled for record in records), default=0.0)
-    seconds = max((record.finished for record in records), default=origin) - origin
-    lanes, bars = _lay_out(ledger, origin)
-    return Timeline(origin, seconds, lanes, bars, _bands(operations, origin, seconds), _bins(bars, seconds))
+    origin = ledger.began
+    seconds = max((entry.record.finished for entry in ledger.entries), default=origin) - origin
+    lanes, bars = _lay_out(_drawn(ledger), origin)
+    bins = _bins(ledger.entries, origin, seconds)
+    return Timeline(origin, seconds, lanes, bars, _bands(operations, origin, seconds), bins)
 
 
 def pack(spans: Sequence[Span]) -> list[int]:
@@ -116,9 +120,20 @@ def pack(spans: Sequence[Span]) -> list[int]:
     return rows
 
 
-def _lay_out(ledger: Ledger, origin: float) -> tuple[tuple[Lane, ...], tuple[Bar, ...]]:
+def _drawn(ledger: Ledger) -> Sequence[Entry]:
+    """Return the requests that get a bar. In a long run, the slowest of a few consecutive successes stands for them."""
+    if ledger.answered <= MOST_SUCCESS_BARS:
+        return ledger.entries
+    successes = [entry for entry in ledger.entries if entry.request_class == ANSWERED]
+    step = math.ceil(len(successes) / MOST_SUCCESS_BARS)
+    groups = (successes[start : start + step] for start in range(0, len(successes), step))
+    slowest = [max(group, key=operator.attrgetter("record.seconds")) for group in groups]
+    return [*slowest, *(entry for entry in ledger.entries if entry.request_class != ANSWERED)]
+
+
+def _lay_out(entries: Sequence[Entry], origin: float) -> tuple[tuple[Lane, ...], tuple[Bar, ...]]:
     members: dict[tuple[str, str], list[tuple[Entry, Span]]] = defaultdict(list)
-    for entry in ledger.entries:
+    for entry in entries:
         finished = entry.record.finished - origin
         members[_lane_of(entry)].append((entry, (finished - entry.record.seconds, finished)))
     # Sort by node, then by first request. Lanes with an unknown node come last.
@@ -164,19 +179,20 @@ def _bands(operations: Sequence[Operation], origin: float, seconds: float) -> tu
     return tuple(Band(name, *span, row, kind) for (name, span, kind), row in zip([*wholes, *parts], rows, strict=True))
 
 
-def _bins(bars: Iterable[Bar], seconds: float) -> tuple[Bin, ...]:
+def _bins(entries: Iterable[Entry], origin: float, seconds: float) -> tuple[Bin, ...]:
     width = next((each for each in _BIN_SECONDS if seconds <= each * _BINS_MAX), _BIN_SECONDS[-1])
     count = max(1, math.ceil(seconds / width))
-    ended: list[list[Bar]] = [[] for _ in range(count)]
-    for bar in bars:
-        if bar.entry.request_class != UNSENT:
-            # The last request may end exactly at the end of the last bin.
-            ended[min(int(bar.finished / width), count - 1)].append(bar)
+    # The last request may end exactly at the end of the last bin.
+    *ended, at_end = by_bin = [list[Entry]() for _ in range(count + 1)]
+    for entry in entries:
+        if entry.request_class != UNSENT:
+            by_bin[int((entry.record.finished - origin) / width)].append(entry)
+    ended[-1] += at_end
     return tuple(_bin(number * width, width, members) for number, members in enumerate(ended))
 
 
-def _bin(started: float, width: float, bars: Sequence[Bar]) -> Bin:
-    counts = Counter(bar.entry.request_class for bar in bars)
-    successful = [bar.entry.record for bar in bars if bar.entry.request_class == ANSWERED]
+def _bin(started: float, width: float, entries: Sequence[Entry]) -> Bin:
+    counts = Counter(entry.request_class for entry in entries)
+    latencies = sorted(each.record.seconds for each in entries if each.request_class == ANSWERED and each.record.timed)
     rates = {name: counts[name] / width for name in CLASSES if counts[name]}
-    return Bin(started, width, rates, latency_percentile(successful, 50), latency_percentile(successful, 99))
+    return Bin(started, width, rates, nearest_rank(latencies, 50), nearest_rank(latencies, 99))

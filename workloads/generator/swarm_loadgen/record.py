@@ -123,6 +123,16 @@ class ClientRecord:
             fields["shape"] = self.shape.to_json()
         return fields
 
+    def altered(self, **changes: Any) -> ClientRecord:
+        """Return a copy with another class, error, detail or version. The copy of a compact record is compact."""
+        return dataclasses.replace(self, **changes)
+
+    def count_from_sending(self) -> None:
+        """Treat the request as due when it was sent."""
+        self.scheduled += self.lateness
+        self.started_monotonic += self.lateness
+        self.lateness = 0.0
+
     @property
     def end(self) -> Instant:
         return Instant(self.finished, self.stalled or 0.0)
