@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import dataclasses
+import heapq
 from collections.abc import Iterable, Iterator, Sequence
 
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
 from pytest_swarm.analysis.ledger import Ledger
-from pytest_swarm.analysis.phases import AFTER, BEFORE, Operation, Phase
+from pytest_swarm.analysis.phases import AFTER, BEFORE, MIGRATION, ROLLBACK, Operation, Phase, is_named
 from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.record import ANSWERED, UNSENT, ClientRecord
 
 PAUSE_SECONDS = 1.0
-"""A pause this long between two operations must contain a request. A sequential client may miss a shorter one."""
+"""A pause between two operations, or a migration, must contain a request if it lasts this long."""
+_LAST_LOST = 3  # the requests before a rollback that show whether the new version served any
 _KNOWN_CLIENTS = {"FastHttpUser": Code.CLIENT_RETRIES, "HttpUser": Code.CLIENT_NEVER_TIMES_OUT}
 
 
@@ -133,9 +135,13 @@ def verdict(ledger: Ledger, findings: Sequence[RunFinding] = ()) -> Message:
 
 
 def _all_lost_afterwards(ledger: Ledger) -> bool:
-    """Whether every request after the last change was lost, which explains a missing version."""
-    after = [entry for entry in ledger.entries if entry.phase.name == AFTER]
-    return bool(after) and all(entry.is_lost for entry in after)
+    """Whether every request was lost after the last change, or just before a rollback: a version may be missing."""
+    rollbacks = {each.started for phase in ledger.phases for each in phase.operations if is_named(each, ROLLBACK)}
+    periods = [[entry for entry in ledger.entries if entry.phase.name == AFTER]]
+    for started in rollbacks:
+        earlier = (entry for entry in ledger.entries if entry.record.scheduled < started)
+        periods.append(heapq.nlargest(_LAST_LOST, earlier, key=lambda entry: entry.record.scheduled))
+    return any(period and all(entry.is_lost for entry in period) for period in periods)
 
 
 def _why_unsent(ledger: Ledger) -> Message | str:
@@ -157,7 +163,9 @@ def _empty_phases(ledger: Ledger) -> list[str]:
         for phase in ledger.phases
         if not phase.operations and phase not in edges and phase.finished - phase.started >= PAUSE_SECONDS
     ]
-    spans: list[Operation | Phase] = [*operations, *pauses]
+    # A migration replaces no task, and the requests after it show what it broke.
+    measured = [each for each in operations if not is_named(each, MIGRATION) or each.seconds >= PAUSE_SECONDS]
+    spans: list[Operation | Phase] = [*measured, *pauses]
     records = [entry.record for entry in ledger.entries]
     # A request may outlast an operation, and so overlap it without starting in it.
     return empty + [

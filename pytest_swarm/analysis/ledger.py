@@ -26,7 +26,7 @@ from pytest_swarm.analysis.entry import Entry, ServerEvent
 from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.kinds import UNVERSIONED, format_kinds
 from pytest_swarm.analysis.log_join import join
-from pytest_swarm.analysis.phases import Phase
+from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, Phase, is_named
 from pytest_swarm.analysis.rejections import rejection_notes
 from swarm_loadgen.reading_limits import limit_caveats
 from swarm_loadgen.record import ANSWERED, CLASSES, DUPLICATE, HTTP_ERROR, LOST_CLASSES, UNSENT, ClientRecord, Instant
@@ -260,7 +260,10 @@ class Ledger:
         changes = [operation for operation in done if not operation.is_fault]
         if not done:
             return "while nothing was changed"
-        what = "update" if all(each.name in ("update", "failed update") for each in changes) else "change"
+        # A release's migrations belong to its update, and its rollback is another update.
+        updates = [each for each in changes if not is_named(each, MIGRATION)]
+        is_release = bool(updates) and all(is_named(each, "update", ROLLBACK) for each in updates)
+        changes, what = (updates, "update") if is_release else (changes, "change")
         count, what = (len(changes), what) if changes else (len(done), "fault")
         return f"in {count} {what}{'' if count == 1 else 's'}"
 

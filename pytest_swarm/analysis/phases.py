@@ -9,6 +9,8 @@ from collections.abc import Iterable, Mapping, Sequence
 
 BEFORE = "before"
 AFTER = "after"
+MIGRATION, ROLLBACK = "migration", "rollback"
+"""The names of the operations of a release, besides its update."""
 
 SETTLING_SECONDS = 5.0
 """The assumed time until a new task listens, if no log shows when it first served a request."""
@@ -50,6 +52,11 @@ class Operation:
     def seconds(self) -> float:
         """The duration."""
         return self.finished - self.started
+
+
+def is_named(operation: Operation, *names: str) -> bool:
+    """Whether the operation has one of these names, also if it failed."""
+    return operation.name.removeprefix("failed ") in names
 
 
 @dataclasses.dataclass(frozen=True)

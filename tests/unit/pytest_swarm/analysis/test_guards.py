@@ -259,3 +259,32 @@ def test_errors_that_a_locust_file_calls_good_are_told_of() -> None:
     assert told("HttpUser")
     # Without one, the test itself has said which are good.
     assert not told()
+
+
+def release(migration_seconds: float, *, lost: range = range(0), gap: range = range(0)) -> Ledger:
+    """A migration at second 2.6, an update from 5 to 8, and a rollback from 12 to 15. One request each second."""
+    operations = [
+        Operation("migration", 2.6, 2.6 + migration_seconds),
+        Operation("update", 5.0, 8.0, images=("1", "2")),
+        Operation("rollback", 12.0, 15.0, images=("2", "1")),
+    ]
+    records = [
+        record(n, "http-error" if n in lost else "answered", at=n, seconds=0.1) for n in range(18) if n not in gap
+    ]
+    return balance(records, [], split_into_phases(0.0, 18.0, operations), len(records))
+
+
+def test_only_a_long_migration_must_contain_a_request() -> None:
+    assert violated(release(0.2), expectations(1, 1, 0, CLEAN)) == []
+    (missed,) = violated(release(2.0, gap=range(3, 5)), expectations(1, 1, 0, CLEAN))
+    assert "migration" in missed
+
+
+def test_a_release_with_its_rollback_is_two_updates() -> None:
+    assert release(0.2).verdict() == "0 of 18 lost in 2 updates"
+
+
+def test_a_new_version_that_lost_everything_until_its_rollback_is_not_missing() -> None:
+    assert violated(release(0.2, lost=range(7, 13)), expectations(1, 2, 0, CLEAN)) == []
+    (missing,) = violations(release(0.2, lost=range(7, 9)), expectations(1, 2, 0, CLEAN))
+    assert missing.kind is Code.VERSION_MISSING
