@@ -5,6 +5,7 @@ A kind starts with the name of its class, so kinds add up to classes, and classe
 
 from __future__ import annotations
 
+import functools
 from collections import Counter
 from collections.abc import Mapping
 
@@ -86,6 +87,7 @@ def _http_error(record: ClientRecord) -> str:
     return UNVERSIONED if is_unversioned else str(record.status)
 
 
+@functools.lru_cache(maxsize=256)
 def describe_kind(kind: str) -> str:
     """Return the displayed form of a kind, such as "connection reset" or "status 500"."""
     status = kind.removeprefix(f"{HTTP_ERROR}-")

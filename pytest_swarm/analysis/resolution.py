@@ -50,7 +50,7 @@ def shortest_seen(moments: Iterable[float], started: float, finished: float) -> 
     if not within or finished <= started:
         return None
     edges = [started, *within, finished]
-    pauses = sorted(map(operator.sub, edges[1:], edges), reverse=True)
+    pauses: list[float] = sorted(map(operator.sub, edges[1:], edges), reverse=True)
     allowed = _MISS_PROBABILITY * (finished - started)
     total = 0.0
     for count, pause in enumerate(pauses, 1):

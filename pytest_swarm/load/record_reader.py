@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import functools
 import json
@@ -15,6 +16,7 @@ import msgspec
 from pytest_swarm.load.compact_record import compact
 from swarm_loadgen.record import ClientRecord, Instant, Shape
 
+_FOLLOW_SECONDS = 1.0
 _NO_SHAPE = msgspec.Raw(b"null")
 _Line = msgspec.defstruct(
     "_Line",
@@ -23,7 +25,7 @@ _Line = msgspec.defstruct(
         for each in dataclasses.fields(ClientRecord)
         if each.name != "shape"
     ]
-    + [("shape", msgspec.Raw, _NO_SHAPE)],  # type: ignore[list-item]
+    + [("shape", msgspec.Raw, _NO_SHAPE)],
 )
 """The fields of a record. The shape stays text, so that each distinct one is parsed only once."""
 _decode_line = msgspec.json.Decoder(_Line).decode
@@ -61,6 +63,12 @@ class RecordReader:
         with self._lock:
             self._read_new_lines()
             return self._latest
+
+    def follow(self, stopped: threading.Event) -> None:
+        """Read new lines until `stopped`, so that few are left at the end. The other methods report any error."""
+        with contextlib.suppress(OSError, ValueError):
+            while not stopped.wait(_FOLLOW_SECONDS):
+                self.latest()
 
     def _rewind(self) -> None:
         self._bytes_read = 0

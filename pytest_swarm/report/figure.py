@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import base64
 import gzip
-from collections.abc import Iterable, Mapping, Sequence
+import io
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -60,7 +61,20 @@ def figure_of(timeline: Timeline) -> dict[str, Any]:
 
 def packed(figure: Mapping[str, Any]) -> str:
     """Encode a figure for the page and for pytest-xdist: JSON, gzip, base64."""
-    return base64.b64encode(gzip.compress(msgspec.json.encode(figure), compresslevel=6, mtime=0)).decode()
+    with gzip.GzipFile(fileobj=(compressed := io.BytesIO()), mode="wb", compresslevel=6, mtime=0) as file:
+        file.writelines(_json_parts(figure))
+    return base64.b64encode(compressed.getvalue()).decode()
+
+
+def _json_parts(item: object) -> Iterator[bytes]:
+    """Encode one column at a time, because all columns of a long run together take tens of megabytes."""
+    if not (isinstance(item, Mapping) and item):
+        yield msgspec.json.encode(item)
+        return
+    for index, (key, value) in enumerate(item.items()):
+        yield (b"," if index else b"{") + msgspec.json.encode(key) + b":"
+        yield from _json_parts(value)
+    yield b"}"
 
 
 def lane_label(lane: Lane) -> str:

@@ -128,7 +128,8 @@ def measure(variant: str, requests: int, folder: Path, *, has_undo: bool = True)
     reporter = Reporter("watch", Options(report_dir=folder, loss_budget=Budget.parse(_BUDGET)), console)
     target, config = ReplayedTarget(console), reporter.configure("watch::long")
     measurement = Measurement(target, url_workload({"url": "http://127.0.0.1:8080/api"}, target.options), config)
-    with mock.patch("time.time", return_value=ORIGIN + _BEFORE_SECONDS):
+    # The records are read below, where that is timed.
+    with mock.patch("time.time", return_value=ORIGIN + _BEFORE_SECONDS), mock.patch("threading.Thread"):
         measurement.start()
     checks, reading = [], 0.0
     with (config.results / REQUESTS_FILE).open("w") as file:

@@ -174,3 +174,9 @@ def test_each_task_is_counted_by_the_services_own_log() -> None:
     ledger = balance([record(1), record(2, "reset"), record(3)], events, STEADY, 3)
 
     assert ledger.tasks == (TaskCounts("web.1.abc", "n1", "1", 2, 1), TaskCounts("web.2.def", "n1", "1", 1, 1))
+
+
+def test_entries_and_events_work_with_the_functions_of_dataclasses() -> None:
+    (entry,) = balance([record(1)], [received(1)], STEADY, 1).entries
+    assert dataclasses.replace(entry, request_class="reset").is_lost
+    assert dataclasses.asdict(entry)["received"][0]["task"] == "web.1.abc"

@@ -152,3 +152,15 @@ def test_moments_are_told_from_the_first_request_on() -> None:
 
 def _ledger(records: list[ClientRecord]) -> Ledger:
     return balance(records, [], split_into_phases(0.0, 1.0, []), len(records))
+
+
+def test_a_long_run_draws_every_loss_and_the_slowest_successes(monkeypatch: pytest.MonkeyPatch) -> None:
+    records = [record(n, "reset" if n % 7 == 0 else "answered", at=n, seconds=9 if n == 40 else 0.5) for n in range(70)]
+    whole = drawn(records, [], [])
+    monkeypatch.setattr("pytest_swarm.report.timeline.MOST_SUCCESS_BARS", 10)
+
+    sampled = drawn(records, [], [])
+
+    assert sum(bar.entry.is_lost for bar in sampled.bars) == 10
+    assert sorted(bar.entry.record.seconds for bar in sampled.bars if not bar.entry.is_lost) == [*[0.5] * 9, 9]
+    assert (sampled.bins, sampled.seconds) == (whole.bins, whole.seconds)
