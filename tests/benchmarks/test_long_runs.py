@@ -17,7 +17,7 @@ pytestmark = pytest.mark.benchmark
 REQUESTS = int(os.environ.get("LONG_REQUESTS", "450000"))
 SCALE = max(REQUESTS / 450_000, 1)
 MEGABYTES = {"clean": 300, "losses": 300, "log": 480}
-SECONDS = {"clean": 10, "losses": 10, "log": 12}
+SECONDS = {"clean": 10, "losses": 10, "log": 10}
 
 
 @pytest.mark.timeout(300 * SCALE)
