@@ -196,7 +196,7 @@ def _is_plain(value: ast.expr) -> bool:
 
 
 def _is_property(node: ast.FunctionDef) -> bool:
-    return any(ast.unparse(each) == "property" for each in node.decorator_list)
+    return any(ast.unparse(each) in ("property", "functools.cached_property") for each in node.decorator_list)
 
 
 def _is_public(name: str) -> bool:

@@ -105,10 +105,16 @@ def difference(record: ClientRecord, baseline: ResponseBaseline) -> Difference |
         return None
     if baseline.smallest and not record.body_bytes:
         return Difference(Code.EMPTY, error=ERROR_PAGE)
+    return _shape_difference(shape, baseline) or _size(record.body_bytes, shape, baseline)
+
+
+@functools.lru_cache(maxsize=1024)
+def _shape_difference(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
+    """Cached, because most responses of a long run share a few shapes."""
     for check in (_cookies, _page, _media_type, _failure, _session, _json_keys, _title, _end_tag):
         if found := check(shape, baseline):
             return found
-    return _size(record.body_bytes, shape, baseline)
+    return None
 
 
 def _format_status(statuses: Collection[int], location: str | None) -> str:

@@ -5,7 +5,6 @@ Browser rules are deterministic, so one response is enough, and an asset with a 
 
 from __future__ import annotations
 
-import dataclasses
 import posixpath
 from collections.abc import Sequence
 
@@ -17,8 +16,10 @@ _MAX_NOTES = 3
 
 def with_rejections(records: Sequence[ClientRecord], began: float) -> Sequence[ClientRecord]:
     """Return the records, with new rejections as losses."""
+    if not any(map(_reason, records)):
+        return records
     before = [each for each in records if each.request_class == ANSWERED and _is_before(each, began)]
-    if not before or not any(map(_reason, records)):
+    if not before:
         return records
     by_path = {(_reason(each), path_without_ids(each.path)) for each in before}
     by_extension = {(reason, _extension(path)) for reason, path in by_path}
@@ -44,7 +45,7 @@ def rejection_notes(records: Sequence[ClientRecord], began: float) -> list[str]:
 
 
 def _reason(record: ClientRecord) -> str:
-    return record.shape.rejected if record.shape and record.request_class == ANSWERED else ""
+    return shape.rejected if (shape := record.shape) and record.request_class == ANSWERED else ""
 
 
 def _is_before(record: ClientRecord, began: float) -> bool:
@@ -56,6 +57,4 @@ def _extension(path: str) -> str:
 
 
 def _as_loss(record: ClientRecord) -> ClientRecord:
-    return dataclasses.replace(
-        record, request_class=HTTP_ERROR, error=REJECTED, detail=f"the response {_reason(record)}"
-    )
+    return record.altered(request_class=HTTP_ERROR, error=REJECTED, detail=f"the response {_reason(record)}")

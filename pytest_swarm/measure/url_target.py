@@ -19,7 +19,7 @@ from pytest_swarm.analysis.guards import Expectations, LoadOutput
 from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
-from pytest_swarm.analysis.url_findings import as_sent, deploy_evidence, earlier_losses, until_next_request
+from pytest_swarm.analysis.url_findings import deploy_evidence, earlier_losses, until_next_request
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.load import preconditions, rate_selection
 from pytest_swarm.load.generator import InvalidRun, LoadFailed, LoadGenerator
@@ -55,7 +55,8 @@ class UrlTarget:
         self._since = self._began = 0.0
         self._finished: float | None = None
         self._is_stopping = False
-        self._sent: list[ClientRecord] = []
+        self._monitor: undo.BudgetMonitor | None = None
+        self._monitored = 0
         self._resources = contextlib.ExitStack()
 
     @property
@@ -74,6 +75,10 @@ class UrlTarget:
         except BaseException:
             self.close()
             raise
+        self.generator.reader.count_from_sending()
+        closed = threading.Event()
+        self._resources.callback(closed.set)
+        threading.Thread(target=self.generator.reader.follow, args=(closed,), name="records", daemon=True).start()
         self._began = time.time()
 
     def end_deploy(self) -> None:
@@ -87,6 +92,7 @@ class UrlTarget:
     def finish(self, change: ChangeOutcome) -> Observation:
         __tracebackhide__ = True
         self.end_deploy()
+        self._monitor = None  # In a long run, the report needs its memory.
         if not self._is_stopping:
             self.generator.finish(self.options.after)
         elif self.workload.read_back and self.generator.has_output and not change.was_interrupted:
@@ -104,13 +110,18 @@ class UrlTarget:
 
     def broken_now(self) -> list[Verdict]:
         """Return the limits that are exceeded whatever happens next. Requests after `counted_until` count, too."""
-        self._sent += map(as_sent, self.generator.reader.records()[len(self._sent) :])
-        counted, deploy = [each for each in self._sent if each.scheduled >= self._since], self.deploy
+        if self._monitor is None:
+            self._monitor, self._monitored = undo.BudgetMonitor(self._config.budget, self._began), 0
+        new, deploy = self.generator.reader.records(self._monitored), self.deploy
+        self._monitored += len(new)
+        self._monitor.add([each for each in new if each.scheduled >= self._since])
         remaining = self._rate * max(deploy.finished + self.options.after - time.time(), 0.0)
-        return undo.broken_now(self._config.budget, counted, deploy, self.generator.measured_until(), int(remaining))
+        return self._monitor.broken(deploy, self.generator.measured_until(), int(remaining))
 
     def broken_in_the_end(self) -> list[Verdict]:
         """Return the limits that the verdict would report as broken."""
+        if not undo.needs_verdict(self._config.budget):
+            return []
         ledger = self._observe(self.generator.partial_output()).ledger
         return undo.broken_in_the_end(self._config.budget, ledger, self._began)
 
@@ -241,7 +252,7 @@ class UrlTarget:
     def _observe(
         self, output: LoadOutput, replaced: Sequence[Replacement] = (), undone: Operation | None = None
     ) -> Observation:
-        records = [as_sent(each) for each in output.records if self._since <= each.scheduled < self.counted_until]
+        records = [each for each in output.records if self._since <= each.scheduled < self.counted_until]
         deploy = dataclasses.replace(self.deploy, replacements=tuple(replaced))
         operations = [until_next_request(each, records) for each in (deploy, undone) if each]
         began = deploy.started

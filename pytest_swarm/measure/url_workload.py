@@ -69,7 +69,8 @@ def fixed_rate(workload: LoadSettings, options: WatchOptions) -> float | None:
 def main_requests(records: Sequence[ClientRecord], workload: LoadSettings) -> list[ClientRecord]:
     """Return the requests for one endpoint: the URL itself, without its assets, or the most frequent route."""
     if not workload.routes:
-        return [each for each in records if each.path == workload.shown_path]
+        path = workload.shown_path
+        return [each for each in records if each.path == path]
     ((main, _),) = Counter((each.method, each.name) for each in workload.routes).most_common(1)
     return [each for each in records if (each.method, each.path) == main]
 

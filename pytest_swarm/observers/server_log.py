@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
 import json
 import logging
 import threading
@@ -35,14 +36,20 @@ def parse_line(line: str, task: str, node: str) -> ServerEvent | None:
         fields = json.loads(line)
         if fields["event"] in (RECEIVED, FINISHED) and fields["id"]:
             return ServerEvent(
-                event=fields["event"],
-                request_id=fields["id"],
+                event=_shared(fields["event"]),
+                request_id=_shared(str(fields["id"])),
                 time=float(fields["time"]),
                 task=task or str(fields.get("task", "")),
                 node=node,
-                version=fields.get("version"),
+                version=_shared(version) if isinstance(version := fields.get("version"), str) else version,
             )
     return None
+
+
+@functools.lru_cache(maxsize=4096)
+def _shared(text: str) -> str:
+    """Return an equal string from a recent event, because a long run has millions of events."""
+    return text
 
 
 def first_served(events: Iterable[ServerEvent]) -> dict[str, float]:

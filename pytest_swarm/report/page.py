@@ -17,7 +17,7 @@ from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.report.figure import COLOURS, figure_of, packed
 from pytest_swarm.report.model import Drawing, RunSummary, Summary
-from pytest_swarm.report.timeline import build_timeline
+from pytest_swarm.report.timeline import MOST_SUCCESS_BARS, build_timeline
 from swarm_loadgen.record import CLASSES
 
 if TYPE_CHECKING:
@@ -65,6 +65,7 @@ def render(summary: Summary, chapters: Sequence[Chapter]) -> str:
         classes=CLASSES,
         loads_of=Counter(chapter.summary.test for chapter in chapters),
         colours=COLOURS,
+        most_success_bars=MOST_SUCCESS_BARS,
         script=script,
         script_digest=base64.b64encode(hashlib.sha256(script.encode()).digest()).decode(),
     )
