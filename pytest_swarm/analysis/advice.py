@@ -204,6 +204,20 @@ class Cause(Enum):
         "Expand and contract: keep what the old version reads, and remove it one release later.",
         Trait.VERSION_SKEW,
     )
+    OLD_VERSION_MIGRATED = (
+        "the old version failed after the migration",
+        "old-version-failed-after-migration",
+        "the old version failed after the migration",
+        "Expand and contract: give a new column a default, and remove what the old version uses one release later.",
+        Trait.VERSION_SKEW,
+    )
+    DURING_MIGRATION = (
+        "requests failed while the migration ran",
+        "failed-during-migration",
+        "requests failed while the migration ran",
+        "Check whether it locks a table: build indexes concurrently, update rows in batches, and set a lock timeout.",
+        Trait.QUOTES_RESPONSE,
+    )
     NEW_VERSION_TOO_EARLY = (
         "the new version failed as long as the old one still ran",
         "new-version-too-early",

@@ -18,7 +18,7 @@ from pytest_swarm.analysis.proxies import NGINX
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.service_facts import ServiceFacts as ServiceFacts
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, TaskLifetime
-from pytest_swarm.analysis.version_skew import describe_first_failure, skew_causes, version_changes
+from pytest_swarm.analysis.version_skew import describe_first_failure, is_migration, skew_causes, version_changes
 from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, REFUSED, RESET, TIMED_OUT, TRUNCATED
 
 _EXIT_LAG_SECONDS = 0.3  # the delay until the exit of a task is observed
@@ -130,8 +130,10 @@ def _cause_of(entry: Entry, run: _Run) -> Cause:
     faults = [operation for operation in operations if operation.is_fault]
     if any(operation.killed for operation in operations):
         return Cause.NODE_DIED
+    # A migration replaces no task, so no rule about starting and stopping tasks applies to it.
+    is_migrating = any(map(is_migration, operations)) and all(map(is_migration, entry.phase.operations))
     if (cause := run.skew_causes.get(entry.record.request_id)) and not faults:
-        return cause
+        return Cause.DURING_MIGRATION if is_migrating and cause is Cause.UNEXPLAINED else cause
     if _has_crashed(tasks, began, ended):
         return Cause.TASK_KILLED if any(fault.replacements for fault in faults) else Cause.OWN_FAILURE
     was_refused = entry.record.stage == "connect"
@@ -139,6 +141,8 @@ def _cause_of(entry: Entry, run: _Run) -> Cause:
         return Cause.NO_TASK_LEFT
     if faults:
         return Cause.FAULT
+    if is_migrating:
+        return Cause.DURING_MIGRATION
     # If the request's task is unknown, it may have been any of them.
     known = [task for task in tasks if task.task in entry.task_ids]
     candidates = known or tasks

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from enum import IntEnum
 
 MAX_LENGTH = 300
@@ -12,6 +12,7 @@ _MAX_SCANNED = 2000
 _MAX_JSON_DEPTH = 3
 
 _ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f]")
+_ID = re.compile(r"\b[0-9a-f]+\b|\d+", re.IGNORECASE)
 _TRACEBACK = "Traceback (most recent call last)"
 _FRAME = re.compile(r"\s+(at |from |File \"|\.\.\. \d+ )|#\d+ |goroutine \d+ ")
 _ACCESS = re.compile(r"\b(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) +\"?/\S*( HTTP/[\d.]+)?\"? +(\S+ )?\d{3}\b")
@@ -51,8 +52,8 @@ class _Rank(IntEnum):
     EXCEPTION = 4
 
 
-def relevant_line(lines: Sequence[str]) -> str:
-    """Return the line that best explains a failure, or "" if none does. Mask the lines first: the result is cut.
+def relevant_line(lines: Sequence[str], redact: Callable[[str], str] = str) -> str:
+    """Return the line that best explains a failure, or "" if none does. `redact` masks it before it is cut.
 
     An exception outranks a line at error level, which outranks a line that only mentions a failure. Of several
     failures, the last one is quoted. Of a chain, it is the exception that the language prints last: Python's
@@ -62,8 +63,13 @@ def relevant_line(lines: Sequence[str]) -> str:
     for rank, text in _candidates([part for line in lines for part in line.splitlines()]):
         if rank >= best:
             best, quoted = rank, text
-    quoted = " ".join(quoted.split())
+    quoted = " ".join(redact(quoted[:_MAX_SCANNED]).split())
     return quoted if len(quoted) <= MAX_LENGTH else quoted[: MAX_LENGTH - 3] + "..."
+
+
+def without_ids(line: str) -> str:
+    """Remove times, ids and other numbers, so that repetitions of one failure compare equal."""
+    return _ID.sub("", line)
 
 
 def _candidates(lines: Sequence[str], depth: int = 0) -> Iterator[tuple[_Rank, str]]:

@@ -50,11 +50,17 @@ def format_losses(losses: Iterable[Entry], since: float, *, with_details: bool =
 
 def group_losses(losses: Iterable[Entry]) -> tuple[LossGroup, ...]:
     """Return the groups, largest first."""
+    return tuple(group for group, _ in groups_with_entries(losses))
+
+
+def groups_with_entries(losses: Iterable[Entry]) -> list[tuple[LossGroup, Sequence[Entry]]]:
+    """Return the groups, largest first, each with its requests in the order in which they ended."""
     similar = defaultdict(list)
     for entry in sorted(losses, key=lambda each: each.record.finished):
         record = entry.record
         similar[record.method, path_without_ids(record.path), entry.kind, _ID.sub("", _evidence(record))].append(entry)
-    return tuple(sorted(map(_group, similar.values()), key=lambda each: (-each.count, each.first)))
+    groups = [(_group(entries), entries) for entries in similar.values()]
+    return sorted(groups, key=lambda each: (-each[0].count, each[0].first))
 
 
 def _group(entries: Sequence[Entry]) -> LossGroup:

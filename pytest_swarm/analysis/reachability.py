@@ -20,11 +20,13 @@ class Arrivals:
 
     requests: int
     packets: int
+    listens: bool = True
+    """Whether any task accepts connections. A worker's packets are the replies to its own polling."""
 
     @property
     def are_too_few(self) -> bool:
         """Whether the requests cannot have reached the tasks. A few packets may come from other programs."""
-        return self.requests > 0 and self.packets < self.requests
+        return self.requests > 0 and (self.packets < self.requests or not self.listens)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -41,6 +43,8 @@ class Route:
     lacks_virtual_ip: bool = False
     """Whether the name resolves to task addresses only because this kernel has no IPVS."""
     has_locustfile: bool = False
+    reads_back: bool = False
+    """Whether writes are read back, which tests a worker that no request reaches."""
 
 
 def route_findings(ledger: Ledger, operations: Iterable[Operation], route: Route) -> Iterator[RunFinding]:
@@ -49,7 +53,11 @@ def route_findings(ledger: Ledger, operations: Iterable[Operation], route: Route
     updates = [each for each in operations if each.name == "update"]
     if updates and not any(each.replacements or each.images for each in updates):
         yield Code.NO_TASK_REPLACED()
-    if reached is False:
+    if reached is False and route.arrivals is not None and not route.arrivals.listens:
+        if not route.reads_back:
+            advice = Message("it accepts no connections, so check its work with {use.read_back}")
+            yield Code.SERVICE_NOT_REACHED(service=service, advice=advice)
+    elif reached is False:
         advice = Message("use {use.path}, or {use.url} if the proxy routes by host name")
         own = "let the locustfile request a path that it serves"
         yield Code.SERVICE_NOT_REACHED(service=service, advice=own if route.has_locustfile else advice)

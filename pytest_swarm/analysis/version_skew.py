@@ -32,6 +32,7 @@ _MAX_SAMPLES = 3000  # more add no certainty, so a longer run is subsampled
 _MARGIN = 3.0  # the lead in log-likelihood that a hypothesis needs over every other
 _BACKGROUND_RATE = 0.01  # the failure rate of a task that a hypothesis considers healthy
 _MIN_RATE, _MAX_RATE = 0.05, 0.99
+_IN_FLIGHT_SECONDS = 1.0  # how far from a migration a request may start and still be affected by its locks
 _WARM_UP_SECONDS = (1.0, 2.0, 4.0, 8.0, 16.0, 32.0)
 _OVERLOAD_STATUSES = (429, 503, 504)
 _OVERLOAD = re.compile(r"too many (?:connections|clients|requests)|connection slots|\bpool\b|overload", re.IGNORECASE)
@@ -47,6 +48,12 @@ class VersionChange(NamedTuple):
     is_rollback: bool
     old: Sequence[TaskLifetime]
     new: Sequence[TaskLifetime]
+    migrations: Sequence[Operation] = ()
+    """Those that preceded the operation. If no image change followed them, the last one is the operation."""
+
+    @property
+    def first(self) -> Operation:
+        return self.migrations[0] if self.migrations else self.operation
 
 
 class _Sample(NamedTuple):
@@ -75,24 +82,35 @@ def skew_causes(ledger: Ledger, tasks: Sequence[TaskLifetime], facts: ServiceFac
     }
     for change in version_changes(ledger, tasks):
         for entries in _by_endpoint(ledger, change, facts):
-            lost = [each for each in entries if each.is_lost and each.record.scheduled >= change.operation.started]
+            lost = [each for each in entries if each.is_lost and each.record.scheduled >= change.first.started]
             if len(lost) >= _MIN_FAILURES and (cause := _most_likely_cause(entries, change)):
                 causes |= {each.record.request_id: cause for each in lost}
     return causes
 
 
+def is_migration(operation: Operation) -> bool:
+    return operation.name in ("migration", "failed migration")
+
+
 def version_changes(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> Iterator[VersionChange]:
-    """Yield each image change that started new tasks, in order."""
-    distinct = {operation for phase in ledger.phases for operation in phase.operations if operation.images}
-    operations = sorted(distinct, key=lambda each: each.started)
+    """Yield each image change that started new tasks or followed a migration, in order."""
+    distinct = {each for phase in ledger.phases for each in phase.operations if each.images or is_migration(each)}
+    steps: list[list[Operation]] = []
+    for operation in sorted(distinct, key=lambda each: each.started):
+        if steps and is_migration(steps[-1][-1]):
+            steps[-1].append(operation)
+        else:
+            steps.append([operation])
     seen: set[str] = set()
     since = -math.inf
-    for operation, following in itertools.zip_longest(operations, operations[1:]):
-        until = following.started if following else math.inf
-        old = [task for task in tasks if task.since < operation.started < task.finished]
-        new = [task for task in tasks if operation.started <= task.since < until]
-        if old and new:
-            yield VersionChange(operation, since, until, operation.images[-1] in seen, old, new)
+    for step, following in itertools.zip_longest(steps, steps[1:]):
+        operation, began, until = step[-1], step[0].started, following[0].started if following else math.inf
+        migrations = tuple(filter(is_migration, step))
+        old = [task for task in tasks if task.since < operation.started and began < task.finished]
+        new = [task for task in tasks if operation.started <= task.since < until and operation.images]
+        if old and (new or migrations):
+            is_rollback = operation.name.endswith("rollback") or not seen.isdisjoint(operation.images[-1:])
+            yield VersionChange(operation, since, until, is_rollback, old, new, migrations)
         seen |= set(operation.images)
         since = operation.finished
 
@@ -100,13 +118,14 @@ def version_changes(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> Iterator[V
 def describe_first_failure(entries: Iterable[Entry], changes: Sequence[VersionChange]) -> str:
     entry = min(entries, key=lambda each: each.record.scheduled)
     record, shape = entry.record, entry.record.shape
-    change = next((each for each in reversed(changes) if each.operation.started <= record.finished), None)
+    change = next((each for each in reversed(changes) if each.first.started <= record.finished), None)
     if record.status is None or change is None:
         return ""
-    operation = change.operation
-    versions = [(change.old, operation.images[0]), (change.new, operation.images[-1])]
+    images = change.operation.images
+    versions = [(change.old, images[0]), (change.new, images[-1])] if images else []
     source = next((f" from {image}" for tasks, image in versions if _first_recipient(entry, tasks)), "")
     excerpt = f', "{shape.first_words}"' if shape and shape.first_words else ""
+    operation = change.operation if change.operation.started <= record.finished else change.first
     when = f"{max(record.scheduled - operation.started, 0.0):.1f} s after the {operation.name} began"
     return f"First failure, {when}: {record.path}{source}, {record.detail or f'status {record.status}'}{excerpt}."
 
@@ -136,6 +155,10 @@ def _most_likely_cause(entries: Sequence[Entry], change: VersionChange) -> Cause
     if not failures:
         return None
     last = max(each.moment for each in samples)
+    if cause := _caused_by_migration(samples, change):
+        return cause
+    if not change.new:
+        return None
     fits: dict[Cause | None, float] = defaultdict(lambda: -math.inf)
     for hypothesis in _hypotheses(change, min(failures), max(failures), last):
         fits[hypothesis.cause] = max(fits[hypothesis.cause], _log_likelihood(samples, hypothesis))
@@ -155,6 +178,37 @@ def _most_likely_cause(entries: Sequence[Entry], change: VersionChange) -> Cause
     if fit < own_fit + _MARGIN:
         return Cause.UNEXPLAINED
     return Cause.OVERLOADED if cause is Cause.VERSIONS_CLASH and _looks_overloaded(entries) else cause
+
+
+def _caused_by_migration(samples: Sequence[_Sample], change: VersionChange) -> Cause | None:
+    """Explain failures that began between the start of a migration and the first replacement of a task.
+
+    Returns None if they began later, or if the hypotheses about the new version have to decide.
+    """
+    if not change.migrations:
+        return None
+    began, ended = change.migrations[0].started, change.migrations[-1].finished
+    starts = [task.started - task.near for task in change.new]
+    replacing = min([*starts, *(task.left_service - task.near for task in change.old)])
+    alone = [each for each in samples if began - _IN_FLIGHT_SECONDS <= each.moment < replacing]
+    if not any(each.has_failed for each in alone):
+        return None
+    before = [each for each in samples if each.moment < began - _IN_FLIGHT_SECONDS]
+    migrated = [each for each in alone if each.moment >= ended]
+    if _failure_rate(before) > _failure_rate(alone) / 4:
+        return Cause.OWN_FAILURE
+    if migrated and not any(each.has_failed and each.moment >= ended + _IN_FLIGHT_SECONDS for each in samples):
+        return Cause.DURING_MIGRATION
+    if change.new and not any(each.has_failed for each in migrated) and len(migrated) >= _MIN_FAILURES:
+        return None
+    old_ended = max(task.finished + task.near for task in change.old)
+    only_new = [each for each in samples if each.moment > old_ended]
+    is_new_broken = _failure_rate(only_new) > _failure_rate(migrated or alone) / 2
+    return Cause.BOTH_VERSIONS_BROKEN if is_new_broken else Cause.OLD_VERSION_MIGRATED
+
+
+def _failure_rate(samples: Sequence[_Sample]) -> float:
+    return sum(each.has_failed for each in samples) / max(len(samples), 1)
 
 
 def _hypotheses(change: VersionChange, first_failure: float, last_failure: float, last: float) -> Iterator[_Hypothesis]:

@@ -1,9 +1,93 @@
-"""The services of a stack that crashed or became unhealthy during a release. Pure."""
+"""The services of a stack that crashed or became unhealthy during a release, and what their tasks logged. Pure."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
+from typing import Annotated, Literal
+
+from msgspec import Meta, Struct
+
+from pytest_swarm.analysis.exceptions import without_ids
+from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
+
+How = Literal["crashed", "exited", "unhealthy", "rejected"]
+
+_VERBS: Mapping[How, str] = {
+    "crashed": "crashed",
+    "exited": "exited",
+    "unhealthy": "became unhealthy",
+    "rejected": "could not start",
+}
+_EXCEPTIONS_SHOWN = 5
+
+
+class ServicesFinding(FindingKind):
+    SERVICE_FAILED_BEFORE = Severity.NOTE, "{service} was already failing before the change: {error}"
+    SERVICES_NOT_WATCHED = Severity.NOTE, "the services of the stack could not be watched to the end: {reason}"
+
+
+class ServiceFailure(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The tasks of one service and version that ended although they should have kept running."""
+
+    service: str
+    version: Annotated[str, Meta(description="The image of the tasks.")]
+    how: How
+    when: Annotated[str, Meta(description="When the first one failed, such as `after the migration`.")]
+    tasks: Annotated[int, Meta(description="How many tasks failed.")]
+    status: Annotated[str, Meta(description="The orchestrator's error, such as the exit code.")]
+    line: Annotated[str, Meta(description="The line of the log or healthcheck that explains it; may be empty.")]
+
+    @property
+    def summary(self) -> str:
+        times = f" {self.tasks} times" if self.tasks > 1 else ""
+        return f"{self.service} ({self.version}) {_VERBS[self.how]}{times} {self.when}".rstrip()
+
+    @property
+    def error(self) -> str:
+        return self.line or self.status
+
+
+class LoggedException(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """What one version logged while a group of requests failed."""
+
+    requests: Annotated[str, Meta(description="The group, as in `what` of `loss_groups`.")]
+    count: Annotated[int, Meta(description="The size of the group, on all versions together.")]
+    version: Annotated[str, Meta(description="The image of the task.")]
+    task: str
+    line: Annotated[str, Meta(description="The relevant line of the task's log, with secrets masked.")]
 
 
 class ServicesAudit(Audit, frozen=True, kw_only=True):
-    """The services of a stack that crashed or became unhealthy during a release."""
+    """The services of a stack that crashed or became unhealthy during a release, and what their tasks logged."""
+
+    watched: Annotated[tuple[str, ...], Meta(description="Empty if the service is not part of a stack.")] = ()
+    failures: tuple[ServiceFailure, ...] = ()
+    failing_before: Annotated[
+        tuple[ServiceFailure, ...], Meta(description="Failures that the change did not start.")
+    ] = ()
+    exceptions: tuple[LoggedException, ...] = ()
+    problem: Annotated[str, Meta(description="Why the tasks could not be listed at the end.")] = ""
+
+    def metrics(self) -> Mapping[str, float]:
+        return {"services_failed": len({each.service for each in self.failures})} if self.watched else {}
+
+    def findings(self) -> Sequence[RunFinding]:
+        notes = [
+            ServicesFinding.SERVICE_FAILED_BEFORE(service=each.service, error=each.error)
+            for each in self.failing_before
+        ]
+        return [*notes, ServicesFinding.SERVICES_NOT_WATCHED(reason=self.problem)] if self.problem else notes
+
+    def headline(self) -> str:
+        return "; ".join(each.summary for each in self.failures)
+
+    def lines(self) -> Sequence[str]:
+        similar: dict[tuple[str, str], list[LoggedException]] = {}
+        for each in self.exceptions:
+            similar.setdefault((each.version, without_ids(each.line)), []).append(each)
+        quotes = []
+        for first, *others in list(similar.values())[:_EXCEPTIONS_SHOWN]:
+            more = f" (and {len(others)} more)" if others else ""
+            quotes.append(f"{first.requests}{more}; {first.version} logged: {first.line}")
+        return [*quotes, *(f"{each.summary}: {each.error}" for each in self.failures)]

@@ -29,6 +29,7 @@ from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.live_status import LiveStatus
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, ServiceInfo
+from pytest_swarm.measure.stack_watch import StackWatch
 from pytest_swarm.observers.connections import ConnectionFollower
 from pytest_swarm.observers.proxy_traffic import ArrivalCounter, wait_for_stale_upstreams
 from pytest_swarm.observers.server_log import LogCollector, first_served
@@ -45,7 +46,7 @@ def cooldown_after(operations: Sequence[Operation], task_changes: Sequence[float
     An update is reported complete some seconds after its last task change; those seconds are subtracted.
     """
     last = operations[-1] if operations else None
-    if last is None or last.name != "update" or now - last.finished > _MIN_COOLDOWN_SECONDS:
+    if last is None or last.name not in ("update", "rollback") or now - last.finished > _MIN_COOLDOWN_SECONDS:
         return AFTER_SECONDS
     return min(max(max(task_changes, default=now) + AFTER_SECONDS - now, _MIN_COOLDOWN_SECONDS), AFTER_SECONDS)
 
@@ -84,6 +85,7 @@ class ServiceTarget:
         self.policy = update_policy(spec)
         self._facts = facts_from_spec(spec, swarm.engine, is_proxied=self._is_proxied)
         self._logs = LogCollector(swarm.nodes if has_local_network(swarm) else (), service.id)
+        self.stack = StackWatch(swarm, service, spec)
         # Behind a proxy, the client's connections end at the proxy.
         ports = [] if self._is_proxied else service.published_ports
         self._connections = ConnectionFollower(swarm, service, workload.port or ports[0]) if ports else None
@@ -96,6 +98,7 @@ class ServiceTarget:
                 self._generator.prepare()
                 wait_for_route(swarm, service, self.entrance, workload)
                 self._start_observers()
+                self.stack.before_change()
                 self._generator.start()
         except BaseException:
             self._discard()
@@ -140,7 +143,7 @@ class ServiceTarget:
         return LoadGenerator(targets, launcher, files, settings, self.run_id, config.results, is_prepared=is_prepared)
 
     def _start_observers(self) -> None:
-        self._observers.enter_context(self.service.observer.follow())
+        self._observers.enter_context(self.stack.watching())
         # The log collector and the connection follower each call every node's API, so they start in parallel.
         with ThreadPoolExecutor(1, self._name) as threads:
             logs = threads.submit(self._logs.start)
@@ -186,6 +189,7 @@ class ServiceTarget:
     def _stop(self, output: LoadOutput) -> list[ServerEvent]:
         """Stop everything, and return the events of the service's log."""
         self._status.stop()
+        self.stack.after_change()
         threads = ThreadPoolExecutor(2, self._name)
         # Locust takes seconds to write its own reports, and the verdict needs none of them.
         self._stopping = threads.submit(self._generator.stop)
@@ -220,7 +224,8 @@ class ServiceTarget:
         deployment = self.service.deployment
         info = ServiceInfo(self.swarm.engine.name, deployment.image, deployment.replicas, self.policy)
         causes = self._causes(ledger, route)
-        return Observation(workload, ledger, operations, expected, findings, causes=causes, service=info)
+        audits = self.stack.audits(ledger, self._warmed_up, operations, self._logs)
+        return Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
 
     def _causes(self, ledger: Ledger, route: Route) -> tuple[Finding, ...]:
         if not ledger.lost:

@@ -21,7 +21,7 @@ from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.observers.connections import task_addresses
-from pytest_swarm.observers.service_inspection import read_proc
+from pytest_swarm.observers.service_inspection import listening_ports, read_proc
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.record import UNSENT, ClientRecord
 
@@ -154,7 +154,17 @@ class ArrivalCounter:
         if self._before is None or (after := self._packets()) is None:
             return None
         requests = sum(each.request_class != UNSENT and self._began <= each.scheduled < ended for each in records)
-        return Arrivals(requests, sum(count - self._before.get(task, 0) for task, count in after.items()))
+        packets = sum(count - self._before.get(task, 0) for task, count in after.items())
+        return Arrivals(requests, packets, self._listens())
+
+    def _listens(self) -> bool:
+        """Return False only if it is certain that no task accepts connections."""
+        if has_local_network(self._cluster):
+            with contextlib.suppress(*engine_errors(), RuntimeError, KeyError, ValueError):
+                running = list(filter(is_running, self._service.tasks()))
+                tables = (read_proc(self._cluster, task, "net/tcp", "net/tcp6") for task in running)
+                return not running or any(map(listening_ports, tables))
+        return True
 
     def _packets(self) -> Mapping[str, int] | None:
         if has_local_network(self._cluster):

@@ -16,8 +16,10 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.analysis.entry import FINISHED, RECEIVED, ServerEvent
+from pytest_swarm.audits.quotes import LogLine
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.host.engine_client import SERVICE_LABEL, TASK_LABEL, engine_errors
+from pytest_swarm.observers.task_output import LogTail, without_timestamp
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 logger = logging.getLogger(__name__)
@@ -85,6 +87,7 @@ class LogCollector:
         self._nodes = nodes
         self._service_id = service_id
         self._events: dict[ServerEvent, None] = {}
+        self._tails: dict[str, LogTail] = {}
         self._streams: dict[str, _Stream] = {}
         self._streamed: set[str] = set()
         self._complete: set[str] = set()
@@ -98,6 +101,11 @@ class LogCollector:
         """A message for each log or node whose last read failed."""
         with self._lock:
             return tuple(f"{source}: {error}" for source, error in self._problems.items())
+
+    def output(self) -> dict[str, list[LogLine]]:
+        """Return the last lines that each task logged besides its events, by task id."""
+        with self._lock:
+            return {task.rpartition(".")[2]: tail.lines() for task, tail in self._tails.items()}
 
     def start(self) -> None:
         """Stream the existing containers, then poll for new ones in the background."""
@@ -175,7 +183,7 @@ class LogCollector:
 
     def _start_stream(self, container: _Container) -> None:
         with self._recording_errors(container.log_name):
-            chunks = container.node.client.api.logs(container.id, stream=True, follow=True, stderr=False)
+            chunks = container.node.client.api.logs(container.id, stream=True, follow=True, timestamps=True)
             stream, name = _Stream(container, chunks), f"service-log-{container.task}"
             stream.thread = threading.Thread(target=self._read_stream, args=(stream,), name=name, daemon=True)
             with self._lock:
@@ -185,11 +193,11 @@ class LogCollector:
 
     def _read_stream(self, stream: _Stream) -> None:
         try:
-            rest = b""
+            rest, tail = b"", LogTail()
             for chunk in stream.chunks:
                 lines, _, rest = (rest + chunk).rpartition(b"\n")
-                self._add_events(lines, stream.container)
-            self._add_events(rest, stream.container)
+                self._add(lines, stream.container, tail)
+            self._add(rest, stream.container, tail)
         except engine_errors() as error:
             if not stream.is_closing:
                 self._record_error(stream.container.log_name, error)
@@ -204,7 +212,7 @@ class LogCollector:
             was_streamed = container.id in self._streamed
         # If the container was removed in the meantime, its stream has read the log.
         with self._recording_errors(container.log_name, may_be_gone=was_streamed):
-            self._add_events(container.node.client.api.logs(container.id, stderr=False), container)
+            self._add(container.node.client.api.logs(container.id, timestamps=True), container, LogTail())
             if container.state in _ENDED:
                 with self._lock:
                     self._complete.add(container.id)
@@ -243,8 +251,17 @@ class LogCollector:
         if not is_known:
             logger.warning("the service's log could not be read", extra={"what": source, "error": text})
 
-    def _add_events(self, output: bytes, container: _Container) -> None:
-        lines = output.decode(errors="replace").split("\n")
-        events = [event for line in lines if (event := parse_line(line, container.task, container.node.name))]
+    def _add(self, output: bytes, container: _Container, tail: LogTail) -> None:
+        """Record the events, and add the other lines to `tail`, which belongs to one read of the log from its start."""
+        events, others = [], []
+        for line in output.decode(errors="replace").split("\n"):
+            text = without_timestamp(line)
+            if '"event"' in text and (event := parse_line(text, container.task, container.node.name)):
+                events.append(event)
+            elif text:
+                others.append(line)
         with self._lock:
             self._events.update(dict.fromkeys(events))
+            tail.extend(others)
+            if tail.count >= self._tails.get(container.task, tail).count:
+                self._tails[container.task] = tail

@@ -34,7 +34,12 @@ def test_programs_still_match_on_the_value() -> None:
 def test_version_skew_quotes_a_response_but_not_every_quote_is_version_skew() -> None:
     quoting = {cause for cause in Cause if Trait.QUOTES_RESPONSE in cause.traits}
 
-    assert quoting - VERSION_SKEW_CAUSES == {Cause.OVERLOADED, Cause.OWN_FAILURE, Cause.UNEXPLAINED}
+    assert quoting - VERSION_SKEW_CAUSES == {
+        Cause.DURING_MIGRATION,
+        Cause.OVERLOADED,
+        Cause.OWN_FAILURE,
+        Cause.UNEXPLAINED,
+    }
     assert quoting > VERSION_SKEW_CAUSES
 
 

@@ -158,12 +158,15 @@ def test_packets_from_outside_are_counted() -> None:
     assert packets_in(NET_DEV.format(bytes=7000, packets=37)) == 42
 
 
-def test_what_comes_in_is_counted_while_the_load_ends() -> None:
+@pytest.mark.parametrize(("address", "listens"), [("00000000", True), ("0B00007F", False)])
+def test_what_comes_in_is_counted_while_the_load_ends(address: str, listens: bool) -> None:
     packets = iter([10, 17])
     task = {"ID": "a", "DesiredState": "running", "Status": {"State": "running", "ContainerStatus": {"PID": 7}}}
     asked: list[list[str]] = []
 
     def read_command(command: list[str]) -> str:
+        if command[1].endswith("tcp"):
+            return f"0: {address}:1F90 00000000:0000 0A"
         asked.append(command)
         return NET_DEV.format(bytes=0, packets=next(packets))
 
@@ -173,7 +176,10 @@ def test_what_comes_in_is_counted_while_the_load_ends() -> None:
     counter.start()
     during = counter._began + 1e-6
 
-    assert counter.finish([record(1, at=during), record(2, at=0.0), record(3, "unsent", at=during)]) == Arrivals(1, 7)
+    arrivals = counter.finish([record(1, at=during), record(2, at=0.0), record(3, "unsent", at=during)])
+    assert arrivals == Arrivals(1, 7, listens)
+    # A worker receives many packets, but they are the replies to its polling.
+    assert arrivals.are_too_few is not listens
     assert asked == [["cat", "/proc/7/net/dev"]] * 2
 
 

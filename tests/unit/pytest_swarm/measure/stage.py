@@ -80,6 +80,9 @@ class Logs:
     def start(self) -> None:
         self._deeds.append("followed the logs")
 
+    def output(self) -> dict[str, Any]:
+        return {}
+
     def finish(self, awaited: Sequence[str] = ()) -> Sequence[Any]:
         self._deeds.append("finished the logs")
         if self.fails:

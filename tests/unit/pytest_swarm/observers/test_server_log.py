@@ -84,7 +84,9 @@ class Engine:
         labels = {"com.docker.swarm.task.name": "web"}
         return [{"Id": each.name, "State": each.state, "Labels": labels} for each in list(self._containers.values())]
 
-    def logs(self, name: str, *, stream: bool = False, follow: bool = False, stderr: bool = True) -> Stream | bytes:
+    def logs(
+        self, name: str, *, stream: bool = False, follow: bool = False, timestamps: bool = False
+    ) -> Stream | bytes:
         if self.refusals:
             raise self.refusals.pop()
         if name not in self._containers:

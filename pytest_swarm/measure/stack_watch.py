@@ -1,0 +1,100 @@
+"""Collects the evidence around a measured service: its exceptions, the other services of its stack, and the schema."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from msgspec import structs
+
+from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.quotes import LogLine, TaskLog, may_have_exception, quote_exceptions
+from pytest_swarm.audits.services import LoggedException, ServicesAudit
+from pytest_swarm.cluster.conditions import ApiObject, state_of
+from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.observers.schemas import StackSchemas
+from pytest_swarm.observers.server_log import LogCollector
+from pytest_swarm.observers.stack_tasks import StackTasks, version_of
+from pytest_swarm.observers.task_output import read_task_log
+
+_REMOTE_LINES = 10_000  # per task of an existing swarm
+_REMOTE_SECONDS = 10.0  # for all of its tasks
+
+
+class StackWatch:
+    """For a service outside a stack, it sends no request of its own unless requests were lost."""
+
+    def __init__(self, swarm: Swarm, service: Service, spec: Mapping[str, Any]) -> None:
+        self._swarm = swarm
+        self._service = service
+        self._spec = spec
+        self._ran: dict[str, ApiObject] = {}
+        namespace = (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
+        self._tasks = StackTasks(swarm, namespace) if namespace else None
+        self.schemas = StackSchemas(swarm, namespace) if namespace else None
+
+    @contextlib.contextmanager
+    def watching(self) -> Iterator[None]:
+        """Follow the service's tasks at the fast rate, and those of its stack at a slow one."""
+        with contextlib.ExitStack() as running:
+            running.enter_context(self._service.observer.follow(self._on_tasks))
+            if self._tasks is not None:
+                self._tasks.start()
+                running.callback(self._tasks.stop)
+            yield
+
+    def before_change(self) -> None:
+        if self.schemas is not None:
+            self.schemas.read_before()
+
+    def after_change(self) -> None:
+        """Start the last look at the stack's tasks."""
+        if self._tasks is not None:
+            self._tasks.stop(poll_again=True)
+
+    def audits(self, ledger: Ledger, began: float, operations: Sequence[Operation], logs: LogCollector) -> Audits:
+        """Return the audits of the change that started at `began`."""
+        services = self._tasks.audit(began, operations) if self._tasks is not None else None
+        if exceptions := self._exceptions(ledger, began, logs):
+            services = structs.replace(services or ServicesAudit(), exceptions=exceptions)
+        schema = self.schemas.compare() if self.schemas is not None else None
+        if schema is not None and services is not None:
+            lines = [*(each.line for each in exceptions), *(each.line for each in services.failures)]
+            schema = schema.explaining(lines)
+        return Audits(services=services, schema=schema)
+
+    def _on_tasks(self, tasks: Sequence[ApiObject]) -> None:
+        for task in tasks:
+            if state_of(task) in ("starting", "running"):
+                self._ran.setdefault(task["ID"], task)
+
+    def _exceptions(self, ledger: Ledger, began: float, collector: LogCollector) -> tuple[LoggedException, ...]:
+        tasks = dict(self._ran)
+        if not tasks or not any(map(may_have_exception, ledger.losses)):
+            return ()
+        output = collector.output() if has_local_network(self._swarm) else self._remote_output(list(tasks))
+        logs = {
+            key: TaskLog(f"{self._service.name}.{task.get('Slot') or task['NodeID']}.{key}", version_of(task), lines)
+            for key, task in tasks.items()
+            if (lines := output.get(key))
+        }
+        # Each version may have other secrets in its environment.
+        variables = {each for task in tasks.values() for each in task["Spec"]["ContainerSpec"].get("Env") or ()}
+        containers = [task["Spec"]["ContainerSpec"] for task in tasks.values()]
+        words = [word for each in containers for word in (*(each.get("Command") or ()), *(each.get("Args") or ()))]
+        merged = {"Image": containers[0]["Image"], "Env": sorted(variables), "Args": words}
+        redact = OutputFilter({**self._spec, "TaskTemplate": {"ContainerSpec": merged}}, self._swarm.confidential)
+        return tuple(quote_exceptions(ledger.losses, began, logs, redact))
+
+    def _remote_output(self, tasks: Sequence[str]) -> dict[str, list[LogLine]]:
+        """Read the logs that an existing swarm still has: its nodes cannot be followed."""
+        deadline = time.monotonic() + _REMOTE_SECONDS
+        return {key: read_task_log(self._swarm.api, key, _REMOTE_LINES) for key in tasks if time.monotonic() < deadline}

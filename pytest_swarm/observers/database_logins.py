@@ -1,0 +1,64 @@
+"""Derives the accounts of a stack's database from what the stack itself declares. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from urllib.parse import unquote
+
+POSTGRES, MYSQL = "postgres", "mysql"
+
+_MAX_LOGINS = 8
+_SCHEMES = {POSTGRES: r"postgres\w*|postgis|pgsql|psql", MYSQL: r"mysql\w*|mariadb"}
+_USER_VARIABLE = re.compile(r"(.*(?:POSTGRES|PG|MYSQL|MARIADB|DB|DATABASE|DATASOURCE).*?)USER(?:NAME)?", re.IGNORECASE)
+_ROOT_PASSWORDS = {
+    POSTGRES: ("POSTGRESQL_POSTGRES_PASSWORD", "POSTGRES_PASSWORD", "POSTGRESQL_PASSWORD", "PGPASSWORD"),
+    MYSQL: ("MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD"),
+}
+# PostgreSQL shows each client's user and database in the title of a process, and healthchecks name a user.
+_SESSION_TITLE = re.compile(r"postgres: (?:\S+: )?(\S+) (\S+) (?:\[local\]|\S+\(\d+\))")
+_USER_OPTION = re.compile(r"(?:\s-U ?|--username[= ])[\"']?(\w[\w.-]*)")
+
+Environment = Mapping[str, str]
+
+
+@dataclasses.dataclass(frozen=True)
+class Login:
+    user: str
+    password: str = dataclasses.field(default="", repr=False)
+    database: str = ""
+
+
+def logins_for(dialect: str, own: Environment, others: Iterable[Environment], hints: str = "") -> list[Login]:
+    """Return the accounts to try, the administrator first: in MySQL, others see only their own tables.
+
+    `own` is the environment of the database's container. `hints` has its process titles and its healthcheck.
+    """
+    password = next(filter(None, map(own.get, _ROOT_PASSWORDS[dialect])), "")
+    found = [Login("root" if dialect == MYSQL else own.get("POSTGRES_USER") or "postgres", password)]
+    for environment in (own, *others):
+        found += [*_in_urls(dialect, environment), *_in_variables(environment)]
+    if dialect == POSTGRES:
+        found += [Login(user, password, database) for user, database in _SESSION_TITLE.findall(hints)]
+        found += [Login(user, password) for user in _USER_OPTION.findall(hints)]
+    return list(dict.fromkeys(found))[:_MAX_LOGINS]
+
+
+def _in_urls(dialect: str, environment: Environment) -> Iterator[Login]:
+    url = re.compile(rf"\b(?:{_SCHEMES[dialect]})(?:\+\w+)?://([^\s:/@]+)(?::(\S*))?@[^\s/@]*(?:/([^\s?]*))?")
+    for value in environment.values():
+        if found := url.search(value):
+            yield Login(*(unquote(each or "") for each in found.groups()))
+
+
+def _in_variables(environment: Environment) -> Iterator[Login]:
+    """Yield the accounts in variables with a common prefix, such as DB_USER, DB_PASSWORD and DB_NAME."""
+    upper = {name.upper(): value for name, value in environment.items()}
+    for name, user in upper.items():
+        if user and (found := _USER_VARIABLE.fullmatch(name)):
+            password, database = (
+                next(filter(None, (upper.get(found[1] + suffix) for suffix in suffixes)), "")
+                for suffixes in (("PASSWORD", "PASS", "PASSWD", "PWD"), ("DB", "DATABASE", "NAME"))
+            )
+            yield Login(user, password, database)
