@@ -269,3 +269,69 @@ def test_a_session_that_goes_with_its_task_is_no_matter_of_versions() -> None:
     for images, cause in [((), Cause.SESSION_GONE), (("shop:1", "shop:2"), Cause.SESSION_UNKNOWN)]:
         phases = split_into_phases(0.0, 9.0, [Operation("drain n2", BEGAN, 5.0, images=images)])
         assert skew_causes(balance([record], [], phases, 1), [], facts) == {"r1": cause}
+
+
+MIGRATION = Operation("migration", 2.0, 4.0)
+
+
+def after_migration(rollout: Rollout, life: TaskLifetime, moment: float, _: random.Random) -> bool:
+    return life not in rollout.new and moment > 3.0
+
+
+def locked(_: Rollout, __: TaskLifetime, moment: float, ___: random.Random) -> bool:
+    return 2.5 < moment < 3.8
+
+
+def broken_by_migration(_: Rollout, __: TaskLifetime, moment: float, ___: random.Random) -> bool:
+    return moment > 3.0
+
+
+@pytest.mark.parametrize("is_known", [True, False], ids=["tasks known", "behind a proxy"])
+@pytest.mark.parametrize(
+    ("trouble", "cause"),
+    [
+        (after_migration, Cause.OLD_VERSION_MIGRATED),
+        (locked, Cause.DURING_MIGRATION),
+        (broken_by_migration, Cause.BOTH_VERSIONS_BROKEN),
+        (broken, Cause.NEW_VERSION_BROKEN),
+        (warming_up, None),
+    ],
+)
+def test_failures_are_tied_to_a_migration_only_if_they_began_with_it(
+    trouble: Trouble, cause: Cause | None, is_known: bool
+) -> None:
+    chance = random.Random(1)
+    rollout = Rollout.by_chance(chance, begun=7.0)
+    operations = [MIGRATION, Operation("update", 7.0, rollout.ended, images=("shop:1", "shop:2"))]
+    answers = Answers(chance, is_known)
+
+    assert set(answers.causes([*rollout.old, *rollout.new], operations, lambda *at: trouble(rollout, *at))) == {cause}
+
+
+def test_the_old_version_fails_after_the_migration_and_again_after_the_rollback() -> None:
+    chance = random.Random(1)
+    update = Rollout.by_chance(chance, begun=7.0)
+    back = Rollout.by_chance(chance, begun=update.ended + 3, names="bc")
+    new = [
+        dataclasses.replace(life, finished=end.finished, stop_requested=end.stop_requested)
+        for life, end in zip(update.new, back.old, strict=True)
+    ]
+    operations = [
+        MIGRATION,
+        Operation("update", 7.0, update.ended, images=("shop:1", "shop:2")),
+        Operation("rollback", update.ended + 3, back.ended, images=("shop:2", "shop:1")),
+    ]
+    causes = Answers(chance, True).causes(
+        [*update.old, *new, *back.new], operations, lambda life, moment, _: life.task[0] != "b" and moment > 3.0
+    )
+
+    assert set(causes) == {Cause.OLD_VERSION_MIGRATED, Cause.NO_WAY_BACK}
+
+
+def test_a_migration_that_fails_halfway_can_break_the_old_version() -> None:
+    operations = [Operation("failed migration", 2.0, 4.0, has_failed=True)]
+    lives = [TaskLifetime(1, -60.0, math.inf, task="a1")]
+
+    causes = Answers(random.Random(1), False).causes(lives, operations, lambda _, moment, __: moment > 3.0)
+
+    assert set(causes) == {Cause.OLD_VERSION_MIGRATED}

@@ -1,0 +1,111 @@
+"""Which differences between two schemas can break the old version, and which of them an exception names."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pytest_swarm.audits.column_types import type_change
+from pytest_swarm.audits.schema import SchemaAudit, SchemaChange, changes_named_in
+from pytest_swarm.audits.schema_comparison import breaking_changes
+from pytest_swarm.observers.database_catalog import rows_of, snapshot_of
+
+
+def column(name: str, position: int, *, null: bool = True, default: bool = False, table: str = "posts") -> list[Any]:
+    return ["column", "shop", table, name, "text", null, default, position, False]
+
+
+def constraint(kind: str, *columns: str, name: str = "rule") -> list[Any]:
+    return ["constraint", "shop", "posts", name, kind, list(columns), f"{kind} {columns}"]
+
+
+ID, BODY, KEY = column("id", 1, null=False), column("body", 2), constraint("unique", "id")
+
+
+@pytest.mark.parametrize(
+    ("after", "kinds"),
+    [
+        ([ID, BODY, constraint("unique", "id", name="renamed")], []),
+        ([ID, BODY, column("a", 3), constraint("unique", "a", "body"), constraint("other", "a")], []),
+        ([ID, BODY, column("a", 3, null=False, default=True), constraint("check", "a")], []),
+        ([ID, BODY, constraint("unique", "id", "body"), column("a", 1, null=False, table="likes")], []),
+        ([], ["table-dropped"]),
+        ([column("id", 1, null=False, table="notes"), column("body", 2, table="notes")], ["table-renamed"]),
+        ([ID, column("text", 3)], ["column-dropped"]),
+        ([ID, column("text", 2)], ["column-renamed"]),
+        ([ID, column("body", 2, null=False, default=True)], ["column-made-required"]),
+        ([ID, BODY, column("a", 3, null=False), constraint("unique", "a")], ["required-column-added"]),
+        ([ID, BODY, column("a", 3, default=True), constraint("unique", "a")], ["constraint-added"]),
+        ([ID, BODY, constraint("check", "body")], ["constraint-added"]),
+    ],
+)
+def test_only_what_can_break_the_old_version_is_a_change(after: list[list[Any]], kinds: list[str]) -> None:
+    assert [each.kind for each in breaking_changes("db", snapshot_of([ID, BODY, KEY]), snapshot_of(after))] == kinds
+
+
+@pytest.mark.parametrize(
+    ("narrow", "wide"),
+    [
+        ("integer", "bigint"),
+        ("int(10) unsigned", "bigint(20)"),
+        ("integer", "numeric"),
+        ("decimal(8,2)", "decimal(12,3)"),
+        ("character varying(20)", "character varying(21)"),
+        ("character varying(255)[]", "text[]"),
+        ("text", "longtext"),
+        ("enum('a','b')", "enum('b','a','it''s')"),
+        ("real", "double precision"),
+    ],
+)
+def test_a_type_may_grow_but_not_shrink(narrow: str, wide: str) -> None:
+    assert (type_change(narrow, wide), type_change(wide, narrow)) == (None, "type-narrowed")
+
+
+def test_another_kind_of_type_is_a_change_and_a_display_width_is_none() -> None:
+    assert type_change("text", "uuid") == type_change("integer", "integer[]") == "type-changed"
+    assert type_change("int(11)", "int") is type_change("text", "character varying") is None
+
+
+def change(kind: Any, table: str, **fields: Any) -> SchemaChange:
+    return SchemaChange(kind=kind, service="db", database="shop", table=table, **fields)
+
+
+CHANGES = (
+    change("column-dropped", "posts", column="body"),
+    change("column-dropped", "notes", column="body"),
+    change("column-dropped", "notes", column="value"),
+    change("table-dropped", "audit.drafts"),
+    change("constraint-added", "tags", constraint="one_label"),
+)
+
+
+@pytest.mark.parametrize(
+    ("line", "named"),
+    [
+        ("column posts.body does not exist", [0]),
+        ("Unknown column 'body' in 'field list'", [0, 1]),
+        ('null value in column "other" of relation "notes"', []),
+        ('relation "drafts" does not exist', [3]),
+        ('duplicate key value violates unique constraint "one_label"', [4]),
+        ("the request body is too large", []),
+    ],
+)
+def test_an_exception_selects_the_changes_that_it_names(line: str, named: list[int]) -> None:
+    assert changes_named_in(CHANGES, line) == tuple(CHANGES[index] for index in named)
+
+
+def test_a_change_is_a_warning_unless_it_explains_an_exception() -> None:
+    audit = SchemaAudit(compared=("db",), changes=CHANGES[2:4]).explaining(['relation "drafts" does not exist'])
+
+    assert audit.lines() == [
+        "the schema change behind the exception: table audit.drafts was dropped",
+        "warning: a schema change can break the old version: column notes.value was dropped",
+    ]
+    assert (audit.metrics(), audit.headline()) == ({"schema_changes": 2}, "")
+    assert SchemaAudit(not_compared={"db": "denied"}).metrics() == {}
+
+
+def test_incomplete_output_is_not_taken_for_dropped_tables() -> None:
+    assert rows_of('["a"]\n["end"]\n') == [["a"]]
+    assert rows_of('["a"]\n') is rows_of("") is None
