@@ -106,8 +106,11 @@ class StackTasks:
         if not {"Replicated", "Global"} & set(spec["Mode"]):
             return True
         is_never_restarted = (spec["TaskTemplate"].get("RestartPolicy") or {}).get("Condition") == "none"
-        was_running = any(task["ServiceID"] == service["ID"] and is_running(task) for task in self._first)
-        return service["ID"] in self._completed or (is_never_restarted and not was_running)
+        ran, runs = (
+            any(task["ServiceID"] == service["ID"] and is_running(task) for task in tasks)
+            for tasks in (self._first, self._last)
+        )
+        return not (ran and runs) if service["ID"] in self._completed else is_never_restarted and not ran
 
     def _run(self) -> None:
         self._poll()
