@@ -19,13 +19,13 @@ from swarm_loadgen.record import ClientRecord
 
 
 class _Connection(NamedTuple):
-    host: str
+    peer: str
     local_port: int
     opened: float
 
 
 class UserConnections:
-    """Observes the unencrypted connections to the port of a URL. Patching sockets covers every client library."""
+    """Observes the IPv4 connections of a load on `url`. Patching sockets covers every client library."""
 
     def __init__(self, url: str) -> None:
         self._url = urlsplit(url)
@@ -44,7 +44,7 @@ class UserConnections:
             record.local_port, record.connected = used.local_port, used.opened
             # The connection may have been redirected to another node. A host name is kept.
             if (self._url.hostname or "").replace(".", "").isdecimal():
-                record.target = f"{self._url.scheme}://{used.host}:{self._url.port}"
+                record.target = f"{self._url.scheme}://{used.peer}"
         return record
 
     def _connecting(self, connect: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
@@ -53,9 +53,10 @@ class UserConnections:
             try:
                 return connect(sock, address)
             finally:
-                if sock.family == socket.AF_INET and address[1] == self._url.port:
+                if sock.family == socket.AF_INET:
                     with contextlib.suppress(OSError):
-                        self._greenlet.used = self._open[sock] = _Connection(address[0], sock.getsockname()[1], opened)
+                        used = _Connection(f"{address[0]}:{address[1]}", sock.getsockname()[1], opened)
+                        self._greenlet.used = self._open[sock] = used
 
         return connect_and_remember
 
