@@ -7,7 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from pytest_swarm.providers.local import Cluster
-from pytest_swarm.stack.stack import Stack
+from pytest_swarm.stack.compose_files import resolve
+from pytest_swarm.stack.plan import plan_stack
+from pytest_swarm.stack.stack import Stack, deploy
 from tests.cluster.conftest import COMMAND, IMAGE
 
 OLD = f"{IMAGE}:1"
@@ -21,6 +23,7 @@ WEB = {
 
 
 def deploy_services(swarm: Cluster, folder: Path, services: dict[str, Any], **sections: Any) -> Stack:
+    """Unlike `deploy_stack`, this uses the images that the nodes already have."""
     file = folder / "compose.yml"
     file.write_text(json.dumps({"services": services, **sections}).replace("$", "$$"))
-    return swarm.deploy_stack(file, name="shop")
+    return deploy(swarm, plan_stack("shop", resolve([file], swarm.progress), swarm.engine.publish_mode()))

@@ -131,6 +131,7 @@ def start(swarm: Cluster, folder: Path, database: Database) -> tuple[Stack, Call
         "web": {**WEB, "environment": {"BLOCK_SECONDS": "0.05", "DATABASE_URL": database.url}},
         "db": {**database.service, "image": database.image, "healthcheck": check, "stop_grace_period": "1s"},
     }
+    swarm.load_images({database.image: database.image})
     stack = deploy_services(swarm, folder, services, secrets={"password": {"file": "./password"}})
     task = next(filter(is_running, stack["db"].tasks()))
     container = swarm.node_of(task).client.containers.get(task["Status"]["ContainerStatus"]["ContainerID"])
