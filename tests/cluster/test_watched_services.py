@@ -25,7 +25,7 @@ PASSWORD = "correct-horse"
 
 
 def worker(script: str, **settings: Any) -> dict[str, Any]:
-    policy = {"restart_policy": {"condition": "on-failure", "delay": "1s"}}
+    policy = {"restart_policy": {"condition": "on-failure", "delay": "1s"}, "labels": {"swarm.readiness": "off"}}
     return {"image": OLD, "command": ["sh", "-c", script], "stop_grace_period": "1s", "deploy": policy, **settings}
 
 
