@@ -1,0 +1,29 @@
+"""Deploys a stack that a test describes as a dictionary."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.stack.compose_files import resolve
+from pytest_swarm.stack.plan import plan_stack
+from pytest_swarm.stack.stack import Stack, deploy
+from tests.cluster.conftest import COMMAND, IMAGE
+
+OLD = f"{IMAGE}:1"
+WEB = {
+    "image": OLD,
+    "command": COMMAND,
+    "ports": ["8080:8080"],
+    "environment": {"BLOCK_SECONDS": "0.05", "GRACEFUL": "1"},
+    "deploy": {"update_config": {"monitor": "500ms"}},
+}
+
+
+def deploy_services(swarm: Cluster, folder: Path, services: dict[str, Any], **sections: Any) -> Stack:
+    """Unlike `deploy_stack`, this uses the images that the nodes already have."""
+    file = folder / "compose.yml"
+    file.write_text(json.dumps({"services": services, **sections}).replace("$", "$$"))
+    return deploy(swarm, plan_stack("shop", resolve([file], swarm.progress), swarm.engine.publish_mode()))
