@@ -99,7 +99,8 @@ def trace(
     opened: dict[str, float] = {}
     found = {}
     for record in records:
-        node = nodes.get(record.target.rpartition(":")[0])
+        # The target of a user's Locust file is a URL.
+        node = nodes.get(record.target.rpartition(":")[0].rpartition("/")[2])
         if node is None:
             continue
         moment = record.connected or record.scheduled + record.lateness

@@ -9,6 +9,8 @@ from collections.abc import Iterator
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.resolution import resolution_line
 from pytest_swarm.audits.release import ReleaseCode
+from pytest_swarm.audits.schema import SchemaFinding
+from pytest_swarm.audits.services import ServicesFinding
 from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.check_headline import headline
 from pytest_swarm.cli.deployment import Deploying, Deployment
@@ -87,4 +89,5 @@ def verdict_lines(result: Result, config: CheckConfig, engine: str) -> list[str]
 
 
 def _warnings(result: Result, config: CheckConfig) -> list[str]:
-    return [each.message.render(config.dialect) for each in result.findings if each.kind is ReleaseCode.OLD_IMAGE_KEPT]
+    shown = (ReleaseCode.OLD_IMAGE_KEPT, *SchemaFinding, *ServicesFinding)
+    return [each.message.render(config.dialect) for each in result.findings if each.kind in shown]

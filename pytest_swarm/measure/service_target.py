@@ -175,6 +175,7 @@ class ServiceTarget:
             has_stale_upstreams=is_stale,
             lacks_virtual_ip=is_local and is_dnsrr and swarm.engine.publish_mode() == "host",
             has_locustfile=self._workload.locustfile is not None,
+            reads_back=self._workload.read_back is not None,
         )
 
     def _discard(self) -> None:

@@ -25,6 +25,7 @@ from swarm_loadgen.placeholders import redact_url, redact_urls
 from swarm_loadgen.record_files import FLUSH_SECONDS, RecordFile, write_summary
 from swarm_loadgen.targets import Targets
 from swarm_loadgen.task_routing import follow_tasks
+from swarm_loadgen.user_connections import UserConnections
 
 _BEFORE_KILL_SECONDS = 0.1
 _CONTROL_FLOW = (
@@ -39,8 +40,9 @@ _CONTROL_FLOW = (
 class Recorder:
     """Numbers the requests as they end, and writes the same files as the built-in loads."""
 
-    def __init__(self, environment: Environment) -> None:
+    def __init__(self, environment: Environment, connections: UserConnections) -> None:
         self._environment = environment
+        self._connections = connections
         self._runner = cast(Runner, environment.runner)
         self._records = RecordFile(Path(locustfiles.CONFIG.results, REQUESTS_FILE))
         self._control = ControlProbe(locustfiles.CONFIG, Settings())
@@ -55,7 +57,8 @@ class Recorder:
         if not self._is_closed:
             self._finished += 1
             request_id = f"{locustfiles.CONFIG.run_id}-{self._finished:06d}"
-            self._records.write(record_of_event(event, request_id, str(self._environment.host), self._started))
+            record = record_of_event(event, request_id, str(self._environment.host), self._started)
+            self._records.write(self._connections.complete(record))
 
     def on_stopping(self, **_: Any) -> None:
         """Count the remaining users just before Locust kills them: a request that is killed fires no event."""
@@ -132,10 +135,12 @@ def _mask_reports(environment: Environment) -> None:
 
 @events.test_start.add_listener  # type: ignore[untyped-decorator]
 def start(environment: Environment, **_: Any) -> None:
+    connections = UserConnections(str(environment.host))
+    connections.observe()
     if cast(UserLocustfile, locustfiles.CONFIG.workload).follows_tasks:
         follow_tasks(str(environment.host), Targets(Path(locustfiles.CONFIG.targets_file)))
     _mask_reports(environment)
-    recorder = Recorder(environment)
+    recorder = Recorder(environment, connections)
     for manager in (clients.ResponseContextManager, fasthttp.ResponseContextManager):
         manager.__exit__ = _recording_exit(manager.__exit__, recorder.on_request)  # type: ignore[method-assign]
     environment.events.request.add_listener(recorder.on_request)  # type: ignore[no-untyped-call]

@@ -189,6 +189,9 @@ def test_connections_follow_a_task_that_has_moved(tmp_path: Path, moved_task: No
     _, _, records = run(tmp_path, "visitors.py", FOLLOWING, users=2, follows_tasks=True)
 
     assert {(each.path, each.request_class) for each in records} == {("Plain", "answered"), ("Fast", "answered")}
+    # The node and the local port identify the connection, and with it the task.
+    assert {each.target.rpartition(":")[0] for each in records} == {"http://127.0.0.2"}
+    assert all(each.local_port and each.connected for each in records)
 
 
 def test_no_report_repeats_what_a_request_sent(tmp_path: Path, moved_task: None) -> None:
