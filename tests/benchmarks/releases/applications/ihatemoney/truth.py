@@ -1,0 +1,36 @@
+"""Projects and bills are created by one version, and opened by the other."""
+
+import functools
+import uuid
+
+from tests.benchmarks.releases.visitor import Server, load_assets
+
+TOKEN = "csrf_token"
+
+
+def log_in(server: Server, project: str = "trip") -> None:
+    server.submit("/authenticate", TOKEN, {"id": project, "password": "correct-horse"})
+
+
+def add_bill(first: Server, second: Server) -> None:
+    bill = {"date": "2024-01-01", "what": "Tea", "payer": 1, "payed_for": [1, 2], "amount": 4}
+    first.submit("/trip/add", TOKEN, {**bill, "bill_type": "Expense", "original_currency": "XXX"})
+    for page in ("", "history", "statistics", "settle_bills", "edit", "export/bills.json"):
+        second.get(f"/trip/{page}")
+
+
+def submit_the_other_form(first: Server, second: Server) -> None:
+    """A browser sends only the fields of the page that it has."""
+    kind = {"bill_type": "Expense"} if 'name="bill_type"' in first.get("/trip/add").text else {}
+    bill = {"date": "2024-01-01", "what": "Tea", "payer": 1, "payed_for": [1, 2], "amount": 4}
+    second.submit("/trip/add", TOKEN, {**bill, **kind, "original_currency": "XXX"})
+
+
+def create_project(first: Server, second: Server) -> None:
+    name = uuid.uuid4().hex
+    project = {"id": name, "name": name, "password": "correct-horse", "contact_email": "ann@example.com"}
+    first.anonymous().submit("/create", TOKEN, {**project, "default_currency": "XXX"})
+    log_in(second.anonymous(), name)
+
+
+FLOWS = (add_bill, submit_the_other_form, create_project, functools.partial(load_assets, "/trip/"))

@@ -1,0 +1,2 @@
+FROM releases-python:3.11
+COPY packages $PACKAGES

@@ -1,0 +1,171 @@
+"""Renders RELEASES.md from the stored results. Pure."""
+
+from __future__ import annotations
+
+import statistics
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+
+from tabulate import tabulate
+
+from tests.benchmarks.releases.pairs import PAIRS, Pair
+from tests.benchmarks.releases.results import Break, Check, Measured
+from tests.benchmarks.releases.scoring import Score, score
+
+ENGINES = {"orchestrator": "This project's orchestrator", "docker": "Docker's swarm mode"}
+_MODES = {False: "on `/`", True: "with a recording"}
+_BREAKS_SHOWN = 5
+_EXCEPTION_CHARACTERS = 130
+
+
+def page_of(results: Mapping[str, Measured]) -> str:
+    """Render the pairs whose truth is known."""
+    known = {PAIRS[name]: measured for name, measured in results.items() if measured.truth is not None}
+    checks = [check for measured in known.values() for check in measured.checks]
+    dates = sorted({check.date for check in checks})
+    period = " to ".join(dict.fromkeys(dates[:1] + dates[-1:]))
+    machines = "; ".join(dict.fromkeys(check.machine for check in checks))
+    applications = [
+        {"application": f"[{each.title}](releases/applications/{each.name}/compose.yml)", "stack": each.stack}
+        for each in dict.fromkeys(pair.application for pair in known)
+    ]
+    return _PAGE.format(
+        measured=f"Measured {period} on {machines}." if checks else "No check has been run yet.",
+        results="".join(_section(name, known) for name in ENGINES if any(each.engine == name for each in checks)),
+        applications=_table(applications),
+        details="\n\n".join("\n".join(_details(pair, measured)) for pair, measured in known.items()),
+    )
+
+
+def _section(engine: str, known: Mapping[Pair, Measured]) -> str:
+    totals = "\n".join(
+        f"- {title[0].upper()}{title[1:]}: {_totals(known, engine, mode)}" for mode, title in _MODES.items()
+    )
+    rows = [_row(pair, measured, engine) for pair, measured in known.items()]
+    return f"## {ENGINES[engine]}\n\n{totals}\n\n{_table(rows)}\n\n"
+
+
+def _totals(known: Mapping[Pair, Measured], engine: str, recorded: bool) -> str:
+    scores = [(bool(each.truth), _scores(each, engine, recorded)) for each in known.values()]
+    breaking = [counts for breaks, counts in scores if breaks and counts]
+    safe = sum((counts for breaks, counts in scores if not breaks), Counter[Score]())
+    if not breaking and not safe:
+        return "not run."
+    found = sum(set(counts) == {Score.FOUND} for counts in breaking)
+    return (
+        f"found {found} of {len(breaking)} breaking releases; "
+        f"false alarms in {safe[Score.FALSE_ALARM]} of {safe.total()} runs of safe releases."
+    )
+
+
+def _row(pair: Pair, measured: Measured, engine: str) -> dict[str, str]:
+    plain, recorded = (_checks(measured, engine, mode) for mode in _MODES)
+    scores = {title: _scores(measured, engine, mode) for mode, title in _MODES.items()}
+    total = sum(scores.values(), Counter[Score]())
+    return {
+        "release": _title(pair),
+        "truth": "breaks" if measured.truth else "safe",
+        **{title: _cell(counts) for title, counts in scores.items()},
+        "routes": _median([check.routes for check in recorded]),
+        "false alarms": "" if measured.truth or not total else f"{total[Score.FALSE_ALARM]} of {total.total()}",
+        "seconds on `/`": _median([check.seconds for check in plain]),
+        "seconds with a recording": _median([check.seconds for check in recorded]),
+        "recording + replay": " + ".join(
+            _median([getattr(check, name) for check in recorded])
+            for name in ("recording_seconds", "replay_seconds")
+            if recorded
+        ),
+    }
+
+
+def _cell(counts: Counter[Score]) -> str:
+    if counts.total() == 1:
+        return str(next(iter(counts)))
+    return ", ".join(f"{each} ({count})" for each, count in counts.most_common()) or "not run"
+
+
+def _details(pair: Pair, measured: Measured) -> Iterator[str]:
+    truth = measured.truth or []
+    result = "What breaks:" if truth else "The truth script saw no failure."
+    yield f"### {_title(pair)}\n\nThe release {pair.change}. {result}"
+    if truth:
+        yield "\n" + _table([_break_row(each) for each in truth[:_BREAKS_SHOWN]])
+    if len(truth) > _BREAKS_SHOWN:
+        yield f"\n[{len(truth) - _BREAKS_SHOWN} more](releases/measured/{pair.name}.json) are not shown."
+    examples = {(check.engine, check.recorded, score(truth, check)): check for check in measured.checks}
+    for (engine, recorded, result), check in sorted(examples.items()):
+        if result is not Score.PASSED:
+            yield f"\n{ENGINES[engine]}, {_MODES[recorded]}, {result}:\n\n```text\n{check.verdict}\n```"
+
+
+def _break_row(real: Break) -> dict[str, str]:
+    exception = real.exception[:_EXCEPTION_CHARACTERS].replace("|", r"\|").replace("`", "'")
+    return {
+        "what": f"`{real.what}`",
+        "version": real.where,
+        "status": str(real.status or ""),
+        "exception": exception and f"`{exception}`",
+    }
+
+
+def _checks(measured: Measured, engine: str, recorded: bool) -> list[Check]:
+    return [check for check in measured.checks if (check.engine, check.recorded) == (engine, recorded)]
+
+
+def _scores(measured: Measured, engine: str, recorded: bool) -> Counter[Score]:
+    return Counter(score(measured.truth or (), check) for check in _checks(measured, engine, recorded))
+
+
+def _title(pair: Pair) -> str:
+    return f"{pair.application.title} {pair.old} to {pair.new}"
+
+
+def _median(values: Sequence[float]) -> str:
+    return f"{statistics.median(values):.0f}" if values else ""
+
+
+def _table(rows: Sequence[Mapping[str, str]]) -> str:
+    return tabulate(rows, headers="keys", tablefmt="github", disable_numparse=True)
+
+
+_PAGE = """\
+# Real releases
+
+Whether `swarm-rollout check` finds the releases of real applications that break the version beside them, without being
+told where. {measured}
+Command: `make bench-releases`; `python -m tests.benchmarks.releases --help` shows how to run a part.
+
+Each pair is checked with `swarm-rollout check compose.yml --image NEW --rollback --nodes 2`, once on `/` alone and once
+with a recording. A site is recorded with `--explore --login`, and an API with `--run` and its end-to-end tests.
+
+{results}## How to read the results
+
+| result | meaning |
+|---|---|
+| found | the check failed, and named a request or quoted an exception that the truth script also saw |
+| schema warning only | the check passed, and warned of a schema change; this counts as a miss |
+| missed | the check passed, though the release breaks |
+| failed without naming the break | the check failed, for example on lost requests; this counts as a miss |
+| passed | the check passed a safe release |
+| lost requests | the check of a safe release failed on requests that the update lost, and did not blame a version |
+| false alarm | the check blamed a safe release for a failed route, service, request or update |
+| no result | the run was unproven or invalid, or the check itself failed |
+
+Numbers in parentheses count runs. Routes and seconds are medians.
+
+## The applications
+
+{applications}
+
+Images are built from pinned packages of PyPI and conda-forge, on Debian's C library. The compose files, settings and
+end-to-end tests were written for this benchmark, by the same author as the truth scripts. The pairs were chosen by
+their migrations, so breaking releases are more frequent here than in practice.
+
+## The ground truth
+
+[A separate script](releases/truth.py) uses plain Docker and HTTP requests, written with knowledge of each migration. It
+starts the old version, migrates, and starts the new version beside it. It then uses each version alone, uses each on
+what the other wrote or served, and starts the old version again. "Safe" means only that none of this failed.
+
+{details}
+"""

@@ -1,0 +1,94 @@
+"""The applications and their pairs of releases. Pairs were chosen by their migrations, before any was checked."""
+
+from __future__ import annotations
+
+import dataclasses
+from pathlib import Path
+
+FOLDER = Path(__file__).parent
+
+
+@dataclasses.dataclass(frozen=True)
+class Application:
+    name: str
+    """Its folder in `applications/`. The service that runs it is always `web`, on port 8000."""
+    title: str
+    stack: str
+    login: str = ""
+    """USER:PASSWORD for `--login`."""
+    entry: str = "/"
+    """The page at which a user who logs in starts."""
+    conda_packages: tuple[str, ...] = ()
+    """Empty for a Python application, which has `requirements/` instead. `{version}` is the release."""
+
+    @property
+    def folder(self) -> Path:
+        return FOLDER / "applications" / self.name
+
+    @property
+    def has_tests(self) -> bool:
+        """Whether it is an API, which is recorded from its end-to-end tests instead of a browser."""
+        return (self.folder / "end_to_end.py").exists()
+
+    def image(self, version: str) -> str:
+        return f"releases-{self.name}:{version}"
+
+
+@dataclasses.dataclass(frozen=True)
+class Pair:
+    application: Application
+    old: str
+    new: str
+    change: str
+    """What the release does to the stored data."""
+
+    @property
+    def name(self) -> str:
+        return f"{self.application.name}-{self.new}"
+
+    @property
+    def old_image(self) -> str:
+        return self.application.image(self.old)
+
+    @property
+    def new_image(self) -> str:
+        return self.application.image(self.new)
+
+
+OAUTH = Application("oauth", "django-oauth-toolkit", "Django API without pages; PostgreSQL, one-shot migration")
+KINTO = Application("kinto", "Kinto", "Pyramid API without pages; PostgreSQL, one-shot migration, behind nginx")
+WAGTAIL = Application(
+    "wagtail",
+    "Wagtail",
+    "Django CMS; PostgreSQL, one-shot migration, a scheduler",
+    login="ann:correct-horse",
+    entry="/admin/",
+)
+IHATEMONEY = Application(
+    "ihatemoney", "I Hate Money", "Flask; PostgreSQL, migrates as it starts, behind nginx", login="trip:correct-horse"
+)
+MLFLOW = Application("mlflow", "MLflow", "React single-page application on Flask; PostgreSQL, one-shot migration")
+GITEA = Application(
+    "gitea",
+    "Gitea",
+    "Go; SQLite on a volume, migrates as it starts, a single replica",
+    login="ann:correct-horse",
+    conda_packages=("gitea={version}", "git=2.49.0"),
+)
+
+PAIRS = {
+    pair.name: pair
+    for pair in (
+        Pair(OAUTH, "2.4.0", "3.0.1", "adds a required checksum to access tokens"),
+        Pair(OAUTH, "3.1.0", "3.2.0", "adds a table for device grants"),
+        Pair(OAUTH, "3.3.0", "3.4.2", "adds required columns to tokens and applications"),
+        Pair(WAGTAIL, "5.2.8", "6.0.6", "drops a column of revisions and one of permissions"),
+        Pair(WAGTAIL, "6.2.4", "6.3.7", "adds required columns to images and user profiles"),
+        Pair(WAGTAIL, "6.3.7", "6.3.8", "has no migration"),
+        Pair(IHATEMONEY, "6.1.5", "7.0.1", "adds a type to bills, and changes the password hash"),
+        Pair(IHATEMONEY, "7.2.0", "7.2.1", "has no migration"),
+        Pair(KINTO, "24.1.1", "25.0.3", "replaces the trigger that sets timestamps"),
+        Pair(MLFLOW, "2.17.2", "2.18.0", "changes a foreign key, and rebuilds the front end"),
+        Pair(GITEA, "1.25.4", "1.25.5", "has no migration"),
+    )
+}
