@@ -56,7 +56,9 @@ class Pair:
 
 
 OAUTH = Application("oauth", "django-oauth-toolkit", "Django API without pages; PostgreSQL, one-shot migration")
-KINTO = Application("kinto", "Kinto", "Pyramid API without pages; PostgreSQL, one-shot migration, behind nginx")
+KINTO = Application(
+    "kinto", "Kinto", "Pyramid API without pages; PostgreSQL, one-shot migration, one replica behind nginx"
+)
 WAGTAIL = Application(
     "wagtail",
     "Wagtail",
@@ -81,6 +83,7 @@ PAIRS = {
     for pair in (
         Pair(OAUTH, "2.4.0", "3.0.1", "adds a required checksum to access tokens"),
         Pair(OAUTH, "3.1.0", "3.2.0", "adds a table for device grants"),
+        Pair(OAUTH, "3.2.0", "3.3.0", "has a migration that changes only help texts"),
         Pair(OAUTH, "3.3.0", "3.4.2", "adds required columns to tokens and applications"),
         Pair(WAGTAIL, "5.2.8", "6.0.6", "drops a column of revisions and one of permissions"),
         Pair(WAGTAIL, "6.2.4", "6.3.7", "adds required columns to images and user profiles"),
@@ -89,6 +92,6 @@ PAIRS = {
         Pair(IHATEMONEY, "7.2.0", "7.2.1", "has no migration"),
         Pair(KINTO, "24.1.1", "25.0.3", "replaces the trigger that sets timestamps"),
         Pair(MLFLOW, "2.17.2", "2.18.0", "changes a foreign key, and rebuilds the front end"),
-        Pair(GITEA, "1.25.4", "1.25.5", "has no migration"),
+        Pair(GITEA, "1.25.4", "1.25.5", "has no migration, and rebuilds the front end"),
     )
 }

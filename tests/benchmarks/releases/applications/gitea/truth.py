@@ -1,6 +1,7 @@
 """Repositories and issues are created by one version, and read from the other."""
 
 import functools
+import re
 import uuid
 
 from tests.benchmarks.releases.visitor import Server, load_assets
@@ -26,4 +27,11 @@ def browse(first: Server, second: Server) -> None:
         second.get(page)
 
 
-FLOWS = (create_repository, browse, functools.partial(load_assets, "/"))
+def load_main_chunk(first: Server, second: Server) -> None:
+    """Every page's script loads a second one, whose name has a hash."""
+    script = first.get("/assets/js/index.js").text
+    digest = re.findall(r'"index-domready"\)return"js/"\+\w+\+"\.(\w+)\.js"', script)[0]
+    second.get(f"/assets/js/index-domready.{digest}.js")
+
+
+FLOWS = (create_repository, browse, load_main_chunk, functools.partial(load_assets, "/"))

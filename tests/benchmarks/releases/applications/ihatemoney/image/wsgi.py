@@ -1,14 +1,15 @@
-"""The application, which migrates as it is imported, with a first project."""
+"""The application, which migrates as it is created, with a first project."""
 
-import logging
+import functools
+import logging.config
 
 from ihatemoney.models import Person, Project, db
-from ihatemoney.wsgi import application
+from ihatemoney.run import create_app
 from werkzeug.security import generate_password_hash
 
-# Alembic's logging configuration disables the application's logger, and with it the tracebacks.
-application.logger.disabled = False
-application.logger.setLevel(logging.ERROR)
+# The migrations configure logging, which would silence the loggers that report errors.
+logging.config.fileConfig = functools.partial(logging.config.fileConfig, disable_existing_loggers=False)
+application = create_app()
 
 with application.app_context():
     if not Project.query.count():
