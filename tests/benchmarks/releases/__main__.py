@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import datetime
 import fnmatch
+import signal
 import sys
 from pathlib import Path
 
@@ -90,6 +91,7 @@ def say(line: str) -> None:
 
 def main() -> int:
     options = parse_options()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the containers are removed
     names = [name for pattern in options.pairs or [""] for name in fnmatch.filter(PAIRS, f"{pattern}*")]
     status = 0
     try:

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.benchmarks.releases.pairs import Pair
+from tests.benchmarks.releases.pairs import END_TO_END, Pair
 from tests.benchmarks.releases.results import Break
 
 CHECK_SECONDS = 1500
@@ -27,7 +27,7 @@ def arguments_of(pair: Pair, recorded: bool) -> list[str]:
     if not recorded:
         return arguments
     if application.has_tests:
-        return [*arguments, "--run", shlex.join([sys.executable, "-m", "pytest", "-q", "end_to_end.py"])]
+        return [*arguments, "--run", shlex.join(END_TO_END)]
     login = ["--login", application.login] if application.login else []
     return [*arguments, "--explore", *login, *(["--path", application.entry] if application.entry != "/" else [])]
 

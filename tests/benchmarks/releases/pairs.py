@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import dataclasses
+import sys
 from pathlib import Path
 
 FOLDER = Path(__file__).parent
+END_TO_END = (sys.executable, "-m", "pytest", "-q", "end_to_end.py")
+"""Runs an API's tests, in the folder of its compose file."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from tests.benchmarks.releases.pairs import Pair
+from tests.benchmarks.releases.pairs import END_TO_END, Pair
 from tests.benchmarks.releases.plain_stack import (
     PlainStack,
     address_of,
@@ -19,7 +19,7 @@ from tests.benchmarks.releases.plain_stack import (
     log_of,
     plain_stack,
 )
-from tests.benchmarks.releases.programs import ProgramError
+from tests.benchmarks.releases.programs import ProgramError, run
 from tests.benchmarks.releases.results import Break
 from tests.benchmarks.releases.visitor import Flow, Server, UnexpectedResponseError
 
@@ -31,12 +31,12 @@ def establish(pair: Pair, compose: Path) -> list[Break]:
     """Return what breaks, each request once. Raises ProgramError if a version fails by itself."""
     with plain_stack(compose) as stack:
         breaks: dict[str, Break] = {}
-        for found in _breaks(pair, stack):
+        for found in _breaks(pair, stack, compose.parent):
             breaks.setdefault(found.what, found)
         return list(breaks.values())
 
 
-def _breaks(pair: Pair, stack: PlainStack) -> Iterator[Break]:
+def _breaks(pair: Pair, stack: PlainStack, folder: Path) -> Iterator[Break]:
     script = importlib.import_module(f"tests.benchmarks.releases.applications.{pair.application.name}.truth")
     flows: Sequence[Flow] = [_front_page, *script.FLOWS]
     if "db" in stack.services and not stack.becomes_healthy("db", database := stack.start("db")):
@@ -45,6 +45,9 @@ def _breaks(pair: Pair, stack: PlainStack) -> Iterator[Break]:
     if hasattr(script, "log_in"):
         script.log_in(old)
     _require_control(flows, old)
+    if pair.application.has_tests:
+        # Not part of the truth: tests that fail by themselves would make a poor recording.
+        run("env", f"BASE_URL={old.url}", *END_TO_END, folder=folder)
     scheduler = stack.start("scheduler") if "scheduler" in stack.services else ""
     if scheduler and _exits(scheduler):
         raise ProgramError(f"the scheduler fails before the release: {log_of(scheduler)[-2000:]}")
