@@ -57,7 +57,7 @@ MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' tests/cluster
 GATE = $(call MARKED,gate)
 
 .PHONY: setup demo test checks parts $(PARTS) clusters $(CLUSTERS) article clusters-all weekly soak $(SOAK) \
-  bench bench-parts bench-proxies bench-deploys bench-mesh $(MESH) lint environment lock reference images package browser clean
+  bench bench-parts bench-proxies bench-deploys bench-releases bench-mesh $(MESH) lint environment lock reference images package browser clean
 
 # Create the virtual environment and the images, and run nothing.
 setup: images
@@ -174,7 +174,7 @@ bench: images
 # The benchmarks that are not part of RESULTS.md. Each writes its figures to the report folder.
 bench-parts: images
 	$(CLUSTER) -m benchmark \
-	  $(addprefix tests/benchmarks/test_,agents.py kept_connections.py overhead.py replaced_tasks.py ruler.py scale.py)
+	  $(addprefix tests/benchmarks/test_,agents.py kept_connections.py long_runs.py overhead.py replaced_tasks.py ruler.py scale.py)
 
 # Requests lost behind Traefik, nginx, haproxy and Caddy, with each engine: a part of tests/benchmarks/RESULTS.md.
 # PROXY=traefik measures only that one. An interrupted run keeps its results so far.
@@ -189,6 +189,11 @@ bench-proxies: images
 bench-deploys: images
 	@TIMES=$(TIMES) REMARK='$(REMARK)' $(BOTH) tests/benchmarks/deploys $(if $(DEPLOY),-k '$(DEPLOY)'); status=$$?; \
 	.venv/bin/python -m tests.benchmarks.deploys.page && exit $$status
+
+# Check releases of real applications, on / alone and with a recording: tests/benchmarks/RELEASES.md. Takes hours, and
+# needs micromamba. PAIR=wagtail checks only those pairs. REMARK adds a note about the machine to the page.
+bench-releases: images browser
+	.venv/bin/python -m tests.benchmarks.releases $(PAIR) --times $(TIMES) --remark '$(REMARK)'
 
 # Compare both engines on a kernel with IPVS, where Docker's swarm mode has its routing mesh: tests/benchmarks/MESH.md.
 # PART=article measures only that part. An interrupted run keeps its results so far. REMARK adds a note about the

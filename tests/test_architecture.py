@@ -332,8 +332,8 @@ def test_all_of_the_analysis_is_pure() -> None:
 
 
 def test_the_plugin_imports_only_pure_modules_of_the_load_generator() -> None:
-    """The others import gevent, or expect to run in Locust's process. Describing a response only reads a clock."""
-    allowed = {*pure_modules(), "swarm_loadgen.content", "swarm_loadgen.shapes"}
+    """The others import gevent, or expect to run in Locust's process. Those that describe a response do neither."""
+    allowed = {*pure_modules(), *(f"swarm_loadgen.{each}" for each in ("content", "server_text", "shapes"))}
 
     def is_allowed(module: str, imported: str) -> bool:
         return not imported.startswith("swarm_loadgen.") or imported in allowed

@@ -28,8 +28,11 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
         return {name: audit for name, audit in structs.asdict(self).items() if audit is not None}
 
     def merged(self, other: Audits) -> Audits:
-        """Return the audits of both."""
-        return structs.replace(self, **other.present())
+        """Return the audits of both. The schema changes that a failed route's exception names come first."""
+        both = structs.replace(self, **other.present())
+        if both.schema is None or both.replay is None:
+            return both
+        return structs.replace(both, schema=both.schema.explaining(each.exception for each in both.replay.failures))
 
     def metrics(self) -> dict[str, float]:
         """Return the measured values by budget key."""

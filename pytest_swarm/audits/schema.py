@@ -82,7 +82,9 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
     def explaining(self, lines: Iterable[str]) -> SchemaAudit:
         """Mark the changes that these exceptions name, and put them first."""
         named = {each for line in lines for each in changes_named_in(self.changes, line)}
-        changes = [structs.replace(each, is_in_exception=each in named) for each in self.changes]
+        changes = [
+            structs.replace(each, is_in_exception=each.is_in_exception or each in named) for each in self.changes
+        ]
         return structs.replace(self, changes=tuple(sorted(changes, key=lambda each: not each.is_in_exception)))
 
     def label(self, change: SchemaChange) -> str:

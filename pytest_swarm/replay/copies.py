@@ -198,8 +198,9 @@ class Copy:
             task = found[name] = next(iter(self._path.cluster.api.tasks(filters={"service": service_id})), None)
             if task is not None and not is_live(task):
                 log = read_logs(self._path.cluster, [service_id], 1)
-                line = relevant_line([each.text for each in log]) or (log[-1].text if log else "")
-                reason = log[0].redact(line) if line else str(task["Status"].get("Err") or f"{name} exited")
+                reason = str(task["Status"].get("Err") or f"{name} exited")
+                if log:
+                    reason = relevant_line([each.text for each in log], log[0].redact) or reason
                 raise CopyFailed(reason, has_exited=task["Status"]["State"] != "rejected")
         return found
 

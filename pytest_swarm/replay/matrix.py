@@ -90,14 +90,16 @@ class Matrix:
     ) -> RouteFailure:
         request, response, judgement = attempt.request, attempt.response, attempt.judgement
         lines = [each for each in log if response.started <= each.time <= response.finished + _LOG_SLACK_SECONDS]
-        # What was logged before the response ended comes first: later lines may belong to the next request.
-        for candidates in ([each for each in lines if each.time <= response.finished], lines):
-            if exception := relevant_line([each.text for each in candidates]):
-                break
         own = Mask.of([*secrets_of([(request, response)]), *request_values({}, request.body, request.target)])
-        text = self._mask(own(exception))
-        for redact in dict.fromkeys(each.redact for each in lines):
-            text = redact(text)
+
+        def redact(text: str) -> str:
+            for apply in dict.fromkeys([own, self._mask, *(each.redact for each in lines)]):
+                text = apply(text)
+            return text
+
+        # What was logged before the response ended comes first: later lines may belong to the next request.
+        early = [each.text for each in lines if each.time <= response.finished]
+        exception = relevant_line(early, redact) or relevant_line([each.text for each in lines], redact)
         return RouteFailure(
             method=request.method,
             route=attempt.step.route,
@@ -105,7 +107,7 @@ class Matrix:
             version=version,
             status=response.status,
             detail=judgement.detail,
-            exception=text or own(judgement.message),
+            exception=exception or own(judgement.message),
             after=after,
         )
 

@@ -89,6 +89,8 @@ def test_an_example_runs(
 def test_no_example_with_a_test_is_left_out() -> None:
     left_out = [example for example in examples("python") if "def test_" in example.source and not is_run(example)]
     # The examples of budgets have no body, and the fixture `watch` needs no cluster: test_watch_fixture.py covers it.
+    # test_replay.py and test_lost_jobs.py have the applications that these pages need.
+    left_out = [each for each in left_out if each.path.name not in ("version-skew.md", "writes.md")]
     assert [each.name for each in left_out if ": ..." not in each.source and "(watch)" not in each.source] == []
 
 

@@ -24,6 +24,7 @@ from pytest_swarm import options
 from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.cli import main as command_line
+from pytest_swarm.cli.replay_options import LOGIN_VARIABLE
 from pytest_swarm.cluster import cleanup
 from pytest_swarm.faults.methods import FaultMethods
 from pytest_swarm.load.settings import LoadSettings
@@ -263,8 +264,8 @@ def test_every_option_is_documented() -> None:
 @pytest.mark.parametrize(
     ("command", "pages"),
     [
-        ("watch", ["watch"]),
-        ("check", ["stacks", "watch"]),
+        ("watch", ["watch", "version-skew"]),
+        ("check", ["stacks", "watch", "version-skew"]),
         ("advise", ["stacks", "watch"]),
         ("cluster create", ["engines"]),
         ("cluster load", ["engines"]),
@@ -293,7 +294,7 @@ def test_every_variable_of_the_daemon_is_documented() -> None:
 @pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.stem)
 def test_every_documented_option_exists(path: Path) -> None:
     declared = {word for each in options.DECLARATIONS for word in (each.flag, each.variable, each.key)}
-    assert words_about_options(path) <= declared
+    assert words_about_options(path) <= declared | {LOGIN_VARIABLE}
 
 
 # Names, links and files --------------------------------------------------------------------------------------
@@ -334,7 +335,11 @@ def test_every_python_name_in_a_sentence_exists(path: Path) -> None:
     from pytest_swarm.providers.local import Cluster
 
     owners = {
-        "swarm": {*dir(Cluster), *names_of("providers/local", "Cluster")},
+        "swarm": {
+            *dir(Cluster),
+            *names_of("providers/local", "Cluster"),
+            *names_of("providers/existing", "ExistingSwarm"),
+        },
         "run": {*names_of("plugin/load", "LoadRun"), *names_of("plugin/run", "Run")},
         "ledger": {*dir(Ledger), *dir(DnsLedger), *(field.name for field in dataclasses.fields(DnsLedger))},
         "watch": {*dir(DnsWatch), "samples"},
