@@ -12,6 +12,7 @@ _MESSAGE_CHARACTERS = 50  # reports shorten long exceptions
 _CAUSES_IN_THE_RELEASE = {
     *("old-version-failed", "new-version-failed", "both-versions-failed", "new-version-too-early", "rollback-failed"),
     *("incompatible-versions", "incompatible-sessions", "login-required", "missing-asset"),
+    *("old-version-failed-after-migration", "failed-during-migration"),
 }
 
 
