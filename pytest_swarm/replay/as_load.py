@@ -17,7 +17,7 @@ from pytest_swarm.replay.comparison import asks_for_login, record_of
 from pytest_swarm.replay.markers import new_marker
 from pytest_swarm.replay.messages import Request
 from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, Send
-from pytest_swarm.replay.steps import Step, has_password
+from pytest_swarm.replay.steps import has_password
 from swarm_loadgen.config import Method
 
 _DESTRUCTIVE = re.compile(r"(?:log|sign)[-_]?(?:out|off)|revoke|delete|remove|destroy", re.IGNORECASE)
@@ -27,14 +27,14 @@ _READS_PER_WRITE = 9
 _MAX_UTILISATION = 0.25
 _MIN_RATE = 2.0
 _CANDIDATES = 2
-_VERIFICATIONS = 2
 
 
-def capture(replayer: Replayer, steps: Sequence[Step], old: Send) -> list[Attempt]:
-    """Replay the steps that destroy nothing, and return the first requests of each route that a load may send."""
+def capture(replayer: Replayer, control: Sequence[Attempt], old: Send) -> list[Attempt]:
+    """Return the first requests of each route that a load may send, from a replay that destroys nothing."""
+    steps = [each.step for each in control]
     harmless = [each for each in steps if each.request.method != "DELETE" and not _DESTRUCTIVE.search(each.route)]
     by_route: dict[tuple[str, str], list[Attempt]] = {}
-    for each in replayer.replay(harmless, Routing(old, old)):
+    for each in control if harmless == steps else replayer.replay(harmless, Routing(old, old)):
         is_useful = each.is_good and each.response.status < HTTPStatus.BAD_REQUEST and each.request.method in METHODS
         # Repeated logins are slow by design, and lock accounts.
         if is_useful and not has_password(each.request) and not asks_for_login(record_of(each.response, replayer.mask)):
@@ -44,15 +44,17 @@ def capture(replayer: Replayer, steps: Sequence[Step], old: Send) -> list[Attemp
 
 def verified(replayer: Replayer, captured: Sequence[Attempt], old: Send) -> list[Attempt]:
     """Return one request for each route that still succeeds when it is sent unchanged, after the writes."""
-    remaining = sorted(captured, key=lambda each: not each.step.is_write)
-    for _ in range(_VERIFICATIONS):
-        again = [replayer.judged(each.step, _with_markers(each, new_marker()), old) for each in remaining]
-        remaining = [
-            dataclasses.replace(first, response=second.response)
-            for first, second in zip(remaining, again, strict=True)
-            if second.is_good and second.response.status == first.response.status
-        ]
-    return list({each.step.name: each for each in remaining}.values())
+    writes = [each for each in captured if each.step.is_write]
+    reads = [each for each in captured if not each.step.is_write]
+    by_route: dict[tuple[str, str], Attempt] = {}
+    for each in (*writes, *reads):
+        if each.step.name not in by_route:
+            # A second write shows a unique constraint, or a token that is valid once.
+            tries = range(1 + each.step.is_write)
+            again = [replayer.judged(each.step, _with_markers(each, new_marker()), old) for _ in tries]
+            if all(one.is_good and one.response.status == each.response.status for one in again):
+                by_route[each.step.name] = dataclasses.replace(each, response=again[-1].response)
+    return list(by_route.values())
 
 
 def with_routes(workload: LoadSettings, attempts: Sequence[Attempt], rate: float | None) -> LoadSettings:

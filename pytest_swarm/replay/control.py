@@ -22,9 +22,13 @@ _REFUSALS = (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSA
 
 @dataclasses.dataclass(frozen=True)
 class Control:
-    steps: list[Step]
-    """The steps that repeat."""
+    attempts: list[Attempt]
+    """The last replay of the steps that repeat."""
     excluded: dict[Step, Judgement] = dataclasses.field(repr=False)
+
+    @property
+    def steps(self) -> list[Step]:
+        return [each.step for each in self.attempts]
 
 
 def establish_control(replayer: Replayer, steps: Sequence[Step], old: Send, *, can_log_in: bool) -> Control:
@@ -49,7 +53,7 @@ def establish_control(replayer: Replayer, steps: Sequence[Step], old: Send, *, c
         if rounds == _MAX_ROUNDS or (rounds and len(good) == len(attempts)):
             break
         attempts = replayer.replay([each.step for each in good], routing)
-    return Control([each.step for each in good], excluded)
+    return Control(good, excluded)
 
 
 def _count_good(attempts: Sequence[Attempt]) -> int:

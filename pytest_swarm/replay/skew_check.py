@@ -19,7 +19,7 @@ from pytest_swarm.replay.proxy import serving
 from pytest_swarm.replay.recording import NothingRecorded, Recorder, Sources, visit
 from pytest_swarm.replay.replayer import Attempt, Replayer, Routing
 from pytest_swarm.replay.sites import Site
-from pytest_swarm.replay.steps import MAX_ROUTES, Step, is_logged_in, secrets_of, steps_of
+from pytest_swarm.replay.steps import MAX_ROUTES, Step, around_writes, is_logged_in, secrets_of, steps_of
 from pytest_swarm.replay.versions import Version
 from pytest_swarm.runtime.progress import Progress
 from swarm_loadgen.masking import Mask
@@ -68,7 +68,7 @@ class SkewCheck:
             if problem := control_problem(self._control, self._replayer.mask):
                 raise NothingRecorded(ReplayCode[problem.code](**problem.params).message)
             self._matrix = Matrix(self._control, self._replayer.mask)
-            captured = as_load.capture(self._replayer, self._control.steps, old.send)
+            captured = as_load.capture(self._replayer, self._control.attempts, old.send)
             self._on_copies = self._split = self._control.steps
             if self._twin is not None:
                 self._compare_with_twin(self._twin, old)
@@ -90,7 +90,8 @@ class SkewCheck:
                     restarted.start()
                 if any(each.is_write for each in self._split):
                     self._replay(Combination.NEW_WRITES, self._split, new, old)
-                    self._replay(Combination.OLD_WRITES, self._split, old, new)
+                    # The new version has already read the lists that the old one wrote to.
+                    self._replay(Combination.OLD_WRITES, around_writes(self._split), old, new)
                 self._replay_on_restarted(restarted, new)
 
     def after_update(self) -> None:
@@ -171,8 +172,7 @@ class SkewCheck:
             self._run_alone(f"a second task of the old version did not start: {error}")
             return
         attempts = self._replayer.replay(steps, Routing(old.send, twin.send))
-        if any(each.is_write for each in steps):
-            attempts += self._replayer.replay(steps, Routing(twin.send, old.send))
+        attempts += self._replayer.replay(around_writes(steps), Routing(twin.send, old.send))
         if not copy.was_reached():
             self._run_alone("no request reached a copy of a service that the release changes")
         elif local := {each.step for each in attempts if not each.is_good}:

@@ -87,6 +87,17 @@ def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[Step], int]:
     return _with_dependencies(steps, kept), len(routes) - len(allowed)
 
 
+def around_writes(steps: Sequence[Step]) -> list[Step]:
+    """Return the writes, the step after each, the reads of what they created, and all that these depend on."""
+    created, kept = Bindings(), set()
+    for previous, step in zip([None, *steps], steps, strict=False):
+        if step.is_write or (previous and previous.is_write) or created.used_by(step.request):
+            kept.add(step)
+        ids = [*(each for each in step.issued if each.resource), *(Issued((), each) for each in step.markers)]
+        created.learn(ids, ids)
+    return _with_dependencies(steps, kept)
+
+
 def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
     mask = Mask.of(each for each in secrets_of(exchanges) if len(each) >= _MIN_SECRET_LENGTH)
     seen: set[str] = set()

@@ -75,7 +75,6 @@ async def confined_browser(job: Job, guard: Guard) -> AsyncIterator[BrowserConte
             f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE {application.hostname}",
             "--force-webrtc-ip-handling-policy=disable_non_proxied_udp",
             "--webrtc-ip-handling-policy=disable_non_proxied_udp",
-            "--blink-settings=imagesEnabled=false",
             "--disable-remote-fonts",
             "--disable-gpu",
             "--disable-quic",
