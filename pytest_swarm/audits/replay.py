@@ -61,10 +61,15 @@ class ReplayCode(FindingKind):
         "the recorded session has expired, so {count} routes were not replayed: do not log out, and let sessions last "
         "ten minutes",
     )
+    MOSTLY_EXCLUDED = (
+        Severity.UNPROVEN,
+        "{count} of {total} recorded routes fail or do not repeat on the old version, such as {example}",
+    )
     MOSTLY_SKIPPED = (
         Severity.UNPROVEN,
-        "{count} of {total} routes stopped repeating on both versions, because of a rate limit or a quota",
+        "{count} of {total} routes were skipped in the combination {combination}: raise rate limits and quotas",
     )
+    NOT_REPLAYED = Severity.UNPROVEN, "the recording was not replayed after the change"
     NOT_SIDE_BY_SIDE = Severity.NOTE, "the versions were replayed one after the other, not side by side: {reason}"
     LOCAL_STATE = (
         Severity.NOTE,
@@ -90,6 +95,7 @@ class RouteResult(_Part, frozen=True, kw_only=True):
 
     cells: Annotated[dict[Combination, Outcome], Meta(description="The outcome in each combination that was run.")]
     change: Annotated[str, Meta(description="How a successful response differs from the control.")] = ""
+    skipped: Annotated[str, Meta(description="Why a step was not judged, unless it depends on a failed one.")] = ""
 
 
 class RouteFailure(_Part, frozen=True, kw_only=True):
@@ -168,7 +174,8 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
 
     def lines(self) -> Sequence[Message | str]:
         notes = [each.message for each in self.findings() if each.severity is Severity.NOTE]
-        return [self._summary(), *self._failure_lines(), *self._change_lines(), *self._excluded_lines(), *notes]
+        details = [*self._failure_lines(), *self._other_lines(), *self._excluded_lines()]
+        return [self._summary(), *details, *notes] if self.combinations else ()
 
     def _summary(self) -> str:
         writes = sum(each.method not in ("GET", "HEAD", "OPTIONS") for each in self.routes)
@@ -189,10 +196,14 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
         if len(rows) > _ROWS_SHOWN:
             yield f"    and {len(rows) - _ROWS_SHOWN} more routes: see report.html"
 
-    def _change_lines(self) -> Iterator[str]:
-        if changed := [each for each in self.routes if each.change]:
-            more = f" (and {len(changed) - 1} more routes)" if len(changed) > 1 else ""
-            yield f"changed for clients: {changed[0].method} {changed[0].route} {changed[0].change}{more}"
+    def _other_lines(self) -> Iterator[str]:
+        for label, rows in (
+            ("changed for clients", [(each, each.change) for each in self.routes if each.change]),
+            ("not judged", [(each, each.skipped) for each in self.routes if each.skipped]),
+        ):
+            for row, text in rows[:1]:
+                more = f" (and {len(rows) - 1} more routes)" if len(rows) > 1 else ""
+                yield f"{label}: {row.method} {row.route} {text}{more}"
 
     def _excluded_lines(self) -> Iterator[str]:
         if self.excluded:

@@ -49,6 +49,15 @@ def sources_from(args: argparse.Namespace, workload: LoadSettings, *, is_disposa
         if args.allow_writes:
             raise UsageError("--allow-writes applies to a recording: add --run or --explore")
         return None
+    # The recording replaces the single request, which only --read-back keeps sending.
+    single = {
+        "--contains": workload.contains,
+        "--until": workload.until,
+        "--assets": workload.assets,
+        "--data or --method": workload.method != "GET" and not workload.read_back,
+    }
+    if given := [name for name, value in single.items() if value]:
+        raise UsageError(f"{given[0]} applies to a single request, not to a recording: use it in a separate run")
     login = _login(args.login) if args.explore else None
     if args.explore:
         try:
@@ -60,7 +69,7 @@ def sources_from(args: argparse.Namespace, workload: LoadSettings, *, is_disposa
         command=args.tests or "",
         explore_seconds=(args.explore_time or _EXPLORE_SECONDS) if args.explore else 0.0,
         login=login,
-        paths=(workload.path, *paths) if paths and workload.method == "GET" else tuple(paths),
+        paths=(workload.path, *paths) if workload.method == "GET" and not args.explore else tuple(paths),
         start=workload.path,
         allow_writes=is_disposable or args.allow_writes,
     )

@@ -16,7 +16,7 @@ from pytest_swarm.replay.bindings import MARKER
 from pytest_swarm.replay.comparison import asks_for_login, record_of
 from pytest_swarm.replay.markers import new_marker
 from pytest_swarm.replay.messages import Request
-from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, Send
+from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, Send, in_time
 from pytest_swarm.replay.steps import has_password
 from swarm_loadgen.config import Method
 
@@ -26,6 +26,7 @@ _READS_PER_WRITE = 9
 """Writes are rare, so that they neither use up quotas nor slow down the lists."""
 _MAX_UTILISATION = 0.25
 _MIN_RATE = 2.0
+_PLACEHOLDER = "{id}"
 _CANDIDATES = 2
 
 
@@ -35,6 +36,11 @@ def capture(replayer: Replayer, control: Sequence[Attempt], old: Send) -> list[A
     harmless = [each for each in steps if each.request.method != "DELETE" and not _DESTRUCTIVE.search(each.route)]
     by_route: dict[tuple[str, str], list[Attempt]] = {}
     for each in control if harmless == steps else replayer.replay(harmless, Routing(old, old)):
+        if each.request.graphql()[0]:
+            body = each.request.body.replace(_PLACEHOLDER.encode(), b"{ id }")
+            each = dataclasses.replace(each, request=dataclasses.replace(each.request, body=body))
+        if _PLACEHOLDER in str([each.request.target, each.request.headers, each.request.body]):
+            continue  # the load would replace it
         is_useful = each.is_good and each.response.status < HTTPStatus.BAD_REQUEST and each.request.method in METHODS
         # Repeated logins are slow by design, and lock accounts.
         if is_useful and not has_password(each.request) and not asks_for_login(record_of(each.response, replayer.mask)):
@@ -47,7 +53,7 @@ def verified(replayer: Replayer, captured: Sequence[Attempt], old: Send) -> list
     writes = [each for each in captured if each.step.is_write]
     reads = [each for each in captured if not each.step.is_write]
     by_route: dict[tuple[str, str], Attempt] = {}
-    for each in (*writes, *reads):
+    for each in in_time([*writes, *reads]):
         if each.step.name not in by_route:
             # A second write shows a unique constraint, or a token that is valid once.
             tries = range(1 + each.step.is_write)
@@ -81,7 +87,7 @@ def _with_markers(attempt: Attempt, marker: str) -> Request:
 
 
 def _route(attempt: Attempt) -> RouteSettings:
-    request = _with_markers(attempt, "{id}")
+    request = _with_markers(attempt, _PLACEHOLDER)
     # A rejected write may only have used up a quota. The replay decides that, by comparing the versions.
     last = HTTPStatus.INTERNAL_SERVER_ERROR if attempt.step.is_write else HTTPStatus.BAD_REQUEST
     return RouteSettings(

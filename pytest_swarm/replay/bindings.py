@@ -50,10 +50,10 @@ class Bindings:
 
     def can_render(self, request: Request) -> bool:
         """Whether the request uses nothing that a failed step should have created."""
-        return not self._missing or self._missing.isdisjoint(_keys_in(request, self._missing))
+        return not self._missing or self._missing.isdisjoint(keys_in(request, self._missing))
 
     def used_by(self, request: Request) -> set[Key]:
-        return set(_keys_in(request, self._values))
+        return set(keys_in(request, self._values))
 
     def render(self, request: Request) -> Request:
         """Return the recorded request with the values of this replay."""
@@ -107,7 +107,8 @@ def _keys_of(field: Field, request: Request) -> Iterator[Key]:
         yield from ((name, field.value) for each in request.path.split("/") if (name := resource_name(each)))
 
 
-def _keys_in(request: Request, keys: Iterable[Key]) -> Iterator[Key]:
+def keys_in(request: Request, keys: Iterable[Key]) -> Iterator[Key]:
+    """Yield those keys whose values the request uses."""
     text, candidates = _text_of(request), set[Key]()
 
     def collect(field: Field) -> str:

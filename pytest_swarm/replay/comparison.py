@@ -8,11 +8,12 @@ from http import HTTPStatus
 
 from pytest_swarm.analysis.differences import Code, ResponseBaseline, difference
 from pytest_swarm.audits.replay import Outcome
+from pytest_swarm.replay.bindings import MARKER
 from pytest_swarm.replay.messages import Response
 from swarm_loadgen import patterns
 from swarm_loadgen.content import Body
 from swarm_loadgen.masking import Mask
-from swarm_loadgen.record import ANSWERED, HTTP_ERROR, SIGNED_OUT, ClientRecord
+from swarm_loadgen.record import ANSWERED, HTTP_ERROR, SIGNED_OUT, ClientRecord, Shape
 from swarm_loadgen.shapes import describe
 
 _REPORTED_CHANGES = (Code.STATUS_OR_TYPE, Code.MISSING_KEYS, Code.VALUE_TYPE)
@@ -33,7 +34,7 @@ def record_of(response: Response, mask: Mask) -> ClientRecord:
     """Describe a response as the load generator does."""
     is_good = 0 < response.status < HTTPStatus.BAD_REQUEST
     body = Body(response.body, response.header("content-type"), response.header("content-encoding"))
-    shape = describe(body, response.header("location"), is_good=is_good, mask=mask).shape
+    shape = describe(body, MARKER.sub("*", response.header("location")), is_good=is_good, mask=mask).shape
     request_class = ANSWERED if is_good else HTTP_ERROR
     return ClientRecord(
         "", "", 0.0, 0.0, request_class=request_class, status=response.status, body_bytes=len(body.raw), shape=shape
@@ -57,9 +58,13 @@ def judge(response: Response, expected: Sequence[ClientRecord], mask: Mask, *, i
 
 def asks_for_login(record: ClientRecord) -> bool:
     """Whether the response refuses an anonymous client."""
-    location = record.shape.location if record.shape else ""
+    shape = record.shape or Shape()
     is_refused = record.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
-    return is_refused or patterns.LOGIN in patterns.classify_location(location)
+    return is_refused or is_login(shape.location) or (shape.asks_to_log_in and not shape.signed_in)
+
+
+def is_login(path: str) -> bool:
+    return patterns.LOGIN in patterns.classify_location(path)
 
 
 def _is_rejection(status: int, before: int, *, is_write: bool) -> bool:

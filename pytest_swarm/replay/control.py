@@ -16,8 +16,8 @@ from pytest_swarm.replay.steps import Step
 _MAX_ROUNDS = 3
 _UNIQUE_FIELD = re.compile(r"name|title|slug|e-?mail|login|label|sku|^(?:id|uuid|key|code|user|tag)$", re.IGNORECASE)
 _MIN_UNIQUE_LENGTH = 3
-_REFUSALS = (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY)
-"""How frameworks reject a stale CSRF token."""
+_REFUSALS = (HTTPStatus.FOUND, HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY)
+"""How frameworks reject a stale session or CSRF token."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -46,8 +46,8 @@ def establish_control(replayer: Replayer, steps: Sequence[Step], old: Send, *, c
             replayer.strategy = previous
     excluded: dict[Step, Judgement] = {}
     for rounds in range(_MAX_ROUNDS + 1):
-        excluded |= {each.step: each.judgement for each in attempts if not each.is_good}
-        good = [each for each in attempts if each.is_good]
+        excluded |= {each.step: _why_excluded(each) for each in attempts if not _repeats(each)}
+        good = list(filter(_repeats, attempts))
         for each in good:
             replayer.expected[each.step].append(record_of(each.response, replayer.mask))
         if rounds == _MAX_ROUNDS or (rounds and len(good) == len(attempts)):
@@ -57,7 +57,19 @@ def establish_control(replayer: Replayer, steps: Sequence[Step], old: Send, *, c
 
 
 def _count_good(attempts: Sequence[Attempt]) -> int:
-    return sum(each.is_good for each in attempts)
+    return sum(map(_repeats, attempts))
+
+
+def _repeats(attempt: Attempt) -> bool:
+    """A page that now redirects has lost its session, and must not become the baseline."""
+    now, recorded = attempt.response.status, attempt.step.response.status
+    return attempt.is_good and now // 100 == recorded // 100 and now < HTTPStatus.INTERNAL_SERVER_ERROR
+
+
+def _why_excluded(attempt: Attempt) -> Judgement:
+    status = attempt.response.status
+    detail = attempt.judgement.detail or (f"returns {status}" if status else "depends on a step that does not repeat")
+    return dataclasses.replace(attempt.judgement, detail=detail)
 
 
 def _with_unique_values(strategy: Strategy, attempts: Sequence[Attempt]) -> Strategy:
@@ -83,6 +95,6 @@ def _names_in(step: Step) -> Iterator[str]:
 
 def _with_recorded_session(strategy: Strategy, attempts: Sequence[Attempt]) -> Strategy:
     """A login may not repeat, or a token may reach the client in a way that is not recognised."""
-    failed = [each for each in attempts if not each.is_good]
+    failed = [each for each in attempts if not _repeats(each)]
     is_refused = any(each.judgement.is_signed_out or each.response.status in _REFUSALS for each in failed)
     return dataclasses.replace(strategy, keeps_session=True) if is_refused else strategy

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import re
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 from urllib.parse import quote, quote_plus, unquote, unquote_plus
@@ -11,6 +12,8 @@ from urllib.parse import quote, quote_plus, unquote, unquote_plus
 from pytest_swarm.replay.messages import Request
 
 _FORM = "application/x-www-form-urlencoded"
+_PART = re.compile(rb'(form-data; name="([^"\r\n]*)"\r\n\r\n)([^\r\n]+)(?=\r\n--)')
+"""A multipart field with one line of text."""
 _MAX_DEPTH = 20
 
 
@@ -45,7 +48,14 @@ def rewrite_fields(request: Request, rewrite: Rewrite) -> Request:
             body = json.dumps(changed).encode()
     elif request.media_type == _FORM:
         body = _form(body.decode("latin-1"), rewrite).encode("latin-1")
+    elif request.media_type == "multipart/form-data":
+        body = _PART.sub(lambda found: found[1] + _part(found[2], found[3], rewrite), body)
     return dataclasses.replace(request, target=target, body=body)
+
+
+def _part(name: bytes, value: bytes, rewrite: Rewrite) -> bytes:
+    field = Field(name.decode(errors="replace"), value.decode(errors="replace"))
+    return value if (new := rewrite(field)) == field.value else new.encode()
 
 
 def _segments(path: str, rewrite: Rewrite) -> Iterator[str]:

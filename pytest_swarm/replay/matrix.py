@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from pytest_swarm.analysis.exceptions import relevant_line
 from pytest_swarm.audits.replay import (
@@ -14,8 +14,9 @@ from pytest_swarm.audits.replay import (
     RouteFailure,
     RouteResult,
 )
-from pytest_swarm.replay.comparison import asks_for_login, record_of
+from pytest_swarm.replay.comparison import asks_for_login, is_login, record_of
 from pytest_swarm.replay.control import Control
+from pytest_swarm.replay.messages import Response
 from pytest_swarm.replay.replayer import Attempt
 from pytest_swarm.replay.steps import Step, secrets_of
 from pytest_swarm.replay.versions import LogLine, Version
@@ -37,6 +38,10 @@ class Matrix:
         self._mask = mask
         self._cells: dict[Name, dict[Combination, Outcome]] = {each.name: {} for each in control.steps}
         self._changes: dict[Name, str] = {}
+        self._skips: dict[Name, str] = {}
+        self._sent: set[str] = set()
+        """The values of all requests so far. What one version wrote may appear in an error of the other."""
+        self._remember(control.attempts)
         self._signed_out: set[Name] = set()
         self.combinations: list[Combination] = []
         self.failures: list[RouteFailure] = []
@@ -44,6 +49,7 @@ class Matrix:
     def add(self, combination: Combination, attempts: Sequence[Attempt], writes: Version, reads: Version) -> None:
         """Add one pass. The logs are read only if it has a failure."""
         self.combinations.append(combination)
+        self._remember(attempts)
         logs: dict[Version, Sequence[LogLine]] = {}
         last_write = ""
         for attempt in attempts:
@@ -52,9 +58,10 @@ class Matrix:
             before = cells.get(combination, Outcome.SKIPPED)
             cells[combination] = max(before, judgement.outcome, key=_RANK.__getitem__)
             if judgement.outcome is Outcome.CHANGED:
-                self._changes.setdefault(step.name, f"{judgement.detail} on {version.name}")
-            elif judgement.outcome is Outcome.SKIPPED and judgement.is_signed_out:
-                self._signed_out.add(step.name)
+                self._changes.setdefault(step.name, f"{self._masked(judgement.detail)} on {version.name}")
+            elif judgement.outcome is Outcome.SKIPPED and judgement.detail:
+                self._skips.setdefault(step.name, self._masked(judgement.detail))
+                self._signed_out |= {step.name} if judgement.is_signed_out else set()
             elif judgement.outcome is Outcome.FAILED and before is not Outcome.FAILED:
                 if version not in logs:
                     logs[version] = version.log(attempt.response.started)
@@ -64,8 +71,14 @@ class Matrix:
 
     def routes(self) -> list[RouteResult]:
         return [
-            RouteResult(method=method, route=route, cells=cells, change=self._changes.get((method, route), ""))
-            for (method, route), cells in self._cells.items()
+            RouteResult(
+                method=name[0],
+                route=name[1],
+                cells=cells,
+                change=self._changes.get(name, ""),
+                skipped=self._skips.get(name, ""),
+            )
+            for name, cells in self._cells.items()
         ]
 
     def excluded(self) -> list[ExcludedRoute]:
@@ -79,21 +92,31 @@ class Matrix:
         """Yield why the matrix proves nothing, however green it is."""
         if found := control_problem(self._control, self._mask):
             yield found
-        skipped = {name for name, cells in self._cells.items() if cells and set(cells.values()) == {Outcome.SKIPPED}}
-        if 2 * len(skipped) > len(self._cells):
-            is_expired = 2 * len(skipped & self._signed_out) > len(skipped)
-            code = ReplayCode.SESSION_EXPIRED if is_expired else ReplayCode.MOSTLY_SKIPPED
-            yield notice(code, count=len(skipped), total=len(self._cells))
+        if not self.combinations:
+            yield notice(ReplayCode.NOT_REPLAYED)
+        for combination in self.combinations:
+            sent = {name: cells[combination] for name, cells in self._cells.items() if combination in cells}
+            skipped = {name for name, outcome in sent.items() if outcome is Outcome.SKIPPED}
+            if 2 * len(skipped) > len(sent):
+                is_expired = 2 * len(skipped & self._signed_out) > len(skipped)
+                code = ReplayCode.SESSION_EXPIRED if is_expired else ReplayCode.MOSTLY_SKIPPED
+                yield notice(code, count=len(skipped), total=len(sent), combination=combination.value)
+                return
+
+    def _remember(self, attempts: Sequence[Attempt]) -> None:
+        for request in (one for each in attempts for one in (each.request, each.step.request)):
+            self._sent |= {*secrets_of([(request, Response(0))]), *request_values({}, request.body, request.target)}
+        self._masked = Mask.of(self._sent)
 
     def _failure(
         self, combination: Combination, attempt: Attempt, version: str, log: Sequence[LogLine], after: str
     ) -> RouteFailure:
         request, response, judgement = attempt.request, attempt.response, attempt.judgement
         lines = [each for each in log if response.started <= each.time <= response.finished + _LOG_SLACK_SECONDS]
-        own = Mask.of([*secrets_of([(request, response)]), *request_values({}, request.body, request.target)])
+        filters: list[Callable[[str], str]] = [self._masked, self._mask, *{each.redact for each in lines}]
 
         def redact(text: str) -> str:
-            for apply in dict.fromkeys([own, self._mask, *(each.redact for each in lines)]):
+            for apply in filters:
                 text = apply(text)
             return text
 
@@ -106,8 +129,8 @@ class Matrix:
             combination=combination,
             version=version,
             status=response.status,
-            detail=judgement.detail,
-            exception=exception or own(judgement.message),
+            detail=self._masked(judgement.detail),
+            exception=exception or redact(judgement.message),
             after=after,
         )
 
@@ -119,12 +142,18 @@ def control_problem(control: Control, mask: Mask) -> Notice | None:
         return {each.name for each in steps}
 
     records = {each: record_of(each.response, mask) for each in control.steps}
-    working = names([each for each, record in records.items() if 0 < (record.status or 0) < 400])
-    refused = names([each for each, record in records.items() if asks_for_login(record)])
-    working -= refused - names([each for each, record in records.items() if not asks_for_login(record)])
-    expired = names([each for each, why in control.excluded.items() if why.is_signed_out]) - working
-    if len(expired) > len(working):
-        return notice(ReplayCode.SESSION_EXPIRED, count=len(expired))
-    if refused - working and len(refused - working) >= len(working):
-        return notice(ReplayCode.ONLY_LOGIN, refused=len(refused - working), total=len(names(control.steps)))
+    # The login itself says nothing about what is behind it.
+    others = {each: record for each, record in records.items() if not is_login(each.route)} or records
+    working = names([each for each, one in others.items() if (one.status or 0) < 400 and not asks_for_login(one)])
+    refused = names([each for each, record in others.items() if asks_for_login(record)]) - working
+    excluded = {each.name: why for each, why in control.excluded.items() if each.name not in names(control.steps)}
+    total = len(names(control.steps)) + len(excluded)
+    if (expired := sum(why.is_signed_out for why in excluded.values())) > len(working):
+        return notice(ReplayCode.SESSION_EXPIRED, count=expired)
+    if len(refused) > len(working):
+        return notice(ReplayCode.ONLY_LOGIN, refused=len(refused), total=total)
+    if len(excluded) > len(working):
+        (method, route), why = next(iter(excluded.items()))
+        example = f"{method} {route}, which {why.detail}"
+        return notice(ReplayCode.MOSTLY_EXCLUDED, count=len(excluded), total=total, example=example)
     return None if working else notice(ReplayCode.NOTHING_REPEATS)

@@ -13,7 +13,8 @@ from swarm_loadgen.config import SAFE_METHODS
 Headers = tuple[tuple[str, str], ...]
 MAX_BODY_BYTES = 1024 * 1024
 """A request with a larger body is not recorded, and only this much of a response is compared."""
-_GRAPHQL = re.compile(r"\s*(?:(query|mutation)\b\s*(\w*)[^{]*)?\{\s*(\w+)")
+_GRAPHQL = re.compile(r"\s*(?:(query|mutation)\b\s*(\w*)[^{]*)?\{\s*(\w+)\b(?!\s*[=!])")
+_GRAPHQL_KEYS = frozenset({"query", "variables", "operationName", "extensions"})
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True, repr=False)
@@ -54,8 +55,9 @@ class Request(_Message):
 
     def graphql(self) -> tuple[str, str]:
         """Return the type and the name of a GraphQL operation; empty strings for any other request."""
-        document = self.json() if b'"query"' in self.body else None
-        found = _GRAPHQL.match(str(document.get("query"))) if isinstance(document, dict) else None
+        document = self.json() if self.method == "POST" and b'"query"' in self.body else None
+        is_graphql = isinstance(document, dict) and _GRAPHQL_KEYS.issuperset(document)
+        found = _GRAPHQL.match(str(document.get("query"))) if is_graphql else None
         if not found or (found[1] != "mutation" and re.search(r"\bmutation\b", found.string)):
             return "", ""
         return found[1] or "query", found[2] or found[3]

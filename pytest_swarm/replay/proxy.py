@@ -104,7 +104,8 @@ class _Handler(BaseHTTPRequestHandler):
                 return
             headers = tuple(source.getheaders())
             response = Response(source.status, "", started, time.time(), headers=headers, body=body[:MAX_BODY_BYTES])
-            self.server.observe(request, response)
+            if not is_stream:
+                self.server.observe(request, response)
             self._respond(response, body, source if is_stream or len(body) > _MAX_BUFFERED_BYTES else None)
 
     def _read_upload(self) -> bytes | None:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import dataclasses
+import itertools
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from http import HTTPStatus
+from typing import TypeVar
 
 from pytest_swarm.audits.replay import Outcome
-from pytest_swarm.replay.bindings import ANYWHERE, WHOLE_FIELD, Bindings, key_of
+from pytest_swarm.replay.bindings import ANYWHERE, WHOLE_FIELD, Bindings, key_of, keys_in
 from pytest_swarm.replay.comparison import Judgement, judge, record_of
 from pytest_swarm.replay.issued import Issued, issued_by
 from pytest_swarm.replay.markers import fresh
@@ -20,6 +22,7 @@ from swarm_loadgen.record import ClientRecord
 MAX_PASS_SECONDS = 120.0
 """The remaining steps of a slower pass are skipped."""
 
+T = TypeVar("T")
 Send = Callable[[Request], Response]
 
 
@@ -68,7 +71,7 @@ class Replayer:
             if time.monotonic() > deadline:
                 attempt = _skipped(step, f"was not reached within {MAX_PASS_SECONDS:g} s")
             elif not bindings.can_render(step.request):
-                attempt = _skipped(step, "depends on a step that failed")
+                attempt = _skipped(step, "")  # the step that it depends on is reported
             else:
                 attempt = self._confirmed(step, bindings, routing)
             self._learn(attempt, bindings)
@@ -90,10 +93,11 @@ class Replayer:
             return first
         other = routing.other.get(send, send)
         is_rejection = first.response.status < HTTPStatus.INTERNAL_SERVER_ERROR
-        if is_rejection and other is not send:
+        if is_rejection and other != send:
             reference = self._attempt(step, bindings, other)
             if not reference.is_good and reference.response.status == first.response.status:
-                skipped = dataclasses.replace(first.judgement, outcome=Outcome.SKIPPED)
+                detail = f"{first.judgement.detail} on both versions"
+                skipped = dataclasses.replace(first.judgement, outcome=Outcome.SKIPPED, detail=detail)
                 return dataclasses.replace(first, judgement=skipped)
         second = self._attempt(step, bindings, send)
         return second if second.is_good else first
@@ -111,13 +115,19 @@ class Replayer:
             bindings.learn(self._followed(step), issued_by(attempt.request, attempt.response))
         elif step.is_write:
             # A write that only echoes an id, such as an update, has not created it.
-            sent = step.request.target + step.request.body.decode("latin-1")
-            created = [key_of(each) for each in step.issued if each.resource and each.value not in sent]
+            ids = {key_of(each) for each in step.issued if each.resource}
+            created = ids.difference(keys_in(step.request, ids))
             bindings.lose([*created, *((ANYWHERE, each) for each in step.markers)])
             bindings.lose((WHOLE_FIELD, each) for each in self.strategy.unique.get(step, ()))
 
     def _followed(self, step: Step) -> list[Issued]:
         return [each for each in step.issued if each.resource or not self.strategy.keeps_session]
+
+
+def in_time(items: Iterable[T]) -> Iterator[T]:
+    """Yield the items until the time for one pass is up."""
+    deadline = time.monotonic() + MAX_PASS_SECONDS
+    return itertools.takewhile(lambda _: time.monotonic() < deadline, items)
 
 
 def _skipped(step: Step, reason: str) -> Attempt:

@@ -17,9 +17,9 @@ from pytest_swarm.replay.matrix import Matrix, control_problem, notice
 from pytest_swarm.replay.messages import Request
 from pytest_swarm.replay.proxy import serving
 from pytest_swarm.replay.recording import NothingRecorded, Recorder, Sources, visit
-from pytest_swarm.replay.replayer import Attempt, Replayer, Routing
+from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, in_time
 from pytest_swarm.replay.sites import Site
-from pytest_swarm.replay.steps import MAX_ROUTES, Step, around_writes, is_logged_in, secrets_of, steps_of
+from pytest_swarm.replay.steps import MAX_ROUTES, Step, around_writes, has_password, is_logged_in, secrets_of, steps_of
 from pytest_swarm.replay.versions import Version
 from pytest_swarm.runtime.progress import Progress
 from swarm_loadgen.masking import Mask
@@ -73,7 +73,9 @@ class SkewCheck:
             if self._twin is not None:
                 self._compare_with_twin(self._twin, old)
                 self._twin.close()
-            # Verified last, because a replay's login may end the session of the load.
+            if self._path is None and any(has_password(each.request) for each in steps):
+                self._replayer.replay(around_writes(self._control.steps), Routing(old.send, old.send))
+            # Verified after another replay, whose login may end the session of the load.
             return as_load.with_routes(workload, as_load.verified(self._replayer, captured, old.send), rate)
 
     def after_migration(self) -> None:
@@ -236,12 +238,13 @@ class SkewCheck:
     def _check_assets(self, new: Version) -> None:
         """Hashed names change with every build, so a missing asset is only a note."""
         assets, mask = self._recorder.assets, self._replayer.mask
-        if missing := [safe_path(path, mask) for path, request in assets.items() if new.send(request).status == 404]:
+        missing = [safe_path(path, mask) for path in in_time(assets) if new.send(assets[path]).status == 404]
+        if missing:
             self._notices.append(notice(ReplayCode.ASSETS_MISSING, new=new.name, paths=format_paths(missing)))
 
     def _read_new_data(self, old: Version) -> Iterator[Attempt]:
         """Read what the new version created. It may have been deleted since, so only a server error counts."""
-        for each in self._passes.get(Combination.NEW, ()):
+        for each in in_time(self._passes.get(Combination.NEW, ())):
             if each.is_good and not each.step.is_write and each.request.target != each.step.request.target:
                 tries = (self._replayer.judged(each.step, each.request, old.send) for _ in range(2))
                 if all((last := attempt).response.status >= 500 for attempt in tries):

@@ -23,6 +23,8 @@ _MAX_ROUTE_LENGTH = 120
 _MIN_SECRET_LENGTH = 12  # a shorter value, such as the password "admin", may be an ordinary part of a path
 _ASSET_TYPE = re.compile(r"image/|font/|audio/|video/|text/css|text/event-stream|.*(?:javascript|wasm|font)")
 _ASSET_PATH = re.compile(r"\.(?:m?js|css|map|ico|png|jpe?g|gif|svg|webp|woff2?|ttf|eot|webmanifest)$", re.IGNORECASE)
+_PASSWORD_FIELD = re.compile(r"pass(?:w|phrase|code|$)|pwd", re.IGNORECASE)
+_PASSWORD_INPUT = re.compile(rb"""type\s*=\s*["']?password""", re.IGNORECASE)
 _SECRET_FIELD = re.compile(r"pass|pwd|secret|token|key|auth|credential", re.IGNORECASE)
 
 Exchange = tuple[Request, Response]
@@ -58,12 +60,12 @@ def is_asset(request: Request, response: Response) -> bool:
 
 
 def has_password(request: Request) -> bool:
-    return any("pass" in each.name.lower() and not each.is_in_path for each in fields_of(request))
+    return any(_PASSWORD_FIELD.search(each.name) and not each.is_in_path for each in fields_of(request))
 
 
 def is_logged_in(exchanges: Iterable[Exchange]) -> bool:
     """Whether a request with credentials was accepted."""
-    accepted = (request for request, response in exchanges if 0 < response.status < 400)
+    accepted = (one for one, reply in exchanges if 0 < reply.status < 400 and not _PASSWORD_INPUT.search(reply.body))
     return any(each.header("authorization") or each.header("x-api-key") or has_password(each) for each in accepted)
 
 

@@ -66,6 +66,8 @@ def _add_routes(suite: ElementTree.Element, classname: str, replay: ReplayAudit)
         failures = [each for each in replay.failures if (each.method, each.route) == (row.method, row.route)]
         if lines := [f"fails {replay.where(each)}: {each}" for each in failures]:
             ElementTree.SubElement(test, "failure", {"message": lines[0]}).text = "\n".join(lines)
+        elif row.skipped or not row.cells:
+            ElementTree.SubElement(test, "skipped", {"message": row.skipped or "was not replayed"})
     for each in replay.excluded:
         message = f"does not repeat on the old version: it {each.reason}"
         ElementTree.SubElement(case(each.method, each.route), "skipped", {"message": message})

@@ -30,6 +30,7 @@ _PUBLIC_HEADER = re.compile(
 """These headers describe the request. Any other may carry a credential."""
 _JSON_VALUE = re.compile(r'("(?:[^"\\]|\\.)*")(\s*:)?|(\d+)')
 _FORM = re.compile(r"[^\s=&<>]+=[^\r\n]*")
+_PART_HEADER = re.compile(r'^content-(?:disposition|type):(?:.*filename=(".*"))?.*', re.IGNORECASE | re.MULTILINE)
 _VALUE_SEPARATOR = re.compile(r"""[\r\n<>"']+""")
 _ESCAPE_SEQUENCE = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]{0,200}(?:\x07|\x1b\\))")
 _RUNNER_COMMAND = re.compile(r"##(?=\w*\[)")
@@ -135,7 +136,8 @@ def _body_values(text: str) -> Iterator[str]:
     elif _FORM.fullmatch(text):
         yield from _form_values(text)
     else:
-        yield from _VALUE_SEPARATOR.split(text)
+        # The field names of a multipart form are often those of columns, which an exception must still show.
+        yield from _VALUE_SEPARATOR.split(_PART_HEADER.sub(r"\1", text) if text.startswith("--") else text)
 
 
 def _encodings(value: str) -> set[str]:

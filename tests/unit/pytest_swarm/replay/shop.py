@@ -73,7 +73,7 @@ class Task:
         if order is None:
             return 404, JSON, "{}"
         if self.has("new format") and self.version < int(order["by"]):
-            return self.crash("ValueError: unknown format of the order")
+            return self.crash(f"ValueError: unknown format of {order['item']}")
         is_renamed = self.has("renamed member") and self.version == 2
         return 200, JSON, json.dumps({"label" if is_renamed else "item": order["item"]})
 

@@ -15,8 +15,9 @@ from pytest_swarm.replay.issued import issued_by
 from pytest_swarm.replay.messages import MAX_BODY_BYTES, Request, Response
 from pytest_swarm.replay.proxy import serving
 from pytest_swarm.replay.recording import Recorder
-from pytest_swarm.replay.steps import MAX_ROUTES, steps_of
+from pytest_swarm.replay.steps import MAX_ROUTES, has_password, steps_of
 from pytest_swarm.replay.transport import Upstream
+from swarm_loadgen.masking import Mask
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 
 PUBLIC = "https://shop.example"
@@ -106,6 +107,22 @@ def test_routes_beyond_the_limit_are_counted() -> None:
 def test_graphql_operations_are_routes(query: str, route: str, is_write: bool) -> None:
     (step,), _ = steps_of([(Request("POST", "/graphql", body=json.dumps({"query": query}).encode()), Response(200))])
     assert (step.route, step.is_write) == (route, is_write)
+
+
+@pytest.mark.parametrize(
+    ("method", "document"),
+    [("POST", {"name": "a", "query": "{ me }"}), ("POST", {"query": '{job="api"}'}), ("DELETE", {"query": "{ me }"})],
+)
+def test_other_requests_with_a_query_are_writes(method: str, document: dict[str, str]) -> None:
+    assert Request(method, "/alerts", body=json.dumps(document).encode()).is_write
+
+
+def test_a_multipart_login_is_recognised_and_masked_but_not_its_field_names() -> None:
+    body = b'--b\r\nContent-Disposition: form-data; name="password"\r\n\r\notter\r\n--b--\r\n'
+    request = Request("POST", "/login", headers=(("Content-Type", "multipart/form-data; boundary=b"),), body=body)
+
+    assert has_password(request)
+    assert Mask.of_request({}, body, "")("column password: otter") == "column password: *"
 
 
 def test_a_copy_cannot_be_discovered() -> None:

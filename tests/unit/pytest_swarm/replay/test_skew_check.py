@@ -104,6 +104,7 @@ def test_the_old_version_reads_what_the_new_one_wrote(check: Check) -> None:
     audit, *_ = check("new format")
 
     assert failures(audit) == {("GET /orders/*", "new-writes")}
+    assert audit.failures[0].exception == "ValueError: unknown format of *"
     assert (audit.failures[0].version, audit.failures[0].after) == ("shop:1", "POST /orders")
 
 
@@ -129,6 +130,18 @@ def test_what_is_not_version_skew_raises_no_alarm(check: Check, fault: str, note
     assert (audit.failures, audit.restart_failure, codes(audit)) == ([], "", notes)
     assert Combination.NEW in audit.combinations
     assert all(each.severity is Severity.NOTE for each in audit.findings())
+
+
+def test_a_rejection_fails_if_no_other_version_can_be_compared(check: Check) -> None:
+    audit, *_ = check("quota", "exclusive lock")
+
+    assert ("POST /orders", "new") in failures(audit)
+
+
+def test_a_route_that_both_versions_reject_is_not_shown_as_passed(check: Check) -> None:
+    audit, *_ = check("quota")
+
+    assert "not judged: POST /orders returns 400 instead of 201 on both versions" in audit.lines()
 
 
 def test_a_changed_response_is_shown_without_failing(check: Check) -> None:
