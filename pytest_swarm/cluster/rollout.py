@@ -63,6 +63,9 @@ def roll_out(steps: Sequence[Step], hold: float, timeout: float) -> None:
     started = time.time()
     holds = [Hold(step.service, step.change, step.image, step.superseded) for step in steps] if hold else []
     held = {step.service: each for step, each in zip(steps, holds, strict=False) if each.half}
+    before = {service: service.inspect()["Spec"] for service in held}
+    for step in steps:
+        step.service.spec_before_hold = None
     for service, each in held.items():
         # A service's pause must outlast the wait for all the others.
         service.reconfigure(each.begin(hold + timeout * len(held)), timeout=timeout)
@@ -73,6 +76,7 @@ def roll_out(steps: Sequence[Step], hold: float, timeout: float) -> None:
     for step in steps:
         if step.service in held:
             held[step.service].resume(timeout)
+            step.service.spec_before_hold = before[step.service]
         else:
             step.service.reconfigure(step.change, timeout=timeout)
     for step in steps:

@@ -40,7 +40,7 @@ class Service:
         self.id = service_id
         self.name = deployment.name
         self.deployment = deployment
-        self._spec_before_hold: Spec | None = None  # set by an update with a hold, until the next change
+        self.spec_before_hold: Spec | None = None  # set by an update with a hold, until the next change
         self.has_hold_policy = False  # whether the temporary update policy of a hold may still be in place
         self.observer = TaskObserver(self.tasks)
         self.observer.start()
@@ -101,7 +101,7 @@ class Service:
         Raises DeadlineExceeded after `timeout` seconds, OperationFailed if the rollback is paused, and
         docker.errors.APIError if the service has no previous specification.
         """
-        if (before := self._spec_before_hold) is not None:
+        if (before := self.spec_before_hold) is not None:
             # An update with a hold sends two specifications, so the swarm's PreviousSpec already has the new image.
             return self._apply("rollback", lambda _: before, pinned_image_of(before), timeout)
         previous = self.inspect().get("PreviousSpec")
@@ -224,7 +224,7 @@ class Service:
             hold.resume(timeout)
 
         operation = self._apply("update", hold.begin(seconds + timeout), image, timeout, after_submit=hold_then_resume)
-        self._spec_before_hold = before
+        self.spec_before_hold = before
         return operation
 
     def _apply(
@@ -238,7 +238,7 @@ class Service:
         after_submit: Callable[[], None] = lambda: None,
     ) -> Operation:
         """Submit a change (None: the API's rollback), wait for convergence, and record the operation."""
-        self._spec_before_hold = None
+        self.spec_before_hold = None
         old_image = ""
 
         def attempt() -> None:
