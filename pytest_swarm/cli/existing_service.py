@@ -11,10 +11,11 @@ from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.deployment import Deployment
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.change_log import IMAGE, POLICY
-from pytest_swarm.cluster.conditions import AT_REST
+from pytest_swarm.cluster.conditions import AT_REST, has_run_once
 from pytest_swarm.cluster.one_shot import is_temporary
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, pinned_image_of
+from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.load.port_discovery import discover_port
 from pytest_swarm.measure.rolling_update import update_timeout
 from pytest_swarm.measure.series import Series
@@ -95,14 +96,29 @@ def _announcement(release: Release, config: CheckConfig) -> str:
     return f"{text}; nothing else is touched"
 
 
+def _restorable(service: ExistingService, settings: Collection[str], console: Console) -> Collection[str]:
+    """Leave out the image of a service that turned out to be one-shot: it would run the old migration again."""
+    with contextlib.suppress(*api_errors()):
+        if IMAGE in settings and service.has_changed([IMAGE]) and has_run_once(service.inspect(), service.tasks()):
+            console.notes(
+                f"{service.name} has exited, so it keeps the new image: restoring the old one would run it again; "
+                f"if that is safe, run docker service update --image OLD_IMAGE {service.name}"
+            )
+            return [each for each in settings if each != IMAGE]
+    return settings
+
+
 def _restore_all(services: Sequence[ExistingService], settings: Collection[str], console: Console) -> bool:
     """Restore these settings, wait until the old images run, and return whether everything was restored."""
     is_restored, replacing = True, []
     # All requests are sent before the first wait, which may fail or be interrupted.
     with defer_interrupts():
-        for service in (each for each in services if each.has_changed(settings)):
+        for service in services:
+            own = _restorable(service, settings, console)
+            if not service.has_changed(own):
+                continue
             try:
-                replaced, restoration = service.restore(settings)
+                replaced, restoration = service.restore(own)
             except NotRestored as error:
                 console.notes(str(error))
                 is_restored = False
