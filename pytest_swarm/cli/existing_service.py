@@ -64,6 +64,9 @@ def _services_in_scope(swarm: ExistingSwarm, config: CheckConfig) -> dict[str, S
     named = {name: swarm.service(name) for name in filter(None, [*request.updates, request.service])}
     specs = {each["Spec"]["Name"]: each["Spec"] for each in swarm.api.services()}
     stacks = {name: str((spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")) for name, spec in specs.items()}
+    for name, service in named.items():
+        if config.stack and stacks[service.name] != config.stack:
+            raise BadStack(f"{name} is not in the stack {config.stack}: name one of its services, or omit --stack")
     images = [*request.images, *(pinned_image_of(specs[each.name]) for each in named.values())]
     repositories = set(map(repository_of, images))
     related = [name for name in sorted(specs) if repository_of(pinned_image_of(specs[name])) in repositories]
@@ -74,6 +77,12 @@ def _services_in_scope(swarm: ExistingSwarm, config: CheckConfig) -> dict[str, S
         # One of them may be production.
         found = ", ".join(sorted(each or "no stack" for each in scope))
         raise BadStack(f"--image matches services of several stacks ({found}): choose one with --stack NAME")
+    wanted = set(map(repository_of, request.images))
+    loose = [name for name in related if not stacks[name] and repository_of(pinned_image_of(specs[name])) in wanted]
+    if "" in scope and len(loose) > 1:
+        # Nothing says that they belong together.
+        found = ", ".join(loose)
+        raise BadStack(f"--image matches several services without a stack ({found}): name each with --update")
     known = {each.name for each in named.values()}
     services = named | {name: swarm.service(name) for name in related if stacks[name] in scope and name not in known}
     if not services:
