@@ -17,7 +17,7 @@ class ReleaseCode(FindingKind):
     MIGRATION_NOT_RUN = (
         Severity.UNPROVEN,
         "the one-shot service {service} still has {image}, so the new version's migration did not run: {use.image} "
-        "updates every service that runs the image",
+        "updates every service that runs the image, or name it with {use.update}",
     )
     ONE_SHOT_UNDECLARED = (
         Severity.UNPROVEN,

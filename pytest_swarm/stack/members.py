@@ -25,6 +25,7 @@ def planned_members(plan: StackPlan) -> dict[str, Member]:
             has_healthcheck=bool(lookup(body, "healthcheck.test")),
             replicas=None if is_global else int(1 if replicas is None else replicas),
             depends_on=tuple(plan.depends_on.get(name, ())),
+            build=plan.builds.get(body["image"]),
         )
 
     return {name: member(name, body) for name, body in plan.configuration["services"].items()}
@@ -42,4 +43,5 @@ def running_member(service: ApiObject, tasks: Sequence[ApiObject], planned: Memb
         has_healthcheck=(lookup(spec, "TaskTemplate.ContainerSpec.Healthcheck.Test") or ["NONE"]) != ["NONE"],
         replicas=None if replicated is None else int(replicated.get("Replicas", 1)),
         depends_on=planned.depends_on if planned else (),
+        build=planned.build if planned else None,
     )

@@ -42,6 +42,8 @@ class Member:
     replicas: int | None = 1
     """None for a global service."""
     depends_on: tuple[str, ...] = ()
+    build: object = None
+    """How its image is built, if that is known. Equal builds give one image under several names."""
 
 
 def parse_command(command: str | Sequence[str]) -> tuple[str, ...]:
@@ -92,11 +94,26 @@ def new_images(request: ReleaseRequest, members: Mapping[str, Member]) -> dict[s
 
 
 def left_behind(members: Mapping[str, Member], images: Mapping[str, str], changed: Collection[str]) -> list[str]:
-    """Return the unchanged services that run an image which the release replaces in another service."""
-    replaced = {
-        _tag_of(members[name].image) for name in images if name in members and members[name].image != images[name]
-    }
-    return [name for name, member in members.items() if name not in changed and _tag_of(member.image) in replaced]
+    """Return the unchanged services that run an image which the release replaces in another service.
+
+    A one-shot service need only have the same repository or build: its tag often lags behind.
+    """
+    replaced = [
+        (members[name], image) for name, image in images.items() if name in members and members[name].image != image
+    ]
+
+    def is_behind(member: Member, other: Member, new_image: str) -> bool:
+        is_related = repository_of(member.image) == repository_of(other.image) or have_one_build(member, other)
+        lags = member.is_one_shot and is_related and _tag_of(member.image) != _tag_of(new_image)
+        return lags or _tag_of(member.image) == _tag_of(other.image)
+
+    unchanged = [name for name in members if name not in changed]
+    return [name for name in unchanged if any(is_behind(members[name], *each) for each in replaced)]
+
+
+def have_one_build(first: Member, second: Member) -> bool:
+    """Whether both images are built from the same sources."""
+    return first.build is not None and first.build == second.build
 
 
 def _tag_of(image: str) -> str:

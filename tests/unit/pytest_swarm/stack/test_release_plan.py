@@ -70,6 +70,22 @@ def test_services_that_keep_a_replaced_image_are_found() -> None:
     assert left_behind(MEMBERS, {"web": "shop:1"}, ["web"]) == []
 
 
+@pytest.mark.parametrize(
+    ("other", "is_behind"),
+    [
+        (Member("shop:1", is_one_shot=True), True),
+        (Member("project-migrate:latest", is_one_shot=True, build="."), True),
+        (Member("project-seed:latest", is_one_shot=True, build="seed"), False),
+        (Member("shop:3", is_one_shot=True), False),
+        (Member("shop:1"), False),
+    ],
+)
+def test_a_one_shot_service_is_compared_by_repository_and_build(other: Member, is_behind: bool) -> None:
+    members = {"web": Member("shop:2", build="."), "other": other}
+
+    assert bool(left_behind(members, {"web": "shop:3"}, ["web"])) == is_behind
+
+
 def test_one_shots_follow_their_indirect_dependencies() -> None:
     assert in_dependency_order(["fill", "migrate"], MEMBERS) == ["migrate", "fill"]
     with pytest.raises(BadStack, match="depends_on has a cycle through"):
