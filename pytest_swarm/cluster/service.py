@@ -42,6 +42,7 @@ class Service:
         self.deployment = deployment
         self.spec_before_hold: Spec | None = None  # set by an update with a hold, until the next change
         self.has_hold_policy = False  # whether the temporary update policy of a hold may still be in place
+        self.is_declared_one_shot = False  # by its compose file
         self.observer = TaskObserver(self.tasks)
         self.observer.start()
 

@@ -38,7 +38,8 @@ class StackWatch:
         self._spec = spec
         self._ran: dict[str, ApiObject] = {}
         namespace = (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
-        self._tasks = StackTasks(swarm, namespace) if namespace else None
+        one_shots = [each.id for each in swarm.services if each.is_declared_one_shot] if namespace else []
+        self._tasks = StackTasks(swarm, namespace, one_shots) if namespace else None
         self.schemas = StackSchemas(swarm, namespace) if namespace else None
 
     @contextlib.contextmanager

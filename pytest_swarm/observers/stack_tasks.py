@@ -11,7 +11,7 @@ import math
 import threading
 import time
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from pytest_swarm.analysis.exceptions import MAX_LENGTH, relevant_line
 from pytest_swarm.analysis.phases import Operation
@@ -57,7 +57,9 @@ def version_of(task: ApiObject) -> str:
 class StackTasks:
     """Polls the tasks of a stack in the background, between `start` and `stop`."""
 
-    def __init__(self, swarm: SwarmAccess, namespace: str) -> None:
+    def __init__(self, swarm: SwarmAccess, namespace: str, one_shots: Collection[str] = ()) -> None:
+        """`one_shots` are the IDs of the services that their compose file declares to be one-shot."""
+        self._one_shots = one_shots
         self._swarm = swarm
         self._namespace = namespace
         self._services: dict[str, ApiObject] = {}
@@ -86,7 +88,8 @@ class StackTasks:
         """Wait for the last poll, and report the failures that started after `began`."""
         self._thread.join(_FINISH_SECONDS)
         problem = "the managers did not respond in time" if self._thread.is_alive() else self._problem
-        names = {key: short_name(each) for key, each in dict(self._services).items() if not self._is_one_shot(each)}
+        lasting = [each for each in dict(self._services).values() if not self._is_one_shot(each)]
+        names = {each["ID"]: short_name(each) for each in lasting if not self._has_completed_before(each, began)}
         since = [(names.get(task["ServiceID"]), _changed_at(task)) for task in self._first if is_running(task)]
         stable = {name for name, _ in since} - {name for name, moment in since if moment > began - _STABLE_SECONDS}
         running = {names.get(task["ServiceID"]) for task in (*self._first, *self._last) if is_running(task)}
@@ -103,14 +106,18 @@ class StackTasks:
     def _is_one_shot(self, service: ApiObject) -> bool:
         """Whether the service is meant to exit. Its restart policy alone does not tell: workers have the same ones."""
         spec = service["Spec"]
-        if not {"Replicated", "Global"} & set(spec["Mode"]):
+        if service["ID"] in self._one_shots or not {"Replicated", "Global"} & set(spec["Mode"]):
             return True
+        if any(task["ServiceID"] == service["ID"] and is_running(task) for task in self._first):
+            return False
         is_never_restarted = (spec["TaskTemplate"].get("RestartPolicy") or {}).get("Condition") == "none"
-        ran, runs = (
-            any(task["ServiceID"] == service["ID"] and is_running(task) for task in tasks)
-            for tasks in (self._first, self._last)
-        )
-        return not (ran and runs) if service["ID"] in self._completed else is_never_restarted and not ran
+        return is_never_restarted or service["ID"] in self._completed
+
+    def _has_completed_before(self, service: ApiObject, began: float) -> bool:
+        """Whether the service ran at the first poll, but had done its work when the change began."""
+        ran = [task["ID"] for task in self._first if task["ServiceID"] == service["ID"] and is_running(task)]
+        ends = [self._failed.get(key) for key in ran]
+        return may_exit(service) and bool(ran) and all(end and end.how == "exited" and end.time < began for end in ends)
 
     def _run(self) -> None:
         self._poll()
@@ -142,7 +149,10 @@ class StackTasks:
             self._stopping.add(task["ID"])
         elif state == "complete" and task["ID"] not in self._stopping and may_exit(service):
             self._completed.add(service["ID"])
-        elif state in _HOW and task["ID"] not in self._stopping and task["ID"] not in self._failed:
+            was_complete = any(each["ID"] == task["ID"] and state_of(each) == state for each in self._first)
+            if was_complete or self._is_one_shot(service):
+                return
+        if state in _HOW and task["ID"] not in self._stopping and task["ID"] not in self._failed:
             redact = OutputFilter({**service["Spec"], "TaskTemplate": task["Spec"]}, set(self._swarm.confidential))
             status = one_line(redact(task["Status"].get("Err") or "exit code 0"))[:MAX_LENGTH]
             how: How = "unhealthy" if "unhealthy" in status else _HOW[state]

@@ -144,6 +144,7 @@ def deploy(cluster: Swarm, plan: StackPlan, timeout: float = CONVERGE_SECONDS, o
             service.wait_converged(timeout=timeout)
         # A one-shot service counts as converged while it still runs, but a load needs its work done.
         for name in sorted(plan.one_shots):
+            stack[name].is_declared_one_shot = True
             cluster.progress(f"waiting for {stack[name].name} to complete")
             stack[name].wait_converged(timeout=one_shot_timeout or timeout, to_complete=True)
         return stack
