@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 
@@ -10,6 +11,7 @@ from pytest_swarm.analysis.exceptions import without_ids
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.audits.services import How, ServiceFailure
 
+_EXIT_CODE = re.compile(r"exit\D{1,12}(\d+)")
 _AFTER_FAULT_SECONDS = 15.0  # healthchecks and reconnecting clients give up some time after a fault
 _MIN_REJECTIONS = 2  # an engine sometimes rejects one task for reasons of its own, such as a network that is not ready
 
@@ -27,6 +29,11 @@ class FailedTask:
     """None if its log was not read."""
 
     def resembles(self, other: FailedTask) -> bool:
+        """Whether this failure repeats the `other`, earlier one. Across versions, only a logged line can show that."""
+        if _EXIT_CODE.findall(self.status) != _EXIT_CODE.findall(other.status):
+            return False
+        if self.version != other.version and not other.line:
+            return False
         lines = {without_ids(each.line) for each in (self, other) if each.line is not None}
         return without_ids(self.status) == without_ids(other.status) and len(lines) <= 1
 
