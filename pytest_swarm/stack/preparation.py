@@ -10,13 +10,13 @@ from collections.abc import Mapping, MutableMapping
 from typing import Any, cast
 
 from pytest_swarm.audits.release import KeptService
-from pytest_swarm.cluster.conditions import AT_REST, is_running
+from pytest_swarm.cluster.conditions import AT_REST, has_run_once, is_running, parse_timestamp
 from pytest_swarm.cluster.one_shot import remove_service, with_command
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.errors import is_expected
-from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.drafts import draft_body, from_draft
 from pytest_swarm.stack.members import planned_members, running_member
 from pytest_swarm.stack.plan import StackPlan
@@ -26,6 +26,7 @@ from pytest_swarm.stack.release_plan import (
     Member,
     ReleaseRequest,
     dependencies_of,
+    have_one_build,
     in_dependency_order,
     left_behind,
     main_service,
@@ -36,6 +37,8 @@ from pytest_swarm.stack.translation import BadStack, lookup
 
 __tracebackhide__ = is_expected
 _EXIT_SECONDS = 30.0
+_YOUNG_SECONDS = 10.0
+_POLL_SECONDS = 0.2
 
 
 def prepare(
@@ -50,9 +53,9 @@ def prepare(
 
     The request names images as the nodes know them. Raises BadStack.
     """
-    _let_one_shots_exit(services, request)
-    found = {name: service.inspect() for name, service in services.items()}
     declared = planned_members(plan) if plan else {}
+    _let_one_shots_exit(services, request, declared)
+    found = {name: service.inspect() for name, service in services.items()}
     running = {name: running_member(found[name], services[name].tasks(), declared.get(name)) for name in found}
     old = {name: each["Spec"] for name, each in found.items()}
     members, new = dict(running), {}
@@ -83,17 +86,39 @@ def prepare(
     return Release(swarm, services, main, changes, added, migrations, kept)
 
 
-def _let_one_shots_exit(services: Mapping[str, Service], request: ReleaseRequest) -> None:
-    """Wait a while for the release's services that are never restarted: only its exit identifies a one-shot service."""
-    deadline = time.monotonic() + _EXIT_SECONDS
+def _let_one_shots_exit(
+    services: Mapping[str, Service], request: ReleaseRequest, declared: Mapping[str, Member]
+) -> None:
+    """Wait a while for the release's services that may exit: only its exit identifies a one-shot service."""
+    began = time.monotonic()
     repositories = {*map(repository_of, [*request.images, *request.updates.values()])}
-    for service in services.values():
+    updated = [declared[name] for name in request.updates if name in declared]
+    for name, service in services.items():
         spec = service.inspect()["Spec"]
-        is_affected = bool(request.to) or repository_of(pinned_image_of(spec)) in repositories
-        is_unrestarted = lookup(spec, "TaskTemplate.RestartPolicy.Condition") == "none"
-        if is_affected and is_unrestarted and not service.published_ports and _node_of(service):
-            with contextlib.suppress(DeadlineExceeded):
-                service.wait_converged(timeout=max(0.0, deadline - time.monotonic()), ends=AT_REST, to_complete=True)
+        shares_build = name in declared and any(have_one_build(declared[name], each) for each in updated)
+        is_affected = bool(request.to) or shares_build or repository_of(pinned_image_of(spec)) in repositories
+        if not is_affected or service.published_ports or not _node_of(service):
+            continue
+        condition, waited = lookup(spec, "TaskTemplate.RestartPolicy.Condition"), time.monotonic() - began
+        with contextlib.suppress(DeadlineExceeded):
+            if condition == "none":
+                service.wait_converged(timeout=max(0.0, _EXIT_SECONDS - waited), ends=AT_REST, to_complete=True)
+            elif condition == "on-failure" and name != request.service:
+                _wait_while_young(service, _YOUNG_SECONDS - waited)
+
+
+def _wait_while_young(service: Service, timeout: float) -> None:
+    """Wait for the exit of a service that has just started. Raises DeadlineExceeded.
+
+    `restart: "no"` is deployed as on-failure, but workers have that policy too, and must not cost a long wait.
+    """
+
+    def has_exited() -> Done[None] | NotYet:
+        return Done(None) if has_run_once(service.inspect(), service.tasks()) else NotYet("it runs")
+
+    starts = [parse_timestamp(task["Status"]["Timestamp"]) for task in service.tasks() if is_running(task)]
+    if (left := min(timeout, max(starts, default=0.0) + _YOUNG_SECONDS - time.time())) > 0:
+        wait_until(has_exited, what=f"{service.name} to exit", timeout=left, interval=_POLL_SECONDS)
 
 
 def _next_member(planned: Member, running: Member | None) -> Member:

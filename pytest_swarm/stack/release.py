@@ -140,7 +140,8 @@ class Release:
             ReleasedService(name, None, pinned_image_of(spec), name in self._exited)
             for name, spec in self.added.items()
         ]
-        return ReleaseAudit(services=(*changed, *added), migrations=tuple(self._runs), kept=tuple(self.kept))
+        kept = [KeptService(each.name, each.image, each.is_one_shot or each.name in self._exited) for each in self.kept]
+        return ReleaseAudit(services=(*changed, *added), migrations=tuple(self._runs), kept=tuple(kept))
 
     def _migrate(self, migration: Migration, timeout: float) -> Operation:
         self._create(migration.needs)
@@ -160,7 +161,7 @@ class Release:
 
     def _find_exited(self) -> None:
         """Note the one-shot services that were new or still running when the release was prepared."""
-        for name in [*self.changes, *self._created]:
+        for name in [*self.changes, *self._created, *(each.name for each in self.kept)]:
             with contextlib.suppress(*api_errors()):
                 if has_run_once(self.services[name].inspect(), self.services[name].tasks()):
                     self._exited.add(name)

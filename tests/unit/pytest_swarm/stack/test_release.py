@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import threading
+import time
+
 from pytest_swarm.stack.stack import Stack
-from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
+from tests.unit.pytest_swarm.memory_swarm import MemorySwarm, set_state
 
 
 def test_a_service_rolls_back_to_its_specification_before_a_held_release() -> None:
@@ -15,3 +18,27 @@ def test_a_service_rolls_back_to_its_specification_before_a_held_release() -> No
         web.rollback()
 
         assert web.inspect()["Spec"] == before
+
+
+def test_a_young_service_that_is_restarted_on_failure_may_be_one_shot() -> None:
+    with MemorySwarm() as swarm:
+        services = {"web": swarm.add("web"), "migrate": swarm.add("migrate", restart="on-failure")}
+        exiting = threading.Timer(0.1, set_state, [swarm.api.all_tasks[-1], "complete"])
+        exiting.start()
+
+        release = Stack("shop", services).prepare_release("shop:2")
+        exiting.join()
+
+        assert [each.name for each in release.migrations] == ["migrate"]
+
+
+def test_an_older_service_costs_no_wait_and_its_later_exit_is_noticed() -> None:
+    with MemorySwarm() as swarm:
+        services, began = {"web": swarm.add("web"), "slow": swarm.add("slow", restart="on-failure")}, time.monotonic()
+        set_state(swarm.api.all_tasks[-1], "running", age=60)
+
+        release = Stack("shop", services).prepare_release(update={"web": "shop:2"})
+        set_state(swarm.api.all_tasks[-1], "complete")
+
+        assert time.monotonic() - began < 5
+        assert [each.severity for each in release.audit().findings()] == ["unproven"]
