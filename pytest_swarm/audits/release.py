@@ -24,6 +24,11 @@ class ReleaseCode(FindingKind):
         "{service} was taken for a long-running service, but has exited, so it did not run before the update: let a "
         "service depend on it with the condition service_completed_successfully, or set deploy.mode to replicated-job",
     )
+    NO_REPLICAS = (
+        Severity.CAVEAT,
+        "{service} has 0 replicas, so its new version did not run: if it is a migration, pass its command with "
+        "{use.migrate}",
+    )
     OLD_IMAGE_KEPT = (
         Severity.NOTE,
         "{service} still runs {image}: {use.image} updates every service that runs the image",
@@ -37,6 +42,7 @@ class ReleasedService(Struct, frozen=True, forbid_unknown_fields=True):
     old_image: Annotated[str | None, Meta(description="Null for a new service.")]
     new_image: Annotated[str, Meta(description="The same as `old_image` if only other settings change.")]
     has_exited: Annotated[bool, Meta(description="Whether it turned out to be a one-shot service.")] = False
+    is_idle: Annotated[bool, Meta(description="Whether it has 0 replicas before and after the release.")] = False
 
     def __str__(self) -> str:
         if self.old_image is None:
@@ -78,6 +84,9 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
         unproven, warning = ReleaseCode.MIGRATION_NOT_RUN, ReleaseCode.OLD_IMAGE_KEPT
         kinds = [unproven if each.is_one_shot and not is_migrated else warning for each in self.kept]
         kept = [kind(service=each.name, image=each.image) for kind, each in zip(kinds, self.kept, strict=True)]
+        kept += [
+            ReleaseCode.NO_REPLICAS(service=each.name) for each in self.services if each.is_idle and not is_migrated
+        ]
         return kept + [ReleaseCode.ONE_SHOT_UNDECLARED(service=each.name) for each in self.services if each.has_exited]
 
     def lines(self) -> Sequence[str]:

@@ -133,11 +133,17 @@ class Release:
         """Return what the release changes, and how its migrations have ended so far."""
         self._find_exited()
         changed = [
-            ReleasedService(name, pinned_image_of(each.old_spec), pinned_image_of(each.new_spec), name in self._exited)
+            ReleasedService(
+                name,
+                pinned_image_of(each.old_spec),
+                pinned_image_of(each.new_spec),
+                name in self._exited,
+                is_idle=_is_idle(each.old_spec) and _is_idle(each.new_spec),
+            )
             for name, each in self.changes.items()
         ]
         added = [
-            ReleasedService(name, None, pinned_image_of(spec), name in self._exited)
+            ReleasedService(name, None, pinned_image_of(spec), name in self._exited, is_idle=_is_idle(spec))
             for name, spec in self.added.items()
         ]
         kept = [KeptService(each.name, each.image, each.is_one_shot or each.name in self._exited) for each in self.kept]
@@ -184,6 +190,10 @@ class Release:
     def _longest_update(self) -> float:
         longest = max((each.service.longest_update() for each in self.changes.values()), default=CONVERGE_SECONDS)
         return min(longest, _MAX_UPDATE_SECONDS)
+
+
+def _is_idle(spec: Spec) -> bool:
+    return bool((spec["Mode"].get("Replicated") or {}).get("Replicas") == 0)
 
 
 def _live_tasks(service: Service) -> frozenset[str]:

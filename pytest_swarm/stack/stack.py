@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import cast
 
+from pytest_swarm.audits.release import ReleaseCode
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
@@ -97,7 +98,8 @@ class Stack(Mapping[str, Service]):
         if self._plan is None:
             self._swarm.progress(f"stack {self.name}: {release.summary()}")
         for finding in release.audit().findings():
-            warnings.warn(str(finding), stacklevel=2)
+            if not (migrate and finding.kind is ReleaseCode.NO_REPLICAS):
+                warnings.warn(str(finding), stacklevel=2)
         self._releases.append(release)
         release.migrate()
         release.update(hold)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import threading
 import time
 
+import pytest
+
 from pytest_swarm.stack.stack import Stack
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm, set_state
 
@@ -42,3 +44,13 @@ def test_an_older_service_costs_no_wait_and_its_later_exit_is_noticed() -> None:
 
         assert time.monotonic() - began < 5
         assert [each.severity for each in release.audit().findings()] == ["unproven"]
+
+
+def test_a_changed_service_without_replicas_gets_a_caveat() -> None:
+    with MemorySwarm() as swarm:
+        stack = Stack("shop", {"web": swarm.add("web"), "migrate": swarm.add("migrate", replicas=0)})
+
+        with pytest.warns(UserWarning, match="migrate has 0 replicas, .* with migrate="):
+            release = stack.release("shop:2")
+
+        assert [each.severity for each in release.audit().findings()] == ["caveat"]
