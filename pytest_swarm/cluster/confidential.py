@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import re
+import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
@@ -13,6 +14,8 @@ from swarm_loadgen.placeholders import redact_text, redact_urls
 _SECRET_NAME = re.compile(r"pass|pwd|secret|token|key|credential|auth|private|salt|cookie|dsn", re.IGNORECASE)
 _FILE_VARIABLE = re.compile(r"[_-](file|path)$", re.IGNORECASE)
 _URL_PASSWORD = re.compile(r"://[^\s/@:]*:([^\s/@]+)@")
+_MIN_WORDS = 2
+_NESTED_SHELLS = 2
 _ASSIGNED_VALUE = re.compile(r"[=:]\s*(.+)")
 
 
@@ -35,12 +38,28 @@ def values_in_file(content: bytes) -> Iterator[str]:
         )
 
 
+def _words(argument: str) -> list[str]:
+    """Split an argument that is itself a command line, as in `sh -c`. Returns no words for any other."""
+    if len(argument.split()) < _MIN_WORDS:
+        return []
+    lexer = shlex.shlex(argument, posix=True, punctuation_chars=True)
+    lexer.whitespace_split, lexer.commenters = True, ""
+    try:
+        return list(lexer)
+    except ValueError:  # an unbalanced quote
+        return [word.strip("\"';") for word in argument.split()]
+
+
 class OutputFilter:
     """Redacts the secrets in a service's specification, and the `supplied` values, from the service's output."""
 
     def __init__(self, spec: Mapping[str, Any], supplied: Collection[str]) -> None:
         container = (spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}
         argv = [*(container.get("Command") or ()), *(container.get("Args") or ())]
+        inner = argv
+        for _ in range(_NESTED_SHELLS):
+            inner = [word for argument in inner for word in _words(argument)]
+            argv = [*argv, "", *inner]
         pairs = [each.partition("=")[::2] for each in (*(container.get("Env") or ()), *argv)]
         pairs += [("", argument) for argument in argv]
         pairs += [(option, value) for option, value in itertools.pairwise(argv) if option.startswith("--")]
