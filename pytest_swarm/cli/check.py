@@ -80,8 +80,9 @@ def verdict_lines(result: Result, config: CheckConfig, engine: str) -> list[str]
     failure = result.change.failure
     lines = [headline(result, config.dialect, engine), *filter(None, [failure])]
     lines += [str(limit) for limit in result.broken if limit.key != "lost"]
-    # The losses of an unproven run have causes that a real update would not have.
-    if failure or (result.broken and not result.messages(Severity.UNPROVEN)):
+    # The losses of an unproven run have causes that a real update would not have, unless only a migration is missing.
+    doubts = [each.kind for each in result.findings if each.severity is Severity.UNPROVEN]
+    if failure or (result.broken and all(isinstance(kind, ReleaseCode) for kind in doubts)):
         lines += map(str, result.causes)
     # A replay states its own scope.
     scope = [] if result.audits.replay else [scope_line(result.ledger, result.settings)]

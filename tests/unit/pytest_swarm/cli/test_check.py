@@ -15,7 +15,7 @@ import pytest
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.release import ReleaseAudit, ReleasedService
+from pytest_swarm.audits.release import ReleaseAudit, ReleaseCode, ReleasedService
 from pytest_swarm.cli import deployment
 from pytest_swarm.cli.check import check, verdict_lines
 from pytest_swarm.cli.check_config import check_config
@@ -210,3 +210,14 @@ def test_the_verdict_names_the_whole_release(names: list[str], failure: str, tex
 def test_an_unclear_release_is_a_usage_error(words: str, message: str) -> None:
     with pytest.raises(UsageError, match=message):
         check_config(_parser().parse_args(words.split()))
+
+
+@pytest.mark.parametrize(
+    ("finding", "is_shown"),
+    [(ReleaseCode.MIGRATION_NOT_RUN(service="migrate", image="shop:1"), True), (Code.NO_TASK_REPLACED(), False)],
+)
+def test_a_missing_migration_does_not_hide_the_causes(finding: RunFinding, is_shown: bool) -> None:
+    causes: Any = ("the cause",)
+    result = dataclasses.replace(result_of({150: "reset"}, finding), causes=causes)
+
+    assert ("the cause" in verdict_lines(result, check_config(arguments())[0], "swarmd")) == is_shown
