@@ -7,7 +7,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
+from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
 
 
@@ -29,6 +29,7 @@ class ReleaseCode(FindingKind):
         "{service} has 0 replicas, so its new version did not run: if it is a migration, pass its command with "
         "{use.migrate}",
     )
+    ONLY_ADDED = Severity.CAVEAT, "the release added {services}, and replaced no task of the measured service"
     OLD_IMAGE_KEPT = (
         Severity.NOTE,
         "{service} still runs {image}: {use.image} updates every service that runs the image",
@@ -88,6 +89,13 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
             ReleaseCode.NO_REPLICAS(service=each.name) for each in self.services if each.is_idle and not is_migrated
         ]
         return kept + [ReleaseCode.ONE_SHOT_UNDECLARED(service=each.name) for each in self.services if each.has_exited]
+
+    def explaining(self, finding: RunFinding) -> RunFinding:
+        """Return the finding, or a caveat if it says that nothing was replaced although services were added."""
+        started = [each.name for each in self.services if each.old_image is None and not each.is_idle]
+        if finding.kind is Code.NO_TASK_REPLACED and started:
+            return ReleaseCode.ONLY_ADDED(services=", ".join(started))
+        return finding
 
     def lines(self) -> Sequence[str]:
         return [

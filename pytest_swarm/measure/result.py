@@ -168,6 +168,8 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
     findings += [Code.NOT_CHECKED(limit=each) for each in ledger.caveats]
     audits = observed.audits.merged(change.audits)
     findings += [each for audit in audits.present().values() for each in audit.findings()]
+    if audits.release is not None:
+        findings = [audits.release.explaining(each) for each in findings]
     verdicts = tuple(config.budget.judge(ledger, audits.metrics()))
     minor = [each for each in findings if each.severity not in (Severity.INVALID, Severity.UNPROVEN)]
     if change.cut_short:

@@ -83,6 +83,9 @@ def prepare(
         KeptService(name, running[name].image, running[name].is_one_shot) for name in left_behind(running, images, new)
     ]
     changes = {name: ServiceChange(services[name], old[name], spec) for name, spec in lasting.items() if name in old}
+    if request.migrate or any(spec != old.get(name) for name, spec in new.items()):
+        # A service that already runs its new image would make the whole release look like no change.
+        changes = {name: each for name, each in changes.items() if each.old_spec != each.new_spec}
     return Release(swarm, services, main, changes, added, migrations, kept)
 
 

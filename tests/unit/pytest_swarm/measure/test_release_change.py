@@ -9,6 +9,7 @@ from unittest import mock
 
 import pytest
 
+from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService
@@ -79,3 +80,10 @@ def test_the_scope_counts_routes_and_writes(requests: list[str], settings: dict[
 
 def test_no_option_is_suggested_beside_losses_or_other_checks() -> None:
     assert "--" not in scope_line(books(20, {15: "reset"})[0], LoadSettings())
+
+
+@pytest.mark.parametrize(("old_image", "severity"), [(None, "caveat"), ("redis:7", "unproven")])
+def test_adding_a_service_is_a_change(old_image: str | None, severity: str) -> None:
+    audit = ReleaseAudit(services=(ReleasedService("cache", old_image, "redis:7"),))
+
+    assert audit.explaining(Code.NO_TASK_REPLACED()).severity == severity

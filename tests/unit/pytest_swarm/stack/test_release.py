@@ -54,3 +54,17 @@ def test_a_changed_service_without_replicas_gets_a_caveat() -> None:
             release = stack.release("shop:2")
 
         assert [each.severity for each in release.audit().findings()] == ["caveat"]
+
+
+@pytest.mark.parametrize(
+    ("update", "changes"),
+    [({"worker": "shop:2"}, ["worker"]), ({"migrate": "shop:2"}, []), ({"migrate": "shop:1"}, ["web"])],
+)
+def test_a_service_with_its_new_image_is_left_out_if_another_changes(update: dict[str, str], changes) -> None:
+    with MemorySwarm() as swarm:
+        services = {name: swarm.add(name) for name in ("web", "worker")}
+        services["migrate"] = swarm.add("migrate", restart="none", state="complete")
+
+        release = Stack("shop", services).prepare_release(update={"web": "shop:1", **update})
+
+        assert (release.main, list(release.changes)) == ("web", changes)
