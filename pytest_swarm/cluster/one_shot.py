@@ -27,7 +27,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 
 _OWNER = "migration"
 _START_SECONDS = 300.0  # includes pulling the image
-_REMOVAL_SECONDS = 30.0
+_REQUEST_SECONDS = 30.0
 _POLL_SECONDS = 0.2
 _LOG_LINES = 12
 _MAX_LINE_CHARACTERS = 300
@@ -82,7 +82,7 @@ def run_once(swarm: Swarm, spec: Spec, timeout: float) -> Exit:
     name = temporary["Name"]
     try:
         try:
-            service_id = swarm.create_service(temporary)
+            service_id = _create(swarm, temporary)
         except api_errors(DeadlineExceeded) as error:
             return Exit(redact(f"the swarm did not accept it: {one_line(error)}"))
         failure = _wait_for_exit(swarm, service_id, timeout)
@@ -101,7 +101,7 @@ def remove_service(swarm: Swarm, name: str) -> None:
 
     try:
         with defer_interrupts(), contextlib.suppress(NotFound):
-            submit(lambda: swarm.api.remove_service(name), what=f"removal of {name}", timeout=_REMOVAL_SECONDS)
+            submit(lambda: swarm.api.remove_service(name), what=f"removal of {name}", timeout=_REQUEST_SECONDS)
     except api_errors(DeadlineExceeded) as error:
         raise NotRemoved(f"{name} could not be removed ({one_line(error)}): run docker service rm {name}") from None
 
@@ -114,6 +114,19 @@ def exit_of(service: ApiObject, tasks: Sequence[ApiObject]) -> Done[str] | NotYe
     if tasks and is_complete and isinstance(service_converged(service, tasks), Done):
         return Done("")
     return NotYet(describe_tasks(tasks, with_nodes=False))
+
+
+def _create(swarm: Swarm, spec: Spec) -> str:
+    from docker.errors import APIError, NotFound
+
+    try:
+        return swarm.create_service(spec)
+    except APIError:
+        # If a reply is lost, the retry conflicts with the service that the first request created: its name is random.
+        with contextlib.suppress(NotFound):
+            found = submit(lambda: swarm.api.inspect_service(spec["Name"]), what="a lookup", timeout=_REQUEST_SECONDS)
+            return str(found["ID"])
+        raise
 
 
 def _wait_for_exit(swarm: Swarm, service_id: str, timeout: float) -> str:
