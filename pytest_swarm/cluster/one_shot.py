@@ -17,7 +17,7 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.service_spec import Spec, with_container
 from pytest_swarm.cluster.submission import api_errors, submit
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.cluster.task_logs import failure_log
+from pytest_swarm.cluster.task_logs import failure_log, read_log
 from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.host.ownership import SERVICE_LABEL
 from pytest_swarm.runtime.errors import ExpectedError
@@ -30,6 +30,7 @@ _START_SECONDS = 300.0  # includes pulling the image
 _REQUEST_SECONDS = 30.0
 _POLL_SECONDS = 0.2
 _LOG_LINES = 12
+_LOG_SECONDS = 10.0
 _MAX_LINE_CHARACTERS = 300
 _MAX_NAME_PREFIX = 48  # a service's name has at most 63 characters
 _WAITING_STATES = ("new", "pending", "assigned", "accepted", "preparing")
@@ -148,9 +149,8 @@ def _wait_for_exit(swarm: Swarm, service_id: str, timeout: float) -> str:
 
 
 def _log(swarm: Swarm, service_id: str) -> list[str]:
+    text = read_log(swarm.api, f"services/{service_id}", {"details": 1, "tail": 10 * _LOG_LINES}, _LOG_SECONDS)
     try:
-        chunks = swarm.api.service_logs(service_id, stdout=True, stderr=True, details=True, tail=10 * _LOG_LINES)
-        text = b"".join(chunks).decode(errors="replace")
         return failure_log(text, swarm.api.tasks(filters={"service": service_id}), _LOG_LINES)
     except engine_errors():  # the failure is useful without its log
         return []

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
-from collections.abc import Callable, Iterable, Sequence
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any
 
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.conditions import FAILED_STATES, ApiObject, state_of
@@ -12,6 +15,21 @@ from pytest_swarm.host.engine_client import SERVICE_LABEL, engine_errors
 # The API prefixes each line with the IDs of the node, the service and the task.
 _DETAILS = re.compile(r"\S*com\.docker\.swarm\.task\.id=(\w+)\S* ?")
 _MAX_OUTPUT_CHARACTERS = 300
+_MAX_LOG_BYTES = 4 * 1024 * 1024
+_FRAME_HEADER = re.compile(rb"[\0-\3]\0\0\0(....)", re.DOTALL)
+
+
+def read_log(api: Any, path: str, options: Mapping[str, int], seconds: float) -> str:
+    """Return as much of the log of `tasks/ID` or `services/ID` as arrives in time and without an error."""
+    url, query = f"{api.base_url}/v{api.api_version}/{path}/logs", {"stdout": 1, "stderr": 1, **options}
+    data, deadline = bytearray(), time.monotonic() + seconds
+    # docker-py has no call for a task's log, and its call for a service's log never times out.
+    with contextlib.suppress(*engine_errors()), api.get(url, params=query, stream=True, timeout=seconds) as reply:
+        for chunk in reply.iter_content(64 * 1024) if reply.ok else ():
+            data += chunk
+            if len(data) > _MAX_LOG_BYTES or time.monotonic() > deadline:
+                break
+    return _without_frames(bytes(data)).decode(errors="replace")
 
 
 def plain_log(text: str, service: str, tasks: Iterable[ApiObject]) -> str:
@@ -56,3 +74,12 @@ def healthcheck_output(nodes: Iterable[SwarmNode], service_id: str, redact: Call
             continue
     outputs = [output for _, output in sorted(results) if output]
     return outputs[-1][-_MAX_OUTPUT_CHARACTERS:] if outputs else ""
+
+
+def _without_frames(data: bytes) -> bytes:
+    """Join the frames of a multiplexed stream. The log of a task with a terminal has none."""
+    parts, at = [], 0
+    while header := _FRAME_HEADER.match(data, at):
+        at = header.end() + int.from_bytes(header[1])
+        parts.append(data[header.end() : at])
+    return b"".join(parts) if parts else data
