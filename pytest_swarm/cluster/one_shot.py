@@ -46,6 +46,8 @@ class Exit:
 
     failure: str = ""
     log: tuple[str, ...] = ()
+    was_rejected: bool = False
+    """Whether all tasks were rejected, so that none has started."""
 
 
 def with_command(spec: Spec, command: Sequence[str], node_id: str) -> Spec:
@@ -78,7 +80,15 @@ def is_temporary(spec: Mapping[str, Any]) -> bool:
 
 
 def run_once(swarm: Swarm, spec: Spec, timeout: float) -> Exit:
-    """Run a copy of the service until its tasks exit, for at most `timeout` seconds, and remove it."""
+    """Run a copy of the service until its tasks exit, for at most `timeout` seconds, and remove it.
+
+    An engine sometimes rejects a task for reasons of its own. Nothing has run then, so one more attempt is safe.
+    """
+    ended = _attempt(swarm, spec, timeout)
+    return _attempt(swarm, spec, timeout) if ended.was_rejected else ended
+
+
+def _attempt(swarm: Swarm, spec: Spec, timeout: float) -> Exit:
     temporary, redact = temporary_spec(spec, secrets.token_hex(3)), OutputFilter(spec, swarm.confidential)
     name = temporary["Name"]
     try:
@@ -90,7 +100,7 @@ def run_once(swarm: Swarm, spec: Spec, timeout: float) -> Exit:
         if not failure:
             return Exit()
         lines = [redact(line)[:_MAX_LINE_CHARACTERS] for line in _log(swarm, service_id)]
-        return Exit(redact.mask_known(failure), tuple(lines))
+        return Exit(redact.mask_known(failure), tuple(lines), _was_rejected(swarm, service_id))
     finally:
         # By name: an interrupted request may have created the service.
         remove_service(swarm, name)
@@ -146,6 +156,13 @@ def _wait_for_exit(swarm: Swarm, service_id: str, timeout: float) -> str:
         return wait_until(lambda: poll(until_started=False), what="it to exit", timeout=timeout, interval=_POLL_SECONDS)
     except DeadlineExceeded as error:
         return str(error)
+
+
+def _was_rejected(swarm: Swarm, service_id: str) -> bool:
+    try:
+        return {state_of(task) for task in swarm.api.tasks(filters={"service": service_id})} == {"rejected"}
+    except api_errors():
+        return False
 
 
 def _log(swarm: Swarm, service_id: str) -> list[str]:

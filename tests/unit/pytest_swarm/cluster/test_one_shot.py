@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 from unittest import mock
 
+import pytest
 from docker.errors import APIError
 
 from pytest_swarm.cluster.one_shot import Exit, run_once
@@ -39,3 +40,17 @@ def test_a_log_that_stalls_is_quoted_as_far_as_it_arrived() -> None:
 
         assert run_once(swarm, swarm.add("web").inspect()["Spec"], 5).log == ("no such table",)
         assert swarm.api.get.call_args.kwargs["timeout"] > 0
+
+
+@pytest.mark.parametrize(
+    ("states", "has_failed", "unused"),
+    [(["rejected", "complete"], False, 0), (["rejected"] * 3, True, 1), (["failed", "complete"], True, 1)],
+)
+def test_only_a_rejected_task_is_retried_and_only_once(states: list[str], has_failed: bool, unused: int) -> None:
+    with MemorySwarm() as swarm:
+        swarm.api.next_states = list(states)
+
+        ended = run_once(swarm, swarm.add("web").inspect()["Spec"], 5)
+
+        assert (bool(ended.failure), len(swarm.api.next_states)) == (has_failed, unused)
+        assert list(swarm.api.by_name) == ["web"]
