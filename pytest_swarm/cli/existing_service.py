@@ -11,10 +11,11 @@ from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.deployment import Deployment
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.change_log import IMAGE, POLICY
-from pytest_swarm.cluster.conditions import AT_REST
+from pytest_swarm.cluster.conditions import AT_REST, has_run_once
 from pytest_swarm.cluster.one_shot import is_temporary
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, pinned_image_of
+from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.load.port_discovery import discover_port
 from pytest_swarm.measure.rolling_update import update_timeout
 from pytest_swarm.measure.series import Series
@@ -63,6 +64,9 @@ def _services_in_scope(swarm: ExistingSwarm, config: CheckConfig) -> dict[str, S
     named = {name: swarm.service(name) for name in filter(None, [*request.updates, request.service])}
     specs = {each["Spec"]["Name"]: each["Spec"] for each in swarm.api.services()}
     stacks = {name: str((spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")) for name, spec in specs.items()}
+    for name, service in named.items():
+        if config.stack and stacks[service.name] != config.stack:
+            raise BadStack(f"{name} is not in the stack {config.stack}: name one of its services, or omit --stack")
     images = [*request.images, *(pinned_image_of(specs[each.name]) for each in named.values())]
     repositories = set(map(repository_of, images))
     related = [name for name in sorted(specs) if repository_of(pinned_image_of(specs[name])) in repositories]
@@ -73,6 +77,12 @@ def _services_in_scope(swarm: ExistingSwarm, config: CheckConfig) -> dict[str, S
         # One of them may be production.
         found = ", ".join(sorted(each or "no stack" for each in scope))
         raise BadStack(f"--image matches services of several stacks ({found}): choose one with --stack NAME")
+    wanted = set(map(repository_of, request.images))
+    loose = [name for name in related if not stacks[name] and repository_of(pinned_image_of(specs[name])) in wanted]
+    if "" in scope and len(loose) > 1:
+        # Nothing says that they belong together.
+        found = ", ".join(loose)
+        raise BadStack(f"--image matches several services without a stack ({found}): name each with --update")
     known = {each.name for each in named.values()}
     services = named | {name: swarm.service(name) for name in related if stacks[name] in scope and name not in known}
     if not services:
@@ -95,14 +105,29 @@ def _announcement(release: Release, config: CheckConfig) -> str:
     return f"{text}; nothing else is touched"
 
 
+def _restorable(service: ExistingService, settings: Collection[str], console: Console) -> Collection[str]:
+    """Leave out the image of a service that turned out to be one-shot: it would run the old migration again."""
+    with contextlib.suppress(*api_errors()):
+        if IMAGE in settings and service.has_changed([IMAGE]) and has_run_once(service.inspect(), service.tasks()):
+            console.notes(
+                f"{service.name} has exited, so it keeps the new image: restoring the old one would run it again; "
+                f"if that is safe, run docker service update --image OLD_IMAGE {service.name}"
+            )
+            return [each for each in settings if each != IMAGE]
+    return settings
+
+
 def _restore_all(services: Sequence[ExistingService], settings: Collection[str], console: Console) -> bool:
     """Restore these settings, wait until the old images run, and return whether everything was restored."""
     is_restored, replacing = True, []
     # All requests are sent before the first wait, which may fail or be interrupted.
     with defer_interrupts():
-        for service in (each for each in services if each.has_changed(settings)):
+        for service in services:
+            own = _restorable(service, settings, console)
+            if not service.has_changed(own):
+                continue
             try:
-                replaced, restoration = service.restore(settings)
+                replaced, restoration = service.restore(own)
             except NotRestored as error:
                 console.notes(str(error))
                 is_restored = False

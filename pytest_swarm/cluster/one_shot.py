@@ -17,7 +17,7 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.service_spec import Spec, with_container
 from pytest_swarm.cluster.submission import api_errors, submit
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.cluster.task_logs import failure_log
+from pytest_swarm.cluster.task_logs import failure_log, read_log
 from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.host.ownership import SERVICE_LABEL
 from pytest_swarm.runtime.errors import ExpectedError
@@ -27,9 +27,10 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 
 _OWNER = "migration"
 _START_SECONDS = 300.0  # includes pulling the image
-_REMOVAL_SECONDS = 30.0
+_REQUEST_SECONDS = 30.0
 _POLL_SECONDS = 0.2
 _LOG_LINES = 12
+_LOG_SECONDS = 10.0
 _MAX_LINE_CHARACTERS = 300
 _MAX_NAME_PREFIX = 48  # a service's name has at most 63 characters
 _WAITING_STATES = ("new", "pending", "assigned", "accepted", "preparing")
@@ -45,6 +46,8 @@ class Exit:
 
     failure: str = ""
     log: tuple[str, ...] = ()
+    was_rejected: bool = False
+    """Whether all tasks were rejected, so that none has started."""
 
 
 def with_command(spec: Spec, command: Sequence[str], node_id: str) -> Spec:
@@ -77,19 +80,27 @@ def is_temporary(spec: Mapping[str, Any]) -> bool:
 
 
 def run_once(swarm: Swarm, spec: Spec, timeout: float) -> Exit:
-    """Run a copy of the service until its tasks exit, for at most `timeout` seconds, and remove it."""
+    """Run a copy of the service until its tasks exit, for at most `timeout` seconds, and remove it.
+
+    An engine sometimes rejects a task for reasons of its own. Nothing has run then, so one more attempt is safe.
+    """
+    ended = _attempt(swarm, spec, timeout)
+    return _attempt(swarm, spec, timeout) if ended.was_rejected else ended
+
+
+def _attempt(swarm: Swarm, spec: Spec, timeout: float) -> Exit:
     temporary, redact = temporary_spec(spec, secrets.token_hex(3)), OutputFilter(spec, swarm.confidential)
     name = temporary["Name"]
     try:
         try:
-            service_id = swarm.create_service(temporary)
+            service_id = _create(swarm, temporary)
         except api_errors(DeadlineExceeded) as error:
             return Exit(redact(f"the swarm did not accept it: {one_line(error)}"))
         failure = _wait_for_exit(swarm, service_id, timeout)
         if not failure:
             return Exit()
         lines = [redact(line)[:_MAX_LINE_CHARACTERS] for line in _log(swarm, service_id)]
-        return Exit(redact.mask_known(failure), tuple(lines))
+        return Exit(redact.mask_known(failure), tuple(lines), _was_rejected(swarm, service_id))
     finally:
         # By name: an interrupted request may have created the service.
         remove_service(swarm, name)
@@ -101,7 +112,7 @@ def remove_service(swarm: Swarm, name: str) -> None:
 
     try:
         with defer_interrupts(), contextlib.suppress(NotFound):
-            submit(lambda: swarm.api.remove_service(name), what=f"removal of {name}", timeout=_REMOVAL_SECONDS)
+            submit(lambda: swarm.api.remove_service(name), what=f"removal of {name}", timeout=_REQUEST_SECONDS)
     except api_errors(DeadlineExceeded) as error:
         raise NotRemoved(f"{name} could not be removed ({one_line(error)}): run docker service rm {name}") from None
 
@@ -114,6 +125,19 @@ def exit_of(service: ApiObject, tasks: Sequence[ApiObject]) -> Done[str] | NotYe
     if tasks and is_complete and isinstance(service_converged(service, tasks), Done):
         return Done("")
     return NotYet(describe_tasks(tasks, with_nodes=False))
+
+
+def _create(swarm: Swarm, spec: Spec) -> str:
+    from docker.errors import APIError, NotFound
+
+    try:
+        return swarm.create_service(spec)
+    except APIError:
+        # If a reply is lost, the retry conflicts with the service that the first request created: its name is random.
+        with contextlib.suppress(NotFound):
+            found = submit(lambda: swarm.api.inspect_service(spec["Name"]), what="a lookup", timeout=_REQUEST_SECONDS)
+            return str(found["ID"])
+        raise
 
 
 def _wait_for_exit(swarm: Swarm, service_id: str, timeout: float) -> str:
@@ -134,10 +158,16 @@ def _wait_for_exit(swarm: Swarm, service_id: str, timeout: float) -> str:
         return str(error)
 
 
-def _log(swarm: Swarm, service_id: str) -> list[str]:
+def _was_rejected(swarm: Swarm, service_id: str) -> bool:
     try:
-        chunks = swarm.api.service_logs(service_id, stdout=True, stderr=True, details=True, tail=10 * _LOG_LINES)
-        text = b"".join(chunks).decode(errors="replace")
+        return {state_of(task) for task in swarm.api.tasks(filters={"service": service_id})} == {"rejected"}
+    except api_errors():
+        return False
+
+
+def _log(swarm: Swarm, service_id: str) -> list[str]:
+    text = read_log(swarm.api, f"services/{service_id}", {"details": 1, "tail": 10 * _LOG_LINES}, _LOG_SECONDS)
+    try:
         return failure_log(text, swarm.api.tasks(filters={"service": service_id}), _LOG_LINES)
     except engine_errors():  # the failure is useful without its log
         return []

@@ -133,14 +133,21 @@ class Release:
         """Return what the release changes, and how its migrations have ended so far."""
         self._find_exited()
         changed = [
-            ReleasedService(name, pinned_image_of(each.old_spec), pinned_image_of(each.new_spec), name in self._exited)
+            ReleasedService(
+                name,
+                pinned_image_of(each.old_spec),
+                pinned_image_of(each.new_spec),
+                name in self._exited,
+                is_idle=_is_idle(each.old_spec) and _is_idle(each.new_spec),
+            )
             for name, each in self.changes.items()
         ]
         added = [
-            ReleasedService(name, None, pinned_image_of(spec), name in self._exited)
+            ReleasedService(name, None, pinned_image_of(spec), name in self._exited, is_idle=_is_idle(spec))
             for name, spec in self.added.items()
         ]
-        return ReleaseAudit(services=(*changed, *added), migrations=tuple(self._runs), kept=tuple(self.kept))
+        kept = [KeptService(each.name, each.image, each.is_one_shot or each.name in self._exited) for each in self.kept]
+        return ReleaseAudit(services=(*changed, *added), migrations=tuple(self._runs), kept=tuple(kept))
 
     def _migrate(self, migration: Migration, timeout: float) -> Operation:
         self._create(migration.needs)
@@ -160,7 +167,7 @@ class Release:
 
     def _find_exited(self) -> None:
         """Note the one-shot services that were new or still running when the release was prepared."""
-        for name in [*self.changes, *self._created]:
+        for name in [*self.changes, *self._created, *(each.name for each in self.kept)]:
             with contextlib.suppress(*api_errors()):
                 if has_run_once(self.services[name].inspect(), self.services[name].tasks()):
                     self._exited.add(name)
@@ -183,6 +190,10 @@ class Release:
     def _longest_update(self) -> float:
         longest = max((each.service.longest_update() for each in self.changes.values()), default=CONVERGE_SECONDS)
         return min(longest, _MAX_UPDATE_SECONDS)
+
+
+def _is_idle(spec: Spec) -> bool:
+    return bool((spec["Mode"].get("Replicated") or {}).get("Replicas") == 0)
 
 
 def _live_tasks(service: Service) -> frozenset[str]:
