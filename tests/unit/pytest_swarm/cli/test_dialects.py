@@ -45,4 +45,6 @@ def test_every_setting_in_a_template_exists() -> None:
     sources = (path.read_text() for path in Path(pytest_swarm.__file__).parent.rglob("*.py"))
     named = {name for source in sources for name in re.findall(r"(?<!\{)\{(?:name|use)\.(\w+)[:}]", source)}
 
-    assert {"path", "rate", "websocket"} <= named <= {*LoadOptions.__annotations__, *WatchOptions.__annotations__}
+    assert {"path", "rate", "websocket"} <= named
+    only_in_commands = named - {*LoadOptions.__annotations__, *WatchOptions.__annotations__}
+    assert [each for each in only_in_commands if not CHECK.name(each).startswith("--")] == []

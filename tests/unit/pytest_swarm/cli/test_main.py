@@ -54,10 +54,11 @@ def test_the_name_alone_lists_the_commands(capsys: pytest.CaptureFixture[str]) -
     assert "measure the requests that any deploy command loses" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("name", ["check", "advise"])
-def test_a_missing_argument_is_not_lost_in_a_list_of_all_options(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_missing_argument_is_not_lost_in_a_list_of_all_options(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main.main(["check", "compose.yml"]) == 2
+    assert capsys.readouterr().err.endswith("with --image IMAGE, --update SERVICE=IMAGE or --to FILE\n")
     with pytest.raises(SystemExit):
-        main.main([name])
+        main.main([name := "advise"])
 
     assert capsys.readouterr().err == (
         f"usage: swarm-rollout {name} [options] FILE... --update SERVICE=IMAGE\n"

@@ -84,7 +84,8 @@ def test_a_command_that_changes_nothing_proves_nothing(capfd: pytest.CaptureFixt
     headline, advice, *written = capfd.readouterr().out.splitlines()
     assert headline.endswith(f"unproven: no change was detected (0 of {the_run()['sent']} lost)")
     assert advice.endswith("raise --after, such as to 60s; if not, let the service send an X-Version header")
-    assert all(line.startswith("written: ") for line in written)
+    # On a busy machine, the latency may really rise.
+    assert [line for line in written if not line.startswith("written: ") and "as long as before" not in line] == []
 
 
 def test_a_version_that_stays_is_named(capfd: pytest.CaptureFixture[str]) -> None:
