@@ -76,8 +76,16 @@ class _Run:
         return self.success_times[index] if index < len(self.success_times) else math.inf
 
 
-def find_causes(ledger: Ledger, lives: Sequence[TaskLifetime], facts: ServiceFacts) -> tuple[Finding, ...]:
-    """Group lost requests by cause, most frequent first. Losses before the change are omitted: it did not cause any."""
+def find_causes(
+    ledger: Ledger,
+    lives: Sequence[TaskLifetime],
+    facts: ServiceFacts,
+    replayed: Mapping[tuple[str, str, int | None], Cause] | None = None,
+) -> tuple[Finding, ...]:
+    """Group lost requests by cause, most frequent first. Losses before the change are omitted: it did not cause any.
+
+    `replayed` has the causes that a replay has established, by method, route and status.
+    """
     successes = [entry.record for entry in ledger.entries if entry.request_class == ANSWERED]
     run = _Run(
         lives,
@@ -90,7 +98,8 @@ def find_causes(ledger: Ledger, lives: Sequence[TaskLifetime], facts: ServiceFac
     losses: dict[Cause, list[Entry]] = defaultdict(list)
     for entry in ledger.losses:
         if not (run.change_started < math.inf and entry.was_lost_before):
-            losses[_cause_of(entry, run)].append(entry)
+            known = (replayed or {}).get((entry.record.method, entry.record.path, entry.record.status))
+            losses[known or _cause_of(entry, run)].append(entry)
     changes = list(version_changes(ledger, lives))
     findings = []
     for cause, entries in sorted(losses.items(), key=lambda item: -len(item[1])):

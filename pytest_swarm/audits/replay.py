@@ -8,6 +8,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
+from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
 from pytest_swarm.runtime.messages import Message
@@ -97,6 +98,10 @@ class RouteResult(_Part, frozen=True, kw_only=True):
     change: Annotated[str, Meta(description="How a successful response differs from the control.")] = ""
     skipped: Annotated[str, Meta(description="Why a step was not judged, unless it depends on a failed one.")] = ""
 
+    @property
+    def has_failed(self) -> bool:
+        return Outcome.FAILED in self.cells.values()
+
 
 class RouteFailure(_Part, frozen=True, kw_only=True):
     """The first failed request of a route in one combination."""
@@ -124,6 +129,14 @@ class Notice(Struct, frozen=True, forbid_unknown_fields=True):
 
     code: str
     params: dict[str, str | int]
+
+
+def _cause_of(failing: set[Combination]) -> Cause:
+    if Combination.OLD in failing:
+        return Cause.BOTH_VERSIONS_BROKEN if Combination.NEW in failing else Cause.OLD_VERSION_MIGRATED
+    if Combination.NEW in failing:
+        return Cause.NEW_VERSION_BROKEN
+    return Cause.NO_WAY_BACK if failing == {Combination.ROLLED_BACK} else Cause.VERSIONS_CLASH
 
 
 class ReplayAudit(Audit, frozen=True, kw_only=True):
@@ -156,9 +169,16 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
             first.setdefault((each.method, each.route), each)
         return list(first.values())
 
+    def causes(self) -> dict[tuple[str, str, int | None], Cause]:
+        """Return the cause of the load's losses by method, route and status, which are too few to show it."""
+        failing: dict[tuple[str, str, int | None], set[Combination]] = {}
+        for each in self.failures:
+            failing.setdefault((each.method, each.route, each.status), set()).add(each.combination)
+        return {key: _cause_of(combinations) for key, combinations in failing.items()}
+
     def by_severity(self) -> list[RouteResult]:
         """Return the routes, the failed and the changed ones first."""
-        return sorted(self.routes, key=lambda each: (Outcome.FAILED not in each.cells.values(), not each.change))
+        return sorted(self.routes, key=lambda each: (not each.has_failed, not each.change))
 
     def where(self, failure: RouteFailure) -> str:
         return failure.combination.describe(self.old, self.new)
@@ -186,7 +206,8 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
         return f"replayed {len(self.routes)} routes ({scope}, {session}) {where}: {result}"
 
     def _failure_lines(self) -> Iterator[str]:
-        rows, shown = self.failing_rows(), set()
+        rows = self.failing_rows()
+        shown = {each.exception for each in rows[:1]}  # the headline has the first one
         for row in rows[:_ROWS_SHOWN]:
             same = [each.combination for each in self.failures if (each.method, each.route) == (row.method, row.route)]
             yield f"    {row.method} {row.route} {row.detail}: {', '.join(same)}"
@@ -199,7 +220,7 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
     def _other_lines(self) -> Iterator[str]:
         for label, rows in (
             ("changed for clients", [(each, each.change) for each in self.routes if each.change]),
-            ("not judged", [(each, each.skipped) for each in self.routes if each.skipped]),
+            ("not judged", [(each, each.skipped) for each in self.routes if each.skipped and not each.has_failed]),
         ):
             for row, text in rows[:1]:
                 more = f" (and {len(rows) - 1} more routes)" if len(rows) > 1 else ""

@@ -18,6 +18,7 @@ from pytest_swarm.analysis.phases import Operation, images_in_service, split_int
 from pytest_swarm.analysis.proxies import recognise, version_of
 from pytest_swarm.analysis.reachability import Route, route_findings
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
+from pytest_swarm.audits.replay import ReplayAudit
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import update_policy
 from pytest_swarm.cluster.swarm import Swarm
@@ -119,7 +120,7 @@ class ServiceTarget:
             raise
         with self._timed("reading logs"):
             events = self._stop(output)
-        return self._observe(output, events, route)
+        return self._observe(output, events, route, change.audits.replay)
 
     def abort(self, error: BaseException) -> None:
         self._end_change()
@@ -200,7 +201,9 @@ class ServiceTarget:
         observers.result()
         return events
 
-    def _observe(self, output: LoadOutput, events: Sequence[ServerEvent], route: Route) -> Observation:
+    def _observe(
+        self, output: LoadOutput, events: Sequence[ServerEvent], route: Route, replay: ReplayAudit | None
+    ) -> Observation:
         records, operations, workload = output.records, self.operations, self._workload
         started = min((each.scheduled for each in records), default=time.time())
         finished = max((each.finished for each in records), default=started)
@@ -224,11 +227,11 @@ class ServiceTarget:
         )
         deployment = self.service.deployment
         info = ServiceInfo(self.swarm.engine.name, deployment.image, deployment.replicas, self.policy)
-        causes = self._causes(ledger, route)
+        causes = self._causes(ledger, route, replay)
         audits = self.stack.audits(ledger, self._warmed_up, operations, self._logs)
         return Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
 
-    def _causes(self, ledger: Ledger, route: Route) -> tuple[Finding, ...]:
+    def _causes(self, ledger: Ledger, route: Route, replay: ReplayAudit | None) -> tuple[Finding, ...]:
         if not ledger.lost:
             return ()
         facts, records = self._facts, [entry.record for entry in ledger.entries]
@@ -243,4 +246,4 @@ class ServiceTarget:
         has_session = has_cookies or "authorization" in map(str.lower, self._workload.headers)
         facts = dataclasses.replace(facts, has_session=has_session)
         facts = add_container_facts(facts, self.swarm, self.service, self._workload.path)
-        return find_causes(ledger, lifetimes_of(self.service.transitions), facts)
+        return find_causes(ledger, lifetimes_of(self.service.transitions), facts, replay.causes() if replay else None)

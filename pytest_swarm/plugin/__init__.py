@@ -22,7 +22,6 @@ from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session, has_regressed, load_baseline
 
 _EXITS_WITHOUT_FAILURE = (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
-_VERSION_SKEW_FIXTURES = ("version_combination", "_swarm_version_routing")
 _FIXTURES_NAME = "pytest_swarm.fixtures"
 """Projects may name this plugin in `pytest_plugins` or with -p."""
 
@@ -121,7 +120,8 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         # With this scope, pytest groups the tests by engine, so only one cluster runs at a time.
         metafunc.parametrize("swarm_engine", chosen.engines, indirect=True, scope="session")
     if metafunc.definition.get_closest_marker(markers.VERSION_SKEW):
-        metafunc.fixturenames += [name for name in _VERSION_SKEW_FIXTURES if name not in metafunc.fixturenames]
+        if "version_combination" not in metafunc.fixturenames:
+            metafunc.fixturenames.append("version_combination")
         # With this scope, all tests run in one combination before the release advances to the next.
         metafunc.parametrize("version_combination", markers.COMBINATIONS, indirect=True, scope="session")
     repeat = chosen.repeat

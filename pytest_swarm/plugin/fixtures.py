@@ -13,7 +13,7 @@ import pytest
 
 from pytest_swarm.host.engine_client import connect_host, docker_host_warning
 from pytest_swarm.plugin.errors import as_failure
-from pytest_swarm.plugin.markers import CONTROL, LOADS_KEY, marked_budget
+from pytest_swarm.plugin.markers import CONTROL, LOADS_KEY, VERSION_SKEW, marked_budget
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.report.junit import properties_of
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
@@ -204,11 +204,16 @@ def version_combination(request: pytest.FixtureRequest) -> str:
     return str(getattr(request, "param", CONTROL))
 
 
-@pytest.fixture
-def _swarm_version_routing(
-    request: pytest.FixtureRequest, base_url: str, version_switch: VersionSwitch, version_combination: str
-) -> Iterator[None]:
-    with as_failure(session_of(request.config)), version_switch._selected(version_combination, request.node):
+@pytest.fixture(autouse=True)
+def _swarm_version_routing(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Route the requests of a test that is marked `version_skew`."""
+    if request.node.get_closest_marker(VERSION_SKEW) is None:
+        yield
+        return
+    request.getfixturevalue("base_url")
+    switch: VersionSwitch = request.getfixturevalue("version_switch")
+    combination = request.node.callspec.params["version_combination"]
+    with as_failure(session_of(request.config)), switch._selected(combination, request.node):
         yield
 
 

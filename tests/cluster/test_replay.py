@@ -56,6 +56,7 @@ def test_a_recording_finds_the_write_that_the_migration_breaks(swarm: Cluster, r
     replay = run.result.audits.replay
     assert replay.headline() == HEADLINE, run.explain()
     assert [each.combination for each in replay.failures] == ["old", "old-writes", "old-restarted"]
+    assert [each.code for each in run.causes] == ["old-version-failed-after-migration"] * bool(run.lost)
     assert {each.record.path for each in run.ledger.entries} == {"/", "/orders", "/orders/*"}
 
 

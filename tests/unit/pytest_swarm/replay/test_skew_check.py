@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.audits.replay import Combination, Outcome, ReplayAudit
 from pytest_swarm.load.settings import LoadSettings, parse_settings
@@ -94,6 +95,7 @@ def test_a_write_that_the_old_version_cannot_make_is_named_with_its_exception(ch
     assert failures(audit) == {("POST /orders", each) for each in ("old", "old-writes", "old-restarted", "rolled-back")}
     where = "on shop:1 after the migration of shop:2"
     assert audit.headline() == f"1 of 9 routes fails {where}: POST /orders, 500, `{NOT_NULL}: (*, *)`"
+    assert audit.causes() == {("POST", "/orders", 500): Cause.OLD_VERSION_MIGRATED}
     (read,) = (row for row in audit.routes if row.route == "/orders/*")
     assert read.cells[Combination.OLD] is Outcome.SKIPPED
     shown = json.dumps(msgspec.to_builtins(audit)) + repr(workload)
