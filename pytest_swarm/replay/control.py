@@ -7,12 +7,15 @@ import re
 from collections.abc import Iterator, Sequence
 from http import HTTPStatus
 
+from pytest_swarm.audits.replay import Outcome
 from pytest_swarm.replay.bindings import MARKER
 from pytest_swarm.replay.comparison import Judgement, record_of
 from pytest_swarm.replay.fields import fields_of
 from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, Send, Strategy
 from pytest_swarm.replay.steps import Step
 
+MAX_STEP_SECONDS = 10.0
+"""A slower step would be waited for in every pass."""
 _MAX_ROUNDS = 3
 _UNIQUE_FIELD = re.compile(r"name|title|slug|e-?mail|login|label|sku|^(?:id|uuid|key|code|user|tag)$", re.IGNORECASE)
 _MIN_UNIQUE_LENGTH = 3
@@ -33,7 +36,13 @@ class Control:
 
 def establish_control(replayer: Replayer, steps: Sequence[Step], old: Send, *, can_log_in: bool) -> Control:
     """Choose the replayer's strategy, and drop steps until all that remain repeat."""
-    routing = Routing(old, old)
+    seconds = {each: each.response.finished - each.response.started for each in steps}
+    excluded = {
+        step: Judgement(Outcome.SKIPPED, f"takes {each:.0f} s, as when it waits for a host outside the stack")
+        for step, each in seconds.items()
+        if each > MAX_STEP_SECONDS
+    }
+    steps, routing = [each for each in steps if each not in excluded], Routing(old, old)
     replayer.strategy = Strategy(keeps_session=not can_log_in)
     attempts = replayer.replay(steps, routing)
     for improve in (_with_unique_values, _with_recorded_session):
@@ -44,7 +53,6 @@ def establish_control(replayer: Replayer, steps: Sequence[Step], old: Send, *, c
             attempts = trial
         else:
             replayer.strategy = previous
-    excluded: dict[Step, Judgement] = {}
     for rounds in range(_MAX_ROUNDS + 1):
         excluded |= {each.step: _why_excluded(each) for each in attempts if not _repeats(each)}
         good = list(filter(_repeats, attempts))

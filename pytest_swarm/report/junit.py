@@ -69,7 +69,7 @@ def _add_routes(suite: ElementTree.Element, classname: str, replay: ReplayAudit)
         elif row.skipped or not row.cells:
             ElementTree.SubElement(test, "skipped", {"message": row.skipped or "was not replayed"})
     for each in replay.excluded:
-        message = f"does not repeat on the old version: it {each.reason}"
+        message = f"excluded: on the old version, it {each.reason}"
         ElementTree.SubElement(case(each.method, each.route), "skipped", {"message": message})
 
 

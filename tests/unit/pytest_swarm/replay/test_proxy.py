@@ -11,10 +11,12 @@ import requests
 
 from pytest_swarm.replay import copy_specs
 from pytest_swarm.replay.bindings import Bindings
+from pytest_swarm.replay.control import establish_control
 from pytest_swarm.replay.issued import issued_by
 from pytest_swarm.replay.messages import MAX_BODY_BYTES, Request, Response
 from pytest_swarm.replay.proxy import serving
 from pytest_swarm.replay.recording import Recorder
+from pytest_swarm.replay.replayer import Replayer
 from pytest_swarm.replay.steps import MAX_ROUTES, has_password, steps_of
 from pytest_swarm.replay.transport import Upstream
 from swarm_loadgen.masking import Mask
@@ -143,3 +145,17 @@ def test_ports_on_the_loopback_do_not_count() -> None:
     sockets = ["0B00007F:A1B2 00000000:0000 0A", "00000000:1F40 00000000:0000 0A", "0200000A:1F41 0300000A:0050 01"]
     sockets += [f"{'0' * 24}01000000:0016 {'0' * 32}:0000 0A", f"{'0' * 32}:0050 {'0' * 32}:0000 0A"]
     assert copy_specs.listening_ports("".join(f"  {n}: {each} 0\n" for n, each in enumerate(sockets))) == {8000, 80}
+
+
+def test_a_slow_step_is_excluded_without_being_sent_again() -> None:
+    recorded = [(Request("GET", "/"), Response(200)), (Request("POST", "/invite"), Response(200, finished=17.0))]
+    (steps, _), sent = steps_of(recorded), []
+
+    def send(request: Request) -> Response:
+        sent.append(request.target)
+        return Response(200)
+
+    control = establish_control(Replayer(steps, Mask()), steps, send, can_log_in=True)
+
+    assert (set(sent), control.steps) == ({"/"}, steps[:1])
+    assert control.excluded[steps[1]].detail.startswith("takes 17 s")
