@@ -56,8 +56,9 @@ class Request(_Message):
     def graphql(self) -> tuple[str, str]:
         """Return the type and the name of a GraphQL operation; empty strings for any other request."""
         document = self.json() if self.method == "POST" and b'"query"' in self.body else None
-        is_graphql = isinstance(document, dict) and _GRAPHQL_KEYS.issuperset(document)
-        found = _GRAPHQL.match(str(document.get("query"))) if is_graphql else None
+        if not isinstance(document, dict) or not _GRAPHQL_KEYS.issuperset(document):
+            return "", ""
+        found = _GRAPHQL.match(str(document.get("query")))
         if not found or (found[1] != "mutation" and re.search(r"\bmutation\b", found.string)):
             return "", ""
         return found[1] or "query", found[2] or found[3]
