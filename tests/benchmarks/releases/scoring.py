@@ -44,6 +44,8 @@ def _is_named(real: Break, check: Check) -> bool:
     """Whether the check reports the same request with the same status, or quotes the same exception."""
     if any(each.status == real.status and _is_route_of(each.what, real.what) for each in check.failures):
         return True
+    if real.what == "start" and check.status == "change-failed" and check.failed_services:
+        return True  # the rollback crashed
     message = real.exception.rpartition("Error: ")[2] if "Error: " in real.exception else real.exception
     reported = [check.verdict, check.output, *(each.exception for each in check.failures)]
     return bool(message) and message[:_MESSAGE_CHARACTERS] in " ".join(" ".join(reported).split())
