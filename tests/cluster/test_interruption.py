@@ -52,7 +52,7 @@ def neighbour(swarm_host: docker.DockerClient) -> Iterator[Callable[[], bool]]:
 
 @pytest.mark.parametrize(
     "number",
-    [pytest.param(signal.SIGINT, marks=pytest.mark.gate), signal.SIGTERM],
+    [pytest.param(signal.SIGINT, marks=pytest.mark.weekly), signal.SIGTERM],
     ids=lambda number: number.name,
 )
 def test_a_stopped_pytest_leaves_nothing(

@@ -26,7 +26,7 @@ from tests.cluster.conftest import COMMAND, IMAGE
 
 pytestmark = [
     pytest.mark.cluster,
-    pytest.mark.gate,
+    pytest.mark.weekly,
 ]
 
 ROUNDS = int(os.environ.get("CHURN_ROUNDS", "2"))

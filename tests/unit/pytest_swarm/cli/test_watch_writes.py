@@ -56,12 +56,17 @@ def test_each_planted_fate_is_counted_once(capfd: pytest.CaptureFixture[str]) ->
         marker = request.path.partition("=")[2]
         reads[marker] += 1
         fate, is_again = fates.get(marker, "drop"), reads[marker] > 1
+        if fate == "vanish":
+            Path("was-read").touch()
         if fate == "outage" and reads[marker] < 3:
             return 503, {}, ""
         copies = {"drop": 0, "close": 0, "twice": 2, "vanish": not is_again, "late": reads[marker] > 2}.get(fate, 1)
         return 200, {}, json.dumps({"orders": [{"name": marker, "url": f"/{marker}"}] * copies})
 
-    status = watch(respond, "--read-back", "/orders?name={id}", "--read-back-timeout", "0.4", "--loss-budget", "lost=3")
+    # A write can vanish only if it was read before the final reads.
+    command = "touch begun; until [ -e was-read ]; do sleep 0.1; done; sleep 0.3"
+    options = ["--read-back", "/orders?name={id}", "--read-back-timeout", "0.4", "--loss-budget", "lost=3"]
+    status = watch(respond, *options, command=command)
 
     run, output = the_run(), capfd.readouterr().out
     counts = {"acknowledged": len(fates) - 3, "lost": 3, "vanished": 1, "late": 1, "duplicated": 1, "unread": 0}
