@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 from collections.abc import Sequence
 from http import HTTPStatus
 
@@ -16,6 +17,8 @@ from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, SIGNED_OUT, ClientRecord, Shape
 from swarm_loadgen.shapes import describe
 
+_RATE_LIMIT = re.compile(rb"(?i)too many (?:\w+ ){0,2}(?:attempts|requests|logins|tries)|rate.limit(?:ed| exceeded)")
+"""Login forms report their limit with status 200 or 403. One version may reach it before the other."""
 _REPORTED_CHANGES = (Code.STATUS_OR_TYPE, Code.MISSING_KEYS, Code.VALUE_TYPE)
 """Other differences, such as the title or the size, depend on the data that earlier replays wrote."""
 
@@ -51,6 +54,8 @@ def judge(response: Response, expected: Sequence[ClientRecord], mask: Mask, *, i
     if found is None:
         return Judgement(Outcome.PASSED)
     if found.error or _is_rejection(response.status, expected[0].status or 0, is_write=is_write):
+        if response.status < HTTPStatus.INTERNAL_SERVER_ERROR and _RATE_LIMIT.search(response.body):
+            return Judgement(Outcome.SKIPPED, "is rate-limited")
         message = record.shape.first_words if record.shape else ""
         return Judgement(Outcome.FAILED, str(found), found.error == SIGNED_OUT, message)
     return Judgement(Outcome.CHANGED, str(found)) if found.code in _REPORTED_CHANGES else Judgement(Outcome.PASSED)

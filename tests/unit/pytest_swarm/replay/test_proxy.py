@@ -11,6 +11,7 @@ import requests
 
 from pytest_swarm.replay import copy_specs
 from pytest_swarm.replay.bindings import Bindings
+from pytest_swarm.replay.comparison import judge, record_of
 from pytest_swarm.replay.control import establish_control
 from pytest_swarm.replay.issued import issued_by
 from pytest_swarm.replay.messages import MAX_BODY_BYTES, Request, Response
@@ -159,3 +160,9 @@ def test_a_slow_step_is_excluded_without_being_sent_again() -> None:
 
     assert (set(sent), control.steps) == ({"/"}, steps[:1])
     assert control.excluded[steps[1]].detail.startswith("takes 17 s")
+
+
+@pytest.mark.parametrize(("text", "outcome"), [(b"Too many failed login attempts", "skipped"), (b"Wrong", "failed")])
+def test_a_login_form_that_reports_its_rate_limit_is_not_a_failure(text: bytes, outcome: str) -> None:
+    accepted = record_of(Response(302, headers=(("Location", "/"),)), Mask())
+    assert judge(Response(200, body=text), [accepted], Mask(), is_write=True).outcome == outcome

@@ -1,15 +1,23 @@
 """Projects and bills are created by one version, and opened by the other."""
 
 import functools
+import time
 import uuid
 
-from tests.benchmarks.releases.visitor import Server, load_assets
+from tests.benchmarks.releases.visitor import Server, UnexpectedResponseError, load_assets
 
 TOKEN = "csrf_token"
 
 
 def log_in(server: Server, project: str = "trip") -> None:
-    server.submit("/authenticate", TOKEN, {"id": project, "password": "correct-horse"})
+    fields = {"id": project, "password": "correct-horse"}
+    try:
+        server.submit("/authenticate", TOKEN, fields)
+    except UnexpectedResponseError as error:
+        if error.status != 200:
+            raise
+        time.sleep(61)  # each server accepts three logins a minute
+        server.submit("/authenticate", TOKEN, fields)
 
 
 def add_bill(first: Server, second: Server) -> None:
