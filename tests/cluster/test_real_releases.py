@@ -1,0 +1,58 @@
+"""`check` on releases of django-oauth-toolkit, whose one-shot service migrates a PostgreSQL database."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.benchmarks.releases.images import prepare
+from tests.benchmarks.releases.pairs import PAIRS
+
+pytestmark = [pytest.mark.cluster, pytest.mark.soak]
+
+CLIENTS = """
+from locust import HttpUser, constant, task
+
+class Client(HttpUser):
+    wait_time = constant(0.5)
+
+    @task
+    def token(self):
+        form, headers = {"grant_type": "client_credentials"}, {"Connection": "close"}
+        self.client.post("/o/token/", form, auth=("backend", "client-secret"), timeout=10, headers=headers)
+"""
+COLUMN = "new column oauth2_provider_accesstoken.token_checksum is required and has no default"
+
+
+def check(name: str, engine: str, folder: Path, *options: str) -> tuple[int, str, dict[str, Any]]:
+    pair = PAIRS[name]
+    # Without IPVS, Docker's start-first update needs a third node for the host port.
+    command = [sys.executable, "-m", "pytest_swarm", "check", str(prepare(pair)), "--image", pair.new_image]
+    command += ["--nodes", "3", "--engine", engine, *options]
+    result = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=900, check=False)
+    output = result.stdout + result.stderr
+    assert (folder / "swarm-report/summary.json").exists(), output
+    return result.returncode, output, json.loads((folder / "swarm-report/summary.json").read_text())["runs"][0]
+
+
+def test_the_old_version_fails_after_the_migration(tmp_path: Path, swarm_engine: str) -> None:
+    (tmp_path / "clients.py").write_text(CLIENTS)
+
+    status, output, run = check("oauth-3.0.1", swarm_engine, tmp_path, "--locustfile", "clients.py", "--users", "2")
+
+    assert (status, run["causes"][0]["code"]) == (1, "old-version-failed-after-migration"), output
+    assert 'null value in column "token_checksum"' in output
+    assert f"the schema change behind the exception: {COLUMN}" in output
+
+
+@pytest.mark.parametrize(("name", "warnings"), [("oauth-3.0.1", [COLUMN]), ("oauth-3.2.0", [])])
+def test_only_a_breaking_schema_is_warned_of(tmp_path: Path, swarm_engine: str, name: str, warnings: list[str]) -> None:
+    status, output, run = check(name, swarm_engine, tmp_path)
+
+    assert (status, run["audits"]["schema"]["compared"]) == (0, ["db"]), output
+    assert [line.partition("old version: ")[2] for line in output.splitlines() if "warning:" in line] == warnings
