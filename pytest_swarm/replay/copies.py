@@ -20,12 +20,11 @@ from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Spec
 from pytest_swarm.cluster.submission import api_errors
-from pytest_swarm.load.proxy_route import NO_ROUTE
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.replay import copy_specs
 from pytest_swarm.replay.messages import Request
-from pytest_swarm.replay.versions import Version, read_logs, upstream_at
+from pytest_swarm.replay.versions import Version, read_logs, upstream_at, wait_for_route
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -146,7 +145,7 @@ class Copy:
             address = self._containers[self._path.services[0].name].node.address
             upstream = upstream_at(address, self._port, self._path.workload)
             version = Version(self._name, upstream, lambda since: read_logs(cluster, ids, since))
-            self._wait_for_route(version, probe, status)
+            wait_for_route(version, probe, status, self._tasks)
         except api_errors(RuntimeError, DeadlineExceeded) as error:
             raise CopyFailed(one_line(error)) from None
         return version
@@ -203,16 +202,3 @@ class Copy:
                     reason = relevant_line([each.text for each in log], log[0].redact) or reason
                 raise CopyFailed(reason, has_exited=task["Status"]["State"] != "rejected")
         return found
-
-    def _wait_for_route(self, version: Version, probe: Request, status: int) -> None:
-        """A server may listen before it can respond, and a proxy needs time to discover its upstreams."""
-
-        def has_route() -> Done[None] | NotYet:
-            self._tasks()
-            response = version.send(probe)
-            is_ready = response.status == status or response.status not in (0, *NO_ROUTE)
-            return Done(None) if is_ready else NotYet(response.error or str(response.status))
-
-        # After the timeout, the replay reports the failure route by route.
-        with contextlib.suppress(DeadlineExceeded):
-            wait_until(has_route, what="a response", timeout=START_SECONDS / 4, interval=_POLL_SECONDS)

@@ -20,7 +20,7 @@ from pytest_swarm.replay.recording import NothingRecorded, Recorder, Sources, vi
 from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, in_time
 from pytest_swarm.replay.sites import Site
 from pytest_swarm.replay.steps import MAX_ROUTES, Step, around_writes, has_password, is_logged_in, secrets_of, steps_of
-from pytest_swarm.replay.versions import Version
+from pytest_swarm.replay.versions import Version, wait_for_route
 from pytest_swarm.runtime.progress import Progress
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.server_text import safe_path
@@ -100,11 +100,13 @@ class SkewCheck:
         if Combination.NEW not in self._passes:
             with self._timed("replaying the recording on the new version"):
                 new = self._site.live(self._site.new)
+                wait_for_route(new, *self._probe())
                 self._replay(Combination.NEW, self._control.steps, new, new)
 
     def after_rollback(self) -> None:
         with self._timed("replaying the recording after the rollback"):
             old, new = self._site.live(self._site.old), None
+            wait_for_route(old, *self._probe())
             if self._new is not None:
                 with contextlib.suppress(CopyFailed):
                     new = self._new.ready(*self._probe(), timeout=0)

@@ -13,10 +13,14 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.load.proxy_route import DISCOVERY_SECONDS, NO_ROUTE
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.replay.messages import Request, Response
 from pytest_swarm.replay.transport import Upstream, send
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
+_PROBES = 3
+_POLL_SECONDS = 0.25
 _MAX_LOG_LINES = 5000
 _LOG_DELAY_SECONDS = 0.2  # a server may log a failure just after its response
 
@@ -38,6 +42,22 @@ class Version:
 
     def send(self, request: Request) -> Response:
         return send(self.upstream, request)
+
+
+def wait_for_route(version: Version, probe: Request, status: int, check: Callable[[], object] = lambda: None) -> None:
+    """Wait until `probe`, for which the old version returns `status`, reaches the application several times in a row.
+
+    A server may listen before it can respond, and a proxy needs time to notice new and stopped tasks. After the timeout,
+    a replay reports the failure route by route. `check` may raise to end the wait.
+    """
+
+    def has_route() -> Done[None] | NotYet:
+        check()
+        statuses = (version.send(probe).status for _ in range(_PROBES))
+        return Done(None) if all(each == status or each not in (0, *NO_ROUTE) for each in statuses) else NotYet("none")
+
+    with contextlib.suppress(DeadlineExceeded):
+        wait_until(has_route, what="a route", timeout=DISCOVERY_SECONDS, interval=_POLL_SECONDS)
 
 
 def upstream_at(host: str, port: int, workload: LoadSettings) -> Upstream:
