@@ -47,8 +47,8 @@ class Version:
 def wait_for_route(version: Version, probe: Request, status: int, check: Callable[[], object] = lambda: None) -> None:
     """Wait until `probe`, for which the old version returns `status`, reaches the application several times in a row.
 
-    A server may listen before it can respond, and a proxy needs time to notice new and stopped tasks. After the timeout,
-    a replay reports the failure route by route. `check` may raise to end the wait.
+    A server may listen before it can respond, and a proxy needs time to notice new and stopped tasks. After the
+    timeout, a replay reports the failure route by route. `check` may raise to end the wait.
     """
 
     def has_route() -> Done[None] | NotYet:
