@@ -20,7 +20,7 @@ EXAMPLES = {
     "docs/first-test.md": ("test_update_loses_nothing", "test_names_during_an_update"),
     "docs/faults.md": ("test_a_worker_dies", "test_failover", "test_the_next_leader_takes_over"),
     "docs/engines.md": ("test_nothing_is_lost",),
-    "docs/stacks.md": ("test_update_loses_nothing",),
+    "docs/stacks.md": ("test_update_loses_nothing", "test_release_and_rollback_lose_nothing"),
 }
 COMPOSE_FILE = """
 services:
