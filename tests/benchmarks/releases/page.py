@@ -159,7 +159,8 @@ Numbers in parentheses count runs. Routes and seconds are medians.
 
 Images are built from pinned packages of PyPI and conda-forge, on Debian's C library. The compose files, settings and
 end-to-end tests were written for this benchmark, by the same author as the truth scripts. The pairs were chosen by
-their migrations, so breaking releases are more frequent here than in practice.
+their migrations, so breaking releases are more frequent here than in practice. The explorer and the replay were
+developed on some of these applications, so expect more misses on others.
 
 ## The ground truth
 
