@@ -96,7 +96,7 @@ parts-others: environment
 	$(PYTEST) tests/unit $(addprefix --ignore=, $(LOAD) $(PLUGIN) $(API) $(MANAGER))
 
 parts-whole: environment
-	$(PYTEST_ALONE) -q tests/test_architecture.py tests/simulation tests/plugin
+	$(PYTEST_ALONE) -q tests/architecture tests/simulation tests/plugin
 
 clusters: images
 	@$(MAKE) --no-print-directory --output-sync=target -j 2 $(CLUSTERS)

@@ -1,0 +1,113 @@
+"""The layers of pytest_swarm/ARCHITECTURE.md."""
+
+import ast
+import functools
+import re
+from pathlib import Path
+
+from tests.architecture.imports import ROOT, module_name, sources, violations, within
+
+PLUGIN_LAYERS = (
+    ("sources",),
+    ("compat",),
+    ("runtime",),
+    ("analysis",),
+    ("audits",),
+    ("options", "host"),
+    ("images",),
+    ("cluster",),
+    ("faults", "dns", "stack"),
+    ("providers",),
+    ("load",),
+    ("observers",),
+    ("measure",),
+    ("replay",),
+    ("report",),
+    ("session",),
+    ("cli", "plugin"),
+    ("entry", "__main__"),
+)
+"""A part of the plugin imports only itself and the parts in earlier rows."""
+
+ROW_OF = {part: row for row, parts in enumerate(PLUGIN_LAYERS) for part in parts}
+
+
+def plugin_sources() -> list[Path]:
+    """All but `__init__.py`, which exports names of every layer, and the functions that only old programs call."""
+    exempt = ("pytest_swarm", "pytest_swarm.compat.removed")
+    return [path for path in sources() if within(name := module_name(path), "pytest_swarm") and name not in exempt]
+
+
+def test_each_part_of_the_plugin_imports_only_lower_layers() -> None:
+    def is_allowed(module: str, imported: str) -> bool:
+        if not imported.startswith("pytest_swarm."):
+            return True
+        own, other = module.split(".")[1], imported.split(".")[1]
+        return own == other or ROW_OF[other] < ROW_OF[own]
+
+    assert {module_name(path).split(".")[1] for path in plugin_sources()} == set(ROW_OF)
+    assert violations(plugin_sources(), is_allowed) == []
+
+
+def test_the_map_of_the_plugin_has_each_part() -> None:
+    page = (ROOT / "pytest_swarm/ARCHITECTURE.md").read_text("utf-8")
+    folders = [part for part in ROW_OF if (ROOT / "pytest_swarm" / part).is_dir()]
+    assert [part for part in folders if f"`{part}/`" not in page] == []
+
+
+def test_only_the_pytest_front_end_imports_pytest() -> None:
+    def is_allowed(module: str, imported: str) -> bool:
+        return not within(imported, "pytest", "_pytest") or within(module, "pytest_swarm.plugin", "pytest_swarm.entry")
+
+    assert violations(plugin_sources(), is_allowed) == []
+
+
+@functools.cache
+def pure_modules() -> dict[str, Path]:
+    """The modules outside the orchestrator whose docstring's first line ends with "Pure."."""
+    labelled = re.compile(r'"""[^\n]*\bPure\.("""|\n)')
+    paths = (path for path in sources() if not within(module_name(path), "orchestrator"))
+    return {module_name(path): path for path in paths if labelled.match(path.read_text("utf-8"))}
+
+
+IMPURE_IMPORTS = (
+    *("os", "sys", "time", "random", "secrets", "uuid", "socket", "subprocess", "threading", "concurrent", "asyncio"),
+    *("shutil", "tempfile", "logging", "signal", "docker", "requests", "psutil", "locust", "gevent"),
+)
+IMPURE_CALLS = re.compile(
+    r"\b(open|print|input)\(|\.(read_text|read_bytes|write_text|write_bytes|exists|is_file|is_dir|mkdir|unlink|now)\("
+)
+
+
+def test_modules_labelled_pure_are_pure() -> None:
+    pure = pure_modules()
+    packages = {module_name(path) for path in sources() if path.name == "__init__.py"}
+
+    def is_allowed(module: str, imported: str) -> bool:
+        if within(imported, "pytest_swarm", "swarm_loadgen"):
+            return imported in pure or imported in packages
+        return not within(imported, *IMPURE_IMPORTS)
+
+    assert violations(list(pure.values()), is_allowed) == []
+    calls = [
+        f"{name}:{node.lineno}"
+        for name, path in pure.items()
+        for node in ast.walk(ast.parse(path.read_text("utf-8")))
+        if isinstance(node, ast.Call) and IMPURE_CALLS.search(f"{ast.unparse(node.func)}(")
+    ]
+    assert calls == []
+
+
+def test_all_of_the_analysis_is_pure() -> None:
+    names = [module_name(path) for path in (ROOT / "pytest_swarm/analysis").glob("[a-z]*.py")]
+    assert [name for name in names if name not in pure_modules()] == []
+
+
+def test_the_plugin_imports_only_pure_modules_of_the_load_generator() -> None:
+    """The others import gevent, or expect to run in Locust's process. Those that describe a response do neither."""
+    allowed = {*pure_modules(), *(f"swarm_loadgen.{each}" for each in ("content", "server_text", "shapes"))}
+
+    def is_allowed(module: str, imported: str) -> bool:
+        return not imported.startswith("swarm_loadgen.") or imported in allowed
+
+    assert violations(plugin_sources(), is_allowed) == []

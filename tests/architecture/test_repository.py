@@ -1,0 +1,82 @@
+"""Rules for all packages, their maps, and the location of their tests."""
+
+import graphlib
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.architecture.imports import DAEMON, PACKAGES, ROOT, direct_imports, module_name, sources, violations, within
+
+
+@pytest.mark.parametrize("package", [*PACKAGES, "swarm_loadgen"])
+def test_no_modules_import_each_other(package: str) -> None:
+    """Not even for types: whoever reads one would have to read both."""
+    paths = {module_name(path): path for path in sources() if within(module_name(path), package)}
+    graph = {module: {name for _, name in direct_imports(path) if name in paths} for module, path in paths.items()}
+    graphlib.TopologicalSorter({module: found - {module} for module, found in graph.items()}).prepare()
+
+
+def test_product_and_plugin_do_not_know_each_other() -> None:
+    def is_allowed(module: str, imported: str) -> bool:
+        if within(module, "orchestrator"):
+            return not within(
+                imported, "pytest_swarm", "pytest", "_pytest", "workloads", "swarm_loadgen", "locust", "gevent"
+            )
+        if within(module, "workloads", "swarm_loadgen"):
+            return not within(imported, "orchestrator", "pytest_swarm", "pytest", "_pytest")
+        # Locust patches the interpreter: it runs as its own process and never enters pytest.
+        return not within(imported, "locust", "gevent", "orchestrator", "workloads")
+
+    assert violations(sources(), is_allowed) == []
+
+
+def test_nothing_in_the_product_imports_tests() -> None:
+    def is_allowed(module: str, imported: str) -> bool:
+        return not within(imported, "tests")
+
+    assert violations(sources(), is_allowed) == []
+
+
+def test_no_drawer_modules() -> None:
+    drawers = {"utils", "util", "helpers", "misc"}
+    assert [str(path) for path in sources() if path.stem in drawers] == []
+
+
+@pytest.mark.parametrize("package", ["orchestrator", "pytest_swarm"])
+def test_what_the_maps_name_exists(package: str) -> None:
+    folder = ROOT / package
+    for page in (folder / "ARCHITECTURE.md", *sorted((folder / "design").glob("*.md"))):
+        named = re.findall(r"`([\w.-]+/[\w./-]*|\w+\.py)`", page.read_text("utf-8"))
+        assert named, f"{page.name} names no file"
+        absent = [each for each in named if not ((folder / each).exists() or (ROOT / each).exists())]
+        assert [each for each in absent if not _is_a_test(each)] == [], page.name
+
+
+def _is_a_test(name: str) -> bool:
+    """Tables name tests without their folder."""
+    return name.startswith("test_") and any((ROOT / "tests").rglob(name))
+
+
+UNIT_TESTS = ROOT / "tests/unit"
+
+
+def source_folder(tests: Path) -> Path:
+    """What a folder of unit tests is about: a package of the daemon, of the repository, or of the tests themselves."""
+    name = tests.relative_to(UNIT_TESTS)
+    return next((each for each in (ROOT / name, ROOT / "tests" / name) if name.parts and each.is_dir()), DAEMON / name)
+
+
+def test_each_unit_test_lies_where_its_source_lies() -> None:
+    wrong = []
+    for folder in sorted({path.parent for path in UNIT_TESTS.rglob("*.py")}):
+        source = source_folder(folder)
+        if not source.is_dir():
+            wrong.append(f"{folder.relative_to(ROOT)}: there is no {source.relative_to(ROOT)}; name it after a package")
+            continue
+        product = ROOT / source.relative_to(ROOT).parts[0]
+        for test in sorted(folder.glob("test_*.py")):
+            module = f"{test.stem.removeprefix('test_')}.py"
+            others = [] if (source / module).exists() else sorted(product.rglob(module))
+            wrong += [f"{test.relative_to(ROOT)}: lay it in the folder for {each.relative_to(ROOT)}" for each in others]
+    assert not wrong, "\n".join(wrong)
