@@ -58,6 +58,7 @@ def _of_streams(unit: Unit, read: Callable[[WebSockets], float]) -> _Metric:
 
 AUDIT_KEYS = {
     "routes_failed": "no visit was replayed",
+    "assets_missing": "no visit was replayed",
     "services_failed": "the services of a stack were not watched",
     "schema_changes": "no database schema was compared",
     **{f"writes_{fate}": "no write was read back" for fate in ("lost", "late", "duplicated")},
@@ -81,7 +82,7 @@ _METRICS: Mapping[str, _Metric] = {
     "stream_gap": _of_streams("seconds", lambda streams: streams.longest_gap),
     **{key: _Metric("count", lambda _: None, missing) for key, missing in AUDIT_KEYS.items()},
 }
-_IMPLIED = {"routes_failed": 0, "services_failed": 0, "writes_lost": 0}
+_IMPLIED = {"routes_failed": 0, "assets_missing": 0, "services_failed": 0, "writes_lost": 0}
 """Limits that every budget includes, unless it is empty or names the key. They apply only if the run exceeds them."""
 
 

@@ -9,10 +9,13 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.advice import Cause
+from pytest_swarm.analysis.changes import format_paths
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
 from pytest_swarm.runtime.messages import Message
 
+MAX_ASSETS = 300
+"""How many scripts and stylesheets a recording holds."""
 _ROWS_SHOWN = 10
 _EXCLUDED_SHOWN = 3
 
@@ -77,10 +80,6 @@ class ReplayCode(FindingKind):
         "{count} routes fail between two tasks of the old version too, as with sessions in memory: they were not split "
         "between versions",
     )
-    ASSETS_MISSING = (
-        Severity.NOTE,
-        "{new} lacks assets of the old version, which pages that are still open may request: {paths}",
-    )
     RESTART_UNTESTED = Severity.NOTE, "no task of the old version was started after the migration: {reason}"
     WRITES_NOT_REPLAYED = Severity.NOTE, "{count} recorded writes were not replayed: {use.allow_writes} allows that"
     RECORDING_LIMITED = Severity.NOTE, "{limit}"
@@ -124,6 +123,16 @@ class ExcludedRoute(_Part, frozen=True, kw_only=True):
     reason: str
 
 
+class MissingAsset(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A script or stylesheet that the old version's pages load, and the new version does not serve."""
+
+    path: str
+    status: Annotated[int, Meta(description="200 if an HTML page was returned in its place.")]
+
+    def __str__(self) -> str:
+        return f"GET {self.path}, {self.status if self.status >= 400 else 'an HTML page'}"
+
+
 class Notice(Struct, frozen=True, forbid_unknown_fields=True):
     """A finding of the replay, before it is rendered."""
 
@@ -149,18 +158,21 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
     failures: list[RouteFailure]
     excluded: list[ExcludedRoute]
     restart_failure: Annotated[str, Meta(description="Why the old version cannot start after the new one.")] = ""
+    missing_assets: list[MissingAsset] = []  # noqa: RUF012 - msgspec copies the default
     is_logged_in: bool = False
     notices: list[Notice] = []  # noqa: RUF012 - msgspec copies the default
     recording_seconds: float = 0.0
     seconds: Annotated[float, Meta(description="How long the control and all replays took.")] = 0.0
 
     def metrics(self) -> Mapping[str, float]:
-        return {"routes_failed": len(self.routes) if self.restart_failure else len(self.failing_rows())}
+        failed = len(self.routes) if self.restart_failure else len(self.failing_rows())
+        return {"routes_failed": failed, "assets_missing": len(self.missing_assets)}
 
     def findings(self) -> Sequence[RunFinding]:
         found = [ReplayCode[each.code](**each.params) for each in self.notices]
-        # A failure is evidence, however little else was covered.
-        return [each for each in found if not (self.headline() and each.severity is Severity.UNPROVEN)]
+        # A failed route is evidence, however little else was covered.
+        has_failed = self.failures or self.restart_failure
+        return [each for each in found if not (has_failed and each.severity is Severity.UNPROVEN)]
 
     def failing_rows(self) -> list[RouteFailure]:
         """Return the first failure of each route."""
@@ -186,15 +198,21 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
     def headline(self) -> str:
         restart = self.restart_failure and f"{self.old} cannot start again after {self.new}: {self.restart_failure}"
         if not self.failures:
-            return restart
+            return restart or self.assets_headline()
         first = self.failures[0]
         count = sum(each.combination is first.combination for each in self.failures)
         text = f"{count} of {len(self.routes)} routes {'fails' if count == 1 else 'fail'} {self.where(first)}: {first}"
         return "; ".join(filter(None, [text, restart]))
 
+    def assets_headline(self) -> str:
+        if not (count := len(self.missing_assets)):
+            return ""
+        what = f"{count} asset{'s' * (count != 1)}"
+        return f"{self.new} lacks {what} that pages of {self.old} load: {self.missing_assets[0]}"
+
     def lines(self) -> Sequence[Message | str]:
         notes = [each.message for each in self.findings() if each.severity is Severity.NOTE]
-        details = [*self._failure_lines(), *self._other_lines(), *self._excluded_lines()]
+        details = [*self._failure_lines(), *self._asset_lines(), *self._other_lines(), *self._excluded_lines()]
         return [self._summary(), *details, *notes] if self.combinations else ()
 
     def _summary(self) -> str:
@@ -216,6 +234,15 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
                 yield f"        {row.version}: {row.exception}"
         if len(rows) > _ROWS_SHOWN:
             yield f"    and {len(rows) - _ROWS_SHOWN} more routes: see report.html"
+
+    def _asset_lines(self) -> Iterator[str]:
+        if self.missing_assets:
+            paths = format_paths([each.path for each in self.missing_assets])
+            yield f"missing on {self.new}, so pages that are loading or still open break: {paths}"
+            yield (
+                "    keep the previous release's assets beside the new ones; if a CDN keeps them, add "
+                f"assets_missing={MAX_ASSETS} to the loss budget"
+            )
 
     def _other_lines(self) -> Iterator[str]:
         for label, rows in (

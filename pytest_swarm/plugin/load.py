@@ -46,8 +46,10 @@ class Load:
 
     def __call__(self, service: Service, *, through: Service | None = None, **settings: Unpack[LoadOptions]) -> LoadRun:
         """Prepare a load on the service, sent `through` a proxy if one is given. Raises BadLoad for bad settings."""
-        return self._prepare(service, parse_settings(settings), through)
+        return prepare_run(self, service, parse_settings(settings), through)
 
-    def _prepare(self, service: Service, workload: LoadSettings, through: Service | None) -> LoadRun:
-        self.runs.append(LoadRun(self._series.add(service, workload, through)))
-        return self.runs[-1]
+
+def prepare_run(load: Load, service: Service, workload: LoadSettings, through: Service | None) -> LoadRun:
+    """As `load(service)`, for other fixtures, whose settings are already parsed."""
+    load.runs.append(LoadRun(load._series.add(service, workload, through)))
+    return load.runs[-1]

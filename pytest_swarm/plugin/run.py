@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -141,3 +142,10 @@ class Run:
     def explain(self) -> str:
         """Return the verdict, the counts, the notes, the causes and the lost requests."""
         return self.result.explain()
+
+
+def apply_change(run: Run, change: Callable[[], ChangeOutcome]) -> None:
+    """As `with run: change()`, for other fixtures, whose change adds audits to the result."""
+    __tracebackhide__ = True
+    with run:
+        run._outcome = change()

@@ -15,8 +15,9 @@ from pytest_swarm.load.node_targets import published_port, resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.load.settings import LoadOptions, LoadSettings, parse_settings
 from pytest_swarm.measure.release_change import ReleaseChange
-from pytest_swarm.plugin.load import Load, LoadRun
+from pytest_swarm.plugin.load import Load, LoadRun, prepare_run
 from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, VERSION_SKEW
+from pytest_swarm.plugin.run import apply_change
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.replay.sites import Site, stack_site
 from pytest_swarm.replay.skew_check import SkewCheck
@@ -60,9 +61,8 @@ class Recording:
         """
         with contextlib.closing(self._check) as check:
             workload = check.establish(self._workload, self._rate)
-            run = self._load._prepare(self._release.services[self._release.main], workload, self._through)
-            with run:
-                run._outcome = ReleaseChange(self._release, hold, rollback, check).apply()
+            run = prepare_run(self._load, self._release.services[self._release.main], workload, self._through)
+            apply_change(run, ReleaseChange(self._release, hold, rollback, check).apply)
         return run
 
     def close(self) -> None:

@@ -24,7 +24,7 @@ from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.replay import copy_specs
 from pytest_swarm.replay.messages import Request
-from pytest_swarm.replay.versions import Version, read_logs, upstream_at, wait_for_route
+from pytest_swarm.replay.versions import Version, read_logs, upstream_at, wait_until_serving
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -145,7 +145,7 @@ class Copy:
             address = self._containers[self._path.services[0].name].node.address
             upstream = upstream_at(address, self._port, self._path.workload)
             version = Version(self._name, upstream, lambda since: read_logs(cluster, ids, since))
-            wait_for_route(version, probe, status, self._tasks)
+            wait_until_serving(version, probe, status, self._tasks)
         except api_errors(RuntimeError, DeadlineExceeded) as error:
             raise CopyFailed(one_line(error)) from None
         return version

@@ -9,6 +9,7 @@ import threading
 import urllib.parse
 from collections.abc import Callable
 
+from pytest_swarm.audits.replay import MAX_ASSETS
 from pytest_swarm.measure.process import RunningCommand
 from pytest_swarm.replay import explorer
 from pytest_swarm.replay.messages import MAX_BODY_BYTES, Request, Response
@@ -21,7 +22,6 @@ from pytest_swarm.runtime.progress import Progress
 MAX_EXCHANGES = 5000
 MAX_COMMAND_SECONDS = 900.0
 _MAX_RECORDED_BYTES = 200 * 1024 * 1024
-_MAX_ASSETS = 50
 _CODE = re.compile(r"javascript|css")
 _URL_VARIABLES = ("BASE_URL", "PYTEST_BASE_URL", "PLAYWRIGHT_TEST_BASE_URL", "CYPRESS_BASE_URL")
 
@@ -58,7 +58,7 @@ class Recorder:
     def __call__(self, request: Request, response: Response) -> None:
         with self._lock:
             if is_asset(request, response):
-                if response.status == 200 and _CODE.search(response.media_type) and len(self.assets) < _MAX_ASSETS:
+                if response.status == 200 and _CODE.search(response.media_type) and len(self.assets) < MAX_ASSETS:
                     self.assets[request.path] = request
             elif len(request.body) > MAX_BODY_BYTES:
                 self.limits[f"requests with a body of more than {MAX_BODY_BYTES // 2**20} MB were not recorded"] = None

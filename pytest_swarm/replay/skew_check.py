@@ -6,11 +6,10 @@ import contextlib
 import time
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.changes import format_paths
 from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.replay import Combination, Notice, ReplayAudit, ReplayCode
+from pytest_swarm.audits.replay import Combination, MissingAsset, Notice, ReplayAudit, ReplayCode
 from pytest_swarm.load.settings import LoadSettings
-from pytest_swarm.replay import as_load
+from pytest_swarm.replay import as_load, assets
 from pytest_swarm.replay.control import establish_control
 from pytest_swarm.replay.copies import START_SECONDS, Copy, CopyFailed, RequestPath
 from pytest_swarm.replay.matrix import Matrix, control_problem, notice
@@ -20,10 +19,9 @@ from pytest_swarm.replay.recording import NothingRecorded, Recorder, Sources, vi
 from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, in_time
 from pytest_swarm.replay.sites import Site
 from pytest_swarm.replay.steps import MAX_ROUTES, Step, around_writes, has_password, is_logged_in, secrets_of, steps_of
-from pytest_swarm.replay.versions import Version, wait_for_route
+from pytest_swarm.replay.versions import Version, wait_until_serving
 from pytest_swarm.runtime.progress import Progress
 from swarm_loadgen.masking import Mask
-from swarm_loadgen.server_text import safe_path
 
 
 class SkewCheck:
@@ -40,6 +38,7 @@ class SkewCheck:
         self._new: Copy | None = None
         self._notices: list[Notice] = []
         self._passes: dict[Combination, list[Attempt]] = {}
+        self._missing_assets: list[MissingAsset] = []
         self._restart_failure = ""
         self._seconds = self._recording_seconds = 0.0
 
@@ -70,6 +69,7 @@ class SkewCheck:
             self._matrix = Matrix(self._control, self._replayer.mask)
             captured = as_load.capture(self._replayer, self._control.attempts, old.send)
             self._on_copies = self._split = self._control.steps
+            self._assets = assets.served(self._recorder.assets.values(), old.send, self._replayer.mask)
             if self._twin is not None:
                 self._compare_with_twin(self._twin, old)
                 self._twin.close()
@@ -100,13 +100,13 @@ class SkewCheck:
         if Combination.NEW not in self._passes:
             with self._timed("replaying the recording on the new version"):
                 new = self._site.live(self._site.new)
-                wait_for_route(new, *self._probe())
+                wait_until_serving(new, *self._probe())
                 self._replay(Combination.NEW, self._control.steps, new, new)
 
     def after_rollback(self) -> None:
         with self._timed("replaying the recording after the rollback"):
             old, new = self._site.live(self._site.old), None
-            wait_for_route(old, *self._probe())
+            wait_until_serving(old, *self._probe())
             if self._new is not None:
                 with contextlib.suppress(CopyFailed):
                     new = self._new.ready(*self._probe(), timeout=0)
@@ -121,6 +121,7 @@ class SkewCheck:
             failures=self._matrix.failures,
             excluded=self._matrix.excluded(),
             restart_failure=self._replayer.mask(self._restart_failure),
+            missing_assets=self._missing_assets,
             is_logged_in=is_logged_in(self._recorder.exchanges),
             notices=[*self._matrix.notices(), *self._notices],
             recording_seconds=self._recording_seconds,
@@ -177,6 +178,7 @@ class SkewCheck:
             return
         attempts = self._replayer.replay(steps, Routing(old.send, twin.send))
         attempts += self._replayer.replay(around_writes(steps), Routing(twin.send, old.send))
+        self._assets = assets.served(self._assets, twin.send, self._replayer.mask)
         if not copy.was_reached():
             self._run_alone("no request reached a copy of a service that the release changes")
         elif local := {each.step for each in attempts if not each.is_good}:
@@ -233,16 +235,9 @@ class SkewCheck:
         if name in (Combination.OLD_RESTARTED, Combination.ROLLED_BACK):
             attempts += self._read_new_data(reads)
         if name is Combination.NEW:
-            self._check_assets(reads)
+            self._missing_assets = list(assets.missing(self._assets, reads.send, self._replayer.mask))
         self._passes[name] = attempts
         self._matrix.add(name, attempts, writes, reads)
-
-    def _check_assets(self, new: Version) -> None:
-        """Hashed names change with every build, so a missing asset is only a note."""
-        assets, mask = self._recorder.assets, self._replayer.mask
-        missing = [safe_path(path, mask) for path in in_time(assets) if new.send(assets[path]).status == 404]
-        if missing:
-            self._notices.append(notice(ReplayCode.ASSETS_MISSING, new=new.name, paths=format_paths(missing)))
 
     def _read_new_data(self, old: Version) -> Iterator[Attempt]:
         """Read what the new version created. It may have been deleted since, so only a server error counts."""

@@ -10,7 +10,7 @@ from pytest_swarm.replay.messages import Headers, Request
 from pytest_swarm.replay.proxy import serving
 from pytest_swarm.replay.sites import Site
 from pytest_swarm.replay.transport import Upstream
-from pytest_swarm.replay.versions import Version, wait_for_route
+from pytest_swarm.replay.versions import Version, wait_until_serving
 from pytest_swarm.stack.release import Release
 
 
@@ -51,7 +51,7 @@ class Switch:
             self._release.update()
             self._release.rollback()
             self._is_rolled_back = True
-            wait_for_route(self._site.live(self._site.old), self._probe, self._status)
+            wait_until_serving(self._site.live(self._site.old), self._probe, self._status)
         is_restarted = combination is Combination.OLD_RESTARTED
         old = self._copy(is_new=False) if is_restarted else self._site.live(self._site.old)
         self._writes = new if combination in (Combination.NEW, Combination.NEW_WRITES) else old

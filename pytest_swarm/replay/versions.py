@@ -13,6 +13,7 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.cluster.task_logs import read_log
 from pytest_swarm.load.proxy_route import DISCOVERY_SECONDS, NO_ROUTE
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.replay.messages import Request, Response
@@ -22,6 +23,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 _PROBES = 3
 _POLL_SECONDS = 0.25
 _MAX_LOG_LINES = 5000
+_LOG_READ_SECONDS = 10.0
 _LOG_DELAY_SECONDS = 0.2  # a server may log a failure just after its response
 
 
@@ -44,7 +46,9 @@ class Version:
         return send(self.upstream, request)
 
 
-def wait_for_route(version: Version, probe: Request, status: int, check: Callable[[], object] = lambda: None) -> None:
+def wait_until_serving(
+    version: Version, probe: Request, status: int, check: Callable[[], object] = lambda: None
+) -> None:
     """Wait until `probe`, for which the old version returns `status`, reaches the application several times in a row.
 
     A server may listen before it can respond, and a proxy needs time to notice new and stopped tasks. After the
@@ -94,10 +98,8 @@ def read_logs(swarm: Swarm, service_ids: Sequence[str], since: float) -> list[Lo
     for service_id in service_ids:
         with contextlib.suppress(*api_errors(ValueError)):
             redact = OutputFilter(swarm.api.inspect_service(service_id)["Spec"], swarm.confidential)
-            chunks = swarm.api.service_logs(
-                service_id, stdout=True, stderr=True, timestamps=True, since=int(since), tail=_MAX_LOG_LINES
-            )
-            for line in b"".join(chunks).decode(errors="replace").split("\n"):
+            options = {"timestamps": 1, "since": int(since), "tail": _MAX_LOG_LINES}
+            for line in read_log(swarm.api, f"services/{service_id}", options, _LOG_READ_SECONDS).split("\n"):
                 stamp, _, text = line.partition(" ")
                 if stamp[:4].isdecimal():
                     lines.append(LogLine(parse_timestamp(stamp), text, redact))

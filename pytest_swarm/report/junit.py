@@ -68,6 +68,8 @@ def _add_routes(suite: ElementTree.Element, classname: str, replay: ReplayAudit)
             ElementTree.SubElement(test, "failure", {"message": lines[0]}).text = "\n".join(lines)
         elif row.skipped or not row.cells:
             ElementTree.SubElement(test, "skipped", {"message": row.skipped or "was not replayed"})
+    for asset in replay.missing_assets:
+        ElementTree.SubElement(case("GET", asset.path), "failure", {"message": f"is missing on {replay.new}: {asset}"})
     for each in replay.excluded:
         message = f"excluded: on the old version, it {each.reason}"
         ElementTree.SubElement(case(each.method, each.route), "skipped", {"message": message})

@@ -5,12 +5,14 @@ from __future__ import annotations
 import re
 from urllib.parse import parse_qsl, urlsplit
 
+from pytest_swarm.replay.bindings import MARKER
+
 _ID = re.compile(
-    r"""\d[\d.:_-]*                      # a number, a date or a version
-      | (?=.*\d)[0-9a-f-]{7,}            # a UUID or a hash
-      | (?=(?:.*\d){2})[\w=~-]{14,}      # a token
-      | (?-i:(?=.*[a-z])(?=.*[A-Z]))(?=.*\d).{8,}  # a short token
-      | .*(?:zqx[a-z]{6}|@|%40).*        # named by a marker or an e-mail address
+    rf"""\d[\d.:_-]*                      # a number, a date or a version
+      | (?=.*\d)[0-9a-f-]{{7,}}            # a UUID or a hash
+      | (?=(?:.*\d){{2}})[\w=~-]{{14,}}      # a token
+      | (?-i:(?=.*[a-z])(?=.*[A-Z]))(?=.*\d).{{8,}}  # a short token
+      | .*(?:{MARKER.pattern}|@|%40).*        # named by a marker or an e-mail address
     """,
     re.VERBOSE | re.IGNORECASE,
 )
@@ -56,7 +58,7 @@ def parent_of(route: str) -> str:
 
 def without_ids(text: str) -> str:
     """Collapse what differs between the rows of a list."""
-    return re.sub(r"zqx[a-z]{6}|[0-9a-f-]{8,}|\d+", "#", text.lower())
+    return re.sub(rf"{MARKER.pattern}|[0-9a-f-]{{8,}}|\d+", "#", text.lower())
 
 
 def _is_route(fragment: str) -> bool:

@@ -66,6 +66,7 @@ def fields_of(run: Mapping[str, Any]) -> dict[str, Any]:
         Break(f"{each['method']} {each['route']}", each["combination"], each["status"], each.get("exception", ""))
         for each in replay.get("failures", ())
     ]
+    failures += [Break(f"GET {each['path']}", "new", each["status"]) for each in replay.get("missing_assets", ())]
     if replay.get("restart_failure"):
         failures.append(Break("start", "old-restarted", exception=replay["restart_failure"]))
     return {

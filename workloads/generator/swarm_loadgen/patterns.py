@@ -18,7 +18,8 @@ FAILURE_WORDS = frozenset(
 """The lowercase state values that report a failure."""
 
 _LOGIN = re.compile(
-    r"(?:^|[/._-])(?:log[-_]?(?:in|on)|sign[-_]?in|auth|authorize|oauth2?|sso|saml2?)(?=$|[/._?-])", re.IGNORECASE
+    r"(?:^|[/._-])(?:log[-_]?(?:in|on)|sign[-_]?in|auth(?:enticate|orize)?|oauth2?|sso|saml2?)(?=$|[/._?-])",
+    re.IGNORECASE,
 )
 _SESSION_COOKIE = re.compile(
     r"^(?!.*[cx]srf).*(?:sess|sid\b|auth|log(?:ged)?[-_]?in|user|remember|jwt|token|identity|account|basket|cart)",

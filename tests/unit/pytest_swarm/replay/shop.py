@@ -32,6 +32,7 @@ class Database:
     users: set[str] = dataclasses.field(default_factory=set)
     created: int = 0
     writes: int = 0
+    builder: Task | None = None
 
 
 class Task:
@@ -48,7 +49,7 @@ class Task:
         database.writes += request.method == "POST"
         session = request.headers.get("Cookie", "").removeprefix("sessionid=")
         if request.path == "/app.js":
-            return 404 if self.has("renamed script") and self.version == 2 else 200, SCRIPT, ""
+            return self.script()
         if request.path == "/login":
             if request.method == "GET":
                 return 200, PAGE, '<html><input type="password" name="password"></html>'
@@ -63,6 +64,14 @@ class Task:
         if form.get("csrf_token") != self.sessions[session]:
             return 403, PAGE, "stale token"
         return self.write(request.path, form, session)
+
+    def script(self) -> Reply:
+        self.database.builder = self.database.builder or self
+        if self.has("script in memory") and self.database.builder is not self:
+            return 404, PAGE, "no"
+        if self.version == 2 and (self.has("renamed script") or self.has("fallback page")):
+            return 200 if self.has("fallback page") else 404, PAGE, "<html></html>"
+        return 200, SCRIPT, ""
 
     def read(self, path: str, token: str) -> Reply:
         if path == "/orders":

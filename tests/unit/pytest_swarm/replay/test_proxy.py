@@ -53,6 +53,26 @@ def test_the_application_sees_its_public_origin_and_the_client_the_proxy() -> No
     assert list(recorder.limits) == ["requests with a body of more than 1 MB were not recorded"]
 
 
+def test_a_websocket_passes_through_in_both_directions_without_being_recorded() -> None:
+    recorder = Recorder()
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(10)
+        with (
+            serving(lambda _: Upstream(*server.getsockname()), PUBLIC, (), recorder) as url,
+            socket.create_connection(("127.0.0.1", urlsplit(url).port), timeout=10) as client,
+        ):
+            client.sendall(b"GET /live HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+            with server.accept()[0] as application:
+                application.settimeout(10)
+                assert b"Host: shop.example\r\n" in application.recv(1000)
+                application.sendall(b"HTTP/1.1 101 Switching Protocols\r\n\r\n")
+                assert client.recv(1000).startswith(b"HTTP/1.1 101")
+                client.sendall(b"\x81\x00")
+                assert application.recv(1000) == b"\x81\x00"
+            assert client.recv(1000) == b""
+    assert recorder.exchanges == []
+
+
 @pytest.mark.parametrize(("target", "status"), [("http://127.0.0.1:1/", b"400"), ("/", b"502")])
 def test_the_proxy_reaches_only_its_upstream(target: str, status: bytes) -> None:
     with function_server(lambda _: (0, {}, "")) as port, serving(lambda _: Upstream("127.0.0.1", port), PUBLIC) as url:

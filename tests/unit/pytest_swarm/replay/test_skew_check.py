@@ -77,7 +77,8 @@ def test_a_safe_release_passes_on_all_routes_that_repeat(check: Check) -> None:
     audit, workload, _ = check()
 
     assert audit.combinations == list(Combination)
-    assert (audit.headline(), audit.metrics(), codes(audit), audit.is_logged_in) == ("", {"routes_failed": 0}, [], True)
+    assert (audit.headline(), codes(audit), audit.is_logged_in) == ("", [], True)
+    assert audit.metrics() == {"routes_failed": 0, "assets_missing": 0}
     assert {outcome for row in audit.routes for outcome in row.cells.values()} == {Outcome.PASSED}
     # These need a new session, the id of a new order, and a user name that is not taken.
     assert {"/orders/*/delete", "/users", "/users/bob", "/logout"} <= {row.route for row in audit.routes}
@@ -114,14 +115,22 @@ def test_an_old_version_that_cannot_start_again_fails_all_routes(check: Check) -
     audit, *_ = check("no restart")
 
     assert audit.headline() == "shop:1 cannot start again after shop:2: unknown revision"
-    assert audit.metrics() == {"routes_failed": len(audit.routes)}
+    assert audit.metrics()["routes_failed"] == len(audit.routes)
+
+
+@pytest.mark.parametrize(("fault", "response"), [("renamed script", "404"), ("fallback page", "an HTML page")])
+def test_a_script_that_the_new_version_lacks_has_its_own_limit(check: Check, fault: str, response: str) -> None:
+    audit, *_ = check(fault)
+
+    assert audit.headline() == f"shop:2 lacks 1 asset that pages of shop:1 load: GET /app.js, {response}"
+    assert audit.metrics() == {"routes_failed": 0, "assets_missing": 1}
 
 
 @pytest.mark.parametrize(
     ("fault", "notes"),
     [
         ("quota", []),
-        ("renamed script", ["assets-missing"]),
+        ("script in memory", []),
         ("sessions in memory", ["local-state"]),
         ("exclusive lock", ["not-side-by-side"]),
     ],
@@ -129,7 +138,7 @@ def test_an_old_version_that_cannot_start_again_fails_all_routes(check: Check) -
 def test_what_is_not_version_skew_raises_no_alarm(check: Check, fault: str, notes: list[str]) -> None:
     audit, *_ = check(fault)
 
-    assert (audit.failures, audit.restart_failure, codes(audit)) == ([], "", notes)
+    assert (audit.headline(), codes(audit)) == ("", notes)
     assert Combination.NEW in audit.combinations
     assert all(each.severity is Severity.NOTE for each in audit.findings())
 
