@@ -1,0 +1,63 @@
+"""The latency of successful requests during an update, on a quiet and on a busy machine.
+
+`make bench-latency` runs this file several times, so that the engines take turns.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import subprocess
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from pytest_swarm import Load
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.providers.local import Cluster
+from tests.benchmarks.test_matrix import listening
+from tests.cluster.conftest import NEXT_IMAGE
+
+TIMEOUT_SECONDS = 600
+pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(TIMEOUT_SECONDS)]
+
+RATE = 50
+SERVICE = {"BOOT_SECONDS": "2", "BLOCK_SECONDS": "0"}
+BUSY_LOOPS = {"quiet": 0, "busy": 4}
+PUBLISH_MODES = {"host mode": "host", "mesh": "ingress"}
+
+
+@pytest.mark.parametrize("machine", BUSY_LOOPS)
+@pytest.mark.parametrize("route", PUBLISH_MODES, ids=lambda each: each.split()[0])
+def test_latency_during_an_update(
+    swarm: Cluster,
+    deploy: Callable[..., Service],
+    load: Load,
+    note: Callable[..., None],
+    monkeypatch: pytest.MonkeyPatch,
+    route: str,
+    machine: str,
+) -> None:
+    if route == "mesh" and swarm.engine.publish_mode() == "host":
+        pytest.skip("Docker's routing mesh needs IPVS")
+    monkeypatch.setattr(swarm.engine, "publish_mode", lambda: PUBLISH_MODES[route])
+    web = deploy(replicas=3, env=SERVICE)
+    listening(swarm, web)
+
+    with busy_loops(BUSY_LOOPS[machine]), load(web, rate=RATE) as run:
+        web.update(image=NEXT_IMAGE)
+
+    for percent in (50, 99):
+        note(
+            f"{route}, {machine}: p{percent} during an update", "ms", [1000 * run.ledger.percentile(percent, "update")]
+        )
+    note(f"{route}, {machine}: that update", "s", [run.update_seconds])
+    note(f"{route}, {machine}: its losses", "requests", [run.lost])
+
+
+@contextlib.contextmanager
+def busy_loops(count: int) -> Iterator[None]:
+    command = ["bash", "-c", f"while ((SECONDS < {TIMEOUT_SECONDS})); do :; done"]
+    with contextlib.ExitStack() as loops:
+        for _ in range(count):
+            loops.callback(loops.enter_context(subprocess.Popen(command)).terminate)
+        yield
