@@ -30,8 +30,8 @@ from orchestrator.model.zero_loss import ZeroLossSwitches, switches_of
 
 logger = logging.getLogger(__name__)
 
-POLL_INTERVAL_S = 0.02
-"""Between looks at the listening sockets of the task's network namespace. A look reads two files of /proc."""
+POLL_INTERVAL_S = 0.05
+"""How often the listening sockets of a starting task are listed."""
 UNPUBLISHED_WAIT_S = 5.0
 """How long a task that others reach by name alone may take to listen, if no earlier one is known to have listened."""
 OTHER_PORTS_WAIT_S = 15.0
@@ -43,7 +43,7 @@ FIRST_RANDOM_PORT = 32768
 FIRST_LOOK_S, LONGEST_PAUSE_S = 1.0, 60.0
 """When a running task that does not listen everywhere is looked at: each pause is twice as long as the one before.
 
-A look takes the processor 4 ms, and a node may have a hundred workers that never listen.
+A look takes about 1 ms of CPU, and a node may have a hundred workers that never listen.
 """
 
 Tell = Callable[[str, bool], None]

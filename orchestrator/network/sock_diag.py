@@ -35,6 +35,7 @@ _DATA_PACKETS_RECEIVED, _DATA_PACKETS_SENT = 152, 156
 """Offsets in `tcp_info`; the times are milliseconds ago."""
 _LEFT_OUT = frozenset({SocketState.TIME_WAIT, SocketState.CLOSE})
 _STATES = sum(1 << state for state in SocketState if state not in _LEFT_OUT)
+_LISTENING = 1 << SocketState.LISTEN
 _CLONE_NEWNET = 0x40000000
 _WAITING = {"tcp": (IPPROTO_TCP, SocketState.LISTEN), "udp": (IPPROTO_UDP, SocketState.CLOSE)}
 """The protocol's number, and the state of a socket that takes what comes."""
@@ -65,11 +66,19 @@ def _parse_listener(protocol: str, body: bytes) -> Listener | None:
 
 def read_sockets(network: Path) -> list[TcpSocket]:
     """The TCP sockets in a network namespace, such as `/proc/<pid>/ns/net`, with what went over them."""
-    return _inside(network, lambda: [socket for family in (AF_INET, AF_INET6) for socket in _list(family)])
+    return _inside(network, lambda: [*_list(AF_INET, _STATES), *_list(AF_INET6, _STATES)])
 
 
-def _list(family: int) -> list[TcpSocket]:
-    request = dump_request(_BY_FAMILY, _REQUEST.pack(family, IPPROTO_TCP, 1 << (_INFORMATION - 1), _STATES))
+def read_listeners(network: Path) -> list[TcpSocket]:
+    """The listening TCP sockets in a network namespace.
+
+    Any other list makes the kernel walk the machine's table of connections, which takes milliseconds even when empty.
+    """
+    return _inside(network, lambda: [*_list(AF_INET, _LISTENING), *_list(AF_INET6, _LISTENING)])
+
+
+def _list(family: int, states: int) -> list[TcpSocket]:
+    request = dump_request(_BY_FAMILY, _REQUEST.pack(family, IPPROTO_TCP, 1 << (_INFORMATION - 1), states))
     with naming_option("CONFIG_INET_TCP_DIAG"):
         # Sockets come and go while the list is made: those that matter are there all the time.
         return [parse_socket(body) for body in listed(SOCKETS, request)[0]]

@@ -1,7 +1,7 @@
 """Reads the sockets of a task; `connections_rules` interprets them.
 
-Listening sockets are in the `/proc` tables. Connection activity is not, so a withdrawn task is inspected from inside
-its network namespace (`sock_diag`). This module never connects to a task.
+A task is inspected from inside its network namespace (`sock_diag`). The `/proc` tables are the fallback: they lack
+connection activity, and each read takes the kernel about 10 ms. This module never connects to a task.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from orchestrator.network.balancing.connections_rules import (
     parse_sockets,
 )
 from orchestrator.network.commands import run
-from orchestrator.network.sock_diag import read_sockets
+from orchestrator.network.sock_diag import read_listeners, read_sockets
 
 logger = logging.getLogger(__name__)
 
@@ -45,10 +45,10 @@ class NamespaceConnections(Connections):
         """By process id, ports that had a listener. A server that has stopped listening may still be answering."""
 
     async def accepts(self, process_id: int, port: int | None = None) -> bool:
-        return accepts_on(await self._sockets(process_id), port)
+        return accepts_on(await self._listeners(process_id), port)
 
     async def listening(self, process_id: int) -> tuple[int, ...]:
-        return accepting_ports(await self._sockets(process_id))
+        return accepting_ports(await self._listeners(process_id))
 
     async def open_count(
         self,
@@ -75,8 +75,14 @@ class NamespaceConnections(Connections):
     async def kept(self, process_id: int) -> frozenset[tuple[str, str]]:
         return kept_by_clients(await self._sockets(process_id, self._read_exchanges))
 
-    async def _sockets(self, process_id: int, read: Callable[[int], list[TcpSocket]] | None = None) -> list[TcpSocket]:
-        sockets = await asyncio.to_thread(read or self._read, process_id)
+    async def _listeners(self, process_id: int) -> list[TcpSocket]:
+        sockets = await asyncio.to_thread(self._read_listeners, process_id)
+        if sockets:  # without a listener, the process may still have connections
+            self._remember(process_id, sockets)
+        return sockets
+
+    async def _sockets(self, process_id: int, read: Callable[[int], list[TcpSocket]]) -> list[TcpSocket]:
+        sockets = await asyncio.to_thread(read, process_id)
         self._remember(process_id, sockets)
         return sockets
 
@@ -91,6 +97,12 @@ class NamespaceConnections(Connections):
     def _read(self, process_id: int) -> list[TcpSocket]:
         tables = (self._read_table(self._proc / str(process_id) / "net" / name) for name in _TABLES)
         return [socket for table in tables for socket in parse_sockets(table)]
+
+    def _read_listeners(self, process_id: int) -> list[TcpSocket]:
+        try:
+            return read_listeners(self._proc / str(process_id) / "ns" / "net")
+        except OSError:
+            return self._read(process_id)
 
     def _read_exchanges(self, process_id: int) -> list[TcpSocket]:
         try:

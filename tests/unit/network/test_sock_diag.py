@@ -91,3 +91,16 @@ def test_a_quick_client_with_a_slow_request_is_not_idle() -> None:
             exchange = seen_by_server(port).exchange
             assert exchange is not None
             assert not is_idle(exchange, exchange.sent / 2)
+
+
+@pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])
+def test_readiness_does_not_read_the_slow_tables(family: socket.AddressFamily, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(NamespaceConnections, "_read_table")
+    connections = NamespaceConnections()
+    with socket.create_server(("", 0), family=family, dualstack_ipv6=family is socket.AF_INET6) as listener:
+        port = listener.getsockname()[1]
+        assert asyncio.run(connections.accepts(os.getpid(), port))
+        with socket.create_connection(("127.0.0.1", port)):
+            states = {each.state for each in sock_diag.read_listeners(Path("/proc/self/ns/net"))}
+    assert states == {SocketState.LISTEN}
+    assert port not in asyncio.run(connections.listening(os.getpid()))
