@@ -44,6 +44,14 @@ class Bindings:
                 # A page may have fewer forms than before, and then one token serves for all.
                 self.bind(key_of(each), values.pop(0) if len(values) > 1 else values[0])
 
+    def keep_cookies(self, request: Request, recorded: Iterable[Issued]) -> None:
+        """Note that a step is left out. The cookies that it renewed keep their values, as they would in a browser."""
+        pairs = (each.strip().partition("=") for each in request.header("cookie").split(";"))
+        sent: dict[tuple[str, ...], Key] = {("cookie", name): (ANYWHERE, value.strip('"')) for name, _, value in pairs}
+        for each in recorded:
+            if (previous := sent.get(each.place)) in self._values:
+                self.bind(key_of(each), self._values[previous])
+
     def lose(self, keys: Iterable[Key]) -> None:
         """Note that a step failed to create these values."""
         self._missing.update(keys)

@@ -66,8 +66,15 @@ class Replayer:
         self.expected: dict[Step, list[ClientRecord]] = {each: [record_of(each.response, mask)] for each in steps}
 
     def replay(self, steps: Sequence[Step], routing: Routing) -> list[Attempt]:
+        """Send these steps of the recording, in their recorded order."""
         bindings, attempts, deadline = Bindings(), [], time.monotonic() + MAX_PASS_SECONDS
-        for step in steps:
+        wanted, is_logged_in = set(steps), False
+        for step in self.expected:
+            if step not in wanted:
+                # Without a login of its own, a replay falls back to the recorded session.
+                if is_logged_in and not step.is_login:
+                    bindings.keep_cookies(step.request, step.issued)
+                continue
             if time.monotonic() > deadline:
                 attempt = _skipped(step, f"was not reached within {MAX_PASS_SECONDS:g} s")
             elif not bindings.can_render(step.request):
@@ -76,6 +83,7 @@ class Replayer:
                 attempt = self._confirmed(step, bindings, routing)
             self._learn(attempt, bindings)
             attempts.append(attempt)
+            is_logged_in = attempt.is_good if step.is_login else is_logged_in
         return attempts
 
     def judged(self, step: Step, request: Request, send: Send) -> Attempt:

@@ -18,7 +18,7 @@ from pytest_swarm.replay.proxy import serving
 from pytest_swarm.replay.recording import NothingRecorded, Recorder, Sources, visit
 from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, in_time
 from pytest_swarm.replay.sites import Site
-from pytest_swarm.replay.steps import MAX_ROUTES, Step, around_writes, has_password, is_logged_in, secrets_of, steps_of
+from pytest_swarm.replay.steps import MAX_ROUTES, Step, around_writes, is_logged_in, secrets_of, steps_of
 from pytest_swarm.replay.versions import Version, wait_until_serving
 from pytest_swarm.runtime.progress import Progress
 from swarm_loadgen.masking import Mask
@@ -73,7 +73,7 @@ class SkewCheck:
             if self._twin is not None:
                 self._compare_with_twin(self._twin, old)
                 self._twin.close()
-            if self._path is None and any(has_password(each.request) for each in steps):
+            if self._path is None and any(each.is_login for each in steps):
                 self._replayer.replay(around_writes(self._control.steps), Routing(old.send, old.send))
             # Verified after another replay, whose login may end the session of the load.
             return as_load.with_routes(workload, as_load.verified(self._replayer, captured, old.send), rate)

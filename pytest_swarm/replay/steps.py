@@ -49,6 +49,10 @@ class Step:
         return self.request.is_write
 
     @functools.cached_property
+    def is_login(self) -> bool:
+        return has_password(self.request)
+
+    @functools.cached_property
     def issued(self) -> list[Issued]:
         return issued_by(self.request, self.response)
 

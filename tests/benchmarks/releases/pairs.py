@@ -92,7 +92,7 @@ PAIRS = {
         Pair(WAGTAIL, "6.2.4", "6.3.7", "adds required columns to images and user profiles"),
         Pair(WAGTAIL, "6.3.7", "6.3.8", "has no migration"),
         Pair(IHATEMONEY, "6.1.5", "7.0.1", "adds a type to bills, and changes the password hash"),
-        Pair(IHATEMONEY, "7.2.0", "7.2.1", "has no migration"),
+        Pair(IHATEMONEY, "7.2.0", "7.2.1", "has no migration, and changes what a session holds"),
         Pair(KINTO, "24.1.1", "25.0.3", "replaces the trigger that sets timestamps"),
         Pair(MLFLOW, "2.17.2", "2.18.0", "changes a foreign key, and rebuilds the front end"),
         Pair(GITEA, "1.25.4", "1.25.5", "has no migration, and rebuilds the front end"),

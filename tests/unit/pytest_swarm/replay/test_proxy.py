@@ -17,7 +17,7 @@ from pytest_swarm.replay.issued import issued_by
 from pytest_swarm.replay.messages import MAX_BODY_BYTES, Request, Response
 from pytest_swarm.replay.proxy import serving
 from pytest_swarm.replay.recording import Recorder
-from pytest_swarm.replay.replayer import Replayer
+from pytest_swarm.replay.replayer import Replayer, Routing
 from pytest_swarm.replay.steps import MAX_ROUTES, has_password, steps_of
 from pytest_swarm.replay.transport import Upstream
 from swarm_loadgen.masking import Mask
@@ -166,6 +166,25 @@ def test_ports_on_the_loopback_do_not_count() -> None:
     sockets = ["0B00007F:A1B2 00000000:0000 0A", "00000000:1F40 00000000:0000 0A", "0200000A:1F41 0300000A:0050 01"]
     sockets += [f"{'0' * 24}01000000:0016 {'0' * 32}:0000 0A", f"{'0' * 32}:0050 {'0' * 32}:0000 0A"]
     assert copy_specs.listening_ports("".join(f"  {n}: {each} 0\n" for n, each in enumerate(sockets))) == {8000, 80}
+
+
+def test_a_step_that_is_left_out_does_not_bring_back_the_recorded_session() -> None:
+    def sets(value: str) -> Response:
+        return Response(200, headers=(("Set-Cookie", f"session={value}"),))
+
+    def sends(path: str, value: str) -> Request:
+        return Request("GET", path, headers=(("Cookie", f"theme=dark; session={value}"),))
+
+    def server(request: Request) -> Response:
+        return sets("replayed-1")
+
+    login = Request("POST", "/login", headers=JSON, body=b'{"password": "secret"}')
+    recorded = [(login, sets("recorded-1")), (sends("/invite", "recorded-1"), sets("recorded-2"))]
+    steps, _ = steps_of([*recorded, (sends("/bills", "recorded-2"), Response(200))])
+    replayer, routing = Replayer(steps, Mask.of([])), Routing(server, server)
+
+    assert replayer.replay(steps[::2], routing)[-1].request.header("cookie") == "theme=dark; session=replayed-1"
+    assert replayer.replay(steps[2:], routing)[-1].request.header("cookie") == "theme=dark; session=recorded-2"
 
 
 def test_a_slow_step_is_excluded_without_being_sent_again() -> None:

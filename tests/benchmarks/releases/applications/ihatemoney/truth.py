@@ -34,11 +34,21 @@ def submit_the_other_form(first: Server, second: Server) -> None:
     second.submit("/trip/add", TOKEN, {**bill, **kind, "original_currency": "XXX"})
 
 
-def create_project(first: Server, second: Server) -> None:
+def new_project(server: Server) -> str:
     name = uuid.uuid4().hex
     project = {"id": name, "name": name, "password": "correct-horse", "contact_email": "ann@example.com"}
-    first.anonymous().submit("/create", TOKEN, {**project, "default_currency": "XXX"})
+    server.submit("/create", TOKEN, {**project, "default_currency": "XXX"})
+    return name
+
+
+def create_project(first: Server, second: Server) -> None:
+    name = new_project(first.anonymous())
     log_in(second.anonymous(), name)
 
 
-FLOWS = (add_bill, submit_the_other_form, create_project, functools.partial(load_assets, "/trip/"))
+def keep_the_session(first: Server, second: Server) -> None:
+    """Creating a project logs the visitor in to it."""
+    second.get(f"/{new_project(first)}/")
+
+
+FLOWS = (add_bill, submit_the_other_form, create_project, keep_the_session, functools.partial(load_assets, "/trip/"))
