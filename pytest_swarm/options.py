@@ -13,6 +13,9 @@ from pytest_swarm.analysis.budget import Budget
 
 Keep = Literal["never", "on-failure", "always"]
 ENGINES = ("orchestrator", "docker")
+DOCKER_VERSIONS = ("26", "28")
+"""The major versions of Docker that the nodes can run."""
+DEFAULT_DOCKER = DOCKER_VERSIONS[0]
 KEEP_CHOICES = ("never", "on-failure", "always")
 _ON, _OFF = ("true", "1", "yes", "on"), ("false", "0", "no", "off")
 T = TypeVar("T")
@@ -46,6 +49,13 @@ def _keep(text: str) -> Keep:
     if text not in KEEP_CHOICES:
         raise ValueError(f"expected one of {', '.join(KEEP_CHOICES)}")
     return cast(Keep, text)
+
+
+def docker_major(text: str) -> str:
+    """Parse the major version of Docker in the nodes."""
+    if text not in DOCKER_VERSIONS:
+        raise ValueError(f"expected one of {', '.join(DOCKER_VERSIONS)}")
+    return text
 
 
 def _engines(text: str) -> tuple[str, ...]:
@@ -100,6 +110,14 @@ class Options:
         "orchestrator that runs the cluster: orchestrator (swarmd), docker (Docker's swarm mode), or both",
         "orchestrator",
         name="engine",
+    )
+    docker_version: str = _option(
+        DEFAULT_DOCKER,
+        docker_major,
+        "MAJOR",
+        f"version of Docker in the nodes: {' or '.join(DOCKER_VERSIONS)}",
+        DEFAULT_DOCKER,
+        group="cluster",
     )
     keep: Keep = _option(
         "never",

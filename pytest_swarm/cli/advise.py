@@ -66,7 +66,8 @@ def advise(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int
         reporter.session.any_failed = best is None
     is_unproven = all(trial.is_unproven for trial in trials)
     status = reporter.write(PASSED if best and deployment.is_restored else UNPROVEN if is_unproven else FAILED)
-    engine = deployment.service.cluster.engine.title
+    cluster = deployment.service.cluster
+    engine = cluster.engine.title_on(cluster.docker_version)
     unproven = f"unproven: no update showed what {deployment.name} loses"
     reporter.console.result([_table(trials), "", unproven if is_unproven else _advice(best, engine, reporter.session)])
     return status

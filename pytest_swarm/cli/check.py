@@ -51,7 +51,7 @@ def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) ->
         console.result([message_of(error, config.dialect), *getattr(error, "__notes__", ())])
         return FAILED
     console.notes(service.kept_connections(began), *_warnings(result, config))
-    lines = verdict_lines(result, config, service.cluster.engine.title)
+    lines = verdict_lines(result, config, service.cluster.engine.title_on(service.cluster.docker_version))
     status = reporter.record(result, exit_status(result, if_invalid=FAILED), lines)
     console.result(lines)
     if status == PASSED:

@@ -57,8 +57,8 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
     """Return the configuration and the session options. Raises UsageError."""
     files = (*args.files, *args.compose_file)
     options = options_from(args, engines=(args.engine,), host=args.swarm_host)
-    if options.is_existing and (files or options.reuse):
-        given = files[0] if files else "--reuse"
+    if options.is_existing and (files or options.reuse or args.docker_version):
+        given = files[0] if files else "--reuse" if options.reuse else "--docker-version"
         raise UsageError(f"{given} applies to a new cluster, but an existing swarm is named, too: remove one of them")
     if not files and not options.is_existing:
         raise UsageError("name a Compose file, or an existing swarm with --context NAME or --swarm-host URL")

@@ -11,10 +11,10 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_swarm.cli.arguments import Commands, count
+from pytest_swarm.cli.arguments import Commands, argument, count
 from pytest_swarm.cluster import cleanup, persistent
 from pytest_swarm.host.entry_point import CommandError, with_engine
-from pytest_swarm.options import ENGINES, default_managers
+from pytest_swarm.options import DEFAULT_DOCKER, DOCKER_VERSIONS, ENGINES, default_managers, docker_major
 from pytest_swarm.runtime.progress import Progress
 
 if TYPE_CHECKING:
@@ -42,6 +42,13 @@ def add_cluster_commands(parent: Commands) -> None:
         choices=ENGINES,
         default=ENGINES[0],
         help="cluster engine: orchestrator (swarmd) or docker (Docker's swarm mode) (default: %(default)s)",
+    )
+    create.add_argument(
+        "--docker-version",
+        type=argument(docker_major),
+        default=DEFAULT_DOCKER,
+        metavar="MAJOR",
+        help=f"version of Docker in the nodes: {' or '.join(DOCKER_VERSIONS)} (default: %(default)s)",
     )
     create.add_argument("--bare", action="store_true", help="boot the nodes, but do not run `swarm init`")
     create.set_defaults(run=_create)
@@ -95,10 +102,10 @@ def _create(host: docker.DockerClient, options: argparse.Namespace, progress: Pr
         raise CommandError(
             f"--managers is {managers}, but there are only {options.nodes} nodes: raise --nodes or lower --managers"
         )
-    image = usable_node_image(host, progress)
+    image = usable_node_image(host, progress, docker_version=options.docker_version)
     samples = ensure_service_images(host, progress=progress)
     archives = as_archives(samples, host, cache_directory(), progress)
-    spec = persistent.ClusterSpec(options.name, options.engine, options.nodes, managers, image)
+    spec = persistent.ClusterSpec(options.name, options.engine, options.nodes, managers, image, options.docker_version)
     found = persistent.create(host, spec, archives, progress, is_bare=options.bare)
     progress.clear()
     swarm = "in no swarm yet" if options.bare else f"{managers} of them managers"
@@ -119,9 +126,10 @@ def _ls(host: docker.DockerClient, options: argparse.Namespace, progress: Progre
     rows = []
     for found in persistent.find_all(host):
         spec = found.spec
-        kind = (spec.engine, spec.managers) if spec is not None else ("", "")
-        rows.append((found.name, kind[0], f"{found.running}/{len(found.nodes)}", kind[1], found.owner.run, found.user))
-    headers = ("NAME", "ENGINE", "NODES", "MANAGERS", "RUN", "USED BY")
+        engine, managers, version = (spec.engine, spec.managers, spec.docker_version) if spec else ("", "", "")
+        nodes = f"{found.running}/{len(found.nodes)}"
+        rows.append((found.name, engine, nodes, managers, found.owner.run, version, found.user))
+    headers = ("NAME", "ENGINE", "NODES", "MANAGERS", "RUN", "DOCKER", "USED BY")
     sys.stdout.write(f"{tabulate(rows, headers, tablefmt='plain', disable_numparse=True)}\n")
     return 0
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import functools
+import re
 import subprocess
 from pathlib import Path
 
@@ -29,6 +30,10 @@ class Engine:
     boot_command: tuple[str, ...] = ()
     """An idempotent command to run in each node once its API responds."""
     needs_ipvs: bool = False
+
+    def title_on(self, docker_version: str) -> str:
+        """Return the title, followed by the nodes' Docker version if it is known."""
+        return f"{self.title} ({docker_named(docker_version)})" if docker_version else self.title
 
     def publish_mode(self) -> PublishMode:
         """Return where services publish ports: on every node (ingress), or only where a task runs (host)."""
@@ -59,6 +64,11 @@ DockerSwarm = functools.partial(
 def engine_named(name: str) -> Engine:
     """Return the engine for a value of `--swarm-engine`, which the option has validated."""
     return {engine.name: engine for engine in (Orchestrator(), DockerSwarm())}[name]
+
+
+def docker_named(version: str) -> str:
+    """Return "Docker 26.1.5" for 26.1.5+dfsg1: a distribution's suffix does not help to compare results."""
+    return "Docker " + re.sub(r"\+[^,]*", "", version)
 
 
 @functools.cache

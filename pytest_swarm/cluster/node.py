@@ -140,7 +140,7 @@ def start_node(plan: NodePlan) -> Node:
     cluster, network = plan.cluster, plan.network.name
     socket_directory = cluster.directory / plan.name
     socket_directory.mkdir()
-    options: dict[str, Any] = node_run_options()
+    options: dict[str, Any] = node_run_options(cluster.host)
     for mount in options["mounts"]:
         mount["VolumeOptions"]["Labels"] = cluster.owner.labels
     environment = {"SWARM_ENGINE": cluster.engine.name, cluster.engine.socket_variable: API_SOCKET}

@@ -16,6 +16,7 @@ from pytest_swarm.cluster.folder import is_in_use, mark_persistent, record_image
 from pytest_swarm.cluster.node import SOCKET_NAME
 from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, REUSE_LABEL, Owner, OwnerState, owner_state
 from pytest_swarm.images.services import Archive, load_into_all
+from pytest_swarm.options import DEFAULT_DOCKER
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.progress import Progress
 
@@ -36,11 +37,15 @@ class ClusterSpec:
     nodes: int
     managers: int
     image: str
+    docker_version: str = DEFAULT_DOCKER
 
     @property
     def labels(self) -> dict[str, str]:
         """The network labels by which other sessions find the cluster."""
-        return {REUSE_LABEL: json.dumps(dataclasses.asdict(self), sort_keys=True)} if self.name else {}
+        fields = dataclasses.asdict(self)
+        if self.docker_version == DEFAULT_DOCKER:
+            del fields["docker_version"]  # earlier releases cannot read a label with this field
+        return {REUSE_LABEL: json.dumps(fields, sort_keys=True)} if self.name else {}
 
     def plan(self, host: docker.DockerClient, owner: Owner, directory: Path, **options: Any) -> BootPlan:
         engine, names = engine_named(self.engine), node_names(self.nodes)
@@ -48,6 +53,9 @@ class ClusterSpec:
 
     def differences(self, other: ClusterSpec) -> list[str]:
         ours, theirs = dataclasses.asdict(self), dataclasses.asdict(other)
+        ours["Docker"], theirs["Docker"] = ours.pop("docker_version"), theirs.pop("docker_version")
+        if self.docker_version != other.docker_version:
+            del ours["image"]  # it differs as a consequence
         return [f"{field} {theirs[field]} instead of {ours[field]}" for field in ours if theirs[field] != ours[field]]
 
 

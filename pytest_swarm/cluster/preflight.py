@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import os
 import sys
 import tempfile
 from collections.abc import Iterable
@@ -18,13 +19,14 @@ from docker.errors import APIError
 from docker.types import Mount
 
 from pytest_swarm.host.engine_client import DockerUnavailable, connect_host
-from pytest_swarm.host.entry_point import run_command
+from pytest_swarm.host.entry_point import UsageError, run_command
 from pytest_swarm.host.error_format import advice_for
 from pytest_swarm.host.folders import cache_directory, staging_folder
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.host.short_lived import short_lived_container
 from pytest_swarm.images.locust import ensure_locust
 from pytest_swarm.images.node import ensure_node_image, ensure_service_images, node_run_options
+from pytest_swarm.options import DEFAULT_DOCKER, docker_major
 from pytest_swarm.runtime.progress import Progress
 
 _PROBE_SECONDS = 60
@@ -39,13 +41,15 @@ nft add table ip trial
 """
 
 
-def usable_node_image(client: docker.DockerClient, progress: Progress, shared: Iterable[Path] = ()) -> str:
+def usable_node_image(
+    client: docker.DockerClient, progress: Progress, shared: Iterable[Path] = (), docker_version: str = DEFAULT_DOCKER
+) -> str:
     """Build the node image if necessary, check that the engine can run it, and return its tag.
 
     `shared` are the folders of this machine that nodes mount. Raises DockerUnavailable and ImageError.
     """
     require_shared_files(client, shared)  # first, because the build may take minutes
-    image = ensure_node_image(client, progress=progress)
+    image = ensure_node_image(client, progress=progress, docker_version=docker_version)
     check_capabilities(client, image)
     return image
 
@@ -82,7 +86,7 @@ def _engine_sees(client: docker.DockerClient, folder: Path) -> bool:
 
 def check_capabilities(client: docker.DockerClient, node_image: str) -> None:
     """Run a node's first steps with a node's privileges; success is cached per engine. Raises DockerUnavailable."""
-    key = f"{client.info()['ID']} {client.version()['Version']} {sorted(node_run_options())} {_PROBE_SCRIPT}"
+    key = f"{client.info()['ID']} {client.version()['Version']} {sorted(node_run_options(client))} {_PROBE_SCRIPT}"
     passed = cache_directory() / f"passed-{hashlib.sha256(key.encode()).hexdigest()[:16]}"
     if passed.exists():
         return
@@ -102,7 +106,7 @@ def check_capabilities(client: docker.DockerClient, node_image: str) -> None:
 
 def _run_probe(client: docker.DockerClient, node_image: str) -> str | None:
     """Return the probe's error, or None if it succeeds."""
-    options: dict[str, Any] = node_run_options() | {"detach": False, "labels": Owner.current().labels}
+    options: dict[str, Any] = node_run_options(client) | {"detach": False, "labels": Owner.current().labels}
     with short_lived_container(client, node_image, entrypoint=["sh", "-c", _PROBE_SCRIPT], **options) as container:
         container.start()
         status = container.wait(timeout=_PROBE_SECONDS)["StatusCode"]
@@ -117,8 +121,13 @@ def main() -> int:
     progress = Progress.on_standard_error()
 
     def run() -> int:
+        version = os.environ.get("SWARM_DOCKER_VERSION") or DEFAULT_DOCKER
+        try:
+            docker_major(version)
+        except ValueError as error:
+            raise UsageError(f"SWARM_DOCKER_VERSION (environment) is {version!r}: {error}") from None
         with contextlib.closing(connect_host()) as client:
-            node_image = usable_node_image(client, progress)
+            node_image = usable_node_image(client, progress, docker_version=version)
             ensure_service_images(client, progress=progress)
             ensure_locust(client, node_image, Owner.current(), progress=progress)
         return 0

@@ -54,6 +54,8 @@ class Swarm(abc.ABC):
     """The base class of local clusters and existing swarms."""
 
     engine: Engine
+    docker_version: str
+    """The version of Docker in the nodes; several are separated by commas."""
     nodes: Sequence[SwarmNode]
     directory: Path
     """The folder in which load runs store their files."""

@@ -55,7 +55,8 @@ def _emulators(host: docker.DockerClient, node_image: str) -> list[str]:
 
     from pytest_swarm.images.node import node_run_options
 
-    privileges: dict[str, Any] = {key: node_run_options()[key] for key in ("cap_add", "cap_drop", "security_opt")}
+    options = node_run_options(host)
+    privileges: dict[str, Any] = {key: options[key] for key in ("cap_add", "cap_drop", "security_opt")}
     try:
         return output_of(host, node_image, ["-c", _LIST_EMULATORS], entrypoint="sh", **privileges).decode().split()
     except ContainerError:  # the kernel has no binfmt_misc

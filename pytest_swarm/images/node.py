@@ -2,6 +2,7 @@
 
 Each of its three layers is cached under a hash of its inputs: the Debian packages (half a minute to build), the Python
 dependencies, and the orchestrator's source (a second or two). Only the engine's API is used, not the Docker CLI.
+For a Docker version other than the default, the first layer is the default one with Docker's programs replaced.
 """
 
 from __future__ import annotations
@@ -29,10 +30,13 @@ from pytest_swarm.host.folders import cache_directory, staging_folder
 from pytest_swarm.host.ownership import LABEL, Owner
 from pytest_swarm.host.short_lived import short_lived_container
 from pytest_swarm.images.building import BUILD_SECONDS
+from pytest_swarm.images.capabilities import dropped_capabilities
 from pytest_swarm.images.debian_base import EXCLUDED_PATHS, BootstrapError, stream_root_file_system
+from pytest_swarm.images.docker_packages import DOWNLOAD_SCRIPT, download_arguments, download_docker, unavailable
 from pytest_swarm.images.packages import LOCKED_VERSIONS, NODE_PYTHON, DownloadError, download
 from pytest_swarm.images.sample_service import ServiceImageError, build_archives
 from pytest_swarm.images.services import Progress, has_image, import_error
+from pytest_swarm.options import DEFAULT_DOCKER
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import failure_line, one_line
 from pytest_swarm.sources import ROOT
@@ -46,6 +50,15 @@ REGISTRY_BASE = "debian:trixie-slim"
 SITE_PACKAGES = f"usr/local/lib/python{NODE_PYTHON}/dist-packages"
 ENTRYPOINT = "usr/local/bin/node-entrypoint"
 _SET_LABEL = f"LABEL {LABEL}=node-image"
+_DOWNLOADS = "/tmp/docker"
+# Unpacked, not installed: the packages' scripts need systemd's tools, and set up nothing that a node uses.
+_REPLACE_DOCKER = f"""
+set -e
+dpkg --remove docker.io docker-cli containerd
+for package in {_DOWNLOADS}/*.deb; do dpkg-deb --extract "$package" /; done
+rm -r {_DOWNLOADS}
+dockerd --version
+"""
 
 IMAGES_KEPT = 8  # several checkouts may share an engine, and each needs its latest images
 LOCK_SECONDS = 1200.0
@@ -62,12 +75,12 @@ class _Tags(NamedTuple):
     node: str
 
 
-def ensure_node_image(client: docker.DockerClient, *, progress: Progress) -> str:
+def ensure_node_image(client: docker.DockerClient, *, progress: Progress, docker_version: str = DEFAULT_DOCKER) -> str:
     """Return the tag of the node image for the current source, building only the layers that have changed."""
     with build_lock(progress), _as_image_error("cannot build the node image"):
-        tags = layer_tags(client)
+        tags = layer_tags(client, docker_version)
         if not has_image(client, tags.node):
-            _ensure_dependencies(client, tags, progress)
+            _ensure_dependencies(client, tags, docker_version, progress)
             progress("adding the orchestrator to the node image")
             site = f"{SITE_PACKAGES}/orchestrator"
             _add_layer(client, tags.node, tags.dependencies, _source_files(), site, then="orchestrator.compiled")
@@ -83,7 +96,7 @@ def ensure_service_images(client: docker.DockerClient, *, progress: Progress) ->
         return build_archives(client, tags.base, cache_directory(), Owner.current().labels, progress)
 
 
-def node_run_options() -> dict[str, object]:
+def node_run_options(host: docker.DockerClient) -> dict[str, object]:
     """Return the `containers.run` options for Docker in Docker, with fewer privileges than --privileged.
 
     `systempaths=unconfined` exists only in the Docker CLI, so the entrypoint unmasks those paths instead. Remove the
@@ -92,8 +105,7 @@ def node_run_options() -> dict[str, object]:
     return {
         "detach": True,
         "cap_add": ["ALL"],
-        # Some hosts lack this capability and therefore reject --privileged. The engine works without it.
-        "cap_drop": ["SYS_RESOURCE"],
+        "cap_drop": dropped_capabilities(host),
         "security_opt": ["seccomp=unconfined", "apparmor=unconfined"],
         "device_cgroup_rules": ["a *:* rwm"],
         "cgroupns": "private",
@@ -111,18 +123,20 @@ def node_run_options() -> dict[str, object]:
     }
 
 
-def layer_tags(client: docker.DockerClient) -> _Tags:
+def layer_tags(client: docker.DockerClient, docker_version: str = DEFAULT_DOCKER) -> _Tags:
     """Return the tags of the three layers for the current source, whether or not they have been built."""
     architecture = client.version()["Arch"]
     source = sorted(_source_files().items())
     base = _digest(architecture, _packages(), (DATA / "Dockerfile").read_bytes(), EXCLUDED_PATHS)
+    if docker_version != DEFAULT_DOCKER:
+        base = _digest(base, download_arguments(docker_version), _REPLACE_DOCKER)
     dependencies = _digest(base, node_requirements(), LOCKED_VERSIONS.read_bytes())
     node = _digest(dependencies, *((name, path.read_bytes()) for name, path in source))
     return _Tags(f"{BASE_REPOSITORY}:{base}", f"{DEPENDENCIES_REPOSITORY}:{dependencies}", f"{NODE_REPOSITORY}:{node}")
 
 
 def ensure_base(client: docker.DockerClient, tags: _Tags, progress: Progress) -> None:
-    """Build the base layer if it is missing."""
+    """Build the base layer with the default Docker version, if it is missing."""
     if has_image(client, tags.base):
         return
     if _registry_is_reachable(client):
@@ -137,10 +151,39 @@ def ensure_base(client: docker.DockerClient, tags: _Tags, progress: Progress) ->
         raise ImageError(f"importing {tags.base} failed: {reason}")
 
 
-def _ensure_dependencies(client: docker.DockerClient, tags: _Tags, progress: Progress) -> None:
+def _ensure_base_with(client: docker.DockerClient, tag: str, docker_version: str, progress: Progress) -> None:
+    """Build the base layer with this Docker version, if it is missing."""
+    if has_image(client, tag):
+        return
+    default = layer_tags(client)
+    ensure_base(client, default, progress)
+    if docker_version == DEFAULT_DOCKER:
+        return
+    with staging_folder(Owner.current()) as draft:
+        progress(f"downloading Docker {docker_version} for the nodes")
+        # As for the default version: with a registry, this machine need not have Debian's tools.
+        if _registry_is_reachable(client):
+            _download_in_container(client, default.base, docker_version, draft)
+        else:
+            download_docker(docker_version, draft)
+        progress(f"adding Docker {docker_version} to the node image")
+        files = {f"{_DOWNLOADS[1:]}/{path.name}": path for path in draft.glob("*.deb")}
+        _commit(client, tag, default.base, files, _REPLACE_DOCKER, "unpacking Docker")
+
+
+def _download_in_container(client: docker.DockerClient, image: str, docker_version: str, folder: Path) -> None:
+    command = ["sh", "-c", DOWNLOAD_SCRIPT.read_text(), "sh", _DOWNLOADS, *download_arguments(docker_version)]
+    volumes = {str(folder): {"bind": _DOWNLOADS, "mode": "rw"}}
+    with short_lived_container(client, image, command, network_mode="bridge", volumes=volumes) as container:
+        container.start()
+        if container.wait(timeout=BUILD_SECONDS)["StatusCode"] != 0:
+            raise unavailable(docker_version, failure_line(container.logs(stdout=False)))
+
+
+def _ensure_dependencies(client: docker.DockerClient, tags: _Tags, docker_version: str, progress: Progress) -> None:
     if has_image(client, tags.dependencies):
         return
-    ensure_base(client, tags, progress)
+    _ensure_base_with(client, tags.base, docker_version, progress)
     with staging_folder(Owner.current()) as draft:
         packages = draft / "packages"
         progress("downloading the node's Python dependencies")
@@ -181,19 +224,26 @@ def _add_layer(
 ) -> None:
     """Copy files into an image, compile those under `compiled_path`, then run the Python module `then`, if any.
 
-    Committing a container takes one step, whereas some storage drivers need seconds for each step of a Dockerfile.
     Compiling here saves every node from compiling at every boot.
     """
     command = f"python3 -m compileall -q -j0 --invalidation-mode=unchecked-hash /{compiled_path}"
-    entrypoint = ["sh", "-c", f"{command} && python3 -m {then}" if then else command]
-    with short_lived_container(client, base, entrypoint=entrypoint) as container:
+    script = f"{command} && python3 -m {then}" if then else command
+    _commit(client, tag, base, files, script, "compiling")
+
+
+def _commit(client: docker.DockerClient, tag: str, base: str, files: dict[str, Path], script: str, what: str) -> None:
+    """Copy files into a container of `base`, run a shell script there, and save the result as `tag`.
+
+    Committing a container takes one step, whereas some storage drivers need seconds for each step of a Dockerfile.
+    """
+    with short_lived_container(client, base, entrypoint=["sh", "-c", script]) as container:
         with tempfile.TemporaryFile() as archive:
             _write_archive(archive, files)
             archive.seek(0)
             container.put_archive("/", archive)
         container.start()
         if container.wait(timeout=BUILD_SECONDS)["StatusCode"] != 0:
-            raise ImageError(f"compiling for {tag} failed: {failure_line(container.logs())}")
+            raise ImageError(f"{what} for {tag} failed: {failure_line(container.logs())}")
         repository, _, version = tag.partition(":")
         container.commit(repository, version, changes=[f'ENTRYPOINT ["/{ENTRYPOINT}"]', _SET_LABEL])
 

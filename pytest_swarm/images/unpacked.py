@@ -149,7 +149,7 @@ def _engine(host: docker.DockerClient, node_image: str, volume: str) -> Iterator
 
     owner = Owner.current()
     with staging_folder(owner) as folder:
-        options: dict[str, Any] = node_run_options() | {"mounts": [], "labels": owner.labels, "network_mode": "none"}
+        options: dict[str, Any] = node_run_options(host) | {"mounts": [], "labels": owner.labels}
         with short_lived_container(
             host,
             node_image,

@@ -44,6 +44,7 @@ class ServiceInfo:
     image: str
     replicas: int
     policy: UpdatePolicy
+    docker_version: str = ""
 
 
 @dataclasses.dataclass(frozen=True)

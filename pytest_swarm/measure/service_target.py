@@ -226,7 +226,8 @@ class ServiceTarget:
             is_open_ended=workload.is_open_ended,
         )
         deployment = self.service.deployment
-        info = ServiceInfo(self.swarm.engine.name, deployment.image, deployment.replicas, self.policy)
+        engine, version = self.swarm.engine.name, self.swarm.docker_version
+        info = ServiceInfo(engine, deployment.image, deployment.replicas, self.policy, version)
         causes = self._causes(ledger, route, replay)
         audits = self.stack.audits(ledger, self._warmed_up, operations, self._logs)
         return Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)

@@ -82,7 +82,8 @@ def swarm_node_image(request: pytest.FixtureRequest, swarm_host: docker.DockerCl
         pytest.fail(message, pytrace=False)
     report_dir = session.options.report_dir
     with as_failure(session):
-        return usable_node_image(swarm_host, session.progress, [report_dir.resolve()] if report_dir is not None else [])
+        shared = [report_dir.resolve()] if report_dir is not None else []
+        return usable_node_image(swarm_host, session.progress, shared, session.options.docker_version)
 
 
 @pytest.fixture(scope="session")

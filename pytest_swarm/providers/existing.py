@@ -48,6 +48,7 @@ class RemoteNode:
     name: str
     address: str
     engine: docker.DockerClient | None = None
+    docker_version: str = ""
 
     @property
     def is_down(self) -> bool:
@@ -139,6 +140,7 @@ class ExistingSwarm(Swarm):
         self.nodes: tuple[RemoteNode, ...] = self._ready_nodes(target, endpoint)
         is_ours = client.api.get(f"{client.api.base_url}/debug/swarm").ok  # only our orchestrator has this route
         self.engine = engine_named("orchestrator" if is_ours else "docker")
+        self.docker_version = ", ".join(sorted({node.docker_version for node in self.nodes} - {""}))
         self._folder = tempfile.TemporaryDirectory(prefix="swarm-load-")
         self.directory = Path(self._folder.name)
 
@@ -238,7 +240,8 @@ class ExistingSwarm(Swarm):
             address = target or str(node["Status"].get("Addr") or "")
             address = endpoint.machine if address in _UNROUTABLE else address
             client = self._client if node["ID"] == connected_id else None
-            return RemoteNode(node["Description"]["Hostname"], address, client)
+            version = node["Description"].get("Engine", {}).get("EngineVersion", "")
+            return RemoteNode(node["Description"]["Hostname"], address, client, version)
 
         return tuple(remote(node) for node in listed if node["Status"]["State"] == "ready")
 

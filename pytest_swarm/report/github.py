@@ -27,8 +27,8 @@ _MARKUP = re.compile(r"[\\`*~|]|(?<=\])\(|:(?=//)|(?<=www)\.|(?<!\w)_|_(?!\w)")
 """Characters that Markdown would turn into a link, an image, a column or emphasis."""
 
 
-def step_summary(runs: Sequence[RunSummary], comparison: Comparison | None, baseline: str = "") -> str:
-    """Return a table of the runs, the losses of the failed ones, and the baseline comparison."""
+def step_summary(runs: Sequence[RunSummary], comparison: Comparison | None, baseline: str = "", note: str = "") -> str:
+    """Return a table of the runs, the losses of the failed ones, and the baseline comparison with its `note`."""
     from tabulate import tabulate
 
     lines = ["### Requests lost", "", tabulate([_row(run) for run in runs], headers="keys", tablefmt="github"), ""]
@@ -38,7 +38,7 @@ def step_summary(runs: Sequence[RunSummary], comparison: Comparison | None, base
         lines += [f"<details open><summary>{_escaped(run.scenario)}</summary>", ""]
         lines += ["<pre>", *map(_escaped, details), "</pre>", "</details>", ""]
     if comparison is not None:
-        lines += [f"### Compared with baseline {baseline}", ""]
+        lines += [f"### Compared with baseline {baseline}", "", *([f"Note: {_cell(note)}.", ""] if note else [])]
         if comparison.rows:
             cells = [{name: _cell(text) for name, text in row.cells().items()} for row in comparison.rows]
             lines += [tabulate(cells, headers="keys", tablefmt="github", disable_numparse=True), ""]

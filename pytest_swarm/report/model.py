@@ -217,6 +217,9 @@ class RunSummary(_Part, kw_only=True):
 
     engine: Engine | UnsetType = UNSET
     """A run on a URL has no engine, service or policy."""
+    docker_version: (
+        Annotated[str, about("The version of Docker in the nodes; several are separated by commas.")] | UnsetType
+    ) = UNSET
     scenario: Annotated[
         str,
         about("The test: its file and name, with the folders only if another test of the session has the same name."),

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 
 from pytest_swarm.audits.schema import changes_named_in
+from pytest_swarm.cluster.engines import docker_named
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.report.figure import COLOURS, figure_of, packed
 from pytest_swarm.report.model import Drawing, RunSummary, Summary
@@ -85,5 +86,6 @@ def _template() -> Template:
     environment.globals["changes_named_in"] = changes_named_in
     environment.filters["when"] = lambda moment: time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(moment))
     environment.filters["seconds"] = lambda value: "-" if value is None else f"{value:.3f} s"
+    environment.filters["docker_named"] = docker_named
     environment.filters["basename"] = lambda path: Path(path).name
     return environment.get_template("report.html")

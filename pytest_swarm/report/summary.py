@@ -124,6 +124,7 @@ def _target_fields(run: Result) -> dict[str, Any]:
         return {"address": run.address, **({} if seen is None else {"seen_gap_seconds": seen})}
     return {
         "engine": service.engine,
+        "docker_version": service.docker_version or msgspec.UNSET,
         "service": ServiceSummary(image=service.image, replicas=service.replicas),
         "policy": Policy(**dataclasses.asdict(service.policy)),
     }

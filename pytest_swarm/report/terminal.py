@@ -14,7 +14,7 @@ from pytest_swarm.analysis.budget import format_figure, unit_of
 from pytest_swarm.analysis.kinds import format_kinds
 from pytest_swarm.analysis.ledger import share_bound
 from pytest_swarm.analysis.scenario_names import short_names
-from pytest_swarm.cluster.engines import engine_named
+from pytest_swarm.cluster.engines import docker_named, engine_named
 from pytest_swarm.report.model import ClusterSummary, FailureSummary, RunSummary, Summary
 from swarm_loadgen.record import CLASSES, DUPLICATE, LOST_CLASSES, UNSENT
 
@@ -71,7 +71,7 @@ def repetition_table(runs: Iterable[RunSummary]) -> str:
 
 def run_lines(run: RunSummary) -> list[str]:
     """Return the details that have no column: the request counts, the causes of losses and the exceeded limits."""
-    engine = f"on {engine_named(run.engine).title}, " if run.engine else ""
+    engine = f"on {engine_named(run.engine).title_on(run.docker_version or '')}, " if run.engine else ""
     counts = " + ".join(f"{run.classes[name]} {name}" for name in CLASSES if name != UNSENT and run.classes[name])
     unsent = f"; unsent {run.classes.unsent} of {run.requested} requested" if run.classes.unsent else ""
     lines = [f"{engine}sent {run.sent}{counts and ' = '}{counts}{unsent}", run.verdict]
@@ -103,6 +103,18 @@ def comparison_lines(comparison: Comparison, name: str) -> list[str]:
     if comparison.only_then:
         lines.append(f"runs of the baseline that are not in this session: {len(comparison.only_then)}")
     return lines
+
+
+def docker_versions(runs: Iterable[RunSummary]) -> str:
+    """Return the Docker versions that the runs measured, separated by commas."""
+    return ", ".join(sorted({run.docker_version for run in runs if run.docker_version}))
+
+
+def version_change(then: str, now: str) -> str:
+    """Return a note if the baseline and the session are known to have measured different Docker versions."""
+    if not (then and now) or docker_named(then) == docker_named(now):
+        return ""
+    return f"the baseline was measured on {docker_named(then)}, and this session on {docker_named(now)}"
 
 
 def regression_lines(comparison: Comparison) -> list[str]:

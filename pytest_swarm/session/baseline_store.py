@@ -6,7 +6,7 @@ import json
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_swarm.analysis.baseline import Figures
 from pytest_swarm.host.writable import write_atomically
@@ -22,22 +22,33 @@ class BadBaseline(Exception):
     """A baseline is missing or unreadable."""
 
 
-def save(storage: Path, name: str, engines: Sequence[str], runs: Mapping[str, Figures]) -> Path:
+class Baseline(NamedTuple):
+    runs: Mapping[str, Figures]
+    format: int
+    docker_version: str
+    """The version of Docker in the nodes; empty if the baseline does not record one."""
+
+
+def save(
+    storage: Path, name: str, engines: Sequence[str], runs: Mapping[str, Figures], docker_version: str = ""
+) -> Path:
     """Write a baseline and return its path. An earlier one of the same name is replaced."""
     path = storage / f"{name}.json"
     path.parent.mkdir(parents=True, exist_ok=True)
     content: dict[str, Any] = {"format": FORMAT, "created": time.time(), "engines": list(engines), "runs": dict(runs)}
+    if docker_version:
+        content["docker_version"] = docker_version
     write_atomically(path, json.dumps(content, indent=2) + "\n")
     return path
 
 
 def load(storage: Path, name: str) -> Mapping[str, Figures]:
     """Read the runs of a baseline. Raises BadBaseline."""
-    return read(storage, name)[0]
+    return read(storage, name).runs
 
 
-def read(storage: Path, name: str, prefix: str = "--swarm-") -> tuple[Mapping[str, Figures], int]:
-    """Read the runs of a baseline, and its format. Raises BadBaseline."""
+def read(storage: Path, name: str, prefix: str = "--swarm-") -> Baseline:
+    """Read a baseline. Raises BadBaseline."""
     path = storage / f"{name}.json"
     try:
         # From bytes, json detects UTF-16 and a byte order mark, which editors on Windows write.
@@ -52,7 +63,7 @@ def read(storage: Path, name: str, prefix: str = "--swarm-") -> tuple[Mapping[st
         raise BadBaseline(
             f"{path} is not a baseline that this version can read: save it again with {prefix}save={name}"
         )
-    return content["runs"], content["format"]
+    return Baseline(content["runs"], content["format"], str(content.get("docker_version") or ""))
 
 
 def _are_runs(runs: Any) -> bool:

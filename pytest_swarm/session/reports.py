@@ -10,7 +10,14 @@ from pathlib import Path
 from pytest_swarm.report.github import append_summary, error_commands, step_summary
 from pytest_swarm.report.model import Outcome
 from pytest_swarm.report.summary import write_summary
-from pytest_swarm.report.terminal import comparison_lines, failure_lines, regression_lines, summary_lines
+from pytest_swarm.report.terminal import (
+    comparison_lines,
+    docker_versions,
+    failure_lines,
+    regression_lines,
+    summary_lines,
+    version_change,
+)
 from pytest_swarm.session import baseline_store
 from pytest_swarm.session.outcome import joined, outcome_of
 from pytest_swarm.session.session import Session
@@ -25,6 +32,9 @@ def write_reports(session: Session, *, has_figures: bool = True) -> Iterator[str
     if outcome.is_empty and not (session.comparison or session.options.save):
         return
     summary, baseline = outcome.summary, session.options.compare or ""
+    docker_version = docker_versions(summary.runs)
+    # Only a note: a comparison across versions shows what an upgrade of Docker changes.
+    note = version_change(session.baseline_docker_version, docker_version)
     errors: list[OSError] = []
     if has_figures:
         yield from summary_lines(summary)
@@ -35,16 +45,17 @@ def write_reports(session: Session, *, has_figures: bool = True) -> Iterator[str
     yield from failure_lines(summary.failures, outcome.not_archived)
     if session.comparison is not None:
         yield from comparison_lines(session.comparison, baseline)
+        yield from filter(None, [note])
         yield from regression_lines(session.comparison)
     with _collecting(errors):
         file = os.environ.get("GITHUB_STEP_SUMMARY")
         if file and (summary.runs or session.comparison is not None):
-            append_summary(Path(file), step_summary(summary.runs, session.comparison, baseline))
+            append_summary(Path(file), step_summary(summary.runs, session.comparison, baseline, note))
     if os.environ.get("GITHUB_ACTIONS") == "true":
         yield from error_commands(outcome.annotations)
     if session.options.save is not None:
         with _collecting(errors):
-            yield _save(session, session.options.save)
+            yield _save(session, session.options.save, docker_version)
     yield from outcome.hints
     if errors:
         raise ExceptionGroup("reports could not be written", errors)
@@ -67,13 +78,13 @@ def _write_files(outcome: Outcome, directory: Path) -> Iterator[Path]:
         yield write_page(directory, outcome.summary, outcome.drawings)
 
 
-def _save(session: Session, name: str) -> str:
+def _save(session: Session, name: str, docker_version: str) -> str:
     figures = session.figures
     if not figures:
         return f"not saved: there is no valid run to save as baseline {name}"
     if session.has_failed:
         # Otherwise a retry would be compared with the failure, and pass.
         return f"not saved: only a passing run becomes baseline {name}; to accept these figures, use a wider budget"
-    path = baseline_store.save(session.options.storage, name, session.options.engines, figures)
+    path = baseline_store.save(session.options.storage, name, session.options.engines, figures, docker_version)
     runs = "1 run" if len(figures) == 1 else f"{len(figures)} runs"
     return f"saved: {path} with {runs}; compare with {session.prefix}compare={name}"

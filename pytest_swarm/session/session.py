@@ -38,6 +38,7 @@ class Session:
     """The node ids of all tests that had a run, valid or not."""
     baseline: Mapping[str, Figures] | None = None
     baseline_format: int = baseline_store.FORMAT
+    baseline_docker_version: str = ""
     comparison: Comparison | None = None
     any_failed: bool = False  # whether a test or a run has failed so far; decides `--keep on-failure`
     has_failed: bool = False
@@ -68,9 +69,10 @@ def load_baseline(session: Session) -> None:
             raise UsageError(f"{prefix}{name} is {str(folder)!r}: {problem}")
     if options.compare is not None:
         try:
-            session.baseline, session.baseline_format = baseline_store.read(options.storage, options.compare, prefix)
+            baseline = baseline_store.read(options.storage, options.compare, prefix)
         except baseline_store.BadBaseline as error:
             raise UsageError(f"{prefix}compare is {options.compare!r}: {error}") from None
+        session.baseline, session.baseline_format, session.baseline_docker_version = baseline
 
 
 def has_regressed(session: Session) -> bool:

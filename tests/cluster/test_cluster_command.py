@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from pytest_swarm.cli.main import main
+from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.apart import run_apart
 from tests.cluster.remains import folders, labelled, runs_of
@@ -75,10 +76,13 @@ def name(swarm_node_image: str) -> Iterator[str]:
 
 
 @pytest.mark.gate
-def test_a_cluster_stays_until_it_is_removed(swarm_host: docker.DockerClient, name: str) -> None:
+def test_a_cluster_stays_until_it_is_removed(
+    swarm_host: docker.DockerClient, name: str, pytestconfig: pytest.Config
+) -> None:
     import docker
 
-    told = run_anew("create", "--name", name, "--nodes", "2", "--managers", "1")
+    version = session_of(pytestconfig).options.docker_version
+    told = run_anew("create", "--name", name, "--nodes", "2", "--managers", "1", "--docker-version", version)
 
     assert told.startswith(f"cluster {name}: 2 nodes, 1 of them managers, with docker-swarm-test:1 and docker-swarm-")
     (row,) = [line.split() for line in run("ls").splitlines() if line.startswith(f"{name} ")]
@@ -90,6 +94,7 @@ def test_a_cluster_stays_until_it_is_removed(swarm_host: docker.DockerClient, na
         first["SWARM_NODE_ADDR"],
         second["SWARM_NODE_ADDR"],
     }
+    assert node.version()["Version"].partition(".")[0] == row[5] == version
     node.close()
     # A shell that drives a node still finds the clusters, and nothing but `rm` takes this one.
     assert "nothing to clean up" in run("prune", row[4], DOCKER_HOST=second["DOCKER_HOST"])

@@ -56,8 +56,9 @@ class Project:
 
     def pytest(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         command = [str(self.python), "-m", "pytest", "--swarm-nodes=2", "--swarm-report-dir=report", *arguments]
-        # As a user's shell is: without the settings of the session around it.
+        # As a user's shell is: without the settings of the session around it, except for the Docker version.
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("SWARM_", "PYTEST_"))}
+        environment["SWARM_DOCKER_VERSION"] = os.environ.get("SWARM_DOCKER_VERSION", "")
         environment["HOME"] = str(self.directory.parent)
         environment.pop("XDG_CACHE_HOME", None)
         return subprocess.run(

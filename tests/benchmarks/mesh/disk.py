@@ -58,7 +58,7 @@ def ensure_disk(progress: Progress) -> Path:
         with staging_folder(owner, cache_directory()) as draft:
             with (draft / "images.tar").open("wb") as file:
                 file.writelines(stream_images(host, tags))
-            options: dict[str, Any] = node_run_options() | {"labels": owner.labels, "network_mode": "none"}
+            options: dict[str, Any] = node_run_options(host) | {"labels": owner.labels, "network_mode": "none"}
             words = ["-c", FILL, "bash", f"{os.getuid()}:{os.getgid()}"]
             shared = {str(draft): {"bind": SHARED}}
             with short_lived_container(

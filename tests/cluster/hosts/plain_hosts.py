@@ -146,7 +146,7 @@ class Hosts:
             stop_signal="SIGRTMIN+3",
             network=self._network.name,
             networking_config={self._network.name: self._client.api.create_endpoint_config(ipv4_address=address)},
-            **{**node_run_options(), "tmpfs": {"/run": "", "/tmp": "exec"}, "labels": self._owner.labels},
+            **{**node_run_options(self._client), "tmpfs": {"/run": "", "/tmp": "exec"}, "labels": self._owner.labels},
         )
         self._made.append(container)
         container.start()

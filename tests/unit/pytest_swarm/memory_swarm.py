@@ -86,7 +86,7 @@ class MemorySwarm(Swarm):
     """Use it as a context manager, which stops the observers of its services."""
 
     _service_type = ExistingService
-    name, nodes, network = "memory", (), None
+    name, nodes, network, docker_version = "memory", (), None, ""
 
     def __init__(self) -> None:
         super().__init__(Progress(None))

@@ -45,6 +45,11 @@ def test_a_given_number_of_nodes_is_remembered() -> None:
     assert settle({"swarm_nodes": "4"}).nodes_given
 
 
+def test_the_docker_version_can_be_chosen() -> None:
+    assert settle().docker_version == "26"
+    assert settle({}, {"SWARM_DOCKER_VERSION": "28"}).docker_version == "28"
+
+
 def test_a_folder_is_a_path() -> None:
     assert settle({"swarm_report_dir": "out"}).report_dir == Path("out")
 
@@ -67,6 +72,7 @@ def test_a_loss_budget_is_settled_as_a_whole() -> None:
 @pytest.mark.parametrize(
     ("command_line", "environment", "message"),
     [
+        ({"swarm_docker_version": "29"}, {}, "--swarm-docker-version is '29': expected one of 26, 28"),
         ({"swarm_nodes": "0"}, {}, "--swarm-nodes is '0': expected a whole number of at least 1"),
         ({"swarm_nodes": "many"}, {}, "--swarm-nodes is 'many': expected a whole number of at least 1"),
         (

@@ -15,6 +15,7 @@ from pytest_swarm.analysis.findings import Code
 from pytest_swarm.cli.advise import Trial, advise, candidates
 from pytest_swarm.cli.check_config import check_config
 from pytest_swarm.cli.reporting import FAILED, UNPROVEN, Reporter
+from pytest_swarm.cluster.engines import DockerSwarm
 from pytest_swarm.measure.result import Result
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.progress import Progress
@@ -43,7 +44,7 @@ def run(outcome: Callable[[Policy, int], Result]) -> tuple[int, list[str]]:
         images.append(update.image)
         return outcome(policies[-1], policies.count(policies[-1]))
 
-    cluster = SimpleNamespace(engine=SimpleNamespace(title="Docker's swarm mode"))
+    cluster = SimpleNamespace(engine=DockerSwarm(), docker_version="26.1.5+dfsg1")
     service = SimpleNamespace(deployment=SimpleNamespace(replicas=4), cluster=cluster, reconfigure=reconfigure)
     old, new = ({"TaskTemplate": {"ContainerSpec": {"Image": image}}} for image in ("shop:1", "shop:2"))
     release = SimpleNamespace(changes={"web": SimpleNamespace(old_spec=old, new_spec=new)})

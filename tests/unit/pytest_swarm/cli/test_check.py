@@ -21,6 +21,7 @@ from pytest_swarm.cli.check import check, verdict_lines
 from pytest_swarm.cli.check_config import check_config
 from pytest_swarm.cli.main import _parser
 from pytest_swarm.cli.reporting import FAILED, UNPROVEN, Reporter
+from pytest_swarm.cluster.engines import DockerSwarm
 from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.load.generator import InvalidRun
 from pytest_swarm.measure.result import ChangeOutcome, Result
@@ -30,7 +31,8 @@ from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack.translation import BadStack
 from tests.unit.pytest_swarm.rollouts import books, load_run
 
-BY = "web was updated to shop:2 by Docker's swarm mode in 10.0 s"
+ENGINE = "Docker's swarm mode (Docker 26.1.5)"
+BY = f"web was updated to shop:2 by {ENGINE} in 10.0 s"
 CRASH = "the update ended as paused: update paused due to failure of task z9ld"
 WEB = Audits(release=ReleaseAudit(services=(ReleasedService("web", "shop:1", "shop:2"),)))
 USE_PATH = Message("use {use.path}")
@@ -55,7 +57,7 @@ def run_check(outcome: Result | Exception, *options: str) -> tuple[int, Reporter
     args = arguments(*options)
     config, session_options = check_config(args)
     reporter = Reporter("check", session_options, Console(Progress(None)), args.junitxml)
-    cluster = SimpleNamespace(engine=SimpleNamespace(title="Docker's swarm mode"))
+    cluster = SimpleNamespace(engine=DockerSwarm(), docker_version="26.1.5+dfsg1")
     service = SimpleNamespace(cluster=cluster, kept_connections=lambda since: "")
     deployed: Any = SimpleNamespace(service=service, measure=measure, release=None, hint="", is_restored=True)
     return check(contextlib.nullcontext(deployed), config, reporter), reporter
@@ -84,7 +86,7 @@ def run_check(outcome: Result | Exception, *options: str) -> tuple[int, Reporter
         (
             result_of({150: "reset", 151: "reset"}, failure=CRASH),
             FAILED,
-            ["the update of web to shop:2 by Docker's swarm mode failed after 10.0 s: 2 of 300 lost so far", CRASH],
+            [f"the update of web to shop:2 by {ENGINE} failed after 10.0 s: 2 of 300 lost so far", CRASH],
         ),
         (
             InvalidRun(Message("/?path=x returns 404; {use_it}", use_it=USE_PATH)),
@@ -204,6 +206,7 @@ def test_the_verdict_names_the_whole_release(names: list[str], failure: str, tex
         ("check compose.yml --image a:2 --migrate=", "--migrate is empty"),
         ("check compose.yml --image a:2 --stack shop", "--stack applies to an existing swarm"),
         ("check --context staging --to new.yml", "--to applies to a new cluster"),
+        ("check --context staging --image a:2 --docker-version 28", "--docker-version applies to a new cluster"),
         ("advise compose.yml --update web=a:2 --update worker=a:2", "give --update once"),
     ],
 )

@@ -7,6 +7,7 @@ import tempfile
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import Mock
 
 import docker
 import pytest
@@ -123,7 +124,7 @@ def test_the_storage_of_a_node_goes_once_its_container_is_gone(
     """`docker rm -f` leaves it, and its label names no owner."""
     engine = Engine(is_empty=True)
     monkeypatch.setattr(entry_point, "connect_host", lambda: engine)
-    mounts = cast(list[dict[str, Any]], node_run_options()["mounts"])
+    mounts = cast(list[dict[str, Any]], node_run_options(Mock())["mounts"])
     labels = mounts[0]["VolumeOptions"]["Labels"]
     engine.own_volumes = [{"Name": name, "Labels": labels} for name in ("left", "used")]
     engine.own_volumes.append({"Name": "images", "Labels": {LABEL: "unpacked-images"}})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 from typing import Any, cast
+from unittest.mock import Mock
 
 import docker
 import pytest
@@ -42,6 +43,7 @@ class Engine:
     def __init__(self, status: int = 0, log: bytes = b"", error: Exception | None = None) -> None:
         self.trials: list[Trial] = []
         self.containers = self
+        self.api = Mock()
         self._outcome = (status, log)
         self._error = error
 

@@ -7,6 +7,7 @@ import tarfile
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from docker.errors import ContainerError
@@ -42,7 +43,7 @@ def test_an_image_for_another_processor(
         return emulators
 
     monkeypatch.setattr(module, "output_of", output_of)
-    host: Any = SimpleNamespace(version=lambda: {"Arch": own})
+    host: Any = SimpleNamespace(version=lambda: {"Arch": own}, api=Mock())
     image: Any = SimpleNamespace(attrs={"Architecture": wanted})
     images = {"cache:1": Archive(Path("cache.tar"), is_saved=True), "shop:2": image}
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 from pathlib import Path
+from unittest.mock import Mock
 
 from pytest_swarm.images.node import DATA, node_run_options
 
@@ -30,4 +31,7 @@ def test_the_end_of_an_engine_s_log_is_kept_and_the_log_begins_anew(tmp_path: Pa
 
 
 def test_the_log_of_a_node_s_container_is_limited() -> None:
-    assert node_run_options()["log_config"] == {"Type": "json-file", "Config": {"max-size": "20m", "max-file": "2"}}
+    assert node_run_options(Mock())["log_config"] == {
+        "Type": "json-file",
+        "Config": {"max-size": "20m", "max-file": "2"},
+    }

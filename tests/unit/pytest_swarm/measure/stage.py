@@ -131,6 +131,7 @@ class Stage:
             network="network",
             progress=Progress(None),
             engine=engine_named("orchestrator"),
+            docker_version="26.1.5",
         )
         service: Any = SimpleNamespace(
             id="service",

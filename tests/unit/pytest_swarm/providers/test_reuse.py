@@ -67,6 +67,20 @@ def test_one_of_another_kind_is_refused_with_what_differs() -> None:
     )
 
 
+def test_another_docker_version_is_named_instead_of_its_image() -> None:
+    other = dataclasses.replace(WANTED, docker_version="28", image="node:28")
+
+    with pytest.raises(CannotReuse, match=r"^the cluster dev has Docker 28 instead of 26: remove it "):
+        find(host(labels_of(other)), WANTED)
+    assert find(host(labels_of(other)), other) is not None
+
+
+def test_the_label_of_the_default_docker_version_is_that_of_earlier_releases() -> None:
+    label = '{"engine": "orchestrator", "image": "node:1", "managers": 3, "name": "dev", "nodes": 4}'
+
+    assert list(WANTED.labels.values()) == [label]
+
+
 def test_labels_that_are_not_ours_are_no_cluster() -> None:
     key = next(iter(WANTED.labels))
 
