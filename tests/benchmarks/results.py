@@ -20,6 +20,7 @@ from typing import Any
 
 from tabulate import tabulate
 
+from pytest_swarm.cluster.engines import docker_named
 from tests.benchmarks.book import FILE_NAME
 
 SCHEMA_FILE = Path(__file__).with_name("results.schema.json")
@@ -38,6 +39,12 @@ def collected(rows: Sequence[Row], command: str, now: float) -> dict[str, Any]:
     system = f"{platform.system()} {platform.release().partition('-')[0]}"
     machine = {"system": system, "processors": os.cpu_count() or 0, "python": platform.python_version()}
     return {"schema_version": 1, "created": now, "command": command, "machine": machine, "rows": list(rows)}
+
+
+def docker_of(rows: Sequence[Row]) -> str:
+    """Name the Docker versions that the rows measured. Older rows do not record one."""
+    versions = sorted({row["docker_version"] for row in rows if row.get("docker_version")})
+    return docker_named(", ".join(versions)) if versions else ""
 
 
 def matrix_table(rows: Sequence[Row]) -> list[dict[str, str]]:
@@ -217,10 +224,11 @@ def markdown(results: Mapping[str, Any]) -> str:
     """Render RESULTS.md."""
     rows, machine = results["rows"], results["machine"]
     day = time.strftime("%Y-%m-%d", time.gmtime(results["created"]))
+    setup = [machine["system"], docker_of(rows), f"{machine['processors']} CPUs", f"Python {machine['python']}"]
     text = [
         "# What an update loses, and what it costs",
         "",
-        f"Measured on {day} with {machine['system']}, {machine['processors']} CPUs, Python {machine['python']}.",
+        f"Measured on {day} with {', '.join(filter(None, setup))}.",
         f"Command: `{results['command']}`. Both engines ran on the same nodes, one after the other.",
         "",
         "- A cell with several runs shows min/median/max.",

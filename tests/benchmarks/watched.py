@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import json
 import os
@@ -11,6 +12,14 @@ import sys
 import time
 from collections.abc import Mapping
 from pathlib import Path
+
+import docker
+
+from pytest_swarm.cluster.engines import docker_named
+from pytest_swarm.host.engine_address import engine_address
+from pytest_swarm.host.engine_client import connect_host
+from pytest_swarm.host.short_lived import output_of
+from pytest_swarm.images.node import ensure_node_image
 
 RATE = "100"
 """Requests a second: the same for all."""
@@ -28,12 +37,27 @@ class Row:
     kinds: Mapping[str, int]
     date: str
     machine: str
+    docker_version: str = ""
+    """The version of the engine that the command used: a node's, or this machine's."""
 
 
 def machine_named(remark: str) -> str:
-    """This machine, with what else there is to say of it."""
-    system = f"{platform.system()} {platform.release().partition('-')[0]}, {os.cpu_count()} processors"
-    return " ".join(filter(None, [system, remark]))
+    """This machine and the Docker version of its default nodes, for benchmarks whose commands boot a cluster."""
+    with contextlib.closing(connect_host()) as host:
+        printed = output_of(host, ensure_node_image(host, progress=print), ["--version"], entrypoint="dockerd")
+    version = printed.decode().removeprefix("Docker version ").partition(",")[0]
+    return _machine(remark, f"{docker_named(version)} in the nodes")
+
+
+def _machine(remark: str, *software: str) -> str:
+    system = f"{platform.system()} {platform.release().partition('-')[0]}"
+    return f"{', '.join([system, *software])}, {os.cpu_count()} processors {remark}".rstrip()
+
+
+def docker_version(settings: Mapping[str, str]) -> str:
+    """The version of the engine that the Docker CLI uses in this environment."""
+    with contextlib.closing(docker.DockerClient(settings.get("DOCKER_HOST") or engine_address(settings).url)) as client:
+        return str(client.version()["Version"])
 
 
 def watched(url: str, command: str, folder: Path, settings: Mapping[str, str], *options: str) -> Row:
@@ -59,5 +83,6 @@ def watched(url: str, command: str, folder: Path, settings: Mapping[str, str], *
         seconds=run["operations_seconds"],
         kinds=run["kinds"],
         date=time.strftime("%Y-%m-%d", time.gmtime()),
-        machine=machine_named(os.environ.get("REMARK", "")),
+        machine=_machine(os.environ.get("REMARK", "")),
+        docker_version=docker_version(settings),
     )

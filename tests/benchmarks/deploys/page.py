@@ -8,12 +8,12 @@ from __future__ import annotations
 import dataclasses
 import json
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 from tabulate import tabulate
 
-from tests.benchmarks.results import spread
+from tests.benchmarks.results import docker_of, spread
 from tests.benchmarks.watched import Row
 
 FOLDER = Path(__file__).parent
@@ -79,7 +79,13 @@ def page_of(measured: Mapping[str, Sequence[Row]]) -> str:
         dates=" to ".join(dict.fromkeys([dates[0], dates[-1]])),
         machines="; ".join(machines),
         commands=commands,
+        host=_docker(rows for way, rows in measured.items() if WAYS[way].folder),
+        nodes=_docker(rows for way, rows in measured.items() if not WAYS[way].folder),
     )
+
+
+def _docker(methods: Iterable[Sequence[Row]]) -> str:
+    return docker_of([vars(row) for rows in methods for row in rows]) or "Docker"
 
 
 def _line(way: Way, rows: Sequence[Row]) -> dict[str, str]:
@@ -114,6 +120,7 @@ _PAGE = """\
 
 Single-machine deploy methods, measured with [`swarm-rollout watch`](../../docs/watch.md) at 100 requests per second.
 Measured {dates} on {machines}.
+The machine ran {host}, and the nodes of the clusters {nodes}.
 Command: `make bench-deploys`; `DEPLOY=nginx` selects one method, and `TIMES=3` reduces the number of runs.
 
 Every method deploys the same service, which responds after 50 ms and shuts down gracefully on SIGTERM. Cells with three

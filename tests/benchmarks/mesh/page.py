@@ -17,6 +17,7 @@ from tests.benchmarks.mesh.guest import KERNEL
 from tests.benchmarks.results import (
     ENGINES,
     Row,
+    docker_of,
     matrix_table,
     names_table,
     read_rows,
@@ -25,7 +26,7 @@ from tests.benchmarks.results import (
     spread,
     table_of,
 )
-from tests.cluster.proxies.page import changes_table
+from tests.cluster.proxies.page import all_rows, changes_table
 from tests.cluster.proxies.page import read_rows as read_proxies
 
 PAGE = Path(__file__).parents[1] / "MESH.md"
@@ -123,10 +124,12 @@ def main(folder: Path) -> None:
     for part, (title, explained, table) in PARTS.items():
         if (folder / part / FILE_NAME).exists():
             rows = [row for row in read_rows(folder / part) if "unable" in row or row.get("mesh", True)]
-            text = replace_section(text, title, f"{explained} {_measured(folder / part)}\n\n{table(rows)}\n")
+            measured = _measured(folder / part, docker_of(rows))
+            text = replace_section(text, title, f"{explained} {measured}\n\n{table(rows)}\n")
     proxies = read_proxies(folder / PROXIES / "measured")
     if any(proxies.values()):
-        explained = f"{_PROXIES_EXPLAINED} {_measured(folder / PROXIES)}"
+        docker = docker_of([vars(row) for row in all_rows(proxies)])
+        explained = f"{_PROXIES_EXPLAINED} {_measured(folder / PROXIES, docker)}"
         text = replace_section(text, "Behind a real proxy", f"{explained}\n\n{changes_table(proxies)}\n")
     PAGE.write_text(text, encoding="utf-8")
 
@@ -136,12 +139,13 @@ Clients reach the proxy through the mesh, and nginx reaches the service at its v
 same as [without IPVS](RESULTS.md#behind-a-real-proxy)."""
 
 
-def _measured(folder: Path) -> str:
-    """Describe the date and kernel, followed by the file `remark` if there is one."""
+def _measured(folder: Path, docker: str) -> str:
+    """Describe the date, the kernel and Docker, followed by the file `remark` if there is one."""
     file, remark = folder / KERNEL, folder / "remark"
     day = time.strftime("%Y-%m-%d", time.gmtime(file.stat().st_mtime))
     note = remark.read_text(encoding="utf-8").strip() if remark.exists() else ""
-    return f"Measured on {day} with Linux {file.read_text().partition('-')[0].strip()}. {note}".rstrip()
+    linux = f"Linux {file.read_text().partition('-')[0].strip()}"
+    return f"Measured on {day} with {' and '.join(filter(None, [linux, docker]))}. {note}".rstrip()
 
 
 if __name__ == "__main__":

@@ -9,6 +9,7 @@ from typing import Any
 import jsonschema
 import pytest
 
+from tests.benchmarks.book import Book
 from tests.benchmarks.results import (
     SCHEMA_FILE,
     collected,
@@ -19,6 +20,7 @@ from tests.benchmarks.results import (
     matrix_table,
     names_table,
     ports_table,
+    read_rows,
     reasons,
     shared_table,
     spread,
@@ -221,3 +223,12 @@ def test_a_server_is_a_line_with_all_ways_to_it() -> None:
     assert shared_table([*ROWS, reused, {**reused, "answered": 3001, "lost": 0}]) == [
         {"server": "closes", "own connections": "2096, 0 lost", "reuse=safe": "3001/3005/3009, 0/85/170 lost"}
     ]
+
+
+def test_the_page_names_the_docker_version_of_its_rows(tmp_path: Path) -> None:
+    Book(tmp_path, {"orchestrator": "28.5.2+dfsg4"}.__getitem__).add("matrix", CELL)
+
+    results = collected(read_rows(tmp_path), "make bench", 0.0)
+
+    jsonschema.validate(results, json.loads(SCHEMA_FILE.read_text()))
+    assert ", Docker 28.5.2, " in markdown(results).splitlines()[2]
