@@ -15,17 +15,22 @@ BENCH ?= short
 MESH_REPORT ?= mesh-report
 BOTH := $(ON_CLUSTERS) -m benchmark --swarm-nodes=4 --swarm-engine=orchestrator,docker --swarm-report-dir=$(BENCH_REPORT)
 
+# Writes its rows to the folder $(1), and passes $(2) to pytest. An invalid run only leaves out its own row.
+LATENCY = rm -f $(1)/rows.jsonl; for turn in $$(seq $(TURNS)); do \
+  $(BOTH) --swarm-report-dir=$(1) tests/benchmarks/test_latency.py $(2) || [ $$? = 1 ] || exit; done
+
 SOAK := soak-parts soak-updates soak-changes soak-faults soak-clusters soak-kernel soak-lasting
 TIMES ?= 10
 CHANGES := $(addprefix tests/cluster/test_, $(addsuffix .py, planned_changes failing_versions scale_and_drain single_replica slow_requests \
   healthcheck source_ports traffic_shapes edge http_ingress)) tests/cluster/proxies/test_updates.py tests/cluster/proxies/test_advice.py
+TURNS ?= 5
 FAULTS ?= 20
 MESH_PROXIES := (traefik or nginx) and first and not volume and not two
 # Runs a command on a guest kernel that has IPVS.
 GUEST := .venv/bin/python -m tests.benchmarks.mesh.guest
 # The guest's exit status after Ctrl-C. `bench-mesh` checks it, or its loop would continue with the next part.
 INTERRUPTED := 130
-MESH := mesh-article mesh-changes mesh-proxies mesh-names
+MESH := mesh-article mesh-changes mesh-proxies mesh-names mesh-latency
 
 # The type checker's cache is shared by all clones and by the test of the examples: most of its time goes to
 # dependencies.
@@ -57,7 +62,7 @@ MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' tests/cluster
 GATE = $(call MARKED,gate)
 
 .PHONY: setup demo test checks parts $(PARTS) clusters $(CLUSTERS) article clusters-all weekly soak $(SOAK) \
-  bench bench-parts bench-proxies bench-deploys bench-releases bench-mesh $(MESH) lint environment lock reference images package browser clean
+  bench bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-mesh $(MESH) lint environment lock reference images package browser clean
 
 # Create the virtual environment and the images, and run nothing.
 setup: images
@@ -161,15 +166,20 @@ soak-kernel: clusters
 soak-lasting: images
 	$(CLUSTER) -m soak tests/benchmarks/test_lasting.py
 
-# Compare both engines: lost requests, DNS responses, and cost. Takes 45 minutes. BENCH=full tries all pairs of settings
+# Compare both engines: lost requests, DNS responses, latency, and cost. Takes an hour. BENCH=full tries all pairs of settings
 # and takes hours.
-bench: images
+bench: bench-latency
 	@rm -f $(BENCH_REPORT)/rows.jsonl
 	@BENCH=$(BENCH) $(BOTH) \
 	  $(addprefix tests/benchmarks/test_,matrix.py costs.py published_ports.py shared_connections.py); \
 	$(BOTH) --swarm-repeat=3 tests/benchmarks/test_names.py; \
 	.venv/bin/python -m tests.benchmarks.results $(BENCH_REPORT) --write tests/benchmarks/RESULTS.md \
 	  --command "make bench$(patsubst %, BENCH=%,$(filter-out short,$(BENCH)))"
+
+# The latency during an update, quiet and busy: a part of tests/benchmarks/RESULTS.md. The engines take TURNS turns.
+bench-latency: images
+	@$(call LATENCY,$(BENCH_REPORT)/latency)
+	@.venv/bin/python -m tests.benchmarks.latency_page $(BENCH_REPORT)/latency
 
 # The benchmarks that are not part of RESULTS.md. Each writes its figures to the report folder.
 bench-parts: images
@@ -199,11 +209,11 @@ bench-releases: images browser
 # PART=article measures only that part. An interrupted run keeps its results so far. REMARK adds a note about the
 # machine to the page.
 bench-mesh: images
-	@echo "All four parts take two hours; the article's run is the first, and takes 35 minutes."
+	@echo "All five parts take two hours; the article's run is the first, and takes 35 minutes."
 	@.venv/bin/python -m tests.benchmarks.mesh.downloads
 	@# Check that the guest boots before deleting the previous results.
 	@$(GUEST) $(MESH_REPORT)/trial true
-	@status=0; for part in $(or $(PART),article changes proxies names); do \
+	@status=0; for part in $(or $(PART),article changes proxies names latency); do \
 	  rm -rf $(MESH_REPORT)/$$part; \
 	  $(GUEST) $(MESH_REPORT)/$$part make --no-print-directory mesh-$$part \
 	    BENCH_REPORT=$(MESH_REPORT)/$$part TIMES=$(TIMES) || status=$$?; \
@@ -224,6 +234,9 @@ mesh-proxies:
 
 mesh-names:
 	$(BOTH) tests/benchmarks/test_names.py
+
+mesh-latency:
+	$(call LATENCY,$(BENCH_REPORT),-k "mesh and quiet")
 
 lint: environment
 	.venv/bin/ruff check .

@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from tests.benchmarks.book import FILE_NAME
+from tests.benchmarks.latency_page import latency_table
 from tests.benchmarks.mesh.guest import KERNEL
 from tests.benchmarks.results import (
     ENGINES,
@@ -100,6 +101,12 @@ The scenarios come from [the matrix](RESULTS.md#the-correctness-matrix). Each lo
         "DNS during changes",
         "[RESULTS.md](RESULTS.md#dns-during-changes) explains the columns.",
         names,
+    ),
+    "latency": (
+        "Latency during an update",
+        """\
+The setup is the same as [without IPVS](RESULTS.md#latency-during-an-update). Only the ratios mean anything here.""",
+        latency_table,
     ),
 }
 """By folder: the heading, the explanation, and the function that renders the table."""

@@ -1,0 +1,46 @@
+"""Writes the section of RESULTS.md on the latency during an update.
+
+python -m tests.benchmarks.latency_page FOLDER
+"""
+
+from __future__ import annotations
+
+import os
+import platform
+import sys
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+from tests.benchmarks.results import Row, cost_table, docker_of, read_rows, replace_section, table_of
+
+PAGE = Path(__file__).with_name("RESULTS.md")
+TITLE = "Latency during an update"
+
+_EXPLAINED = """\
+Three replicas that take 2 s to listen are updated stop-first, at 50 requests per second on new connections. Percentiles
+are those of the successful requests. `busy` adds four busy loops to the machine. The engines take turns, each time on a
+new cluster.
+
+- Docker's swarm mode does not wait for a task without a healthcheck to listen. Its update is shorter by that time, and
+  loses the requests that arrive meanwhile.
+- In host mode, the client chooses the node, and notices a stopped task up to 0.2 s late. No orchestrator can prevent
+  those losses; the mesh, which is the default, has none.
+- Docker's mesh needs IPVS: see [MESH.md](MESH.md).
+"""
+
+
+def latency_table(rows: Sequence[Row]) -> str:
+    return table_of(cost_table(rows))
+
+
+def main(folder: Path) -> None:
+    rows = read_rows(folder)
+    system = f"{platform.system()} {platform.release().partition('-')[0]}"
+    measured = f"Measured on {time.strftime('%Y-%m-%d')} with {system}, {docker_of(rows)}, {os.cpu_count()} CPUs."
+    content = f"{measured} Command: `make bench-latency`.\n\n{_EXPLAINED}\n{latency_table(rows)}\n"
+    PAGE.write_text(replace_section(PAGE.read_text(encoding="utf-8"), TITLE, content), encoding="utf-8")
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))
