@@ -216,7 +216,7 @@ bench-mesh: images
 	@status=0; for part in $(or $(PART),article changes proxies names latency); do \
 	  rm -rf $(MESH_REPORT)/$$part; \
 	  $(GUEST) $(MESH_REPORT)/$$part make --no-print-directory mesh-$$part \
-	    BENCH_REPORT=$(MESH_REPORT)/$$part TIMES=$(TIMES) || status=$$?; \
+	    BENCH_REPORT=$(MESH_REPORT)/$$part TIMES=$(TIMES) TURNS=$(TURNS) || status=$$?; \
 	  echo '$(REMARK)' >$(MESH_REPORT)/$$part/remark; \
 	  .venv/bin/python -m tests.benchmarks.mesh.page $(MESH_REPORT); \
 	  [ $$status != $(INTERRUPTED) ] || break; \

@@ -43,7 +43,7 @@ FIRST_RANDOM_PORT = 32768
 FIRST_LOOK_S, LONGEST_PAUSE_S = 1.0, 60.0
 """When a running task that does not listen everywhere is looked at: each pause is twice as long as the one before.
 
-A look takes about 1 ms of CPU, and a node may have a hundred workers that never listen.
+A poll takes about 1 ms of CPU, and a node may have a hundred workers that never listen.
 """
 
 Tell = Callable[[str, bool], None]

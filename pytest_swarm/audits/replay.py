@@ -127,10 +127,11 @@ class MissingAsset(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     """A script or stylesheet that the old version's pages load, and the new version does not serve."""
 
     path: str
-    status: Annotated[int, Meta(description="200 if an HTML page was returned in its place.")]
+    status: Annotated[int, Meta(description="200 for another type of content; 0 without a response.")]
 
     def __str__(self) -> str:
-        return f"GET {self.path}, {self.status if self.status >= 400 else 'an HTML page'}"
+        what = {0: "no response", 200: "200 with another type of content"}.get(self.status, self.status)
+        return f"GET {self.path}, {what}"
 
 
 class Notice(Struct, frozen=True, forbid_unknown_fields=True):
@@ -240,8 +241,8 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
             paths = format_paths([each.path for each in self.missing_assets])
             yield f"missing on {self.new}, so pages that are loading or still open break: {paths}"
             yield (
-                "    keep the previous release's assets beside the new ones; if a CDN keeps them, add "
-                f"assets_missing={MAX_ASSETS} to the loss budget"
+                "    keep the previous release's assets beside the new ones; if a CDN keeps them, use a loss budget "
+                f"such as lost=0,assets_missing={MAX_ASSETS}"
             )
 
     def _other_lines(self) -> Iterator[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
@@ -29,6 +30,8 @@ class Bindings:
     def __init__(self) -> None:
         self._values: dict[Key, str] = {}
         self._missing: set[Key] = set()
+        self._kept: dict[str, str] = {}
+        """Cookies of this replay, by the recorded values that steps which were left out had replaced them with."""
 
     def bind(self, key: Key, value: str) -> None:
         self._values[key] = value
@@ -45,12 +48,22 @@ class Bindings:
                 self.bind(key_of(each), values.pop(0) if len(values) > 1 else values[0])
 
     def keep_cookies(self, request: Request, recorded: Iterable[Issued]) -> None:
-        """Note that a step is left out. The cookies that it renewed keep their values, as they would in a browser."""
+        """Note that a step did not renew its cookies. Those that are specific to this replay keep their values."""
         pairs = (each.strip().partition("=") for each in request.header("cookie").split(";"))
-        sent: dict[tuple[str, ...], Key] = {("cookie", name): (ANYWHERE, value.strip('"')) for name, _, value in pairs}
+        sent: dict[tuple[str, ...], str] = {("cookie", name): value.strip('"') for name, _, value in pairs}
         for each in recorded:
-            if (previous := sent.get(each.place)) in self._values:
-                self.bind(key_of(each), self._values[previous])
+            previous = sent.get(each.place, "")
+            if (current := self._values.get((ANYWHERE, previous), self._kept.get(previous, previous))) != previous:
+                self._kept[each.value] = current
+
+    def with_kept_cookies(self, request: Request) -> Request:
+        """Return a rendered request with the kept values in its headers, which may mirror a CSRF cookie."""
+        pairs = [pair for each in self._kept.items() for pair in _encodings(*each)]
+
+        def substitute(value: str) -> str:
+            return functools.reduce(lambda text, pair: text.replace(*pair), pairs, value)
+
+        return dataclasses.replace(request, headers=tuple((name, substitute(value)) for name, value in request.headers))
 
     def lose(self, keys: Iterable[Key]) -> None:
         """Note that a step failed to create these values."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import os
-import re
 import threading
 import urllib.parse
 from collections.abc import Callable
@@ -13,7 +12,7 @@ from pytest_swarm.audits.replay import MAX_ASSETS
 from pytest_swarm.measure.process import RunningCommand
 from pytest_swarm.replay import explorer
 from pytest_swarm.replay.messages import MAX_BODY_BYTES, Request, Response
-from pytest_swarm.replay.steps import Exchange, is_asset
+from pytest_swarm.replay.steps import Exchange, is_asset, is_code
 from pytest_swarm.replay.transport import Upstream, send
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.messages import Message
@@ -22,7 +21,6 @@ from pytest_swarm.runtime.progress import Progress
 MAX_EXCHANGES = 5000
 MAX_COMMAND_SECONDS = 900.0
 _MAX_RECORDED_BYTES = 200 * 1024 * 1024
-_CODE = re.compile(r"javascript|css")
 _URL_VARIABLES = ("BASE_URL", "PYTEST_BASE_URL", "PLAYWRIGHT_TEST_BASE_URL", "CYPRESS_BASE_URL")
 
 
@@ -49,7 +47,7 @@ class Recorder:
     def __init__(self) -> None:
         self.exchanges: list[Exchange] = []
         self.assets: dict[str, Request] = {}
-        """The requests for scripts and styles, by path."""
+        """The requests for scripts and styles, by path and query."""
         self.limits: dict[str, None] = {}
         """What was not recorded, in the order of occurrence."""
         self._bytes = 0
@@ -58,8 +56,8 @@ class Recorder:
     def __call__(self, request: Request, response: Response) -> None:
         with self._lock:
             if is_asset(request, response):
-                if response.status == 200 and _CODE.search(response.media_type) and len(self.assets) < MAX_ASSETS:
-                    self.assets[request.path] = request
+                if is_code(response) and request.target not in self.assets:
+                    self._add_asset(request)
             elif len(request.body) > MAX_BODY_BYTES:
                 self.limits[f"requests with a body of more than {MAX_BODY_BYTES // 2**20} MB were not recorded"] = None
             elif len(self.exchanges) >= MAX_EXCHANGES or self._bytes > _MAX_RECORDED_BYTES:
@@ -67,6 +65,12 @@ class Recorder:
             else:
                 self._bytes += len(request.body) + len(response.body)
                 self.exchanges.append((request, response))
+
+    def _add_asset(self, request: Request) -> None:
+        if len(self.assets) < MAX_ASSETS:
+            self.assets[request.target] = request
+        else:
+            self.limits[f"only the first {MAX_ASSETS} scripts and stylesheets were recorded"] = None
 
 
 def visit(sources: Sources, base_url: str, recorder: Recorder, progress: Progress) -> None:

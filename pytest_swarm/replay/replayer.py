@@ -71,19 +71,21 @@ class Replayer:
         wanted, is_logged_in = set(steps), False
         for step in self.expected:
             if step not in wanted:
-                # Without a login of its own, a replay falls back to the recorded session.
-                if is_logged_in and not step.is_login:
-                    bindings.keep_cookies(step.request, step.issued)
-                continue
-            if time.monotonic() > deadline:
+                attempt = _skipped(step, "")
+            elif time.monotonic() > deadline:
                 attempt = _skipped(step, f"was not reached within {MAX_PASS_SECONDS:g} s")
             elif not bindings.can_render(step.request):
                 attempt = _skipped(step, "")  # the step that it depends on is reported
             else:
                 attempt = self._confirmed(step, bindings, routing)
-            self._learn(attempt, bindings)
-            attempts.append(attempt)
-            is_logged_in = attempt.is_good if step.is_login else is_logged_in
+            if step in wanted:
+                self._learn(attempt, bindings)
+                attempts.append(attempt)
+            # Without a login of its own, a replay falls back to the recorded session.
+            if step.is_login:
+                is_logged_in = attempt.is_good or (is_logged_in and step not in wanted)
+            elif is_logged_in and not attempt.is_good:
+                bindings.keep_cookies(step.request, step.issued)
         return attempts
 
     def judged(self, step: Step, request: Request, send: Send) -> Attempt:
@@ -115,7 +117,9 @@ class Replayer:
             bindings.bind((ANYWHERE, marker), fresh(marker))
         for value in self.strategy.unique.get(step, ()):
             bindings.bind((WHOLE_FIELD, value), fresh(value))
-        return self.judged(step, bindings.render(step.request), send)
+        request = bindings.render(step.request)
+        # A login would end the session of a user whose logout was left out.
+        return self.judged(step, request if step.is_login else bindings.with_kept_cookies(request), send)
 
     def _learn(self, attempt: Attempt, bindings: Bindings) -> None:
         step = attempt.step

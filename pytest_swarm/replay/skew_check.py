@@ -69,7 +69,7 @@ class SkewCheck:
             self._matrix = Matrix(self._control, self._replayer.mask)
             captured = as_load.capture(self._replayer, self._control.attempts, old.send)
             self._on_copies = self._split = self._control.steps
-            self._assets = assets.served(self._recorder.assets.values(), old.send, self._replayer.mask)
+            self._assets = assets.served(self._recorder.assets.values(), old.send)
             if self._twin is not None:
                 self._compare_with_twin(self._twin, old)
                 self._twin.close()
@@ -178,7 +178,7 @@ class SkewCheck:
             return
         attempts = self._replayer.replay(steps, Routing(old.send, twin.send))
         attempts += self._replayer.replay(around_writes(steps), Routing(twin.send, old.send))
-        self._assets = assets.served(self._assets, twin.send, self._replayer.mask)
+        self._assets = assets.served(self._assets, twin.send)
         if not copy.was_reached():
             self._run_alone("no request reached a copy of a service that the release changes")
         elif local := {each.step for each in attempts if not each.is_good}:
@@ -235,7 +235,8 @@ class SkewCheck:
         if name in (Combination.OLD_RESTARTED, Combination.ROLLED_BACK):
             attempts += self._read_new_data(reads)
         if name is Combination.NEW:
-            self._missing_assets = list(assets.missing(self._assets, reads.send, self._replayer.mask))
+            found = assets.missing(self._assets, reads.send, beside.send if beside else None, self._replayer.mask)
+            self._missing_assets = list(dict.fromkeys(found))
         self._passes[name] = attempts
         self._matrix.add(name, attempts, writes, reads)
 

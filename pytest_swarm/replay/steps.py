@@ -63,6 +63,11 @@ def is_asset(request: Request, response: Response) -> bool:
     return request.method in ("GET", "HEAD") and bool(is_file)
 
 
+def is_code(response: Response) -> bool:
+    """Whether the response is a script or a stylesheet."""
+    return response.status == 200 and any(each in response.media_type for each in ("javascript", "css"))
+
+
 def has_password(request: Request) -> bool:
     return any(_PASSWORD_FIELD.search(each.name) and not each.is_in_path for each in fields_of(request))
 

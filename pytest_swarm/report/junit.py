@@ -47,7 +47,8 @@ def write_junit(path: Path, command: str, name: str, run: Result, failure: str) 
     if failure:
         ElementTree.SubElement(test, "failure", {"message": failure.partition("\n")[0]}).text = failure
     if run.audits.replay is not None:
-        _add_routes(suite, f"{command}.routes", run.audits.replay)
+        allows_assets = not any(each.key == "assets_missing" for each in run.broken)
+        _add_routes(suite, f"{command}.routes", run.audits.replay, "skipped" if allows_assets else "failure")
     for attribute, tag in (("tests", "testcase"), ("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
         suite.set(attribute, str(len(suite.findall(f".//{tag}"))))
     path.parent.mkdir(parents=True, exist_ok=True)
@@ -57,7 +58,7 @@ def write_junit(path: Path, command: str, name: str, run: Result, failure: str) 
         path.write_text(f"<?xml version='1.0' encoding='utf-8'?>\n{text}", encoding="utf-8")
 
 
-def _add_routes(suite: ElementTree.Element, classname: str, replay: ReplayAudit) -> None:
+def _add_routes(suite: ElementTree.Element, classname: str, replay: ReplayAudit, asset_tag: str) -> None:
     def case(method: str, route: str) -> ElementTree.Element:
         return ElementTree.SubElement(suite, "testcase", {"classname": classname, "name": f"{method} {route}"})
 
@@ -69,7 +70,7 @@ def _add_routes(suite: ElementTree.Element, classname: str, replay: ReplayAudit)
         elif row.skipped or not row.cells:
             ElementTree.SubElement(test, "skipped", {"message": row.skipped or "was not replayed"})
     for asset in replay.missing_assets:
-        ElementTree.SubElement(case("GET", asset.path), "failure", {"message": f"is missing on {replay.new}: {asset}"})
+        ElementTree.SubElement(case("GET", asset.path), asset_tag, {"message": f"is missing on {replay.new}: {asset}"})
     for each in replay.excluded:
         message = f"excluded: on the old version, it {each.reason}"
         ElementTree.SubElement(case(each.method, each.route), "skipped", {"message": message})

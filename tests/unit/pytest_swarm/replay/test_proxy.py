@@ -168,23 +168,34 @@ def test_ports_on_the_loopback_do_not_count() -> None:
     assert copy_specs.listening_ports("".join(f"  {n}: {each} 0\n" for n, each in enumerate(sockets))) == {8000, 80}
 
 
-def test_a_step_that_is_left_out_does_not_bring_back_the_recorded_session() -> None:
-    def sets(value: str) -> Response:
-        return Response(200, headers=(("Set-Cookie", f"session={value}"),))
-
-    def sends(path: str, value: str) -> Request:
-        return Request("GET", path, headers=(("Cookie", f"theme=dark; session={value}"),))
+@pytest.mark.parametrize(
+    ("sent", "cookie"),
+    [
+        ((0, 2), "team=scratchpad; session=replayed-1"),
+        ((2,), "team=scratchpad; session=recorded-2"),  # without a login
+        ((0, 3), "team=scratchpad; session=recorded-2"),  # the next login
+    ],
+)
+def test_a_step_that_is_left_out_keeps_only_the_session_of_the_replay(sent: tuple[int, ...], cookie: str) -> None:
+    def sets(team: str, session: str) -> Response:
+        return Response(200, headers=(("Set-Cookie", f"team={team}"), ("Set-Cookie", f"session={session}")))
 
     def server(request: Request) -> Response:
-        return sets("replayed-1")
+        return sets("production", "replayed-1")
 
-    login = Request("POST", "/login", headers=JSON, body=b'{"password": "secret"}')
-    recorded = [(login, sets("recorded-1")), (sends("/invite", "recorded-1"), sets("recorded-2"))]
-    steps, _ = steps_of([*recorded, (sends("/bills", "recorded-2"), Response(200))])
-    replayer, routing = Replayer(steps, Mask.of([])), Routing(server, server)
+    first, second = "team=production; session=recorded-1", "team=scratchpad; session=recorded-2"
+    login = b'{"password": "secret"}'
+    recorded = [
+        (Request("POST", "/login", headers=JSON, body=login), sets("production", "recorded-1")),
+        (Request("GET", "/invite", headers=(("Cookie", first),)), sets("scratchpad", "recorded-2")),
+        (Request("DELETE", "/scratchpad", headers=(("Cookie", second),)), Response(200)),
+        (Request("POST", "/login", headers=(*JSON, ("Cookie", second)), body=login), Response(200)),
+    ]
+    steps, _ = steps_of(recorded)
 
-    assert replayer.replay(steps[::2], routing)[-1].request.header("cookie") == "theme=dark; session=replayed-1"
-    assert replayer.replay(steps[2:], routing)[-1].request.header("cookie") == "theme=dark; session=recorded-2"
+    last = Replayer(steps, Mask.of([])).replay([steps[each] for each in sent], Routing(server, server))[-1]
+
+    assert (last.request.header("cookie"), last.request.path) == (cookie, last.step.request.path)
 
 
 def test_a_slow_step_is_excluded_without_being_sent_again() -> None:

@@ -118,7 +118,9 @@ def test_an_old_version_that_cannot_start_again_fails_all_routes(check: Check) -
     assert audit.metrics()["routes_failed"] == len(audit.routes)
 
 
-@pytest.mark.parametrize(("fault", "response"), [("renamed script", "404"), ("fallback page", "an HTML page")])
+@pytest.mark.parametrize(
+    ("fault", "response"), [("renamed script", "404"), ("fallback page", "200 with another type of content")]
+)
 def test_a_script_that_the_new_version_lacks_has_its_own_limit(check: Check, fault: str, response: str) -> None:
     audit, *_ = check(fault)
 
