@@ -50,14 +50,15 @@ PLUGIN := tests/unit/pytest_swarm
 API := tests/fuzz tests/unit/api tests/unit/executor tests/unit/raft
 MANAGER := $(addprefix tests/unit/,admission assignments control manager state)
 CLUSTERS := clusters-shared clusters-own
+CURRENT_DOCKER := 28
 # Tests that boot their own small clusters. All others share one.
 OWN := $(addprefix tests/cluster/test_, cluster_command.py fresh_project.py interruption.py)
 # The test files that use a given marker. Collecting the other files would add seconds to each process.
 MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' tests/cluster tests/seed)
 GATE = $(call MARKED,gate)
 
-.PHONY: setup demo test checks parts $(PARTS) clusters $(CLUSTERS) article clusters-all weekly soak $(SOAK) \
-  bench bench-parts bench-proxies bench-deploys bench-releases bench-mesh $(MESH) lint environment lock reference images package browser clean
+.PHONY: setup demo test checks parts $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all weekly soak $(SOAK) \
+  bench bench-parts bench-proxies bench-deploys bench-releases bench-mesh $(MESH) lint environment lock lock-lowest reference images package browser clean
 
 # Create the virtual environment and the images, and run nothing.
 setup: images
@@ -109,6 +110,13 @@ clusters-shared: images
 clusters-own: WITHIN_REPORT := /own
 clusters-own: images
 	$(CLUSTER) -q -m gate --durations=5 $(filter $(OWN), $(GATE))
+
+# The same with Docker 28 on the host and in the nodes, under both orchestrators. The host engine is a temporary one,
+# beside the machine's, with the containerd image store. Needs root. CI runs it once a week.
+# Without IPVS, Docker's swarm mode needs a node for each replica, so three nodes are too few.
+clusters-current: environment
+	@SWARM_DOCKER_VERSION=$(CURRENT_DOCKER) SWARM_ENGINE=orchestrator,docker .ci/with-private-engine $(CURRENT_DOCKER) \
+	  make --no-print-directory --keep-going $(CLUSTERS) NODES=4
 
 # The scenarios of the article "I tried the Docker swarm" (see README.md): update, scaling, DNS and leader failover.
 # The same as `pytest --swarm-nodes=4`.
@@ -237,6 +245,10 @@ environment:
 # Lock the newest versions of all dependencies: of the environment, the nodes and the load container.
 lock: environment
 	@.ci/lock-versions
+
+# Lock the lowest versions that pyproject.toml allows, to test those bounds. Do not commit the result.
+lock-lowest: environment
+	@.ci/lock-versions lowest
 
 # Regenerate docs/reference.md and the schema of summary.json from the code.
 reference: environment

@@ -21,7 +21,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.13"]
+        python: ["3.11", "3.13", "3.14"]
+        versions: [locked]
+        include:
+          - python: "3.11"
+            versions: lowest
     steps:
       - uses: actions/checkout@v6
         with:
@@ -31,12 +35,17 @@ jobs:
           python-version: ${{ matrix.python }}
       # Docker's routing mesh needs IPVS.
       - run: sudo modprobe ip_vs
-      - run: make test PYTHON=python${{ matrix.python }}
+      - if: matrix.versions == 'locked'
+        run: make test PYTHON=python${{ matrix.python }}
+        timeout-minutes: 15
+      # Without the linters: the type annotations follow the locked versions.
+      - if: matrix.versions == 'lowest'
+        run: make lock-lowest && make -j 2 --output-sync=target parts clusters
         timeout-minutes: 15
       - if: always()
         uses: actions/upload-artifact@v6
         with:
-          name: swarm-report-python-${{ matrix.python }}
+          name: swarm-report-python-${{ matrix.python }}-${{ matrix.versions }}
           path: swarm-report
           if-no-files-found: ignore
       - if: always()
@@ -68,6 +77,28 @@ jobs:
         timeout-minutes: 15
       - if: always()
         run: git diff pytest_swarm/images/locked_versions.txt
+
+  # Docker 28 with the containerd image store on the host, and Docker 28 in the nodes.
+  current-docker:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: sudo apt-get update && sudo apt-get install -y debian-archive-keyring slirp4netns
+      - run: sudo modprobe ip_vs
+      - run: make environment PYTHON=python3.13
+      - run: sudo make clusters-current
+        timeout-minutes: 30
+      - if: always()
+        uses: actions/upload-artifact@v6
+        with:
+          name: swarm-report-current-docker
+          path: swarm-report
+          if-no-files-found: ignore
 
   # The article's experiment with both orchestrators, on a kernel that has Docker's routing mesh.
   mesh:

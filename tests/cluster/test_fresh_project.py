@@ -61,6 +61,7 @@ class Project:
         environment["SWARM_DOCKER_VERSION"] = os.environ.get("SWARM_DOCKER_VERSION", "")
         environment["HOME"] = str(self.directory.parent)
         environment.pop("XDG_CACHE_HOME", None)
+        environment.pop("DOCKER_CONFIG", None)
         return subprocess.run(
             command,
             cwd=self.directory,

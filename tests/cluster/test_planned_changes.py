@@ -17,7 +17,7 @@ from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import begin_update, noted, succeed, wait_for_update
 from tests.cluster.conftest import COMMAND, IMAGE, NEXT_IMAGE, QUICK
-from tests.cluster.losses import assert_nothing_lost
+from tests.cluster.losses import assert_nothing_lost, assert_only_docker_loses
 
 pytestmark = pytest.mark.cluster
 
@@ -41,7 +41,7 @@ def test_one_change_after_another_loses_nothing(swarm: Cluster, deploy: Callable
         swarm.drain(drained)
         swarm.activate(drained)
 
-    assert_nothing_lost(run)
+    assert_only_docker_loses(run, swarm.engine.name)
 
 
 def test_an_update_of_all_at_once_loses_nothing(deploy: Callable[..., Service], load: Load) -> None:

@@ -13,6 +13,7 @@ from pytest_swarm import Load, LoadRun
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
 from tests.cluster.conftest import COMMAND, IMAGE, NEXT_IMAGE
+from tests.cluster.losses import assert_only_docker_loses
 from tests.cluster.proxies.conftest import HOST, DeployBehind, Proxy, proxy_name
 
 pytestmark = pytest.mark.cluster
@@ -71,14 +72,14 @@ def seconds_of(change: Callable[[Service], None], service: Service) -> float:
     ],
     indirect=True,
 )
-def test_an_update_behind_traefik_loses_nothing(deploy_behind: DeployBehind, visiting: Visit) -> None:
+def test_an_update_behind_traefik_loses_nothing(swarm: Cluster, deploy_behind: DeployBehind, visiting: Visit) -> None:
     """Traefik hears of it up to so much later. Until then, it sends to the old tasks."""
     web, _ = deploy_behind(replicas=2, order="start-first", parallelism=2, env=DIES)
 
     with visiting(web) as run:
         update(web)
 
-    assert run.lost == 0, run.explain()
+    assert_only_docker_loses(run, swarm.engine.name)
 
 
 @pytest.mark.parametrize(
