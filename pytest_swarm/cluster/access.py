@@ -33,6 +33,7 @@ class SwarmAccess(Protocol):
     """Any swarm. `Swarm` implements and documents the members."""
 
     engine: Engine
+    docker_version: str
     operations: list[Operation]
     confidential: set[str]
 

@@ -42,7 +42,7 @@ class Engine:
                 "ID": f"id of {name}",
                 "Version": {"Index": 1},
                 "Spec": {"Availability": availability},
-                "Description": {"Hostname": name},
+                "Description": {"Hostname": name, "Engine": {"EngineVersion": "29.1.0" if name == "n1" else "28.5.2"}},
                 "Status": {"State": "ready", "Addr": f"10.0.0.{name[1:]}"},
             }
             for name, availability in self.availability.items()
@@ -75,6 +75,11 @@ def swarm_of(engine: Engine, *, allow_faults: bool = False, **more: bool) -> Exi
     )
     endpoint = Endpoint("staging", "tcp://10.0.0.1:2376")
     return ExistingSwarm(client, endpoint, "", Progress(None), allow_faults=allow_faults, **more)
+
+
+def test_every_docker_version_of_the_nodes_is_named() -> None:
+    with swarm_of(Engine()) as swarm:
+        assert swarm.engine.title_on(swarm.docker_version) == "Docker's swarm mode (Docker 28.5.2, 29.1.0)"
 
 
 @pytest.mark.parametrize(
