@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import jsonschema
+import msgspec
 import pytest
+from packaging.version import Version
 
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import TaskCounts, balance
@@ -79,6 +81,9 @@ def test_the_schema_names_this_version_and_every_class() -> None:
     assert types["ClassCounts"]["required"] == list(types["ClassCounts"]["properties"]) == list(CLASSES)
 
 
+@pytest.mark.skipif(
+    Version(msgspec.__version__) < Version("0.23"), reason="an older msgspec words the schema differently"
+)
 def test_the_schema_is_that_of_the_types() -> None:
     assert SCHEMA_FILE.read_text() == schema(), "run `make reference`"
 
