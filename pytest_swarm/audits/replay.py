@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Annotated
+from typing import Annotated, TypeVar
 
 from msgspec import Meta, Struct
 
@@ -19,6 +19,8 @@ MAX_ASSETS = 300
 _ROWS_SHOWN = 10
 _EXCLUDED_SHOWN = 3
 
+T = TypeVar("T")
+
 
 class Combination(enum.StrEnum):
     """Which version gets which requests, and when."""
@@ -29,6 +31,11 @@ class Combination(enum.StrEnum):
     OLD_WRITES = "old-writes"
     OLD_RESTARTED = "old-restarted"
     ROLLED_BACK = "rolled-back"
+
+    def choose(self, old: T, new: T) -> tuple[T, T]:
+        """Return the versions that get the writes and the reads."""
+        writes = new if self in (Combination.NEW, Combination.NEW_WRITES) else old
+        return writes, new if self in (Combination.NEW, Combination.OLD_WRITES) else old
 
     def describe(self, old: str, new: str) -> str:
         """Return the end of a sentence such as "2 routes fail ..."."""

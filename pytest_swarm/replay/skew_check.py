@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.replay import Combination, MissingAsset, Notice, ReplayAudit, ReplayCode
 from pytest_swarm.load.settings import LoadSettings
-from pytest_swarm.replay import as_load, assets
+from pytest_swarm.replay import as_load, asset_check
 from pytest_swarm.replay.control import establish_control
 from pytest_swarm.replay.copies import START_SECONDS, Copy, CopyFailed, RequestPath
 from pytest_swarm.replay.matrix import Matrix, control_problem, notice
@@ -69,7 +69,7 @@ class SkewCheck:
             self._matrix = Matrix(self._control, self._replayer.mask)
             captured = as_load.capture(self._replayer, self._control.attempts, old.send)
             self._on_copies = self._split = self._control.steps
-            self._assets = assets.served(self._recorder.assets.values(), old.send)
+            self._assets = asset_check.served(self._recorder.assets.values(), old.send)
             if self._twin is not None:
                 self._compare_with_twin(self._twin, old)
                 self._twin.close()
@@ -82,16 +82,16 @@ class SkewCheck:
         with self._timed("replaying the recording on both versions"):
             new = self._start_new()
             old = self._site.live(self._site.old)
-            self._replay(Combination.OLD, self._control.steps, old, old, new)
+            self._replay(Combination.OLD, self._control.steps, old, new or old)
             if new is None or self._path is None:
                 return
-            self._replay(Combination.NEW, self._on_copies, new, new, old)
+            self._replay(Combination.NEW, self._on_copies, old, new)
             # The new version has now written whatever may keep the old one from starting.
             with contextlib.closing(Copy(self._path, self._site.old, is_new=False)) as restarted:
                 with contextlib.suppress(CopyFailed):  # the next call reports it
                     restarted.start()
                 if any(each.is_write for each in self._split):
-                    self._replay(Combination.NEW_WRITES, self._split, new, old)
+                    self._replay(Combination.NEW_WRITES, self._split, old, new)
                     # The new version has already read the lists that the old one wrote to.
                     self._replay(Combination.OLD_WRITES, around_writes(self._split), old, new)
                 self._replay_on_restarted(restarted, new)
@@ -110,7 +110,7 @@ class SkewCheck:
             if self._new is not None:
                 with contextlib.suppress(CopyFailed):
                     new = self._new.ready(*self._probe(), timeout=0)
-            self._replay(Combination.ROLLED_BACK, self._control.steps, old, old, new)
+            self._replay(Combination.ROLLED_BACK, self._control.steps, old, new or old)
 
     def audits(self) -> Audits:
         audit = ReplayAudit(
@@ -178,7 +178,7 @@ class SkewCheck:
             return
         attempts = self._replayer.replay(steps, Routing(old.send, twin.send))
         attempts += self._replayer.replay(around_writes(steps), Routing(twin.send, old.send))
-        self._assets = assets.served(self._assets, twin.send)
+        self._assets = asset_check.served(self._assets, twin.send)
         if not copy.was_reached():
             self._run_alone("no request reached a copy of a service that the release changes")
         elif local := {each.step for each in attempts if not each.is_good}:
@@ -214,7 +214,7 @@ class SkewCheck:
             else:
                 self._notices.append(notice(ReplayCode.RESTART_UNTESTED, reason=str(error)))
         else:
-            self._replay(Combination.OLD_RESTARTED, self._on_copies, restarted, restarted, new)
+            self._replay(Combination.OLD_RESTARTED, self._on_copies, restarted, new)
 
     def _run_alone(self, reason: str) -> None:
         self._path = None
@@ -226,16 +226,17 @@ class SkewCheck:
         host = ("Host", self._site.origin.partition("://")[2])
         return (read.request, read.response.status) if read else (Request("GET", "/", headers=(host,)), 404)
 
-    def _replay(
-        self, name: Combination, steps: Sequence[Step], writes: Version, reads: Version, beside: Version | None = None
-    ) -> None:
+    def _replay(self, name: Combination, steps: Sequence[Step], old: Version, new: Version) -> None:
+        """`old` and `new` are the same if only one version runs."""
         self._progress.update(f"replaying {len(steps)} requests {name.describe(self._site.old, self._site.new)}")
-        pair = (writes.send, (beside or reads).send)
-        attempts = self._replayer.replay(steps, Routing(writes.send, reads.send, dict([pair, pair[::-1]])))
+        writes, reads = name.choose(old, new)
+        attempts = self._replayer.replay(
+            steps, Routing(writes.send, reads.send, {old.send: new.send, new.send: old.send})
+        )
         if name in (Combination.OLD_RESTARTED, Combination.ROLLED_BACK):
             attempts += self._read_new_data(reads)
         if name is Combination.NEW:
-            found = assets.missing(self._assets, reads.send, beside.send if beside else None, self._replayer.mask)
+            found = asset_check.missing(self._assets, new.send, None if old is new else old.send, self._replayer.mask)
             self._missing_assets = list(dict.fromkeys(found))
         self._passes[name] = attempts
         self._matrix.add(name, attempts, writes, reads)

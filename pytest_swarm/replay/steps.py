@@ -58,7 +58,7 @@ class Step:
 
 
 def is_asset(request: Request, response: Response) -> bool:
-    """Whether the exchange is a script, style or image. Those are no steps: see `assets.py`."""
+    """Whether the exchange is a script, style or image. Those are no steps: see `asset_check.py`."""
     is_file = _ASSET_PATH.search(request.path) or _ASSET_TYPE.match(response.media_type)
     return request.method in ("GET", "HEAD") and bool(is_file)
 

@@ -54,8 +54,7 @@ class Switch:
             wait_until_serving(self._site.live(self._site.old), self._probe, self._status)
         is_restarted = combination is Combination.OLD_RESTARTED
         old = self._copy(is_new=False) if is_restarted else self._site.live(self._site.old)
-        self._writes = new if combination in (Combination.NEW, Combination.NEW_WRITES) else old
-        self._reads = new if combination in (Combination.NEW, Combination.OLD_WRITES) else old
+        self._writes, self._reads = combination.choose(old, new)
 
     def close(self) -> None:
         self._resources.close()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_swarm.replay import assets
+from pytest_swarm.replay import asset_check
 from pytest_swarm.replay.messages import Request, Response
 from swarm_loadgen.masking import Mask
 
@@ -33,11 +33,11 @@ def test_an_asset_is_missing_if_a_browser_would_not_get_it(
 ) -> None:
     responses = iter(new)
 
-    found = assets.missing([REQUEST], lambda _: next(responses), old and (lambda _: old), Mask.of([]))
+    found = asset_check.missing([REQUEST], lambda _: next(responses), old and (lambda _: old), Mask.of([]))
 
     assert [each.path for each in found] == ["/share/*/app.ce759bbc.js"] * is_missing
 
 
 def test_an_asset_that_the_old_version_fails_to_serve_is_not_tested() -> None:
-    assert assets.served([REQUEST], lambda _: Response(500)) == []
-    assert assets.served([REQUEST], lambda _: SCRIPT) == [REQUEST]
+    assert asset_check.served([REQUEST], lambda _: Response(500)) == []
+    assert asset_check.served([REQUEST], lambda _: SCRIPT) == [REQUEST]
