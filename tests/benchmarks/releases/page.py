@@ -160,13 +160,15 @@ Numbers in parentheses count runs. Routes and seconds are medians.
 Images are built from pinned packages of PyPI and conda-forge, on Debian's C library. The compose files, settings and
 end-to-end tests were written for this benchmark, by the same author as the truth scripts. The pairs were chosen by
 their migrations, so breaking releases are more frequent here than in practice. The explorer and the replay were
-developed on some of these applications, so expect more misses on others.
+developed on some of these applications, and improved where they missed a break, so expect more
+misses on others.
 
 ## The ground truth
 
 [A separate script](releases/truth.py) uses plain Docker and HTTP requests, written with knowledge of each migration. It
 starts the old version, migrates, and starts the new version beside it. It then uses each version alone, uses each on
-what the other wrote or served, and starts the old version again. "Safe" means only that none of this failed.
+what the other wrote or served, and starts the old version again. "Safe" means only that none of this failed: the
+replay found the break of I Hate Money 7.2.1 first, and the script was then extended to confirm it.
 
 {details}
 """
