@@ -18,6 +18,7 @@ from tests.unit.pytest_swarm.cli.visited_server import Answer, visited_server
 PAGE = """<script src="/app.{version}.js?key=secret"></script>
 <link rel="stylesheet" href="/site.css"><img src="/gone.png">
 <script src="https://other.invalid/lib.js"></script><img src="http://127.0.0.1:1/other-port.png">"""
+UNTIL_SERVED = "for _ in $(seq 600); do [ -e served ] || sleep 0.1; done"
 
 
 class Shop:
@@ -43,23 +44,27 @@ class Shop:
             or (path == "/app.1.js" and not (self._forgets and version == 2))
             or (path == "/app.2.js" and next(self._late, self) is self)
         ):
+            if path == "/app.2.js":
+                Path("served").touch()
             return 200, "text/plain", "x"
         self.turned_away[path] += 1
         return page if path == "/app.2.js" else (404, "text/plain", "none")
 
 
-def watch(script: Callable[[str], Answer], *options: str) -> tuple[int, dict[str, Any], Counter[str]]:
+def watch(
+    script: Callable[[str], Answer], *options: str, wait: str = "sleep 1.5"
+) -> tuple[int, dict[str, Any], Counter[str]]:
     with visited_server(script) as server:
         said = ["--after", "1s", "--rate", "20", "--assets", *options]
         url = f"http://127.0.0.1:{server.port}/"
-        status = main(["watch", url, *said, "--", "sh", "-c", "touch begun; sleep 1.5"])
+        status = main(["watch", url, *said, "--", "sh", "-c", f"touch begun; {wait}"])
     (run,) = json.loads(Path("swarm-report/summary.json").read_text())["runs"]
     return status, run, server.seen
 
 
 def test_a_script_that_the_old_version_lacks_is_a_loss_of_its_own_kind(capfd: pytest.CaptureFixture[str]) -> None:
     shop = Shop(late=3)
-    status, run, seen = watch(shop, "--contains", "<script")
+    status, run, seen = watch(shop, "--contains", "<script", wait=UNTIL_SERVED)
 
     assert shop.turned_away["/app.2.js"] == 3
     assert run["kinds"] == {"http-error-missing-file": 3}

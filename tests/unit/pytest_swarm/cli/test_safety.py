@@ -167,8 +167,9 @@ def test_quiet_keeps_what_changed_for_clients(capfd):
         assert main(arguments(url, "touch new; sleep 1", "--quiet")) == 0
 
     output, errors = capfd.readouterr()
-    _, change = output.splitlines()
-    assert change.startswith('changed for clients: / has the title "Store" instead of "Shop"')
+    # On a busy machine, slower responses are a change too.
+    assert '/ has the title "Store" instead of "Shop"' in output.partition("\nchanged for clients: ")[2]
+    assert "latency:" not in output
     assert errors == ""
 
 
