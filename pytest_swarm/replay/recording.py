@@ -112,5 +112,7 @@ def _explore(sources: Sources, base_url: str, recorder: Recorder, progress: Call
     )
     if found.login_failure:
         raise NothingRecorded(Message("{name.login} failed: {reason}", reason=found.login_failure))
+    if found.failures:
+        recorder.limits[f"the browser failed in {found.failures} of its steps, so routes may be missing"] = None
     if not found.is_complete:
         recorder.limits[f"the exploration reached its limit of {seconds:g} s: --explore-time raises it"] = None

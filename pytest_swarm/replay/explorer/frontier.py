@@ -66,6 +66,7 @@ class Frontier:
         self._controls: set[tuple[str, ...]] = set()
         self._tries: Counter[tuple[str, ...]] = Counter()
         self._fruitless: Counter[tuple[str, ...]] = Counter()
+        self._failed: set[str] = set()
         self._requested: set[str] = set()
         self._opened: dict[str, tuple[str, int]] = {}
         """For each route: an address, and the number of writes before it was last opened."""
@@ -153,6 +154,12 @@ class Frontier:
         """Submit a rejected form once more, without its optional fields."""
         if not step.only_required:
             self._push(0, Step(step.url, step.clicks, only_required=True))
+
+    def fail(self, step: Step) -> None:
+        """Open a page that failed once more: all its links depend on it. A click may have had its effect."""
+        if not step.clicks and step.url not in self._failed:
+            self._failed.add(step.url)
+            self._push(2, step)
 
     def next(self) -> Step | None:
         while self._steps < MAX_STEPS:

@@ -23,6 +23,8 @@ class Exploration:
     """Whether nothing was left to try before the time ran out."""
     login_failure: str = ""
     """Why the login failed. Empty if it succeeded, or if there was no login."""
+    failures: int = 0
+    """The number of steps in which the page hung, crashed or did not load."""
 
 
 class Job(msgspec.Struct, frozen=True):

@@ -35,7 +35,7 @@ class Walk:
         self._session = Session(context, self._tab, guard, job.base_url, job.login) if job.login else None
         self._frontier = Frontier(job.base_url, allow_writes=job.allow_writes)
         self._written: set[str] = set()
-        self._actions = 0
+        self._actions = self._failures = 0
         self._login_failure = ""
 
     async def run(self) -> None:
@@ -52,13 +52,16 @@ class Walk:
                 failures = 0
             except _STEP_ERRORS:
                 failures += 1
+                self._failures += 1
+                self._frontier.fail(step)
                 await self._tab.discard()
             requests = [f"{each.method} {each.route}" for each in self._tab.exchanges]
             self._frontier.finish(step, time.monotonic() - began, requests, saw_new=saw_new)
         self._tell("", is_complete=self._frontier.is_empty and self._frontier.pages > 0)
 
     def _tell(self, route: str, *, is_complete: bool = False) -> None:
-        self._report(Update(Exploration(self._frontier.pages, self._actions, is_complete, self._login_failure), route))
+        so_far = Exploration(self._frontier.pages, self._actions, is_complete, self._login_failure, self._failures)
+        self._report(Update(so_far, route))
 
     async def _log_in(self) -> None:
         if self._session is None:

@@ -11,6 +11,7 @@ from tabulate import tabulate
 from tests.benchmarks.releases.pairs import PAIRS, Pair
 from tests.benchmarks.releases.results import Break, Check, Measured
 from tests.benchmarks.releases.scoring import Score, score
+from tests.benchmarks.results import spread
 
 ENGINES = {"orchestrator": "This project's orchestrator", "docker": "Docker's swarm mode"}
 _MODES = {False: "on `/`", True: "with a recording"}
@@ -66,7 +67,7 @@ def _row(pair: Pair, measured: Measured, engine: str) -> dict[str, str]:
         "release": _title(pair),
         "truth": "breaks" if measured.truth else "safe",
         **{title: _cell(counts) for title, counts in scores.items()},
-        "routes": _median([check.routes for check in recorded]),
+        "routes": spread([check.routes for check in recorded if check.routes], "{:.0f}"),
         "false alarms": "" if measured.truth or not total else f"{total[Score.FALSE_ALARM]} of {total.total()}",
         "seconds on `/`": _median([check.seconds for check in plain]),
         "seconds with a recording": _median([check.seconds for check in recorded]),
@@ -151,7 +152,7 @@ with a recording. A site is recorded with `--explore --login`, and an API with `
 | false alarm | the check blamed a safe release for a failed route, service, request or update |
 | no result | the run was unproven or invalid, or the check itself failed |
 
-Numbers in parentheses count runs. Routes and seconds are medians.
+Numbers in parentheses count runs. Seconds are medians, and routes min/median/max: a run with few routes proves little.
 
 ## The applications
 

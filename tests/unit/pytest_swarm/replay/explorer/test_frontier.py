@@ -57,3 +57,15 @@ def test_pages_are_opened_again_after_a_write() -> None:
     assert drain(frontier) == ["/list"]
     frontier.wrote(Step(f"{SITE}/new", (FORM,)), f"{SITE}/")
     assert drain(frontier) == ["/", "/list"]
+
+
+def test_a_page_that_fails_is_opened_once_more() -> None:
+    frontier = Frontier("http://127.0.0.1:1", allow_writes=True)
+    frontier.add(Link("http://127.0.0.1:1/admin/"))
+
+    opened = []
+    while step := frontier.next():
+        opened.append(step.url)
+        frontier.fail(step)
+
+    assert opened == ["http://127.0.0.1:1/admin/"] * 2
