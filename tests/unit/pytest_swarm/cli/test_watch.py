@@ -65,7 +65,7 @@ def test_each_planted_fault_is_counted_once(tmp_path: Path, capfd: pytest.Captur
 
 def test_a_service_that_loses_nothing(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     with scripted_server(lambda _: "newer" if Path("new").exists() else "ok") as server:
-        deploy = ["sh", "-c", 'touch new; echo "$@"', "--", "--", "-x", "deployed"]
+        deploy = ["sh", "-c", 'touch new; sleep 0.5; echo "$@"', "--", "--", "-x", "deployed"]
         status = watch(server.port, "--save", "main", "--junitxml", "junit.xml", command=deploy)
         private = ("-H", "Authorization: Bearer secret", "-H", "Cookie: me=secret")
         compared = ("--compare", "main", "--compare-fail", "lost:0")
