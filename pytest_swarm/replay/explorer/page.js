@@ -161,6 +161,7 @@
   }
 
   function survey() {
+    if (document.readyState === "loading") return null;
     elements = [];
     if (!document.contentType.includes("html")) return JSON.stringify({ url: location.href });
     const all = [...walk(document)].slice(0, MAX_ELEMENTS), scopes = new Map([[null, []]]);

@@ -29,6 +29,7 @@ CALL_SECONDS = 15.0
 QUIET_MILLISECONDS = 600
 MAX_ROUNDS = 6
 """How often a page may send further requests before it counts as loaded: some never stop."""
+MAX_WAITS = 3
 
 
 @dataclass(frozen=True)
@@ -51,7 +52,7 @@ class Tab:
         """The time until which each request is waited for."""
         self._endless: set[str] = set()
         """The routes of streams and long polls, which are waited for only once."""
-        self._started = 0
+        self._started = self._pages = 0
         self._has_shown = False
         self.exchanges: list[Exchange] = []
         """The responses to the latest `open` or `click`."""
@@ -87,12 +88,26 @@ class Tab:
         return await self.settle()
 
     async def settle(self) -> Survey:
-        """Wait until no request is in flight and the document has stopped changing, and survey it."""
+        """Wait until the page is at rest, and survey it.
+
+        A page that arrives late in the wait, as after a slow login, gets a wait of its own. Otherwise it would count as
+        explored before its links exist.
+        """
+        assert self._page is not None
+        for _ in range(MAX_WAITS):
+            await self._page.wait_for_load_state("domcontentloaded")
+            pages = self._pages
+            is_at_rest = await self._wait_for_rest()
+            if (text := await self._call("survey")) and (is_at_rest or pages == self._pages):
+                break
+        self.survey = msgspec.json.decode(text, type=Survey) if text else Survey()
+        return self.survey
+
+    async def _wait_for_rest(self) -> bool:
+        """Wait until no request is in flight and the document has stopped changing. Return False at the limit."""
         began = active_at = time.monotonic()
-        rounds, is_blank = 0, not self._has_shown
-        while rounds < MAX_ROUNDS and (now := time.monotonic()) < began + (
-            START_SECONDS if is_blank else SETTLE_SECONDS
-        ):
+        rounds, is_blank, is_at_rest = 0, not self._has_shown, False
+        while not is_at_rest and (now := time.monotonic()) < began + (START_SECONDS if is_blank else SETTLE_SECONDS):
             if any(now < until for until in self._in_flight.values()):
                 active_at = now
                 await asyncio.sleep(0.01)
@@ -102,15 +117,14 @@ class Tab:
             if started != self._started or is_blank is None:
                 active_at = time.monotonic()
                 rounds += not is_blank
-            elif not is_blank or now > active_at + (BLANK_SECONDS if self._has_shown else SETTLE_SECONDS):
-                break
+                is_at_rest = rounds >= MAX_ROUNDS
+            else:
+                is_at_rest = not is_blank or now > active_at + (BLANK_SECONDS if self._has_shown else SETTLE_SECONDS)
         self._has_shown = True
         overdue = [each for each, until in self._in_flight.items() if until <= time.monotonic()]
         unanswered = (each for each in overdue if each.resource_type != "document" and each.timing["responseStart"] < 0)
         self._endless.update(route_of(each.url) for each in unanswered)
-        text = await self._call("survey")
-        self.survey = msgspec.json.decode(text, type=Survey) if text else Survey()
-        return self.survey
+        return is_at_rest
 
     async def discard(self) -> None:
         """Give up a page that hangs or has crashed. The next `open` takes a new one."""
@@ -154,6 +168,7 @@ class Tab:
             is_page = request.resource_type == "document" and request.frame.parent_frame is None
             self.exchanges.append(Exchange(request.method, route_of(request.url), response.status, is_page))
             if is_page:  # the requests of the page before it may never report their end
+                self._pages += 1
                 self._in_flight = {each: until for each, until in self._in_flight.items() if each is request}
             elif request.resource_type != "document" and request in self._in_flight:
                 self._in_flight[request] = time.monotonic() + BODY_SECONDS

@@ -18,6 +18,7 @@ import psutil
 import pytest
 
 from pytest_swarm.replay.explorer import Exploration, Login, explore, process, require_browser
+from pytest_swarm.replay.explorer.tab import SETTLE_SECONDS
 from pytest_swarm.replay.markers import MARKER
 from pytest_swarm.runtime.errors import ExpectedError
 from tests.unit.pytest_swarm.replay.explorer import sites
@@ -137,6 +138,25 @@ def test_a_page_that_hangs_costs_only_its_own_step() -> None:
     with serving(lambda request: pages.get(request.line)) as site:
         assert run(site, None).is_complete
     assert "GET /after" in site.lines
+
+
+@in_browser
+@pytest.mark.parametrize("slow", ["GET /style.css", "POST /session"])
+def test_the_page_after_a_slow_login_is_explored(slow: str) -> None:
+    """The page is still loading when the wait after the login's click ends."""
+    notes, delays = Notes(), {"GET /style.css": [1.5], slow: [SETTLE_SECONDS + (1 if "GET" in slow else -1)]}
+
+    def respond(request: Request) -> Reply | None:
+        time.sleep((delays.get(request.line) or [0]).pop())
+        reply = notes(request)
+        if request.line == "GET /" and "Cookie" in request.headers:
+            return f"<link rel=stylesheet href=/style.css><script>0</script>{reply}"
+        return reply
+
+    with serving(respond) as site:
+        result = run(site, allow_writes=False)
+    assert (result.is_complete, result.failures) == (True, 0)
+    assert "GET /notes" in site.lines
 
 
 @in_browser
