@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import threading
 import time
 from collections import Counter
 from pathlib import Path
@@ -21,10 +22,12 @@ class Closing:
     def __init__(self, times: int, after: float) -> None:
         self._after = after
         self._times = times
+        self._connection = threading.local()  # the server has a thread for each
         self.closed: set[str] = set()
 
     def __call__(self, identity: str) -> str:
-        is_kept = int(identity.rpartition("-")[2]) % KEEP_ALIVE_EVERY == 0
+        # A request's number does not tell: while all keep-alive clients are busy, it gets a new connection.
+        is_kept, self._connection.is_used = hasattr(self._connection, "is_used"), True
         if not Path("begun").exists():
             return "ok"
         if not is_kept or len(self.closed) == self._times or identity in self.closed:
