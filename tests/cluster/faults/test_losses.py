@@ -105,7 +105,7 @@ def test_services_answer_without_a_majority_of_managers(
     living = others(swarm, *dying)
     web = deploy(replicas=2, constraints=[f"node.hostname!={node.name}" for node in dying])
 
-    with load(web, users=5, requests=75, targets=living) as run, swarm.kill(dying[0]), swarm.kill(dying[1]) as second:
+    with load(web, users=5, requests=None, targets=living) as run, swarm.kill(dying[0]), swarm.kill(dying[1]) as second:
         asked = time.monotonic()
         wait_no_leader(survivor)
         refused = time.monotonic() - asked
