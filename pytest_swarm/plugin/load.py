@@ -50,6 +50,6 @@ class Load:
 
 
 def prepare_run(load: Load, service: Service, workload: LoadSettings, through: Service | None) -> LoadRun:
-    """As `load(service)`, for other fixtures, whose settings are already parsed."""
+    """As `load(service)`, with parsed settings. A method would become part of the public interface."""
     load.runs.append(LoadRun(load._series.add(service, workload, through)))
     return load.runs[-1]

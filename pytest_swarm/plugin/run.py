@@ -145,7 +145,7 @@ class Run:
 
 
 def apply_change(run: Run, change: Callable[[], ChangeOutcome]) -> None:
-    """As `with run: change()`, for other fixtures, whose change adds audits to the result."""
+    """As `with run: change()`, for a change that adds audits. A method would become part of the public interface."""
     __tracebackhide__ = True
     with run:
         run._outcome = change()

@@ -6,7 +6,7 @@ import dataclasses
 import functools
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from urllib.parse import quote, unquote
 
 from pytest_swarm.replay.fields import Field, rewrite_fields
@@ -58,11 +58,7 @@ class Bindings:
 
     def with_kept_cookies(self, request: Request) -> Request:
         """Return a rendered request with the kept values in its headers, which may mirror a CSRF cookie."""
-        pairs = [pair for each in self._kept.items() for pair in _encodings(*each)]
-
-        def substitute(value: str) -> str:
-            return functools.reduce(lambda text, pair: text.replace(*pair), pairs, value)
-
+        substitute = _substitution(self._kept, request)
         return dataclasses.replace(request, headers=tuple((name, substitute(value)) for name, value in request.headers))
 
     def lose(self, keys: Iterable[Key]) -> None:
@@ -83,22 +79,24 @@ class Bindings:
             return next((self._values[key] for key in _keys_of(field, request) if key in self._values), field.value)
 
         changed = {old: new for (scope, old), new in self._values.items() if scope == ANYWHERE and old != new}
-        text = _text_of(request)
-        pairs = {old: new for each in changed.items() for old, new in _encodings(*each) if old in text}
+        substitute = _substitution(changed, request)
         request = rewrite_fields(request, replace)
-        if not pairs:
-            return request
-        pattern = re.compile("|".join(map(re.escape, sorted(pairs, key=len, reverse=True))))
-
-        def substitute(text: str) -> str:
-            return pattern.sub(lambda found: pairs[found[0]], text)
-
         return dataclasses.replace(
             request,
             target=substitute(request.target),
             headers=tuple((name, substitute(value)) for name, value in request.headers),
             body=substitute(request.body.decode("latin-1")).encode("latin-1"),
         )
+
+
+def _substitution(values: Mapping[str, str], request: Request) -> Callable[[str], str]:
+    """Return a function that replaces those values that the request uses, in any encoding."""
+    used = _text_of(request)
+    pairs = {old: new for each in values.items() for old, new in _encodings(*each) if old in used}
+    if not pairs:
+        return str
+    pattern = re.compile("|".join(map(re.escape, sorted(pairs, key=len, reverse=True))))
+    return functools.partial(pattern.sub, lambda found: pairs[found[0]])
 
 
 def _encodings(old: str, new: str) -> Iterator[tuple[str, str]]:

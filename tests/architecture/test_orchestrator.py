@@ -41,6 +41,9 @@ PURE_LAYERS = {
 """Each with those below it: it may import these and itself."""
 
 SHELLS = ("raft", "manager", "agent", "executor", "network", "api")
+BASICS = ("clock", "identity", "durable_files")
+SHARED_BY = {"pki": BASICS} | dict.fromkeys(SHELLS, (*BASICS, "interfaces", "config", "duties", "pki"))
+"""What each package with I/O may import, besides itself and the pure layers."""
 
 ONLY_IMPORTERS = {"pysyncobj": "orchestrator.raft"}
 
@@ -75,41 +78,15 @@ def test_interfaces_know_only_the_pure_layers() -> None:
     assert violations([ROOT / "orchestrator/interfaces.py"], is_allowed) == []
 
 
-@pytest.mark.parametrize("shell", SHELLS)
-def test_shells_never_import_one_another_nor_what_composes_them(shell: str) -> None:
-    package = f"orchestrator.{shell}"
-    common = (
-        package,
-        *PURE_LAYERS,
-        "orchestrator.interfaces",
-        "orchestrator.clock",
-        "orchestrator.identity",
-        "orchestrator.config",
-        "orchestrator.duties",
-        "orchestrator.durable_files",
-        "orchestrator.pki",
-    )
+@pytest.mark.parametrize("name", SHARED_BY)
+def test_shells_never_import_one_another_nor_what_composes_them(name: str) -> None:
+    package = f"orchestrator.{name}"
+    common = (package, *PURE_LAYERS, *(f"orchestrator.{each}" for each in SHARED_BY[name]))
 
     def is_allowed(module: str, imported: str) -> bool:
         return not within(imported, "orchestrator") or imported == "orchestrator" or within(imported, *common)
 
     assert violations([path for path in sources() if within(module_name(path), package)], is_allowed) == []
-
-
-def test_certificates_know_nothing_of_who_uses_them() -> None:
-    common = (
-        "orchestrator.pki",
-        "orchestrator.durable_files",
-        "orchestrator.clock",
-        "orchestrator.identity",
-        *PURE_LAYERS,
-    )
-
-    def is_allowed(module: str, imported: str) -> bool:
-        return not within(imported, "orchestrator") or imported == "orchestrator" or within(imported, *common)
-
-    paths = [path for path in sources() if within(module_name(path), "orchestrator.pki")]
-    assert violations(paths, is_allowed) == []
 
 
 def test_libraries_of_one_shell_stay_there() -> None:

@@ -6,13 +6,11 @@ python -m tests.benchmarks.latency_page FOLDER
 from __future__ import annotations
 
 import os
-import platform
 import sys
 import time
-from collections.abc import Sequence
 from pathlib import Path
 
-from tests.benchmarks.results import Row, cost_table, docker_of, read_rows, replace_section, table_of
+from tests.benchmarks.results import cost_table, docker_of, read_rows, replace_section, system_named, table_of
 
 PAGE = Path(__file__).with_name("RESULTS.md")
 TITLE = "Latency during an update"
@@ -30,15 +28,11 @@ new cluster.
 """
 
 
-def latency_table(rows: Sequence[Row]) -> str:
-    return table_of(cost_table(rows))
-
-
 def main(folder: Path) -> None:
     rows = read_rows(folder)
-    system = f"{platform.system()} {platform.release().partition('-')[0]}"
-    measured = f"Measured on {time.strftime('%Y-%m-%d')} with {system}, {docker_of(rows)}, {os.cpu_count()} CPUs."
-    content = f"{measured} Command: `make bench-latency`.\n\n{_EXPLAINED}\n{latency_table(rows)}\n"
+    machine = f"{system_named()}, {docker_of(rows)}, {os.cpu_count()} CPUs"
+    measured = f"Measured on {time.strftime('%Y-%m-%d')} with {machine}."
+    content = f"{measured} Command: `make bench-latency`.\n\n{_EXPLAINED}\n{table_of(cost_table(rows))}\n"
     PAGE.write_text(replace_section(PAGE.read_text(encoding="utf-8"), TITLE, content), encoding="utf-8")
 
 

@@ -33,11 +33,14 @@ def read_rows(directory: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in (directory / FILE_NAME).read_text(encoding="utf-8").splitlines()]
 
 
+def system_named() -> str:
+    """Name this machine's kernel without its vendor suffix: only the version is comparable."""
+    return f"{platform.system()} {platform.release().partition('-')[0]}"
+
+
 def collected(rows: Sequence[Row], command: str, now: float) -> dict[str, Any]:
     """Build `results.json`: the rows, the machine, the command and the time (seconds since the epoch)."""
-    # The kernel release has a vendor suffix; only the version is comparable.
-    system = f"{platform.system()} {platform.release().partition('-')[0]}"
-    machine = {"system": system, "processors": os.cpu_count() or 0, "python": platform.python_version()}
+    machine = {"system": system_named(), "processors": os.cpu_count() or 0, "python": platform.python_version()}
     return {"schema_version": 1, "created": now, "command": command, "machine": machine, "rows": list(rows)}
 
 

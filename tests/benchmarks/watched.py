@@ -6,7 +6,6 @@ import contextlib
 import dataclasses
 import json
 import os
-import platform
 import subprocess
 import sys
 import time
@@ -20,6 +19,7 @@ from pytest_swarm.host.engine_address import engine_address
 from pytest_swarm.host.engine_client import connect_host
 from pytest_swarm.host.short_lived import output_of
 from pytest_swarm.images.node import ensure_node_image
+from tests.benchmarks.results import system_named
 
 RATE = "100"
 """Requests a second: the same for all."""
@@ -50,8 +50,7 @@ def machine_named(remark: str) -> str:
 
 
 def _machine(remark: str, *software: str) -> str:
-    system = f"{platform.system()} {platform.release().partition('-')[0]}"
-    return f"{', '.join([system, *software])}, {os.cpu_count()} processors {remark}".rstrip()
+    return f"{', '.join([system_named(), *software])}, {os.cpu_count()} processors {remark}".rstrip()
 
 
 def docker_version(settings: Mapping[str, str]) -> str:

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_swarm.load.routes import RouteSettings
 from pytest_swarm.load.settings import parse_settings
-from pytest_swarm.plugin.load import Load, LoadRun
+from pytest_swarm.plugin.load import Load, prepare_run
 from pytest_swarm.providers.local import Cluster
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, command_of
 
@@ -22,7 +22,7 @@ def test_an_update_loses_the_writes_that_the_old_task_kept_in_memory(swarm: Clus
     keywords = {"method": "POST", "path": "/{id}", "body": "", "read_back": "/{id}", "read_back_timeout": 2}
     settings = dataclasses.replace(parse_settings({"rate": 20, **keywords}), routes=ROUTES)
 
-    with LoadRun(load._series.add(web, settings, None)) as run:
+    with prepare_run(load, web, settings, None) as run:
         web.update(image=NEXT_IMAGE)
 
     answered = [each.record for each in run.ledger.entries if not each.is_lost]

@@ -13,11 +13,11 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from tests.benchmarks.book import FILE_NAME
-from tests.benchmarks.latency_page import latency_table
 from tests.benchmarks.mesh.guest import KERNEL
 from tests.benchmarks.results import (
     ENGINES,
     Row,
+    cost_table,
     docker_of,
     matrix_table,
     names_table,
@@ -106,7 +106,7 @@ The scenarios come from [the matrix](RESULTS.md#the-correctness-matrix). Each lo
         "Latency during an update",
         """\
 The setup is the same as [without IPVS](RESULTS.md#latency-during-an-update). Only the ratios mean anything here.""",
-        latency_table,
+        lambda rows: table_of(cost_table(rows)),
     ),
 }
 """By folder: the heading, the explanation, and the function that renders the table."""
