@@ -137,6 +137,8 @@ def install(container: Any) -> None:
 def upgrade(manager: Node, node: Node) -> None:
     """As one does it by hand: the new version in place of the old one, and the daemon started again."""
     install(node.container)
+    # As the package does. A leader of the oldest version declares a node down if its daemon starts slowly.
+    node.run_command(["python3", "-m", "compileall", "-qf", f"/{SITE_PACKAGES}/orchestrator"])
     before = process(node, "-f", "^python3 -m orchestrator$")
     node.run_command(["kill", "-TERM", before])
 
