@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
@@ -18,8 +19,8 @@ if TYPE_CHECKING:
     import docker
 
 WAYS = {8080: "routing mesh", 8081: "HTTP ingress"}
-LEAST_REQUESTS = 100
-"""By each way. Fewer would prove nothing."""
+MIN_SHARE = 0.8
+"""Of the requests that were due during a change. With fewer, the client may have missed a part of it."""
 
 Visits = Callable[..., AbstractContextManager[dict[str, Any]]]
 
@@ -52,13 +53,15 @@ def no_visit_fails(request: pytest.FixtureRequest, record_property: Callable[[st
     def visit(what: str, outside: Host, *asked: Host, rate: int = 50) -> Iterator[dict[str, Any]]:
         urls = [f"http://{host.address}:{port}/" for host in asked for port in WAYS]
         with visitors(outside, *urls, rate=rate) as seen:
+            started = time.monotonic()
             yield seen
+            due = rate * (time.monotonic() - started) / len(WAYS)
         for port, way in WAYS.items():
             sent = sum(count for url, count in seen["sent"].items() if f":{port}/" in url)
             lost = sum(f":{port}/" in error for error in seen["errors"])
             session_of(request.config).progress(f"{what}, by the {way}: {sent} requests, {lost} lost")
             record_property(f"{what}, {way}", f"{lost} of {sent} lost")
-            assert sent >= LEAST_REQUESTS
+            assert sent >= MIN_SHARE * due
         assert seen["errors"] == []
 
     return visit

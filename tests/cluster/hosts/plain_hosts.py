@@ -215,6 +215,8 @@ def visitors(outside: Host, *urls: str, rate: int = 50) -> Iterator[dict[str, An
     command = ["docker", "exec", "--interactive", str(outside.container.id), "python3", "/root/visitor.py", str(rate)]
     result: dict[str, Any] = {}
     with subprocess.Popen([*command, *urls], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout is not None
+        assert process.stdout.readline() == "started\n"
         try:
             yield result
         finally:

@@ -7,6 +7,7 @@ It runs on a machine outside of the swarm.
 
 import http.client
 import json
+import os
 import sys
 import threading
 import time
@@ -32,6 +33,7 @@ def main() -> None:
     errors: list[str] = []
     rate, urls = float(sys.argv[1]), sys.argv[2:]
     requests = []
+    os.write(sys.stdout.fileno(), b"started\n")
     started = time.monotonic()
     while not over.is_set():
         requests.append(threading.Thread(target=ask, args=(urls[len(requests) % len(urls)], errors)))
