@@ -23,7 +23,7 @@ from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.observers.connections import task_addresses
 from pytest_swarm.observers.service_inspection import listening_ports, read_proc
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
-from swarm_loadgen.record import UNSENT, ClientRecord
+from swarm_loadgen.record import ANSWERED, LOST_CLASSES, UNSENT, ClientRecord
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.service import Service
@@ -37,6 +37,8 @@ _PAUSE_SECONDS = 2.0
 """The time between samples. It is short, because a keep-alive probe on an idle connection looks like traffic."""
 _MIN_REQUESTS = 5
 """How many requests must avoid the stale addresses before they count as unused: a proxy may have other upstreams."""
+_OUTAGE_SECONDS = 12.0
+"""How long to wait while all requests fail. nginx skips failed upstreams for 10 s, and then tries them again."""
 
 Connections = Mapping[tuple[str, int, str, int], int]
 """The remaining conntrack timeout of each connection, by addresses and ports."""
@@ -44,17 +46,18 @@ Connections = Mapping[tuple[str, int, str, int], int]
 
 @dataclasses.dataclass(frozen=True)
 class Sample:
-    """The number of completed requests, and the connections to stale addresses, at one moment."""
+    """The numbers of successful and of lost requests, and the connections to stale addresses, at one moment."""
 
     moment: float
     requests: int
     connections: Connections
+    lost: int = 0
 
 
 def wait_for_stale_upstreams(cluster: Swarm, service: Service, traffic: LoadGenerator) -> bool | None:
     """Wait until no proxy sends requests to the service's stopped tasks; return whether one still does at the timeout.
 
-    Returns None if that is unknown: a node could not be read, too few requests completed, or the load ended.
+    Returns None if that is unknown: a node could not be read, too few requests succeeded, or the load ended.
     """
     if cluster.engine.name == "docker":
         return False  # Docker does not serve stale addresses, so requests to them are already lost
@@ -84,9 +87,10 @@ def _wait_until_unused(cluster: Cluster, stale: Set[str], traffic: LoadGenerator
     nodes = [node for node in cluster.nodes if not node.is_down]
 
     def sample() -> Sample:
-        moment, requests = time.monotonic(), traffic.reader.counts().total()
+        moment, counts = time.monotonic(), traffic.reader.counts()
         tables = pool.map(lambda node: node.read_command(["conntrack", "-L", "-p", "tcp"]), nodes)
-        return Sample(moment, requests, stale_connections("\n".join(tables), stale))
+        lost = sum(counts[each] for each in LOST_CLASSES)
+        return Sample(moment, counts[ANSWERED], stale_connections("\n".join(tables), stale), lost)
 
     with ThreadPoolExecutor(len(nodes)) as pool:
         first = sample()
@@ -98,6 +102,9 @@ def _wait_until_unused(cluster: Cluster, stale: Set[str], traffic: LoadGenerator
                 return None  # the load may have been over for the whole pause
             is_used = is_used_between(first, last)
             if is_used is False or last.moment >= deadline:
+                return is_used
+            is_outage = last.requests == first.requests and last.lost > first.lost
+            if is_outage and last.moment >= first.moment + _OUTAGE_SECONDS:
                 return is_used
             if is_used:
                 first = last

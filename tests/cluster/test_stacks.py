@@ -27,7 +27,6 @@ from pytest_swarm.stack.compose_files import resolve
 from pytest_swarm.stack.plan import plan_stack
 from pytest_swarm.stack.provisioning import stack_archive
 from pytest_swarm.stack.translation import BadStack
-from swarm_loadgen.record import LOST_CLASSES
 from tests.cluster.proxies.conftest import PROXIES
 from tests.cluster.proxies.images import NoBinary, ensure_archive
 
@@ -41,8 +40,6 @@ CHECK_SECONDS = 300.0
 UNDER_WAY_SECONDS = 5.0
 HELD_SECONDS = 3
 STATEFUL = "database"
-ANSWERED_FOR_SECONDS = 20.0
-"""After the end of a task: for half a minute others answer at its address, and its end is seen late."""
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -85,9 +82,9 @@ def test_a_proxy_that_asks_for_a_name_once_is_named(tmp_path: Path) -> None:
 
 
 def test_what_a_proxy_would_lose_later_is_not_taken_for_a_zero(tmp_path: Path) -> None:
-    """Unproven, as long as others answer where nginx asks.
+    """Other tasks respond at the stale addresses for 30 s, so the run is unproven unless nginx fails earlier.
 
-    They do so for half a minute. If it needs another connection after that, requests are lost, and not before.
+    It does if the drain timeout cuts off requests on both tasks, or if it needs a new connection after those 30 s.
     """
     result = check("clinging", tmp_path, "--update", "web=stack-shop:2")
 
@@ -97,11 +94,7 @@ def test_what_a_proxy_would_lose_later_is_not_taken_for_a_zero(tmp_path: Path) -
         assert "still sends requests to stopped tasks of web, whose addresses" in result.stdout
         return
     assert result.returncode == 1, result.stdout + result.stderr
-    (update,) = run["operations"]
-    first_end = min(each["finished"] for each in update["replacements"])
-    lines = (tmp_path / run["folder"] / "requests.jsonl").read_text().splitlines()
-    lost = [each for each in map(json.loads, lines) if each["request_class"] in LOST_CLASSES]
-    assert min(each["finished"] for each in lost) > first_end + ANSWERED_FOR_SECONDS
+    assert run["causes"][0]["code"] == "stale-upstream", result.stdout
 
 
 @pytest.fixture

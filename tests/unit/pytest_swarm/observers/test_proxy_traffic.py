@@ -135,6 +135,19 @@ def test_a_proxy_asks_no_ended_task_if_enough_requests_went_elsewhere(
     assert load.now == seconds
 
 
+@pytest.mark.parametrize(("outage", "expected", "seconds"), [(9.0, True, 36.0), (math.inf, None, 12.0)])
+def test_a_proxy_that_fails_all_requests_may_return_to_its_stale_upstreams(
+    monkeypatch: pytest.MonkeyPatch, outage: float, expected: bool | None, seconds: float
+) -> None:
+    used = line("ESTABLISHED", "10.0.1.2", "10.0.1.5", "10.0.1.8", seconds=431999)
+    load = Load(monkeypatch, 20.0, lambda now: used if now > outage else "")
+    load.traffic.reader.counts = lambda: Counter(
+        {"http-error": 20 * min(load.now, outage), "answered": 20 * max(load.now - outage, 0)}
+    )
+
+    assert (load.wait(), load.now) == (expected, seconds)
+
+
 def test_a_node_that_tells_nothing_is_no_sign_that_nobody_sends(monkeypatch: pytest.MonkeyPatch) -> None:
     def told(now: float) -> str:
         raise RuntimeError("the node's shell is gone")
