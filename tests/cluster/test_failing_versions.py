@@ -71,7 +71,9 @@ def test_a_version_that_dies_costs_no_more_than_it_had_in_flight(roll_back: Roll
     assert {event.version for loss in run.ledger.losses for event in loss.received} <= {"2"}
     # What no task received was refused where one had just died.
     assert {loss.request_class for loss in run.ledger.losses} <= {"refused", "reset", "closed-early"}
-    assert run.lost <= USERS * len(failed)
+    assert sum(bool(loss.received) for loss in run.ledger.losses) <= USERS * len(failed)
+    # Clients are refused until every node knows of the death. Their number depends on the machine's speed.
+    assert run.ledger.seconds_with_loss <= 2 * len(failed)
 
 
 def test_waiting_for_a_command_that_is_not_there_ends_soon(swarm: Cluster) -> None:
