@@ -6,7 +6,7 @@ import dataclasses
 import functools
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from urllib.parse import quote, unquote
 
 from pytest_swarm.replay.fields import Field, rewrite_fields
@@ -29,6 +29,8 @@ class Bindings:
 
     def __init__(self) -> None:
         self._values: dict[Key, str] = {}
+        self._encoded: dict[str, Mapping[str, str]] = {}
+        """The replacements of each changed value that may occur anywhere, in all its encodings."""
         self._missing: set[Key] = set()
         self._kept: dict[str, str] = {}
         """Cookies of this replay, by the recorded values that steps which were left out had replaced them with."""
@@ -36,6 +38,9 @@ class Bindings:
     def bind(self, key: Key, value: str) -> None:
         self._values[key] = value
         self._missing.discard(key)
+        scope, old = key
+        if scope == ANYWHERE:
+            self._encoded[old] = dict(_encodings(old, value)) if old != value else {}
 
     def learn(self, recorded: Sequence[Issued], replayed: Sequence[Issued]) -> None:
         """Pair the values that two responses to the same step issued in the same place."""
@@ -58,7 +63,7 @@ class Bindings:
 
     def with_kept_cookies(self, request: Request) -> Request:
         """Return a rendered request with the kept values in its headers, which may mirror a CSRF cookie."""
-        substitute = _substitution(self._kept, request)
+        substitute = _substitution([dict(_encodings(*each)) for each in self._kept.items()], request)
         return dataclasses.replace(request, headers=tuple((name, substitute(value)) for name, value in request.headers))
 
     def lose(self, keys: Iterable[Key]) -> None:
@@ -78,8 +83,7 @@ class Bindings:
         def replace(field: Field) -> str:
             return next((self._values[key] for key in _keys_of(field, request) if key in self._values), field.value)
 
-        changed = {old: new for (scope, old), new in self._values.items() if scope == ANYWHERE and old != new}
-        substitute = _substitution(changed, request)
+        substitute = _substitution(self._encoded.values(), request)
         request = rewrite_fields(request, replace)
         return dataclasses.replace(
             request,
@@ -89,10 +93,10 @@ class Bindings:
         )
 
 
-def _substitution(values: Mapping[str, str], request: Request) -> Callable[[str], str]:
-    """Return a function that replaces those values that the request uses, in any encoding."""
-    used = _text_of(request)
-    pairs = {old: new for each in values.items() for old, new in _encodings(*each) if old in used}
+def _substitution(replacements: Collection[Mapping[str, str]], request: Request) -> Callable[[str], str]:
+    """Return a function that applies those replacements whose values the request uses."""
+    used = _text_of(request) if replacements else ""
+    pairs = {old: new for each in replacements for old, new in each.items() if old in used}
     if not pairs:
         return str
     pattern = re.compile("|".join(map(re.escape, sorted(pairs, key=len, reverse=True))))

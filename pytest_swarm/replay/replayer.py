@@ -124,7 +124,8 @@ class Replayer:
     def _learn(self, attempt: Attempt, bindings: Bindings) -> None:
         step = attempt.step
         if attempt.is_good:
-            bindings.learn(self._followed(step), issued_by(attempt.request, attempt.response))
+            if followed := self._followed(step):
+                bindings.learn(followed, issued_by(attempt.request, attempt.response))
         elif step.is_write:
             # A write that only echoes an id, such as an update, has not created it.
             ids = {key_of(each) for each in step.issued if each.resource}
