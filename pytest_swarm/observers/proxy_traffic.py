@@ -49,9 +49,9 @@ class Sample:
     """The numbers of successful and of lost requests, and the connections to stale addresses, at one moment."""
 
     moment: float
-    requests: int
+    successes: int
+    losses: int
     connections: Connections
-    lost: int = 0
 
 
 def wait_for_stale_upstreams(cluster: Swarm, service: Service, traffic: LoadGenerator) -> bool | None:
@@ -89,8 +89,8 @@ def _wait_until_unused(cluster: Cluster, stale: Set[str], traffic: LoadGenerator
     def sample() -> Sample:
         moment, counts = time.monotonic(), traffic.reader.counts()
         tables = pool.map(lambda node: node.read_command(["conntrack", "-L", "-p", "tcp"]), nodes)
-        lost = sum(counts[each] for each in LOST_CLASSES)
-        return Sample(moment, counts[ANSWERED], stale_connections("\n".join(tables), stale), lost)
+        losses = sum(counts[each] for each in LOST_CLASSES)
+        return Sample(moment, counts[ANSWERED], losses, stale_connections("\n".join(tables), stale))
 
     with ThreadPoolExecutor(len(nodes)) as pool:
         first = sample()
@@ -101,10 +101,7 @@ def _wait_until_unused(cluster: Cluster, stale: Set[str], traffic: LoadGenerator
             if traffic.has_ended():
                 return None  # the load may have been over for the whole pause
             is_used = is_used_between(first, last)
-            if is_used is False or last.moment >= deadline:
-                return is_used
-            is_outage = last.requests == first.requests and last.lost > first.lost
-            if is_outage and last.moment >= first.moment + _OUTAGE_SECONDS:
+            if is_used is False or last.moment >= deadline or is_lasting_outage(first, last):
                 return is_used
             if is_used:
                 first = last
@@ -139,7 +136,13 @@ def is_used_between(first: Sample, last: Sample) -> bool | None:
         before = first.connections.get(key)
         if before is None or abs(before - elapsed - seconds) > elapsed / 2:
             return True
-    return False if last.requests - first.requests >= _MIN_REQUESTS else None
+    return False if last.successes - first.successes >= _MIN_REQUESTS else None
+
+
+def is_lasting_outage(first: Sample, last: Sample) -> bool:
+    """Whether all requests have failed for so long that further samples would show nothing."""
+    is_outage = last.successes == first.successes and last.losses > first.losses
+    return is_outage and last.moment >= first.moment + _OUTAGE_SECONDS
 
 
 class ArrivalCounter:

@@ -58,7 +58,7 @@ def test_only_what_others_answer_counts() -> None:
 def seen(moment: float, *connections: tuple[int, int], requests: int = 1000) -> Sample:
     """A look at connections with these ports, each remembered for so many seconds."""
     table = "\n".join(line("ESTABLISHED", "10.0.1.2", "10.0.1.5", "10.0.1.8", *each) for each in connections)
-    return Sample(moment, requests, stale_connections(table, {"10.0.1.5"}))
+    return Sample(moment, requests, 0, stale_connections(table, {"10.0.1.5"}))
 
 
 @pytest.mark.parametrize(
