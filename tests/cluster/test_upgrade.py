@@ -132,13 +132,13 @@ def install(container: Any) -> None:
     site = f"/{SITE_PACKAGES}/orchestrator"
     assert container.exec_run(["find", site, "-type", "f", "-delete"])[0] == 0
     assert container.put_archive(site, present_source())
+    # As the package does. A leader of the oldest version declares a node down if its daemon starts slowly.
+    assert container.exec_run(["python3", "-m", "compileall", "-qf", site])[0] == 0
 
 
 def upgrade(manager: Node, node: Node) -> None:
     """As one does it by hand: the new version in place of the old one, and the daemon started again."""
     install(node.container)
-    # As the package does. A leader of the oldest version declares a node down if its daemon starts slowly.
-    node.run_command(["python3", "-m", "compileall", "-qf", f"/{SITE_PACKAGES}/orchestrator"])
     before = process(node, "-f", "^python3 -m orchestrator$")
     node.run_command(["kill", "-TERM", before])
 
