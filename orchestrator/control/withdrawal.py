@@ -12,8 +12,11 @@ Clients that look up tasks by name may cache a DNS response until its TTL expire
 after the last response with its address, plus a moment to detect a last connection. Each node counts such clients among
 the connections, unless it runs an older version.
 
-No request is lost because nodes acknowledge the withdrawal; no timer guesses it. Silence is not an acknowledgement: if
-every node seems to be down, the leader may be the one that is cut off. Then only the drain timeout ends the wait.
+A host-mode port is behind none of our balancers. An external load balancer learns of the withdrawal from the API and
+cannot acknowledge it, so such a task keeps running for a fixed time.
+
+Otherwise no timer guesses the withdrawal: nodes acknowledge it. Silence is not an acknowledgement: if every node seems
+to be down, the leader may be the one that is cut off. Then only the drain timeout ends the wait.
 """
 
 from collections.abc import Mapping
@@ -27,10 +30,14 @@ from orchestrator.control.plan import Plan, Situation, merged
 from orchestrator.control.slots import restart_policy
 from orchestrator.model.errors import InvalidArgument
 from orchestrator.model.names import NAMES_REST_S
+from orchestrator.model.service import PublishMode
 from orchestrator.model.task import EndpointState, Task
 from orchestrator.model.zero_loss import ZeroLossSwitches, switches_of
 from orchestrator.state.actions import ConfirmWithdrawal, ReleaseEndpoint
 from orchestrator.state.cluster_state import ClusterState
+
+HOST_PORT_NOTICE_S = 1.0
+"""The time that an external load balancer gets to stop routing to a withdrawn task's host-mode port."""
 
 
 def reconcile(situation: Situation) -> Plan:
@@ -186,10 +193,15 @@ def _move_on(situation: Situation, task: Task, reports: _Reports) -> Plan:
         if situation.now < deadline:
             return Plan(wake_at=deadline)
         cut_off = reports.connections(task.id)
-    rests_until = _names_rest_until(situation.state, task, switches, reports)
+    rests_until = max(_names_rest_until(situation.state, task, switches, reports), _notice_until(task, switches))
     if situation.now < rests_until:
         return Plan(wake_at=rests_until)
     return Plan((ReleaseEndpoint(task.id, cut_off),))
+
+
+def _notice_until(task: Task, switches: ZeroLossSwitches) -> float:
+    has_host_port = any(port.publish_mode is PublishMode.HOST for port in task.ports)
+    return task.withdrawn_at + (HOST_PORT_NOTICE_S if has_host_port and switches.withdraw else 0.0)
 
 
 def _names_rest_until(state: ClusterState, task: Task, switches: ZeroLossSwitches, reports: _Reports) -> float:

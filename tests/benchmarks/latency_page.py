@@ -22,8 +22,8 @@ new cluster.
 
 - Docker's swarm mode does not wait for a task without a healthcheck to listen. Its update is shorter by that time, and
   loses the requests that arrive meanwhile.
-- In host mode, the client chooses the node, and notices a stopped task up to 0.2 s late. No orchestrator can prevent
-  those losses; the mesh, which is the default, has none.
+- In host mode, the client chooses the node, and notices a stopping task up to 0.2 s late. The orchestrator therefore
+  keeps each old task running for 1 s longer than in the mesh, which is the default.
 - Docker's mesh needs IPVS: see [MESH.md](MESH.md).
 """
 

@@ -4,7 +4,7 @@ import pytest
 
 from orchestrator.control import withdrawal
 from orchestrator.model.node import NodeState
-from orchestrator.model.service import RestartPolicy
+from orchestrator.model.service import PortConfig, PublishMode, RestartPolicy
 from orchestrator.model.task import EndpointState, Task, TaskState
 from orchestrator.state.actions import (
     ConfirmWithdrawal,
@@ -17,10 +17,10 @@ from orchestrator.state.actions import (
 from tests.builders import Scene, a_node, a_spec, a_task_running
 
 
-def a_scene(labels: dict[str, str] | None = None) -> tuple[Scene, Task]:
+def a_scene(labels: dict[str, str] | None = None, ports: tuple[PortConfig, ...] = ()) -> tuple[Scene, Task]:
     """Three nodes, a task on n1 that was just told to stop; nobody has heard of it yet."""
     scene = Scene([a_node("n1"), a_node("n2"), a_node("n3")])
-    scene.create(a_spec(labels=labels))
+    scene.create(a_spec(labels=labels, ports=ports))
     task = a_task_running(scene, "web-id", node_id="n1")
     scene.hear()
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
@@ -63,6 +63,23 @@ def test_releases_when_no_node_has_connections_left() -> None:
     assert plan.actions == ()
     assert plan.wake_at == scene.state.task(task.id).withdrawn_at + 60.0
     scene.hear("n2")
+    assert actions(scene) == (ReleaseEndpoint(task.id),)
+
+
+@pytest.mark.parametrize(
+    ("mode", "labels", "seconds"),
+    [(PublishMode.HOST, {}, 1.0), (PublishMode.HOST, {"swarm.withdraw": "off"}, 0.0), (PublishMode.INGRESS, {}, 0.0)],
+)
+def test_external_load_balancers_get_time_to_leave_a_host_port(
+    mode: PublishMode, labels: dict[str, str], seconds: float
+) -> None:
+    scene, task = a_scene(labels, (PortConfig(80, 8080, publish_mode=mode),))
+    scene.apply(ConfirmWithdrawal(task.id))
+    scene.hear()
+    if seconds:
+        plan = withdrawal.reconcile(scene.situation)
+        assert (plan.actions, plan.wake_at) == ((), task.withdrawn_at + seconds)
+        scene.now += seconds
     assert actions(scene) == (ReleaseEndpoint(task.id),)
 
 
