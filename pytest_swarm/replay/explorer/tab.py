@@ -91,7 +91,7 @@ class Tab:
         """Wait until the page is at rest, and survey it.
 
         A page that arrives late in the wait, as after a slow login, gets a wait of its own. Otherwise it would count as
-        explored before its links exist.
+        explored before its links exist. Raises TimeoutError if the page is still loading after the last wait.
         """
         assert self._page is not None
         for _ in range(MAX_WAITS):
@@ -100,6 +100,8 @@ class Tab:
             is_at_rest = await self._wait_for_rest()
             if (text := await self._call("survey")) and (is_at_rest or pages == self._pages):
                 break
+        if not text and pages != self._pages:
+            raise TimeoutError
         self.survey = msgspec.json.decode(text, type=Survey) if text else Survey()
         return self.survey
 
