@@ -144,6 +144,8 @@ class FlowTable:
         """Addresses that flows may go to; None = unknown, after a start."""
         self._lingering: frozenset[str] = frozenset()
         self._withdrawn: dict[str, _Withdrawn] = {}
+        self._listed: dict[str, list[Flow]] = {}
+        """By address, the entries that were left at its withdrawal. No later dump could find others."""
 
     async def follow(self, configuration: NetworkConfiguration) -> None:
         """Find the flows to endpoints that this configuration withdrew, and delete those that must not stay.
@@ -155,18 +157,23 @@ class FlowTable:
         draining = _addresses(endpoint for service in services for endpoint in service.draining)
         lingering = _addresses(endpoint for service in services for endpoint in service.lingering)
         current = serving | draining | lingering
+        leaving = current - serving
         withdrawn = draining - self._withdrawn.keys()
         found = await self._find(withdrawn | (lingering - self._lingering), current)
         now = self._monotonic()
         here = _leaving_here(configuration)
         fates = [(flow, flow_rules.fate_of_found(flow, current, here)) for flow in found]
         await self._forget(flow for flow, fate in fates if fate is Fate.FORGET)
+        left = [flow for flow, fate in fates if fate is not Fate.FORGET]
         found = [flow for flow, fate in fates if fate is Fate.WATCH]
         await self._forget_lingering([flow for flow in found if flow.endpoint in lingering])
         kept = {address: known for address, known in self._withdrawn.items() if address in draining}
+        listed = {address: flows for address, flows in self._listed.items() if address in leaving}
         for address in withdrawn:
             kept[address] = _Withdrawn(now, [flow for flow in found if flow.endpoint == address])
-        self._withdrawn, self._lingering, self._known = kept, lingering, current
+            if address in leaving:
+                listed[address] = [flow for flow in left if flow.endpoint == address]
+        self._withdrawn, self._listed, self._lingering, self._known = kept, listed, lingering, current
         await self.open(configuration)
 
     async def open(self, configuration: NetworkConfiguration) -> Flows:
@@ -187,11 +194,22 @@ class FlowTable:
             found = await asyncio.to_thread(self._tracking.flows, MARK, MARK_MASK)
             return [flow for flow in found if flow.endpoint in fresh or flow.endpoint not in current]
         looked_for = fresh | (self._known - current)
-        if not looked_for:
+        listed = [flow for address in looked_for for flow in self._listed.get(address, ())]
+        return [*await self._updated(listed, current), *await self._dump(looked_for.difference(self._listed))]
+
+    async def _updated(self, flows: Sequence[Flow], current: frozenset[str]) -> list[Flow]:
+        """The flows, with the present state of those whose fate depends on it."""
+        fates = [(flow, flow_rules.fate_of_found(flow, current, here=())) for flow in flows]
+        watched = [flow for flow, fate in fates if fate is Fate.WATCH]
+        present = await asyncio.to_thread(self._tracking.refresh, watched) if watched else []
+        return [*present, *(flow for flow, fate in fates if fate is not Fate.WATCH)]
+
+    async def _dump(self, addresses: frozenset[str]) -> list[Flow]:
+        if not addresses:
             return []
-        mark, mask = flow_rules.covering_mark([endpoint_mark(address) for address in sorted(looked_for)])
+        mark, mask = flow_rules.covering_mark([endpoint_mark(address) for address in sorted(addresses)])
         found = await asyncio.to_thread(self._tracking.flows, mark, mask)
-        return [flow for flow in found if flow.endpoint in looked_for]
+        return [flow for flow in found if flow.endpoint in addresses]
 
     async def _forget_lingering(self, flows: Sequence[Flow]) -> None:
         """Delete what would lead new packets to a lingering endpoint. Wait only for clients that still connect."""

@@ -7,11 +7,12 @@ no response that passes through this node is cut off. The reasons:
    old rules has left the network stack (`ingress.wait_for_packets_under_way`). After that, every connection that can
    still reach the endpoint is in the tracking table. So a later dump lists all of them.
 2. *The set of entries only shrinks.* One dump at the withdrawal finds all of them, and after that each is looked up by
-   itself (a dump reads the table of the whole machine, 10 ms here; a look-up takes 20 us). An entry counts until its
-   last byte is acknowledged or it is reset. A SYN repeated for a connection in SYN_SENT or a later state belongs to
-   that connection, so it is counted. But an entry in SYN_SENT is deleted if the task does not respond, as when its
-   listen backlog is full. A client that gives up sends nothing, so its entry would stay for two minutes. One that is
-   still connecting is balanced to another task with its next SYN.
+   itself, until the task has ended. A look-up takes 20 us. A dump reads the table of the whole machine, and keeps its
+   CPU from processing packets for some 10 ms, which shows in the latency of requests. An entry counts until its last
+   byte is acknowledged or it is reset. A SYN repeated for a connection in SYN_SENT or a later state belongs to that
+   connection, so it is counted. But an entry in SYN_SENT is deleted if the task does not respond, as when its listen
+   backlog is full. A client that gives up sends nothing, so its entry would stay for two minutes. One that is still
+   connecting is balanced to another task with its next SYN.
 3. *A reused source port.* Linux itself balances a SYN afresh that meets an entry in TIME_WAIT, or one that the client
    reset: it deletes the entry and looks again (nf_conntrack_proto_tcp.c, "Attempt to reopen a closed/aborted
    connection"). It does not after a server reset: there the SYN would follow the old entry to the old endpoint. Such

@@ -107,7 +107,39 @@ def test_the_table_is_walked_once_per_withdrawal() -> None:
     for _ in range(5):
         fixture.open()
     fixture.follow(WITHDRAWN)
-    assert fixture.tracking.dumps == 1
+    fixture.follow(configuration([NEW, LOST], lingering=[OLD]))
+    fixture.follow(configuration([NEW, LOST]))
+    assert (fixture.tracking.dumps, fixture.tracking.entries) == (1, {})
+
+
+def test_a_flow_that_is_reset_during_the_drain_is_deleted_when_its_task_stops() -> None:
+    fixture = Fixture()
+    fixture.tracking.add(b"reset", OLD, TcpState.ESTABLISHED)
+    fixture.tracking.add(b"open", OLD, TcpState.ESTABLISHED)
+    fixture.follow(WITHDRAWN)
+    fixture.tracking.move(b"reset", TcpState.CLOSE)
+    fixture.follow(configuration([NEW, LOST], lingering=[OLD]))
+    assert sorted(fixture.tracking.entries) == [b"open"]
+
+
+def test_old_flows_of_a_withdrawn_task_on_another_node_end_with_it() -> None:
+    fixture, peers = Fixture(), (Peer("n1", "192.168.0.1"),)
+    fixture.tracking.add(b"long ago", OLD, TcpState.TIME_WAIT)
+    fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], silent_for=SILENCE_S)
+    fixture.follow(replace(WITHDRAWN, peers=peers))
+    fixture.follow(replace(configuration([NEW, LOST], lingering=[OLD]), peers=peers))
+    assert (fixture.tracking.looked_up, sorted(fixture.tracking.entries)) == ([], [b"long ago"])
+    fixture.follow(configuration([NEW, LOST]))
+    assert fixture.tracking.entries == {}
+
+
+def test_an_address_that_serves_again_is_listed_again() -> None:
+    fixture = Fixture()
+    fixture.follow(WITHDRAWN)
+    fixture.follow(SERVING)
+    fixture.tracking.add(b"of the next task", OLD, TcpState.ESTABLISHED)
+    fixture.follow(WITHDRAWN)
+    assert fixture.open() == {f"task-{OLD}": 1}
 
 
 def test_what_has_long_ended_is_deleted_without_another_look() -> None:
