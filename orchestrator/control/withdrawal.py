@@ -200,7 +200,7 @@ def _move_on(situation: Situation, task: Task, reports: _Reports) -> Plan:
 
 
 def _notice_until(task: Task, switches: ZeroLossSwitches) -> float:
-    has_host_port = any(port.publish_mode is PublishMode.HOST for port in task.ports)
+    has_host_port = task.status.is_up and any(port.publish_mode is PublishMode.HOST for port in task.ports)
     return task.withdrawn_at + (HOST_PORT_NOTICE_S if has_host_port and switches.withdraw else 0.0)
 
 

@@ -4,6 +4,7 @@ import pytest
 
 from orchestrator.control import rolling_update
 from orchestrator.control.rolling_update import STEPS, Phase
+from orchestrator.control.withdrawal import HOST_PORT_NOTICE_S
 from orchestrator.model.node import Availability
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import (
@@ -236,7 +237,9 @@ def test_start_first_that_found_no_room_goes_on_when_the_order_becomes_stop_firs
     stop_first = replace(rollout.service.spec, update=UpdateConfig(monitor=0.0))
     rollout.scene.apply(UpdateService("web-id", rollout.service.version, stop_first))
     rollout.settle()
-    rollout.play()
+    for _ in range(3):
+        rollout.wait(HOST_PORT_NOTICE_S)
+        rollout.play()
     rollout.wait(1.0)
 
     assert state_of(rollout) is UpdateState.COMPLETED
