@@ -16,7 +16,7 @@ from pytest_swarm.analysis.json_values import changed_values
 from pytest_swarm.analysis.kinds import MISSING_ASSET
 from pytest_swarm.analysis.rejections import with_rejections
 from pytest_swarm.analysis.significance import is_significant
-from swarm_loadgen.placeholders import path_without_ids
+from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, ClientRecord
 
 _PATHS_SHOWN = 3

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from pytest_swarm.analysis.changes import common_path
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.kinds import format_times
-from swarm_loadgen.placeholders import path_without_ids
+from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import ERROR_PAGE, REJECTED, ClientRecord
 
 _EXAMPLES = 3

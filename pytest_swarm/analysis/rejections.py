@@ -8,7 +8,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Sequence
 
-from swarm_loadgen.placeholders import path_without_ids
+from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, REJECTED, ClientRecord
 
 _MAX_NOTES = 3

@@ -23,7 +23,7 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.service_facts import ServiceFacts
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
-from swarm_loadgen.placeholders import path_without_ids
+from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import ANSWERED, DUPLICATE, HTTP_ERROR, SIGNED_OUT, ClientRecord
 
 _MIN_FAILURES = 3

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.load.settings import LoadSettings
-from swarm_loadgen.placeholders import path_without_ids
+from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import UNSENT, ClientRecord
 
 _WRITE_METHODS = ("POST", "PUT", "PATCH", "DELETE")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
-import re
 from collections.abc import Sequence
 from http import HTTPStatus
 from typing import cast
@@ -14,13 +13,13 @@ from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.load.validation import METHODS
 from pytest_swarm.replay.bindings import MARKER
 from pytest_swarm.replay.comparison import asks_for_login, record_of
+from pytest_swarm.replay.destructive import is_destructive
 from pytest_swarm.replay.markers import new_marker
 from pytest_swarm.replay.messages import Request
 from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, Send, in_time
 from pytest_swarm.replay.steps import has_password
 from swarm_loadgen.config import Method
 
-_DESTRUCTIVE = re.compile(r"(?:log|sign)[-_]?(?:out|off)|revoke|delete|remove|destroy", re.IGNORECASE)
 _WRITE_INTERVAL_SECONDS = 10.0
 _READS_PER_WRITE = 9
 """Writes are rare, so that they neither use up quotas nor slow down the lists."""
@@ -33,7 +32,7 @@ _CANDIDATES = 2
 def capture(replayer: Replayer, control: Sequence[Attempt], old: Send) -> list[Attempt]:
     """Return the first requests of each route that a load may send, from a replay that destroys nothing."""
     steps = [each.step for each in control]
-    harmless = [each for each in steps if each.request.method != "DELETE" and not _DESTRUCTIVE.search(each.route)]
+    harmless = [each for each in steps if not is_destructive(each.request)]
     by_route: dict[tuple[str, str], list[Attempt]] = {}
     for each in control if harmless == steps else replayer.replay(harmless, Routing(old, old)):
         if each.request.graphql()[0]:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import functools
 import re
 
-_ID_SEGMENT = re.compile(r"\d+|(?=\D*\d)[0-9a-f-]{8,}|(?=\D*\d)[\w~=-]{16,}|[^@]*@.*", re.IGNORECASE)
+from swarm_loadgen.ids import path_without_ids
+
 _ADDRESS = re.compile(r"[^\s<>\"'@,;:/=]+@[^\s<>\"'@,;)]+")  # an email address, or password@host
 _NAMED_SECRET = re.compile(
     r"""(
@@ -38,26 +38,13 @@ _FRAGMENT = re.compile(r"((?:\w+:/)?/[^#]*)(?<!\s)#.*", re.DOTALL)
 _MAX_LOCATION_LENGTH = 2000
 _ORIGIN = re.compile(r"(?:[a-zA-Z][\w+.-]*:)?//[^/;]*")
 _PATH_PARAMETER = re.compile(r";[^/]*")
-_TOKEN_SEGMENT = re.compile(
-    r"%40|\beyJ|(?<![^\W_])(?=[a-z]*\d)[a-z\d]{16}|(?-i:(?:[a-z]{1,4}[A-Z]{1,4}){5})", re.IGNORECASE
-)
-"""A percent-encoded email address, or a token that has dots or no digits."""
-
-
-@functools.lru_cache(maxsize=4096)
-def path_without_ids(path: str) -> str:
-    """Replace the ids in a path: `/orders/17` becomes `/orders/*`."""
-    return "/".join("*" if _ID_SEGMENT.fullmatch(part) else part for part in path.split("/"))
 
 
 def location_without_secrets(location: str) -> str:
     """Return the target of a redirect without its query, its ids and tokens, and parameters such as `;jsessionid`."""
     url = redact_url(location[:_MAX_LOCATION_LENGTH])
     origin = found[0] if (found := _ORIGIN.match(url)) else ""
-    parts = _PATH_PARAMETER.sub("", url.removeprefix(origin)).split("/")
-    return origin + "/".join(
-        "*" if _ID_SEGMENT.fullmatch(part) or _TOKEN_SEGMENT.search(part) else part for part in parts
-    )
+    return origin + path_without_ids(_PATH_PARAMETER.sub("", url.removeprefix(origin)))
 
 
 def redact_text(text: str) -> str:

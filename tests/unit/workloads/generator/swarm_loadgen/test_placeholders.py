@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from swarm_loadgen.placeholders import path_without_ids, redact_text
+from swarm_loadgen.ids import path_without_ids
+from swarm_loadgen.placeholders import redact_text
 
 
 @pytest.mark.parametrize(
