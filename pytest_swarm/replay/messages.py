@@ -53,6 +53,11 @@ class Request(_Message):
         """Whether the request may change data. GraphQL sends its queries with POST."""
         return self.method not in SAFE_METHODS and self.graphql()[0] != "query"
 
+    @property
+    def is_navigation(self) -> bool:
+        """Whether a browser opens the response as a page or a frame."""
+        return self.header("sec-fetch-mode") == "navigate"
+
     def graphql(self) -> tuple[str, str]:
         """Return the type and the name of a GraphQL operation; empty strings for any other request."""
         document = self.json() if self.method == "POST" and b'"query"' in self.body else None

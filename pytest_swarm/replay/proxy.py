@@ -3,155 +3,175 @@
 from __future__ import annotations
 
 import contextlib
-import http.client
+import io
+import itertools
+import os
 import select
 import socket
+import socketserver
 import ssl
+import string
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from http import HTTPStatus
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import Any
+from pathlib import Path
+from urllib.parse import quote
 
-from pytest_swarm.replay.messages import MAX_BODY_BYTES, Headers, Request, Response, without
-from pytest_swarm.replay.origins import Origins
-from pytest_swarm.replay.transport import ERRORS, HOP_BY_HOP, Upstream, exchange, read_body, reason_of
+import h11
+
+from pytest_swarm.replay import transport
+from pytest_swarm.replay.messages import Headers, Request, Response, without
+from pytest_swarm.replay.origins import Origins, is_unmodified
+from pytest_swarm.replay.transport import CHUNK_BYTES, ERRORS, HOP_BY_HOP, Upstream
 
 _MAX_UPLOAD_BYTES = 100 * 1024 * 1024
 _MAX_BUFFERED_BYTES = 20 * 1024 * 1024
-_CHUNK_BYTES = 64 * 1024
 _IDLE_SECONDS = 120.0
 _POLL_SECONDS = 0.05
 
 Choose = Callable[[Request], Upstream]
 Observe = Callable[[Request, Response], None]
+Screen = Callable[[Request], Request | None]
+"""Returns the request to forward, or None to drop it."""
 
 
 @contextlib.contextmanager
-def serving(choose: Choose, public: str, headers: Headers = (), observe: Observe = lambda *_: None) -> Iterator[str]:
+def serving(
+    choose: Choose, public: str, headers: Headers = (), observe: Observe = lambda *_: None, screen: Screen | None = None
+) -> Iterator[str]:
     """Run the proxy, and yield its base URL. The application sees the origin `public`."""
-    with _Server(choose, public, headers, observe) as server:
-        thread = threading.Thread(target=server.serve_forever, args=(_POLL_SECONDS,), name="replay-proxy", daemon=True)
-        thread.start()
+    with _Server(("127.0.0.1", 0), _Handler) as server:
+        server.origins = Origins(f"http://127.0.0.1:{server.server_address[1]}", public, headers)
+        server.choose, server.observe, server.screen, server.connections = choose, observe, screen, set()
+        threading.Thread(target=server.serve_forever, args=(_POLL_SECONDS,), name="replay-proxy", daemon=True).start()
         try:
             yield server.origins.proxy
         finally:
             server.shutdown()
-            server.close_connections()
+            # An open keep-alive connection or tunnel would delay the update.
+            for connection in list(server.connections):
+                with contextlib.suppress(OSError):
+                    connection.shutdown(socket.SHUT_RDWR)
 
 
-class _Server(ThreadingHTTPServer):
+class _Server(socketserver.ThreadingTCPServer):
     request_queue_size = 128
-    block_on_close = False
-
-    def __init__(self, choose: Choose, public: str, headers: Headers, observe: Observe) -> None:
-        super().__init__(("127.0.0.1", 0), _Handler)
-        self.origins = Origins(f"http://127.0.0.1:{self.server_port}", public, headers)
-        self.choose = choose
-        self.observe = observe
-        self.connections: set[socket.socket] = set()
-
-    def close_connections(self) -> None:
-        """End keep-alive connections and tunnels: an open one would delay the update."""
-        for connection in list(self.connections):
-            with contextlib.suppress(OSError):
-                connection.shutdown(socket.SHUT_RDWR)
+    daemon_threads = True
+    origins: Origins
+    choose: Choose
+    observe: Observe
+    screen: Screen | None
+    connections: set[socket.socket]
 
 
-class _Handler(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
+class _Handler(socketserver.StreamRequestHandler):
     timeout = _IDLE_SECONDS
     disable_nagle_algorithm = True
     server: _Server
+    rfile: io.BufferedReader
 
     def handle(self) -> None:
         self.server.connections.add(self.connection)
+        self._protocol = h11.Connection(h11.SERVER, transport.MAX_HEAD_BYTES)
+        self._is_other_user = bool(self.server.origins.headers) and _is_other_user(self.connection)
         with contextlib.suppress(*ERRORS):  # the client has left, or a stream has broken
-            super().handle()
+            while (request := self._receive()) is not None:
+                self._serve(request)
+                self._protocol.start_next_cycle()  # raises unless the connection can be reused
         self.server.connections.discard(self.connection)
 
-    def __getattr__(self, name: str) -> Callable[[], None]:
-        if name.startswith("do_"):  # every method
-            return self._forward
-        raise AttributeError(name)
+    def _receive(self) -> Request | None:
+        protocol = self._protocol
+        if not protocol.trailing_data[0]:
+            # curl sends a query as raw UTF-8, which h11 rejects.
+            line = self.rfile.readline(transport.MAX_HEAD_BYTES)
+            protocol.receive_data(quote(line, safe=string.printable).encode())
+        try:
+            head = transport.next_event(protocol, self.rfile.read1)
+        except h11.RemoteProtocolError as error:
+            self._refuse(error.error_status_hint, "the request is not valid HTTP/1.1")
+            return None
+        if not isinstance(head, h11.Request):
+            return None
+        if protocol.they_are_waiting_for_100_continue:
+            self._send(h11.InformationalResponse(status_code=HTTPStatus.CONTINUE, headers=[]))
+        body = transport.read_body(transport.chunks(protocol, self.rfile.read1), _MAX_UPLOAD_BYTES)
+        return Request(head.method.decode(), head.target.decode(), headers=transport.headers_of(head), body=body)
 
-    def log_message(self, format: str, *args: Any) -> None:
-        """Log nothing: a request line may hold a secret."""
+    def _serve(self, received: Request) -> None:
+        server = self.server
+        if not received.target.startswith("/"):
+            self._refuse(HTTPStatus.BAD_REQUEST, "use this address as the base URL, not as a forward proxy")
+        elif len(received.body) > _MAX_UPLOAD_BYTES:
+            self._refuse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"the limit is {_MAX_UPLOAD_BYTES} bytes")
+        elif server.origins.headers and (self._is_other_user or server.origins.is_foreign(received)):
+            self._refuse(HTTPStatus.FORBIDDEN, "--header is not lent to another user, Host or Origin")
+        elif (request := server.screen(received) if server.screen else received) is not None:
+            self._forward(received, server.origins.inbound(request))
+        elif received.is_navigation:  # the browser stays on its page; other requests lose their connection
+            self._respond(HTTPStatus.NO_CONTENT, (), ())
 
-    def _forward(self) -> None:
-        if not self.path.startswith("/"):
-            self.send_error(HTTPStatus.BAD_REQUEST, "use this address as the base URL, not as a forward proxy")
-            return
-        if (body := self._read_upload()) is None:
-            self.send_error(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"the limit is {_MAX_UPLOAD_BYTES} bytes")
-            return
-        received = Request(self.command, self.path, headers=tuple(self.headers.items()), body=body)
-        request = self.server.origins.inbound(received)
-        upstream, started = self.server.choose(request), time.time()
+    def _forward(self, received: Request, request: Request) -> None:
+        upstream, origins, started = self.server.choose(request), self.server.origins, time.time()
         with contextlib.ExitStack() as stack:
             try:
                 if request.header("upgrade").lower() == "websocket":
                     self._tunnel(stack.enter_context(upstream.connect()), request)
                     return
-                source = stack.enter_context(exchange(upstream, request))
-                is_stream = "event-stream" in source.getheader("content-type", "")
-                body = b"" if is_stream else read_body(source, _MAX_BUFFERED_BYTES)
+                response, source = stack.enter_context(transport.exchange(upstream, request))
+                is_stream = response.media_type == "text/event-stream"
+                body = b"" if is_stream else transport.read_body(source, _MAX_BUFFERED_BYTES)
             except ERRORS as error:
-                reason = f"gets no response: {reason_of(error)}"
-                self.server.observe(request, Response(0, reason, started, time.time()))
-                self.send_error(HTTPStatus.BAD_GATEWAY, explain=f"The request {reason}")
+                self.server.observe(request, failure := transport.no_response(error, started))
+                self._refuse(HTTPStatus.BAD_GATEWAY, f"the request {failure.error}")
                 return
-            headers = tuple(source.getheaders())
-            response = Response(source.status, "", started, time.time(), headers=headers, body=body[:MAX_BODY_BYTES])
             if not is_stream:
-                self.server.observe(request, response)
-            self._respond(response, body, source if is_stream or len(body) > _MAX_BUFFERED_BYTES else None)
+                self.server.observe(request, transport.completed(response, body))
+            headers = origins.outbound_headers(without(response.headers, HOP_BY_HOP))
+            if is_unmodified(received, response):
+                self._respond(HTTPStatus.NOT_MODIFIED, without(headers, ["content-length"]), ())
+            elif is_stream or len(body) > _MAX_BUFFERED_BYTES or not body:
+                self._respond(response.status, headers, itertools.chain([body], source))
+            else:
+                body = origins.outbound_body(body, response.media_type)
+                sized = (*without(headers, ["content-length"]), ("Content-Length", str(len(body))))
+                self._respond(response.status, sized, [body])
 
-    def _read_upload(self) -> bytes | None:
-        """Return the request's body; None if it is too large."""
-        if "chunked" not in self.headers.get("transfer-encoding", "").lower():
-            length = int(self.headers.get("content-length") or 0)
-            return self.rfile.read(length) if 0 <= length <= _MAX_UPLOAD_BYTES else None
-        body = bytearray()
-        while size := int(self.rfile.readline(100).partition(b";")[0], 16):
-            if not 0 < size <= _MAX_UPLOAD_BYTES - len(body):
-                return None
-            body += self.rfile.read(size)
-            self.rfile.readline(100)
-        http.client.parse_headers(self.rfile)  # the trailers
-        return bytes(body)
+    def _refuse(self, status: int, reason: str) -> None:
+        headers = (("Content-Type", "text/plain"), ("Connection", "close"))
+        self._respond(status, headers, [f"swarm-rollout's proxy: {reason}\n".encode()])
 
-    def _respond(self, response: Response, body: bytes, rest: http.client.HTTPResponse | None) -> None:
-        """Send the response. The `rest` of a stream or a download ends with the connection."""
-        origins = self.server.origins
-        has_body = self.command != "HEAD" and response.status not in (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
-        is_whole = has_body and rest is None
-        dropped = (*HOP_BY_HOP, *(["content-length"] if is_whole else []))
-        self.send_response_only(response.status)
-        for name, value in origins.outbound_headers(without(response.headers, dropped)):
-            self.send_header(name, value)
-        if is_whole:
-            body = origins.outbound_body(body, response.media_type)
-            self.send_header("Content-Length", str(len(body)))
-        elif rest is not None:
-            self.send_header("Connection", "close")
-        self.end_headers()
-        self.wfile.write(body)
-        while rest is not None and (chunk := rest.read1(_CHUNK_BYTES)):
-            self.wfile.write(chunk)
+    def _respond(self, status: int, headers: Headers, body: Iterable[bytes]) -> None:
+        self._send(h11.Response(status_code=status, headers=transport.encoded(headers)))
+        for chunk in filter(None, body):
+            self._send(h11.Data(data=chunk))
+        self._send(h11.EndOfMessage())
+
+    def _send(self, event: h11.Event) -> None:
+        self.connection.sendall(self._protocol.send(event) or b"")
 
     def _tunnel(self, upstream: socket.socket, request: Request) -> None:
         """Pass a WebSocket through, without recording it."""
-        self.close_connection = True
-        lines = [f"GET {request.target} HTTP/1.1", *(f"{name}: {value}" for name, value in request.headers), "", ""]
-        upstream.sendall("\r\n".join(lines).encode("latin-1"))
+        head = h11.Request(method="GET", target=request.target, headers=transport.encoded(request.headers))
+        upstream.sendall(h11.Connection(h11.CLIENT).send(head))
         peers = {self.connection: upstream, upstream: self.connection}
         with contextlib.suppress(OSError):
             while ready := select.select(list(peers), [], [], _IDLE_SECONDS)[0]:
-                data = ready[0].recv(_CHUNK_BYTES)
+                data = ready[0].recv(CHUNK_BYTES)
                 while isinstance(ready[0], ssl.SSLSocket) and ready[0].pending():
-                    data += ready[0].recv(_CHUNK_BYTES)
+                    data += ready[0].recv(CHUNK_BYTES)
                 if not data:
                     return
                 peers[ready[0]].sendall(data)
+
+
+def _is_other_user(connection: socket.socket) -> bool:
+    """Whether the client runs as neither this user nor root. Only Linux shows that."""
+    with contextlib.suppress(OSError):
+        ports = [f"{port:04X}" for _, port in (connection.getpeername(), connection.getsockname())]
+        for table in ("tcp", "tcp6"):  # Java connects through an IPv6 socket
+            for row in map(str.split, Path("/proc/net", table).read_text().splitlines()):
+                if [each[-4:] for each in row[1:3]] == ports:
+                    return int(row[7]) not in (0, os.geteuid())
+    return False

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import http.client
 import socket
 import ssl
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
-from pytest_swarm.replay.messages import MAX_BODY_BYTES, Request, Response, without
+import h11
+
+from pytest_swarm.replay.messages import MAX_BODY_BYTES, Headers, Request, Response, without
 
 TIMEOUT_SECONDS = 30.0
 HOP_BY_HOP = ("connection", "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade")
-ERRORS = (OSError, http.client.HTTPException, ValueError)
-_CHUNK_BYTES = 64 * 1024
+ERRORS = (OSError, h11.ProtocolError, ValueError)
+CHUNK_BYTES = 64 * 1024
+MAX_HEAD_BYTES = 512 * 1024
 
 
 @dataclasses.dataclass(frozen=True)
@@ -35,51 +37,77 @@ class Upstream:
             return self.tls.wrap_socket(connection, server_hostname=self.tls_name or self.host)
 
 
+def encoded(headers: Headers) -> list[tuple[bytes, bytes]]:
+    return [(name.encode("latin-1"), value.encode("latin-1").strip()) for name, value in headers]
+
+
+def headers_of(head: h11.Request | h11.Response) -> Headers:
+    return tuple((name.decode("latin-1"), value.decode("latin-1")) for name, value in head.headers.raw_items())
+
+
+def next_event(protocol: h11.Connection, receive: Callable[[int], bytes]) -> object:
+    while (event := protocol.next_event()) is h11.NEED_DATA:
+        protocol.receive_data(receive(CHUNK_BYTES))
+    return event
+
+
+def chunks(protocol: h11.Connection, receive: Callable[[int], bytes]) -> Iterator[bytes]:
+    """Yield the body of the current message."""
+    while isinstance(event := next_event(protocol, receive), h11.Data):
+        yield event.data
+
+
 @contextlib.contextmanager
-def exchange(upstream: Upstream, request: Request) -> Iterator[http.client.HTTPResponse]:
-    """Send the request, and yield the response with its body unread. Raises one of ERRORS."""
-    with contextlib.closing(http.client.HTTPConnection(upstream.host, upstream.port)) as connection:
-        connection.sock = upstream.connect()
-        connection.putrequest(request.method, request.target, skip_host=True, skip_accept_encoding=True)
-        for name, value in without(request.headers, (*HOP_BY_HOP, "content-length", "expect")):
-            connection.putheader(name, value)
-        if request.body or request.method in ("POST", "PUT", "PATCH"):
-            connection.putheader("Content-Length", str(len(request.body)))
-        connection.putheader("Connection", "close")
-        connection.endheaders(request.body or None)
-        with connection.getresponse() as response:
-            yield response
+def exchange(upstream: Upstream, request: Request) -> Iterator[tuple[Response, Iterator[bytes]]]:
+    """Send the request, and yield the final response and its unread body. Raises one of ERRORS."""
+    headers = (*without(request.headers, (*HOP_BY_HOP, "content-length", "expect")), ("Connection", "close"))
+    if not request.header("host"):
+        headers += (("Host", upstream.host),)
+    if request.body or request.method in ("POST", "PUT", "PATCH"):
+        headers += (("Content-Length", str(len(request.body))),)
+    protocol, started = h11.Connection(h11.CLIENT, MAX_HEAD_BYTES), time.time()
+    head = h11.Request(method=request.method, target=request.target, headers=encoded(headers))
+    with upstream.connect() as connection:
+        connection.sendall(protocol.send(head) + request.body)
+        # Informational responses, such as 103 Early Hints, precede the final one.
+        while not isinstance(event := next_event(protocol, connection.recv), h11.Response):
+            if time.time() > started + TIMEOUT_SECONDS:
+                raise TimeoutError
+        yield Response(event.status_code, "", started, headers=headers_of(event)), chunks(protocol, connection.recv)
 
 
-def read_body(response: http.client.HTTPResponse, limit: int) -> bytes:
+def read_body(source: Iterator[bytes], limit: int) -> bytes:
     """Read until the body ends or exceeds `limit`. Raises one of ERRORS if it is truncated or takes too long."""
     deadline, body = time.monotonic() + TIMEOUT_SECONDS, bytearray()
-    while len(body) <= limit and (chunk := response.read1(_CHUNK_BYTES)):
+    while len(body) <= limit and (chunk := next(source, None)) is not None:
         body += chunk
         if time.monotonic() > deadline:
             raise TimeoutError
-    if response.length and len(body) <= limit:
-        raise http.client.IncompleteRead(b"")
     return bytes(body)
+
+
+def completed(response: Response, body: bytes) -> Response:
+    return dataclasses.replace(response, body=body[:MAX_BODY_BYTES], finished=time.time())
 
 
 def send(upstream: Upstream, request: Request) -> Response:
     """Return the response, or one with the status 0 and the reason."""
     started = time.time()
     try:
-        with exchange(upstream, request) as response:
-            headers, body = tuple(response.getheaders()), read_body(response, MAX_BODY_BYTES)[:MAX_BODY_BYTES]
+        with exchange(upstream, request) as (response, source):
+            return completed(response, read_body(source, MAX_BODY_BYTES))
     except ERRORS as error:
-        return Response(0, f"gets no response: {reason_of(error)}", started, time.time())
-    return Response(response.status, "", started, time.time(), headers=headers, body=body)
+        return no_response(error, started)
 
 
-def reason_of(error: Exception) -> str:
+def no_response(error: Exception, started: float) -> Response:
     """Name a failure without the text of its exception, which may quote the request or the response."""
     if isinstance(error, TimeoutError):
-        return f"timeout after {TIMEOUT_SECONDS:g} s"
-    if isinstance(error, ssl.SSLError):
-        return f"TLS error {error.reason}"
-    if isinstance(error, OSError):
-        return (error.strerror or "connection closed").lower()
-    return "truncated response" if isinstance(error, http.client.IncompleteRead) else "invalid HTTP"
+        reason = f"timeout after {TIMEOUT_SECONDS:g} s"
+    elif isinstance(error, ssl.SSLError):
+        reason = f"TLS error {error.reason}"
+    elif isinstance(error, OSError):
+        reason = (error.strerror or "connection closed").lower()
+    else:  # h11 has one exception for both
+        reason = "connection closed" if "closed" in str(error).lower() else "invalid HTTP"
+    return Response(0, f"gets no response: {reason}", started, time.time())
