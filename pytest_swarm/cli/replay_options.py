@@ -23,7 +23,7 @@ def add_replay_options(command: argparse.ArgumentParser) -> None:
     add = command.add_argument_group("version skew", description).add_argument
     text = "shell command that runs your end-to-end tests against $BASE_URL"
     add("--run", dest="tests", type=not_empty, metavar="COMMAND", help=text)
-    add("--explore", action="store_true", help="explore the site with a browser: follow links and submit forms")
+    add("--explore", action="store_true", help="explore the site with a browser; on a real site, only plain links")
     add("--login", metavar="USER:PASSWORD", help=f"account for --explore (default: ${LOGIN_VARIABLE})")
     add(
         "--explore-time",
@@ -33,21 +33,31 @@ def add_replay_options(command: argparse.ArgumentParser) -> None:
     )
     text = "path or URL of the site to request; may be repeated"
     add("--visit", action="append", default=[], type=not_empty, metavar="PATH", help=text)
+    for name, text in (
+        (
+            "--include",
+            "paths, such as '/docs/*', whose links --explore follows even with a query, handler or token",
+        ),
+        ("--exclude", "paths, such as '/admin/*', that are neither explored nor replayed"),
+    ):
+        add(name, action="append", default=[], type=_pattern, metavar="PATTERN", help=f"{text}; may be repeated")
     text = "submit forms and replay writes outside a disposable cluster, too"
     add("--allow-writes", action="store_true", help=text)
 
 
 def sources_from(args: argparse.Namespace, workload: LoadSettings, *, is_disposable: bool) -> Sources | None:
     """Return None if nothing is to be recorded. Raises UsageError, also if the browser is missing."""
-    from pytest_swarm.replay.explorer import require_browser
+    from pytest_swarm.replay.explorer import Scope, require_browser
     from pytest_swarm.replay.recording import Sources
     from pytest_swarm.runtime.errors import ExpectedError
 
-    if not args.explore and (args.login is not None or args.explore_time is not None):
-        raise UsageError(f"{'--explore-time' if args.login is None else '--login'} needs --explore: add it")
+    for_explore = {"--login": args.login, "--explore-time": args.explore_time, "--include": args.include or None}
+    if not args.explore and (given := [name for name, value in for_explore.items() if value is not None]):
+        raise UsageError(f"{given[0]} needs --explore: add it")
     if not (args.tests or args.explore or args.visit):
-        if args.allow_writes:
-            raise UsageError("--allow-writes applies to a recording: add --run or --explore")
+        if args.allow_writes or args.exclude:
+            name = "--exclude" if args.exclude else "--allow-writes"
+            raise UsageError(f"{name} applies to a recording: add --run or --explore")
         return None
     # The recording replaces the single request, which only --read-back keeps sending.
     single = {
@@ -65,14 +75,23 @@ def sources_from(args: argparse.Namespace, workload: LoadSettings, *, is_disposa
         except ExpectedError as error:
             raise UsageError(str(error)) from None
     paths = [_path(each, workload) for each in args.visit]
+    scope = Scope(is_disposable or args.allow_writes, tuple(args.include), tuple(args.exclude))
+    if any(map(scope.excludes, [workload.path, *paths])):
+        raise UsageError("--exclude matches the start page or a path of --visit: narrow the pattern")
     return Sources(
         command=args.tests or "",
         explore_seconds=(args.explore_time or _EXPLORE_SECONDS) if args.explore else 0.0,
         login=login,
         paths=(workload.path, *paths) if workload.method == "GET" and not args.explore else tuple(paths),
         start=workload.path,
-        allow_writes=is_disposable or args.allow_writes,
+        scope=scope,
     )
+
+
+def _pattern(text: str) -> str:
+    if not text.startswith(("/", "*")):
+        raise argparse.ArgumentTypeError("expected a pattern that begins with / or *, such as '/admin/*'")
+    return text
 
 
 def _login(given: str | None) -> Login | None:

@@ -4,24 +4,37 @@ from __future__ import annotations
 
 import dataclasses
 import os
+import string
 import threading
-import urllib.parse
+import time
+from collections import Counter
 from collections.abc import Callable
+from urllib.parse import quote, urljoin, urlsplit
 
 from pytest_swarm.audits.replay import MAX_ASSETS
 from pytest_swarm.measure.process import RunningCommand
 from pytest_swarm.replay import explorer
+from pytest_swarm.replay.destructive import is_destructive
+from pytest_swarm.replay.explorer.gate import PHASE_HEADER, Gate
+from pytest_swarm.replay.explorer.model import Skip
+from pytest_swarm.replay.explorer.routes import is_same_origin, target_of
 from pytest_swarm.replay.messages import MAX_BODY_BYTES, Request, Response
-from pytest_swarm.replay.steps import Exchange, is_asset, is_code
+from pytest_swarm.replay.steps import Exchange, is_asset, is_code, secrets_of
 from pytest_swarm.replay.transport import Upstream, send
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.progress import Progress
+from swarm_loadgen.masking import Mask
+from swarm_loadgen.placeholders import location_without_secrets
 
 MAX_EXCHANGES = 5000
 MAX_COMMAND_SECONDS = 900.0
 _MAX_RECORDED_BYTES = 200 * 1024 * 1024
-_URL_VARIABLES = ("BASE_URL", "PYTEST_BASE_URL", "PLAYWRIGHT_TEST_BASE_URL", "CYPRESS_BASE_URL")
+_MAX_REDIRECTS = 5
+_URL_VARIABLES = (
+    *("BASE_URL", "PYTEST_BASE_URL", "SWARM_ROLLOUT_BASE_URL", "PLAYWRIGHT_TEST_BASE_URL", "CYPRESS_BASE_URL"),
+    *("HURL_VARIABLE_BASE_URL", "HURL_BASE_URL"),
+)
 
 
 class NothingRecorded(ExpectedError):
@@ -38,7 +51,11 @@ class Sources:
     login: explorer.Login | None = None
     paths: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     start: str = dataclasses.field(default="/", repr=False)
-    allow_writes: bool = False
+    scope: explorer.Scope = dataclasses.field(default_factory=explorer.Scope)
+
+    @property
+    def allow_writes(self) -> bool:
+        return self.scope.allow_writes
 
 
 class Recorder:
@@ -50,12 +67,24 @@ class Recorder:
         """The requests for scripts and styles, by path and query."""
         self.limits: dict[str, None] = {}
         """What was not recorded, in the order of occurrence."""
+        self.scope = explorer.Scope()
+        self.gate: Gate | None = None
+        """Set while the explorer runs."""
+        self.is_explicit = False
+        """Whether the user has named the current request, which then is a route whatever its type."""
         self._bytes = 0
         self._lock = threading.Lock()
 
+    def screen(self, request: Request) -> Request | None:
+        return gate(request) if (gate := self.gate) else request
+
     def __call__(self, request: Request, response: Response) -> None:
+        if request.header(PHASE_HEADER):  # a guess at the login's path
+            return
         with self._lock:
-            if is_asset(request, response):
+            if self.scope.excludes(request.target):
+                self.limits["requests that match --exclude were not recorded"] = None
+            elif is_asset(request, response) and not self.is_explicit:
                 if is_code(response) and request.target not in self.assets:
                     self._add_asset(request)
             elif len(request.body) > MAX_BODY_BYTES:
@@ -75,14 +104,33 @@ class Recorder:
 
 def visit(sources: Sources, base_url: str, recorder: Recorder, progress: Progress) -> None:
     """Let each source send its requests to the proxy at `base_url`. Raises NothingRecorded."""
-    proxy = Upstream("127.0.0.1", urllib.parse.urlsplit(base_url).port or 0)
+    recorder.scope, recorder.is_explicit = sources.scope, True
     for path in sources.paths:
-        send(proxy, Request("GET", path, headers=(("Host", "127.0.0.1"), ("User-Agent", "swarm-rollout"))))
+        _get(base_url, path, recorder)
+    recorder.is_explicit = False
     if sources.command:
         progress.clear()
         _run_tests(sources.command, base_url, recorder)
     if sources.explore_seconds:
         _explore(sources, base_url, recorder, progress.update)
+
+
+def _get(base_url: str, path: str, recorder: Recorder) -> None:
+    """Request a path, and follow its redirects within the site."""
+    proxy, url = urlsplit(base_url), base_url + path
+    headers = (("Host", proxy.netloc), ("User-Agent", "swarm-rollout"))
+    for _ in range(_MAX_REDIRECTS):
+        response = send(Upstream("127.0.0.1", proxy.port or 0), Request("GET", target_of(url), headers=headers))
+        if response.status // 100 != 3 or not (location := response.header("location")):
+            return
+        try:
+            url = urljoin(url, quote(location, safe=string.punctuation, encoding="latin-1")).partition("#")[0]
+        except ValueError:
+            break
+        following = Request("GET", target_of(url))
+        if not is_same_origin(url, base_url) or is_destructive(following) or recorder.scope.excludes(following.target):
+            break
+    recorder.limits[f"the redirect from {location_without_secrets(path)} was not followed to its end"] = None
 
 
 def _run_tests(command: str, base_url: str, recorder: Recorder) -> None:
@@ -106,13 +154,19 @@ def _run_tests(command: str, base_url: str, recorder: Recorder) -> None:
 
 
 def _explore(sources: Sources, base_url: str, recorder: Recorder, progress: Callable[[str], None]) -> None:
-    seconds = sources.explore_seconds
-    found = explorer.explore(
-        base_url, sources.start, sources.login, seconds, progress, allow_writes=sources.allow_writes
-    )
+    seconds, began = sources.explore_seconds, time.monotonic()
+    # The gate stays until the proxy closes: a request of the browser may still be on its way.
+    gate = recorder.gate = Gate(sources.scope, sources.login)
+    found = explorer.explore(base_url, sources.start, sources.login, sources.scope, seconds, progress)
     if found.login_failure:
-        raise NothingRecorded(Message("{name.login} failed: {reason}", reason=found.login_failure))
+        reason = Mask.of(secrets_of(recorder.exchanges))(found.login_failure)
+        raise NothingRecorded(Message("{name.login} failed: {reason}", reason=reason))
     if found.failures:
         recorder.limits[f"the browser failed in {found.failures} of its steps, so routes may be missing"] = None
-    if not found.is_complete:
+    if not found.is_complete and time.monotonic() - began >= seconds:
         recorder.limits[f"the exploration reached its limit of {seconds:g} s: --explore-time raises it"] = None
+    if skipped := Counter(found.skipped) + Counter([*gate.skipped.values()]):
+        counts = "; ".join(f"{each}: {skipped[each]}" for each in Skip if each in skipped)
+        advice = ". --include follows such links" * (Skip.NOT_PLAIN in skipped)
+        pages = f"{found.pages} page{'s' * (found.pages != 1)}"
+        recorder.limits[f"the explorer opened {pages}, and skipped {counts}{advice}"] = None

@@ -54,7 +54,8 @@ class SkewCheck:
         """Yield the base URL of a proxy that records the requests to the old version."""
         started, old = time.monotonic(), self._site.live(self._site.old)
         self._start_twin()
-        proxy = serving(lambda _: old.upstream, self._site.origin, tuple(workload.headers.items()), self._recorder)
+        headers, recorder = tuple(workload.headers.items()), self._recorder
+        proxy = serving(lambda _: old.upstream, self._site.origin, headers, recorder, recorder.screen)
         with self._progress.durations.of("recording"), proxy as base_url:
             yield base_url
         self._recording_seconds += time.monotonic() - started

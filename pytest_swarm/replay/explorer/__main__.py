@@ -10,7 +10,7 @@ import threading
 
 import msgspec
 
-from pytest_swarm.replay.explorer.browser import Guard, confined_browser
+from pytest_swarm.replay.explorer.browser import confined_browser
 from pytest_swarm.replay.explorer.model import Exploration, Job, Update
 from pytest_swarm.replay.explorer.process import kill_descendants
 from pytest_swarm.replay.explorer.walk import Walk
@@ -29,9 +29,8 @@ def _end_with_parent(folder: str) -> None:
 
 
 async def _run(job: Job) -> None:
-    guard = Guard(job)
-    async with confined_browser(job, guard) as context:
-        await Walk(job, context, guard, _report).run()
+    async with confined_browser(job) as context:
+        await Walk(job, context, _report).run()
         _report(Update(Exploration(), is_last=True))
 
 

@@ -11,9 +11,20 @@ import itertools
 from collections import Counter
 from dataclasses import dataclass
 
-from pytest_swarm.replay.explorer.danger import is_dangerous_control, is_dangerous_link, phrases, words
-from pytest_swarm.replay.explorer.model import Control, Link, Survey
-from pytest_swarm.replay.explorer.routes import page_address, parent_of, query_names, route_of, without_ids
+import msgspec
+
+from pytest_swarm.replay.destructive import phrases, words
+from pytest_swarm.replay.explorer.danger import is_dangerous_control, is_dangerous_link
+from pytest_swarm.replay.explorer.model import Control, Link, Scope, Skip, Survey
+from pytest_swarm.replay.explorer.routes import (
+    is_plain,
+    page_address,
+    parent_of,
+    query_names,
+    route_of,
+    target_of,
+    without_ids,
+)
 
 EXAMPLES_PER_ROUTE = 2
 QUERIES_PER_ROUTE = 3
@@ -37,7 +48,6 @@ class Step:
 
     url: str
     clicks: tuple[Control, ...] = ()
-    is_anchor: bool = True
     only_required: bool = False
 
 
@@ -49,13 +59,25 @@ def identity(control: Control) -> tuple[str, ...]:
     return "", target, without_ids(control.label), without_ids(control.shape), without_ids(control.heading)
 
 
+def refusal(link: Link, scope: Scope) -> Skip | None:
+    """Return why the explorer must not follow a link."""
+    target = target_of(link.url)
+    if scope.excludes(target):
+        return Skip.EXCLUDED
+    if is_dangerous_link(link):
+        return Skip.DANGEROUS
+    is_known = link.is_anchor and not link.has_handler and is_plain(target)
+    return None if is_known or scope.includes(target) else Skip.NOT_PLAIN
+
+
 _Rank = tuple[int, int]
 
 
 class Frontier:
-    def __init__(self, base_url: str, *, allow_writes: bool) -> None:
+    def __init__(self, base_url: str, scope: Scope) -> None:
         self._base_url = base_url
-        self._allow_writes = allow_writes
+        self._scope = scope
+        self.skipped: dict[object, Skip] = {}
         self._pages: list[tuple[_Rank, Step]] = []
         self._actions: list[tuple[_Rank, Step]] = []
         self._order = itertools.count()
@@ -80,24 +102,30 @@ class Frontier:
     def is_empty(self) -> bool:
         return not self._pages and not self._actions
 
-    def add(self, link: Link) -> bool:
+    def add(self, link: Link, *, is_start: bool = False) -> bool:
         """Queue a link if it is worth opening, and return whether its route is new."""
         url = page_address(link.url, self._base_url)
-        if url is None or url in self._urls or is_dangerous_link(link):
+        if url is None or url in self._urls:
             return False
         route, query = route_of(url), query_names(url)
         examples = self._examples.get(route, Counter())
-        if examples[query] >= (1 if query else EXAMPLES_PER_ROUTE) or (query and len(examples) > QUERIES_PER_ROUTE):
-            return False
         is_new, parent = not examples, parent_of(route)
-        if is_new and parent and self._siblings[parent] >= MAX_SIBLINGS:
+        is_similar = (
+            examples[query] >= (1 if query else EXAMPLES_PER_ROUTE)
+            or (query and len(examples) > QUERIES_PER_ROUTE)
+            or (is_new and parent and self._siblings[parent] >= MAX_SIBLINGS)
+        )
+        reason = None if is_start else refusal(msgspec.structs.replace(link, url=url), self._scope)
+        if reason or is_similar:
+            self.skipped[url] = reason or Skip.SIMILAR
             return False
+        self.skipped.pop(url, None)
         self._siblings[parent] += is_new
         rank = self._siblings[parent] // SIBLINGS if is_new else 3 + examples.total()
         examples[query] += 1
         self._examples[route] = examples
         self._urls.add(url)
-        self._push(rank, Step(url, is_anchor=link.is_anchor))
+        self._push(rank, Step(url))
         return is_new
 
     def see(self, survey: Survey, step: Step, before: Survey | None = None) -> bool:
@@ -121,7 +149,9 @@ class Frontier:
         for control in survey.controls:
             name = identity(control)
             key = name if control.target else (route, *name)
-            if name not in present and key not in self._controls and self._is_allowed(control, url):
+            if not self._scope.allow_writes or is_dangerous_control(control, url):
+                self.skipped[name] = Skip.CONTROL
+            elif name not in present and key not in self._controls and not _dismisses(control):
                 self._controls.add(key)
                 is_new |= not self._tries[name]
                 self._push(self._rank(control, bool(step.clicks)), Step(step.url, (*step.clicks, control)))
@@ -189,12 +219,6 @@ class Frontier:
             return 0 if is_revealed and (control.fields or control.method) else 1
         return 4 if self._tries[identity(control)] else 2
 
-    def _is_allowed(self, control: Control, url: str) -> bool:
-        if control.method not in ("", "GET") and not self._allow_writes:
-            return False
-        dismisses = not control.method and _DISMISSES.search(words(control.label, control.hints))
-        return not dismisses and not is_dangerous_control(control, url)
-
     def _sweep(self) -> bool:
         if self._sweeps < MAX_SWEEPS:
             self._sweeps += 1
@@ -202,6 +226,10 @@ class Frontier:
                 if writes < self._writes and self._siblings[parent_of(route)] < 2 * SIBLINGS:
                     self._push(1, Step(url))
         return not self.is_empty
+
+
+def _dismisses(control: Control) -> bool:
+    return not control.method and bool(_DISMISSES.search(words(control.label, control.hints)))
 
 
 def _kinds(step: Step) -> list[tuple[str, ...]]:

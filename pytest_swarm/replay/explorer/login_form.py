@@ -5,17 +5,22 @@ from __future__ import annotations
 import json
 from urllib.parse import unquote_plus
 
-from pytest_swarm.replay.explorer.danger import phrases, route_words, words
-from pytest_swarm.replay.explorer.model import Control, Field, Login, Survey
+import msgspec
+
+from pytest_swarm.replay.destructive import DESTRUCTIVE, phrases, words
+from pytest_swarm.replay.explorer.danger import route_words
+from pytest_swarm.replay.explorer.model import Control, Field, Link, Login, Survey
 
 COMMON_PATHS = (
     *("/login", "/accounts/login/", "/admin/", "/signin", "/users/sign_in", "/user/login", "/auth/login"),
     *("/account/login", "/session/new", "/wp-login.php"),
 )
 
-_LOGIN = phrases(r"(?:log|sign) ?(?:in|on)|authenticate|anmelden|connexion|iniciar sesión|entrar")
+_LOGIN = phrases(r"(?:log|sign) ?(?:in|on)|authenticate|anmelden|connexion|iniciar sesión|entrar|войти|登录")
 _NEXT = phrases("next|continue|submit|enter|go")
-_OTHER_PURPOSE = phrases("sign ?up|register|create|join|forgot|reset|recover|subscribe|show|cancel|back|search")
+_OTHER_PURPOSE = phrases(
+    "sign ?up|register|create|join|trial|forgot|reset|recover|subscribe|show|cancel|back|search|change|update|save"
+)
 _USER = phrases("user ?name|user|login|e ?mail|account|identifier|id|name")
 _SECOND_FACTOR = phrases("one time code|t?otp|2 ?fa|mfa|(?:verification|authentication) code")
 _TEXT_TYPES = ("text", "email", "tel")
@@ -23,25 +28,26 @@ MAX_REASON_LENGTH = 200
 
 
 def password_form(survey: Survey) -> Control | None:
-    """Return the button that submits the most likely login form."""
+    """Return the button that submits the login form. A password field alone does not make one."""
     forms = [each for each in survey.controls if len(_passwords(each)) == 1 and len(_texts(each)) <= 2]
-    return _best([each for each in forms if "new password" not in words(_passwords(each)[0].hints)])
+    return _best([each for each in forms if "new password" not in words(_passwords(each)[0].hints)], survey)
 
 
 def user_form(survey: Survey) -> Control | None:
     """Return the button of a two-step login's first step, which asks only for the user."""
     forms = [each for each in survey.controls if len(_texts(each)) == 1 and not _passwords(each)]
-    return _best([each for each in forms if _is_user(_texts(each)[0]) and is_about_login(each, survey)])
+    return _best([each for each in forms if _is_user(_texts(each)[0])], survey)
 
 
-def is_about_login(form: Control, survey: Survey) -> bool:
-    return bool(_LOGIN.search(f"{words(form.label, form.heading)} {route_words(form.target or survey.url)}"))
-
-
-def login_links(survey: Survey) -> list[str]:
-    return [
-        each.url for each in survey.links if each.is_anchor and _LOGIN.search(words(each.label, route_words(each.url)))
-    ]
+def login_links(survey: Survey) -> list[Link]:
+    """A link to a path such as /login works without its query, which only says where to return."""
+    links = []
+    for each in survey.links:
+        if each.is_anchor and _LOGIN.search(route_words(each.url)):
+            links.append(msgspec.structs.replace(each, url=each.url.partition("?")[0]))
+        elif each.is_anchor and _LOGIN.search(words(each.label)):
+            links.append(each)
+    return links
 
 
 def opener(survey: Survey) -> Control | None:
@@ -82,18 +88,21 @@ def is_same_form(form: Control, other: Control | None) -> bool:
     return other is not None and [each.name for each in _passwords(form)] == [each.name for each in _passwords(other)]
 
 
-def _best(forms: list[Control]) -> Control | None:
-    def score(form: Control) -> int:
+def _best(forms: list[Control], survey: Survey) -> Control | None:
+    def evidence(form: Control) -> int:
+        """Return how clearly the form says that it logs in; 0 if it does not, or if it names another purpose."""
         label, target = words(form.label), route_words(form.target)
-        return (
-            3 * bool(_LOGIN.search(label))
-            + 3 * bool(form.method)
-            + bool(_NEXT.search(label))
-            + bool(form.method and _LOGIN.search(target))
-            - 5 * bool(_OTHER_PURPOSE.search(f"{label} {target}"))
-        )
+        if DESTRUCTIVE.search(words(label, target, form.heading)) or _OTHER_PURPOSE.search(label):
+            return 0
+        if _LOGIN.search(label):
+            return 3 + 2 * bool(form.method)
+        hints = words(*(each.hints for each in form.fields))
+        is_declared = "username" in hints and "current password" in hints  # as the attribute autocomplete does
+        is_there = _LOGIN.search(words(form.heading, route_words(survey.url))) and (not label or _NEXT.search(label))
+        is_named = is_there or (form.method and (is_declared or _LOGIN.search(target)))
+        return 1 + 3 * bool(form.method) if is_named and not _OTHER_PURPOSE.search(target) else 0
 
-    return max((form for form in forms if score(form) > 0), key=score, default=None)
+    return max(filter(evidence, forms), key=evidence, default=None)
 
 
 def _is_user(field: Field) -> bool:

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import enum
+from collections.abc import Mapping
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from urllib.parse import unquote
 
 import msgspec
 
@@ -11,6 +15,38 @@ import msgspec
 class Login:
     user: str
     password: str = field(repr=False)
+
+
+@dataclass(frozen=True)
+class Scope:
+    """What the explorer may do. The patterns are those of a shell, for a path with or without its query."""
+
+    allow_writes: bool = False
+    include: tuple[str, ...] = ()
+    """Links to follow although they are not plain."""
+    exclude: tuple[str, ...] = ()
+
+    def includes(self, target: str) -> bool:
+        return self.allow_writes or _matches(target, self.include)
+
+    def excludes(self, target: str) -> bool:
+        return _matches(target, self.exclude)
+
+
+def _matches(target: str, patterns: tuple[str, ...]) -> bool:
+    return any(fnmatchcase(unquote(text), each) for text in (target, target.partition("?")[0]) for each in patterns)
+
+
+class Skip(enum.StrEnum):
+    """What the explorer leaves out, as the verdict names it."""
+
+    NOT_PLAIN = "links with a query, a handler or a token"
+    CONTROL = "buttons and forms"
+    WRITE = "writes and WebSockets of scripts"
+    DANGEROUS = "destructive links and requests"
+    EXCLUDED = "excluded addresses"
+    SIMILAR = "links like those that it followed"
+    OTHER_ORIGIN = "calls to other origins"
 
 
 @dataclass(frozen=True)
@@ -25,6 +61,7 @@ class Exploration:
     """Why the login failed. Empty if it succeeded, or if there was no login."""
     failures: int = 0
     """The number of steps in which the page hung, crashed or did not load."""
+    skipped: Mapping[Skip, int] = field(default_factory=dict)
 
 
 class Job(msgspec.Struct, frozen=True):
@@ -33,7 +70,7 @@ class Job(msgspec.Struct, frozen=True):
     base_url: str
     start: str
     login: Login | None
-    allow_writes: bool
+    scope: Scope
     browser: str
     """The path of the browser's program."""
 
@@ -88,8 +125,12 @@ class Control(msgspec.Struct, frozen=True):
 class Link(msgspec.Struct, frozen=True):
     url: str
     label: str = ""
+    hints: str = ""
+    """The classes and alternative texts, including those of its icon."""
     is_anchor: bool = True
     """False for an address in an attribute or in the text."""
+    has_handler: bool = False
+    """Whether a script may do something else when it is clicked, such as asking for a confirmation."""
 
 
 class Survey(msgspec.Struct, frozen=True):
@@ -99,3 +140,5 @@ class Survey(msgspec.Struct, frozen=True):
     links: tuple[Link, ...] = ()
     controls: tuple[Control, ...] = ()
     alerts: tuple[str, ...] = ()
+    text: str = ""
+    """The title and the first words."""

@@ -29,6 +29,18 @@
   new MutationObserver(() => { changedAt = performance.now(); }).observe(document, { childList: true, subtree: true });
   const pause = (ms) => new Promise((resolve) => setTimer(resolve, ms));
 
+  // Any other attribute may be the hook of a script, such as data-method or hx-confirm.
+  const INERT = /^(href|class|id|style|title|target|rel|lang|hreflang|dir|tabindex|accesskey|role|aria-.*|data-(v-|test).*)$/;
+  const CLICKS = ["click", "mousedown", "mouseup", "pointerdown", "pointerup"];
+  const listening = new WeakSet(), listen = EventTarget.prototype.addEventListener;
+  EventTarget.prototype.addEventListener = function (type, ...rest) {
+    if (this instanceof Element && CLICKS.includes(type)) listening.add(this);
+    return listen.call(this, type, ...rest);
+  };
+  const hasHandler = (link) => !link.getAttributeNames().every((name) => INERT.test(name)) ||
+    link.matches("[rel~=nofollow i],[role=button],[onclick] *") ||
+    [link, ...link.querySelectorAll("*")].some((each) => listening.has(each) || CLICKS.some((type) => each[`on${type}`]));
+
   const opened = [];
   window.open = (url) => { opened.push(String(url)); return null; };
   window.print = () => {};
@@ -141,12 +153,18 @@
 
   function linksOf(all) {
     const links = new Map();
-    const add = (url, label, is_anchor) => {
+    const add = (url, label, anchor) => {
       url = absolute(url);
-      if (url.startsWith(location.origin) && !links.has(url)) links.set(url, { url, label: short(label), is_anchor });
+      if (!url.startsWith(location.origin)) return;
+      const has_handler = Boolean(anchor && hasHandler(anchor)), key = `${url} ${has_handler}`;
+      const hints = (anchor ? [anchor, ...anchor.querySelectorAll("*")] : []).slice(0, 5)
+        .flatMap((each) => ["class", "title", "alt", "aria-label"].map((name) => attribute(each, name)))
+        .map((text) => text.replace(/\S+:\S+/g, "")); // classes for other states, such as aria-invalid:text-danger
+      if (links.has(key) || (!anchor && links.has(`${url} true`))) return;
+      links.set(key, { url, label: short(label), hints: short(hints.join(" "), 300), is_anchor: Boolean(anchor), has_handler });
     };
     for (const element of all) {
-      if (isPageLink(element)) add(attribute(element, "href"), element.textContent.trim() || element.title, true);
+      if (isPageLink(element)) add(attribute(element, "href"), element.textContent.trim() || element.title, element);
       if (element.matches("iframe[src]")) add(element.src, "", false);
     }
     for (const element of all) {
@@ -175,7 +193,8 @@
     const controls = all.filter(isControl).slice(0, MAX_CONTROLS).map((each) => describeControl(each, fieldsOf));
     const alerts = [...document.querySelectorAll(ALERTS)].filter((each) => isVisible(each) && !each.querySelector(FIELDS))
       .map((each) => short(each.innerText, 1000)).filter(Boolean).slice(0, 10);
-    return JSON.stringify({ url: location.href, links: linksOf(all), controls, alerts });
+    const text = short(`${document.title} ${document.body?.innerText ?? ""}`, 1000);
+    return JSON.stringify({ url: location.href, links: linksOf(all), controls, alerts, text });
   }
 
   function enter(field, value) {

@@ -17,7 +17,7 @@ from pathlib import Path
 import msgspec
 import psutil
 
-from pytest_swarm.replay.explorer.model import Exploration, Job, Login, Update
+from pytest_swarm.replay.explorer.model import Exploration, Job, Login, Scope, Update
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.signals import defer_interrupts
@@ -37,21 +37,15 @@ def require_browser() -> None:
 
 
 def explore(
-    base_url: str,
-    start: str,
-    login: Login | None,
-    seconds: float,
-    progress: Callable[[str], None],
-    *,
-    allow_writes: bool = True,
+    base_url: str, start: str, login: Login | None, scope: Scope, seconds: float, progress: Callable[[str], None]
 ) -> Exploration:
-    """Explore the application at `base_url` from the path `start`, for at most `seconds`.
+    """Explore the application behind the proxy at `base_url` from the path `start`, for at most `seconds`.
 
     `progress` gets a line at most once a second. After a failed login, the public pages are still explored. Raises an
     ExpectedError if the browser fails before it has opened a page.
     """
     deadline = time.monotonic() + seconds
-    job = Job(base_url.rstrip("/"), start, login, allow_writes, _find_browser())
+    job = Job(base_url.rstrip("/"), start, login, scope, _find_browser())
     result = Exploration(login_failure="the time ran out before the login had finished" if login else "")
     shown_at = 0.0
     with _browser_process(job) as (output, log):

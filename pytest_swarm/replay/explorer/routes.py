@@ -3,19 +3,12 @@
 from __future__ import annotations
 
 import re
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import parse_qsl, unquote, urlsplit
 
 from pytest_swarm.replay.bindings import MARKER
+from pytest_swarm.replay.selectors import route_query
+from swarm_loadgen.ids import is_id, is_token
 
-_ID = re.compile(
-    rf"""\d[\d.:_-]*                      # a number, a date or a version
-      | (?=.*\d)[0-9a-f-]{{7,}}            # a UUID or a hash
-      | (?=(?:.*\d){{2}})[\w=~-]{{14,}}      # a token
-      | (?-i:(?=.*[a-z])(?=.*[A-Z]))(?=.*\d).{{8,}}  # a short token
-      | .*(?:{MARKER.pattern}|@|%40).*        # named by a marker or an e-mail address
-    """,
-    re.VERBOSE | re.IGNORECASE,
-)
 _ASSET = re.compile(
     r"\.(png|jpe?g|gif|webp|avif|ico|svg|css|m?js|map|woff2?|ttf|otf|eot|mp[34]|webm|ogg|wav|mov"
     r"|pdf|zip|t?gz|tar|bz2|xz|zst|7z|bundle|git|iso|img|dmg|exe|deb|rpm|whl|apk)$",
@@ -41,11 +34,22 @@ def page_address(url: str, base_url: str) -> str | None:
 
 
 def route_of(url: str) -> str:
-    """Return the path with its ids collapsed, including the route in a single-page application's fragment."""
+    """Return the path with its ids collapsed, with the route in its fragment or its query."""
     parts = urlsplit(url)
     fragment = f"#{parts.fragment.partition('?')[0]}" if _is_route(parts.fragment) else ""
     segments = ((parts.path or "/") + fragment).split("/")
-    return "/".join("{id}" if _ID.fullmatch(segment) else segment for segment in segments)
+    path = "/".join("{id}" if is_id(each) or MARKER.search(each) else each for each in segments)
+    return f"{path}?{selector}" if (selector := route_query(f"{parts.path}?{parts.query}")) else path
+
+
+def target_of(url: str) -> str:
+    """Return what follows the origin."""
+    return "/" + url.partition("://")[2].partition("/")[2]
+
+
+def is_plain(target: str) -> bool:
+    """Whether an address has no query, no parameter and nothing that may be a token."""
+    return not re.search(r"[?;=&]", text := unquote(target)) and not any(map(is_token, re.split(r"[/.:,]", text)))
 
 
 def query_names(url: str) -> tuple[str, ...]:

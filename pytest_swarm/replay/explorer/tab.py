@@ -11,10 +11,12 @@ from typing import Any
 import msgspec
 from playwright.async_api import BrowserContext, Dialog, Error, Page, Request, Response
 
-from pytest_swarm.replay.explorer.danger import SAFE_METHODS, is_dangerous_text
-from pytest_swarm.replay.explorer.model import Control, Survey
-from pytest_swarm.replay.explorer.routes import route_of
+from pytest_swarm.replay.explorer.danger import is_dangerous_text
+from pytest_swarm.replay.explorer.gate import PHASE_HEADER, Phase
+from pytest_swarm.replay.explorer.model import Control, Job, Survey
+from pytest_swarm.replay.explorer.routes import is_same_origin, route_of
 from pytest_swarm.replay.markers import new_marker
+from swarm_loadgen.config import SAFE_METHODS
 
 SETTLE_SECONDS = 8.0
 POLL_SECONDS = 2.0
@@ -45,8 +47,12 @@ class Exchange:
 
 
 class Tab:
-    def __init__(self, context: BrowserContext) -> None:
-        self._context = context
+    def __init__(self, context: BrowserContext, job: Job) -> None:
+        self.context, self._job = context, job
+        self.headers: dict[str, str] = {}
+        self.wants_basic_auth = False
+        self.other_origins: set[str] = set()
+        """The addresses outside the application that scripts tried to call."""
         self._page: Page | None = None
         self._in_flight: dict[Request, float] = {}
         """The time until which each request is waited for."""
@@ -58,9 +64,14 @@ class Tab:
         """The responses to the latest `open` or `click`."""
         self.survey = Survey()
 
-    async def open(self, url: str) -> Survey:
+    async def _begin(self, phase: Phase) -> None:
+        self.exchanges, self.wants_basic_auth = [], False
+        await self.context.set_extra_http_headers({**self.headers, PHASE_HEADER: phase})
+
+    async def open(self, url: str, phase: Phase) -> Survey:
         page = self._page or await self._new_page()
-        self.exchanges, self.survey = [], Survey()
+        await self._begin(phase)
+        self.survey = Survey()
         self._in_flight.clear()
         try:
             if page.url == url and "#" in url:
@@ -82,8 +93,8 @@ class Tab:
         await self._call("fill", list(entries.items()))
         return await self.settle()
 
-    async def click(self, control: Control) -> Survey:
-        self.exchanges = []
+    async def click(self, control: Control, phase: Phase = Phase.BROWSING) -> Survey:
+        await self._begin(phase)
         await self._call("click", control.index)
         return await self.settle()
 
@@ -148,16 +159,18 @@ class Tab:
             return None
 
     async def _new_page(self) -> Page:
-        page = self._page = await self._context.new_page()
+        page = self._page = await self.context.new_page()
         page.on("request", self._on_request)
         page.on("response", self._on_response)
         page.on("requestfinished", self._on_end)
         page.on("requestfailed", self._on_end)
-        page.on("dialog", _on_dialog)
+        page.on("dialog", self._on_dialog)
         page.on("popup", _on_popup)
         return page
 
     def _on_request(self, request: Request) -> None:
+        if request.resource_type in ("xhr", "fetch") and not is_same_origin(request.url, self._job.base_url):
+            self.other_origins.add(request.url.partition("?")[0])
         is_endless = request.method == "GET" and route_of(request.url) in self._endless
         if request.resource_type in ("document", "script", "stylesheet", "xhr", "fetch") and not is_endless:
             may_poll = request.method == "GET" and request.resource_type in ("xhr", "fetch")
@@ -166,7 +179,9 @@ class Tab:
 
     def _on_response(self, response: Response) -> None:
         request = response.request
-        if request.resource_type in ("document", "xhr", "fetch"):
+        self.wants_basic_auth |= response.headers.get("www-authenticate", "").lower().startswith("basic")
+        is_dropped = request.resource_type == "document" and response.status == 204
+        if request.resource_type in ("document", "xhr", "fetch") and not is_dropped:
             is_page = request.resource_type == "document" and request.frame.parent_frame is None
             self.exchanges.append(Exchange(request.method, route_of(request.url), response.status, is_page))
             if is_page:  # the requests of the page before it may never report their end
@@ -180,13 +195,14 @@ class Tab:
         if request.failure is None:
             self._endless.discard(route_of(request.url))  # it was only slow
 
-
-async def _on_dialog(dialog: Dialog) -> None:
-    with contextlib.suppress(Error):
-        if dialog.type != "beforeunload" and is_dangerous_text(dialog.message):
-            await dialog.dismiss()
-        else:
-            await dialog.accept(dialog.default_value or new_marker())
+    async def _on_dialog(self, dialog: Dialog) -> None:
+        may_accept = self._job.scope.allow_writes and not is_dangerous_text(dialog.message)
+        with contextlib.suppress(Error):
+            # Dismissing `beforeunload` would keep the tab on its page.
+            if may_accept or dialog.type == "beforeunload":
+                await dialog.accept(dialog.default_value or new_marker())
+            else:
+                await dialog.dismiss()
 
 
 async def _on_popup(page: Page) -> None:

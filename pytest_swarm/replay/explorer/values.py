@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import date
 
-from pytest_swarm.replay.explorer.danger import is_dangerous_text, phrases, words
+from pytest_swarm.replay.destructive import phrases, words
+from pytest_swarm.replay.explorer.danger import is_dangerous_text
 from pytest_swarm.replay.explorer.model import Field
 
 _BY_TYPE = {

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import Counter
 from collections.abc import Callable
 from datetime import date
 
 import msgspec
 from playwright.async_api import BrowserContext, Error
 
-from pytest_swarm.replay.explorer.browser import Guard
 from pytest_swarm.replay.explorer.danger import is_dangerous_control
 from pytest_swarm.replay.explorer.frontier import Frontier, Step, identity
-from pytest_swarm.replay.explorer.model import Control, Exploration, Job, Link, Survey, Update
+from pytest_swarm.replay.explorer.gate import Phase
+from pytest_swarm.replay.explorer.model import Control, Exploration, Job, Link, Skip, Survey, Update
 from pytest_swarm.replay.explorer.routes import route_of
 from pytest_swarm.replay.explorer.session import Session
 from pytest_swarm.replay.explorer.tab import Tab
@@ -28,23 +29,24 @@ _STEP_ERRORS = (Error, TimeoutError, msgspec.DecodeError)
 
 
 class Walk:
-    def __init__(self, job: Job, context: BrowserContext, guard: Guard, report: Callable[[Update], None]) -> None:
+    def __init__(self, job: Job, context: BrowserContext, report: Callable[[Update], None]) -> None:
         self._job, self._report = job, report
         self._start = f"{job.base_url}/{job.start.removeprefix('/')}"
-        self._tab = Tab(context)
-        self._session = Session(context, self._tab, guard, job.base_url, job.login) if job.login else None
-        self._frontier = Frontier(job.base_url, allow_writes=job.allow_writes)
+        self._tab = Tab(context, job)
+        self._session = Session(self._tab, job, job.login) if job.login else None
+        self._frontier = Frontier(job.base_url, job.scope)
         self._written: set[str] = set()
         self._actions = self._failures = 0
         self._login_failure = ""
 
     async def run(self) -> None:
         await self._log_in()
-        self._frontier.add(Link(self._start))
-        self._frontier.add(Link(f"{self._job.base_url}/"))
+        self._frontier.add(Link(self._start), is_start=True)
+        if self._job.scope.allow_writes:
+            self._frontier.add(Link(f"{self._job.base_url}/"))
         failures = 0
         while failures < MAX_FAILURES and (step := self._frontier.next()):
-            self._tell(route_of(step.url))
+            self._publish(route_of(step.url))
             began, saw_new = time.monotonic(), False
             try:
                 async with asyncio.timeout(STEP_SECONDS):
@@ -57,11 +59,12 @@ class Walk:
                 await self._tab.discard()
             requests = [f"{each.method} {each.route}" for each in self._tab.exchanges]
             self._frontier.finish(step, time.monotonic() - began, requests, saw_new=saw_new)
-        self._tell("", is_complete=self._frontier.is_empty and self._frontier.pages > 0)
+        self._publish("", is_complete=self._frontier.is_empty and self._frontier.pages > 0)
 
-    def _tell(self, route: str, *, is_complete: bool = False) -> None:
-        so_far = Exploration(self._frontier.pages, self._actions, is_complete, self._login_failure, self._failures)
-        self._report(Update(so_far, route))
+    def _publish(self, route: str, *, is_complete: bool = False) -> None:
+        skipped = Counter([*self._frontier.skipped.values(), *(Skip.OTHER_ORIGIN for _ in self._tab.other_origins)])
+        pages, failure = self._frontier.pages, self._login_failure
+        self._report(Update(Exploration(pages, self._actions, is_complete, failure, self._failures, skipped), route))
 
     async def _log_in(self) -> None:
         if self._session is None:
@@ -78,9 +81,10 @@ class Walk:
             self._frontier.see(self._tab.survey, Step(self._start))
 
     async def _open(self, url: str) -> Survey:
+        phase = Phase.ENTERING if url == self._start else Phase.BROWSING
         if self._session is None:
-            return await self._tab.open(url)
-        survey = await self._session.open(url)
+            return await self._tab.open(url, phase)
+        survey = await self._session.open(url, phase)
         if not self._session.is_signed_out(survey, url):
             return survey
         if failure := await self._session.renew(url):

@@ -70,6 +70,8 @@ def test_tests_that_send_nothing_leave_the_run_unproven(capfd: pytest.CaptureFix
         (["--login", "ann:secret"], "--login needs --explore"),
         (["--explore", "--login", "secret"], "--login lacks a password"),
         (["--visit", "/a", "--contains", "x"], "--contains applies to a single request"),
+        (["--visit", "/a", "--include", "/a"], "--include needs --explore"),
+        (["--visit", "/a", "--exclude", "/*"], "--exclude matches the start page"),
         (["--allow-writes"], "--allow-writes applies to a recording"),
         (["--visit", "http://127.0.0.2/"], "a URL of the site under test"),
     ],

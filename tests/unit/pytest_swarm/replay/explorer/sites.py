@@ -28,6 +28,10 @@ class Site:
     requests: list[Request] = field(default_factory=list)
 
     @property
+    def port(self) -> int:
+        return int(self.url.rpartition(":")[2])
+
+    @property
     def lines(self) -> list[str]:
         return [each.line for each in self.requests]
 
@@ -48,7 +52,7 @@ def serving(respond: Callable[[Request], Reply | None]) -> Iterator[Site]:
                 self.end_headers()
                 self.wfile.write(text.encode())
 
-        do_POST = do_PUT = do_DELETE = do_GET
+        do_HEAD = do_POST = do_PUT = do_DELETE = do_GET
 
         def log_message(self, *_: object) -> None:
             pass

@@ -4,6 +4,7 @@ import pytest
 
 from pytest_swarm.replay.explorer.danger import is_dangerous_control, is_dangerous_link, is_dangerous_request
 from pytest_swarm.replay.explorer.model import Control, Field, Link
+from pytest_swarm.replay.messages import Request
 
 SITE = "http://127.0.0.1:8000"
 NAME, PASSWORD = Field(name="name"), Field(type="password", name="password")
@@ -16,6 +17,8 @@ NAME, PASSWORD = Field(name="name"), Field(type="password", name="password")
         ("GET", "/users/sign_out", "", True),
         ("GET", "/index.php?action=logout", "", True),
         ("GET", "/?logout", "", True),
+        ("GET", "/orders.php?act=delete&id=4", "", True),
+        ("POST", "/cache/purge", "", True),
         ("DELETE", "/api/notes/1", "", True),
         ("POST", "/notes/1", "_method=delete&token=x", True),
         ("POST", "/admin/auth/user/", "csrf=x&action=delete_selected", True),
@@ -26,7 +29,6 @@ NAME, PASSWORD = Field(name="name"), Field(type="password", name="password")
         ("POST", "/accounts/close/", "", True),
         ("PUT", "/api/user/password", "", True),
         ("GET", "/api/user/permissions", "", False),
-        ("GET", "/login?next=/notes/1/delete", "", False),
         ("GET", "/deliveries/deleted", "", False),
         ("POST", "/notes", "text=please+delete+this", False),
         ("POST", "/projects/1/add_email/", "", False),
@@ -34,7 +36,7 @@ NAME, PASSWORD = Field(name="name"), Field(type="password", name="password")
     ],
 )
 def test_a_request_is_judged_by_what_it_names(method: str, path: str, body: str, is_dangerous: bool) -> None:
-    assert is_dangerous_request(method, SITE + path, body) is is_dangerous
+    assert is_dangerous_request(Request(method, path, body=body.encode())) is is_dangerous
 
 
 @pytest.mark.parametrize(

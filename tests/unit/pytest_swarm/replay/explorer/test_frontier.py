@@ -1,14 +1,16 @@
 """The order of the explorer's steps, and when it stops."""
 
+from collections import Counter
+
 from pytest_swarm.replay.explorer.frontier import FRUITLESS_CLICKS, Frontier, Step
-from pytest_swarm.replay.explorer.model import Control, Link, Survey
+from pytest_swarm.replay.explorer.model import Control, Link, Scope, Skip, Survey
 
 SITE = "http://127.0.0.1:8000"
 FORM = Control(label="Save", method="POST", target=f"{SITE}/notes")
 
 
 def seen(*paths: str, controls: tuple[Control, ...] = (), allow_writes: bool = True) -> Frontier:
-    frontier = Frontier(SITE, allow_writes=allow_writes)
+    frontier = Frontier(SITE, Scope(allow_writes))
     frontier.see(Survey(f"{SITE}/", tuple(Link(SITE + path) for path in paths), controls), Step(f"{SITE}/"))
     return frontier
 
@@ -36,8 +38,29 @@ def test_a_form_is_submitted_early_on_a_large_site() -> None:
     assert drain(seen(*(f"/{each}" for each in "ghijklmn"), controls=(FORM,))).index("Save") < 4
 
 
-def test_forms_are_left_out_without_writes() -> None:
-    assert drain(seen(controls=(FORM, Control(label="More")), allow_writes=False)) == ["More"]
+def test_without_writes_only_plain_links_are_followed_and_the_rest_is_counted() -> None:
+    links = ("/orders/7", "/o?x=1", "/o;x=1", "/confirm/31365bce-8da9-4729-8ff3-aaa71d56b712", "/logout")
+    frontier = seen(*links, controls=(FORM, Control(label="More")), allow_writes=False)
+    frontier.add(Link(f"{SITE}/handled", has_handler=True))
+    frontier.add(Link(f"{SITE}/printed", is_anchor=False))
+
+    assert drain(frontier) == ["/orders/7"]
+    assert Counter(frontier.skipped.values()) == {Skip.NOT_PLAIN: 5, Skip.DANGEROUS: 1, Skip.CONTROL: 2}
+
+
+def test_patterns_include_and_exclude_links_but_never_a_destructive_one() -> None:
+    frontier = Frontier(SITE, Scope(include=("/wiki*",), exclude=("/wiki/private/*", "/shop")))
+    for path in ("/wiki?page=a", "/wiki?page=logout", "/wiki/private/a", "/shop", "/blog?page=a"):
+        frontier.add(Link(SITE + path))
+    assert drain(frontier) == ["/wiki?page=a"]
+
+
+def test_pages_that_a_query_selects_are_routes_of_their_own() -> None:
+    pages = [f"/index.php?page={each}" for each in ("home", "orders", "cart", "search", "help")]
+    frontier = seen(*pages, "/index.php?page=2", "/index.php?page=3")
+
+    assert drain(frontier) == [*pages, "/index.php?page=2"]
+    assert list(frontier.skipped.values()) == [Skip.SIMILAR]
 
 
 def test_similar_buttons_that_lead_nowhere_are_given_up() -> None:
@@ -60,7 +83,7 @@ def test_pages_are_opened_again_after_a_write() -> None:
 
 
 def test_a_page_that_fails_is_opened_once_more() -> None:
-    frontier = Frontier("http://127.0.0.1:1", allow_writes=True)
+    frontier = Frontier("http://127.0.0.1:1", Scope(allow_writes=True))
     frontier.add(Link("http://127.0.0.1:1/admin/"))
 
     opened = []

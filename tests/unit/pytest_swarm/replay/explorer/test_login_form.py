@@ -23,6 +23,25 @@ def test_the_login_form_is_chosen_among_others() -> None:
     assert credentials(FORM, LOGIN) == {1: "ann", 2: LOGIN.password}
 
 
+@pytest.mark.parametrize(
+    ("label", "action", "page", "is_login"),
+    [
+        ("Continue", "/session", "/login", True),
+        ("Zaloguj", "/users/sign_in", "/", True),
+        ("Sign in", "/session/create", "/", True),
+        ("Delete my account", "/account/delete", "/account", False),
+        ("Confirm", "/account", "/account", False),
+        ("Start now", "/start", "/login", False),
+        ("Continue", "/signup", "/login", False),
+        ("Sign in", "/account/delete", "/login", False),
+        ("Change login", "/me", "/me", False),
+    ],
+)
+def test_a_form_with_a_password_must_say_that_it_logs_in(label: str, action: str, page: str, is_login: bool) -> None:
+    form = Control(label=label, method="POST", target=f"http://127.0.0.1{action}", fields=FORM.fields)
+    assert (password_form(Survey(f"http://127.0.0.1{page}", controls=(form,))) is form) is is_login
+
+
 def test_a_lone_address_field_is_a_first_step_only_on_a_login_page() -> None:
     form = Control(label="Continue", method="POST", fields=(EMAIL,))
     assert user_form(Survey(PAGE.url, controls=(form,))) is form

@@ -9,17 +9,18 @@ import os
 import signal
 import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import psutil
 import pytest
 
-from pytest_swarm.replay.explorer import Exploration, Login, explore, process, require_browser
+from pytest_swarm.replay import proxy
+from pytest_swarm.replay.explorer import Exploration, Login, Scope, explore, process, require_browser
+from pytest_swarm.replay.explorer.gate import Gate
 from pytest_swarm.replay.explorer.tab import SETTLE_SECONDS
 from pytest_swarm.replay.markers import MARKER
+from pytest_swarm.replay.transport import Upstream
 from pytest_swarm.runtime.errors import ExpectedError
 from tests.unit.pytest_swarm.replay.explorer import sites
 from tests.unit.pytest_swarm.replay.explorer.sites import Notes, Reply, Request, Site, redirect, serving
@@ -29,28 +30,14 @@ ANN = Login("ann", "secret")
 HANGS = "<script>fetch('/started'); setTimeout(() => { for (;;); }, 20)</script>"
 
 
-@pytest.fixture
-def folder(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """Skip without a browser. Check afterwards that no file and no process is left."""
-    try:
-        require_browser()
-    except ExpectedError as error:
-        pytest.skip(str(error))
-    before = psutil.Process().children(recursive=True)
-    with tempfile.TemporaryDirectory() as name:
-        monkeypatch.setattr(tempfile, "tempdir", name)
-        yield Path(name)
-        assert os.listdir(name) == []
-        wait_until(lambda: not [each for each in psutil.process_iter(["cmdline"]) if name in str(each.info["cmdline"])])
-    assert psutil.Process().children(recursive=True) == before
-
-
 def in_browser(test: object) -> object:
     return pytest.mark.soak(pytest.mark.usefixtures("folder")(test))
 
 
 def run(site: Site, login: Login | None = ANN, seconds: float = 120, *, allow_writes: bool = True) -> Exploration:
-    return explore(site.url, "/", login, seconds, lambda _: None, allow_writes=allow_writes)
+    scope, upstream = Scope(allow_writes), Upstream("127.0.0.1", site.port)
+    with proxy.serving(lambda _: upstream, site.url, screen=Gate(scope, login)) as base_url:
+        return explore(base_url, "/", login, scope, seconds, lambda _: None)
 
 
 def writes(site: Site) -> set[str]:
@@ -180,7 +167,7 @@ def test_nothing_is_left_after_the_caller_is_ended(folder: Path, number: signal.
     with serving(lambda _: HANGS) as site:
         code = (
             "import signal; signal.signal(signal.SIGINT, signal.default_int_handler);"
-            f"from pytest_swarm.replay.explorer import explore; explore({site.url!r}, '/', None, 120, len)"
+            f"from pytest_swarm.replay.explorer import *; explore({site.url!r}, '/', None, Scope(), 120, len)"
         )
         environment = os.environ | {"TMPDIR": str(folder)}
         with subprocess.Popen([sys.executable, "-c", code], env=environment, stderr=subprocess.DEVNULL) as caller:

@@ -1,0 +1,79 @@
+"""Decides in the proxy which of the browser's requests reach the site, so that no script can get around it. Pure.
+
+Without `allow_writes`, a request passes only if it is known to be what any visitor causes: a plain page, a read that
+such a page makes, or the one login.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+import itertools
+
+from pytest_swarm.replay.destructive import is_destructive
+from pytest_swarm.replay.explorer.danger import is_dangerous_request
+from pytest_swarm.replay.explorer.login_form import carries
+from pytest_swarm.replay.explorer.model import Login, Scope, Skip
+from pytest_swarm.replay.explorer.routes import is_plain
+from pytest_swarm.replay.messages import Request, without
+
+PHASE_HEADER = "swarm-rollout-phase"
+_MEDIA = ("image", "font", "audio", "video", "track", "manifest", "report")
+
+
+class Phase(enum.StrEnum):
+    """What the explorer is doing. The browser sends it with each request."""
+
+    BROWSING = "browsing"
+    ENTERING = "entering"
+    """The start page and the login page may redirect to an address with a query."""
+    LOGGING_IN = "logging-in"
+    GUESSING = "guessing"
+    """These requests keep the header, and are not recorded."""
+
+
+class Gate:
+    def __init__(self, scope: Scope, login: Login | None) -> None:
+        self._scope, self._login = scope, login
+        self._logins = itertools.count()  # atomic, unlike an integer
+        self.skipped: dict[tuple[str, str], Skip] = {}
+
+    def __call__(self, request: Request) -> Request | None:
+        phase = request.header(PHASE_HEADER)
+        if _is_unneeded(request):
+            return None
+        if reason := self._refusal(request, phase):
+            self.skipped[request.method, request.path] = reason
+            return None
+        kept = request.headers if phase == Phase.GUESSING else without(request.headers, [PHASE_HEADER])
+        return dataclasses.replace(request, headers=kept)
+
+    def _refusal(self, request: Request, phase: str) -> Skip | None:
+        scope = self._scope
+        if scope.excludes(request.target):
+            return Skip.EXCLUDED
+        is_script = request.method == "GET" and request.path.endswith((".js", ".mjs", ".css"))  # such as delete.js
+        if is_destructive(request) and not is_script:
+            return Skip.DANGEROUS
+        if request.is_write and phase == Phase.LOGGING_IN and self._is_login(request):
+            return None
+        if scope.allow_writes:
+            return Skip.DANGEROUS if request.is_write and is_dangerous_request(request) else None
+        if request.is_write or request.header("upgrade"):
+            return Skip.WRITE
+        is_free = not request.is_navigation or phase in (Phase.ENTERING, Phase.LOGGING_IN)
+        return None if is_free or is_plain(request.target) or scope.includes(request.target) else Skip.NOT_PLAIN
+
+    def _is_login(self, request: Request) -> bool:
+        login, body = self._login, request.body.decode(errors="replace")
+        if login is not None and self._scope.allow_writes:  # a login may take two steps
+            return carries(body, login.password) or carries(body, login.user)
+        return login is not None and carries(body, login.password) and next(self._logins) == 0
+
+
+def _is_unneeded(request: Request) -> bool:
+    """Whether a page works without the request. A prefetch is for a link that the explorer has not chosen."""
+    purposes = (f"{name} {value}" if "purpose" in name.lower() else name for name, value in request.headers)
+    is_prefetch = any("prefetch" in each.lower() for each in purposes)
+    is_ping = request.header("ping-to") or request.header("accept") == "text/event-stream"
+    return is_prefetch or bool(is_ping) or request.header("sec-fetch-dest") in _MEDIA
