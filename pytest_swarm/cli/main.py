@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import argparse
 import importlib.metadata
+import os
 import sys
+from pathlib import Path
 
 from pytest_swarm.cli.clean import add_clean_command
 from pytest_swarm.cli.cluster_commands import add_cluster_commands
 from pytest_swarm.cli.stack_options import add_stack_commands
 from pytest_swarm.cli.watch_options import add_watch_command
 from pytest_swarm.host.entry_point import USAGE, run_command
+from pytest_swarm.host.error_format import format_error
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.runtime.progress import Progress
 
@@ -22,9 +25,32 @@ def main(arguments: list[str] | None = None) -> int:
     if not arguments:
         parser.print_help(sys.stderr)
         return USAGE
+    # An invalid command line or a kill must not leave the file of an earlier run.
+    _write_junit_error(arguments, "the command ended without a result: see its output")
     args = parser.parse_args(arguments, argparse.Namespace(has_separator="--" in arguments, dialect=KEYWORDS))
     progress = Progress.on_standard_error()
-    return run_command(lambda: args.run(args, progress), progress, dialect=args.dialect)
+
+    def run() -> int:
+        try:
+            return int(args.run(args, progress))
+        except BaseException as error:
+            message = format_error(error, dialect=args.dialect)
+            _write_junit_error(arguments, message or f"the command ended with {type(error).__name__}")
+            raise
+
+    return run_command(run, progress, dialect=args.dialect)
+
+
+def _write_junit_error(arguments: list[str], message: str) -> None:
+    """Write the file that --junitxml names, however invalid the other arguments are."""
+    parser = argparse.ArgumentParser(add_help=False)
+    parser.add_argument("--junitxml", type=Path, nargs="?")
+    path = parser.parse_known_args(arguments)[0].junitxml
+    # A pipe or a device would receive two documents.
+    if path and (os.path.isfile(path) or not os.path.exists(path)):
+        from pytest_swarm.report.junit import write_junit_error  # imported late, to keep --help fast
+
+        write_junit_error(path, arguments[0], message)
 
 
 def _version() -> str:

@@ -11,7 +11,7 @@ from pytest_swarm.host.writable import write_problem
 from pytest_swarm.measure.measurement import results_directory
 from pytest_swarm.measure.result import MeasureConfig, Result, Status
 from pytest_swarm.options import Options
-from pytest_swarm.report.junit import figures_in, properties_of, write_junit
+from pytest_swarm.report.junit import figures_in, properties_of, write_junit, write_junit_error
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.session.reports import write_reports
 from pytest_swarm.session.session import Session, has_regressed, load_baseline
@@ -62,7 +62,8 @@ class Reporter:
     def write(self, status: int) -> int:
         """Write each report that can be written, and return the final exit status."""
         self.session.has_failed = status != PASSED
-        for lines in (self._write_junit(), write_reports(self.session, has_figures=False)):
+        # JUnit comes last, because a report that cannot be written changes the status.
+        for lines in (write_reports(self.session, has_figures=False), self._write_junit()):
             try:
                 self.console.result(line for line in lines if not self.console.is_quiet)
             except* OSError as errors:
@@ -72,11 +73,16 @@ class Reporter:
     def fail(self, message: str, status: int) -> int:
         """Print an error in one line, and return the status."""
         self.console.stop_being_quiet()
-        self.console.alert(" ".join(message.split()))
+        self.console.alert(message := " ".join(message.split()))
+        self.session.has_failed, self._verdict = True, f"{self._verdict}\n{message}".strip()
+        if self._junit is not None and not self.session.runs:
+            write_junit_error(self._junit, self._command, message)
         return status
 
     def _write_junit(self) -> Iterator[str]:
-        if self._junit is not None and self.session.runs:
+        if self._junit is not None and not self.session.runs:
+            write_junit_error(self._junit, self._command, "\n".join(self.console.results))
+        elif self._junit is not None:
             (result,) = self.session.runs
             failure = self._verdict if self.session.has_failed else ""
             write_junit(self._junit, self._command, result.address or result.config.scenario, result, failure)

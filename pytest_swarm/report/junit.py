@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
@@ -37,9 +38,8 @@ def properties_of(results: Iterable[Result]) -> Iterator[tuple[str, object]]:
 
 def write_junit(path: Path, command: str, name: str, run: Result, failure: str) -> None:
     """Write a file in pytest's layout, with a test for the run and each replayed route. An empty `failure` passes."""
-    root = ElementTree.Element("testsuites")
     duration = f"{run.operations[0].seconds if run.operations else 0:.3f}"
-    suite = ElementTree.SubElement(root, "testsuite", {"name": "swarm-rollout", "time": duration})
+    suite = ElementTree.Element("testsuite", {"name": "swarm-rollout", "time": duration})
     test = ElementTree.SubElement(suite, "testcase", {"classname": command, "name": name, "time": duration})
     properties = ElementTree.SubElement(test, "properties")
     for key, value in properties_of([run]):
@@ -47,18 +47,33 @@ def write_junit(path: Path, command: str, name: str, run: Result, failure: str) 
     if failure:
         ElementTree.SubElement(test, "failure", {"message": failure.partition("\n")[0]}).text = failure
     if run.audits.replay is not None:
-        allows_assets = not any(each.key == "assets_missing" for each in run.broken)
-        _add_routes(suite, f"{command}.routes", run.audits.replay, "skipped" if allows_assets else "failure")
+        _add_routes(suite, f"{command}.routes", run.audits.replay, {each.key for each in run.broken})
+    _write(path, suite)
+
+
+def write_junit_error(path: Path, command: str, message: str) -> None:
+    """Write the file of a command that has no result. A failure to do so must not hide the command's own error."""
+    suite = ElementTree.Element("testsuite", {"name": "swarm-rollout"})
+    test = ElementTree.SubElement(suite, "testcase", {"classname": command, "name": command})
+    ElementTree.SubElement(test, "error", {"message": message.partition("\n")[0]}).text = message
+    with contextlib.suppress(OSError):
+        _write(path, suite)
+
+
+def _write(path: Path, suite: ElementTree.Element) -> None:
     for attribute, tag in (("tests", "testcase"), ("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
         suite.set(attribute, str(len(suite.findall(f".//{tag}"))))
     path.parent.mkdir(parents=True, exist_ok=True)
     # ElementTree writes control characters unescaped, and XML forbids them.
-    text = printable(ElementTree.tostring(root, encoding="unicode"))
+    text = printable(ElementTree.tostring(suite, encoding="unicode"))
     with add_path_to_disk_full(path):
-        path.write_text(f"<?xml version='1.0' encoding='utf-8'?>\n{text}", encoding="utf-8")
+        path.write_text(f"<?xml version='1.0' encoding='utf-8'?>\n<testsuites>{text}</testsuites>", encoding="utf-8")
 
 
-def _add_routes(suite: ElementTree.Element, classname: str, replay: ReplayAudit, asset_tag: str) -> None:
+def _add_routes(suite: ElementTree.Element, classname: str, replay: ReplayAudit, broken: set[str]) -> None:
+    """`broken` has the keys of the broken limits. A failure that the budget allows is a skipped test."""
+    route_tag, asset_tag = ("failure" if key in broken else "skipped" for key in ("routes_failed", "assets_missing"))
+
     def case(method: str, route: str) -> ElementTree.Element:
         return ElementTree.SubElement(suite, "testcase", {"classname": classname, "name": f"{method} {route}"})
 
@@ -66,7 +81,7 @@ def _add_routes(suite: ElementTree.Element, classname: str, replay: ReplayAudit,
         test = case(row.method, row.route)
         failures = [each for each in replay.failures if (each.method, each.route) == (row.method, row.route)]
         if lines := [f"fails {replay.where(each)}: {each}" for each in failures]:
-            ElementTree.SubElement(test, "failure", {"message": lines[0]}).text = "\n".join(lines)
+            ElementTree.SubElement(test, route_tag, {"message": lines[0]}).text = "\n".join(lines)
         elif row.skipped or not row.cells:
             ElementTree.SubElement(test, "skipped", {"message": row.skipped or "was not replayed"})
     for asset in replay.missing_assets:

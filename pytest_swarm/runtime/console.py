@@ -18,6 +18,7 @@ class Console:
     def __init__(self, progress: Progress, *, is_quiet: bool = False) -> None:
         self.progress = Progress(None) if is_quiet else progress
         self.is_quiet = is_quiet
+        self.results: list[str] = []
         self._held: list[str] = []
 
     def note(self, line: str) -> None:
@@ -39,6 +40,7 @@ class Console:
     def result(self, lines: Iterable[str]) -> None:
         """Write each line as soon as it is produced."""
         for line in lines:
+            self.results.append(line)
             self._write(sys.stdout, line)
 
     def stop_being_quiet(self) -> None:
