@@ -12,6 +12,7 @@ from pytest_swarm.replay.bindings import MARKER, Bindings, Key, key_of
 from pytest_swarm.replay.fields import fields_of
 from pytest_swarm.replay.issued import Issued, issued_by
 from pytest_swarm.replay.messages import Request, Response
+from pytest_swarm.replay.selectors import route_query
 from swarm_loadgen.masking import Mask, printable, request_values
 from swarm_loadgen.placeholders import location_without_secrets
 
@@ -21,7 +22,7 @@ _MIN_STEPS = 120
 """A recording of up to this many steps is replayed whole."""
 _MAX_ROUTE_LENGTH = 120
 _MIN_SECRET_LENGTH = 12  # a shorter value, such as the password "admin", may be an ordinary part of a path
-_ASSET_TYPE = re.compile(r"image/|font/|audio/|video/|text/css|text/event-stream|.*(?:javascript|wasm|font)")
+ASSET_TYPE = re.compile(r"image/|font/|audio/|video/|text/css|text/event-stream|.*(?:javascript|wasm|font|manifest)")
 _ASSET_PATH = re.compile(r"\.(?:m?js|css|map|ico|png|jpe?g|gif|svg|webp|woff2?|ttf|eot|webmanifest)$", re.IGNORECASE)
 _PASSWORD_FIELD = re.compile(r"pass(?:w|phrase|code|$)|pwd", re.IGNORECASE)
 _PASSWORD_INPUT = re.compile(rb"""type\s*=\s*["']?password""", re.IGNORECASE)
@@ -32,7 +33,7 @@ Exchange = tuple[Request, Response]
 
 @dataclasses.dataclass(frozen=True, eq=False, repr=False)
 class Step:
-    """One recorded request. `route` is its path as reports show it, without ids and secrets."""
+    """One recorded request. `route` is its path and selectors as reports show them, without ids and secrets."""
 
     request: Request
     response: Response
@@ -59,7 +60,8 @@ class Step:
 
 def is_asset(request: Request, response: Response) -> bool:
     """Whether the exchange is a script, style or image. Those are no steps: see `asset_check.py`."""
-    is_file = _ASSET_PATH.search(request.path) or _ASSET_TYPE.match(response.media_type)
+    has_type = response.status // 100 == 2 and response.media_type not in ("", "application/octet-stream")
+    is_file = ASSET_TYPE.match(response.media_type) or (not has_type and _ASSET_PATH.search(request.path))
     return request.method in ("GET", "HEAD") and bool(is_file)
 
 
@@ -70,6 +72,10 @@ def is_code(response: Response) -> bool:
 
 def has_password(request: Request) -> bool:
     return any(_PASSWORD_FIELD.search(each.name) and not each.is_in_path for each in fields_of(request))
+
+
+def has_credentials(request: Request) -> bool:
+    return bool(request.header("cookie") or request.header("authorization") or _long_secrets([(request, Response(0))]))
 
 
 def is_logged_in(exchanges: Iterable[Exchange]) -> bool:
@@ -94,8 +100,9 @@ def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[Step], int]:
     steps = list(_all_steps(exchanges))
     routes = list(dict.fromkeys(each.name for each in steps))
     allowed = set(routes[:MAX_ROUTES])
-    kept = _first_of_each([each for each in steps if each.name in allowed], len(allowed))
-    return _with_dependencies(steps, kept), len(routes) - len(allowed)
+    # A step that depends on a route beyond the limit sends the recorded value.
+    steps = [each for each in steps if each.name in allowed]
+    return _with_dependencies(steps, _first_of_each(steps, len(allowed))), len(routes) - len(allowed)
 
 
 def around_writes(steps: Sequence[Step]) -> list[Step]:
@@ -109,21 +116,31 @@ def around_writes(steps: Sequence[Step]) -> list[Step]:
     return _with_dependencies(steps, kept)
 
 
+def _long_secrets(exchanges: Sequence[Exchange]) -> list[str]:
+    """A path is no secret, although headers and cookies repeat it."""
+    return [each for each in secrets_of(exchanges) if len(each) >= _MIN_SECRET_LENGTH and not each.startswith("/")]
+
+
 def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
-    mask = Mask.of(each for each in secrets_of(exchanges) if len(each) >= _MIN_SECRET_LENGTH)
+    mask = Mask.of(_long_secrets(exchanges))
     seen: set[str] = set()
+    namesakes: dict[str, dict[str, int]] = {}
     for request, response in exchanges:
         markers = set(MARKER.findall(request.target + request.body.decode("latin-1"))) - seen
         # A search for a marker creates nothing.
         new = tuple(sorted(markers)) if request.is_write else ()
         seen.update(new)
-        yield Step(request, response, _route_of(request, mask), new)
+        # Different routes that look the same once they are masked and shortened get a number.
+        shown = printable(_route_of(request, mask))[:_MAX_ROUTE_LENGTH]
+        numbers = namesakes.setdefault(shown, {})
+        number = numbers.setdefault(_route_of(request, Mask()), len(numbers) + 1)
+        yield Step(request, response, shown if number == 1 else f"{shown} ({number})", new)
 
 
 def _route_of(request: Request, mask: Mask) -> str:
     segments = ("*" if MARKER.search(each) else each for each in mask(request.path).split("/"))
-    route = f"{location_without_secrets('/'.join(segments))} {request.graphql()[1]}".strip()
-    return printable(route)[:_MAX_ROUTE_LENGTH]
+    route = "?".join(filter(None, [location_without_secrets("/".join(segments)), mask(route_query(request.target))]))
+    return f"{route} {request.graphql()[1]}".strip()
 
 
 def _first_of_each(steps: Sequence[Step], routes: int) -> set[Step]:
