@@ -13,6 +13,7 @@ from pytest_swarm.analysis.changes import format_paths
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
 from pytest_swarm.runtime.messages import Message
+from swarm_loadgen.config import SAFE_METHODS
 
 MAX_ASSETS = 300
 """How many scripts and stylesheets a recording holds."""
@@ -94,7 +95,7 @@ class ReplayCode(FindingKind):
 
 class _Part(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     method: str
-    route: Annotated[str, Meta(description="The path, with * in place of ids.")]
+    route: Annotated[str, Meta(description="The path and the selectors in its query, with * in place of ids.")]
 
 
 class RouteResult(_Part, frozen=True, kw_only=True):
@@ -103,6 +104,7 @@ class RouteResult(_Part, frozen=True, kw_only=True):
     cells: Annotated[dict[Combination, Outcome], Meta(description="The outcome in each combination that was run.")]
     change: Annotated[str, Meta(description="How a successful response differs from the control.")] = ""
     skipped: Annotated[str, Meta(description="Why a step was not judged, unless it depends on a failed one.")] = ""
+    is_query: Annotated[bool, Meta(description="Whether the route is a GraphQL query, which is no write.")] = False
 
     @property
     def has_failed(self) -> bool:
@@ -224,7 +226,7 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
         return [self._summary(), *details, *notes] if self.combinations else ()
 
     def _summary(self) -> str:
-        writes = sum(each.method not in ("GET", "HEAD", "OPTIONS") for each in self.routes)
+        writes = sum(each.method not in SAFE_METHODS and not each.is_query for each in self.routes)
         scope = f"{writes or 'no'} write{'s' * (writes != 1)}"
         session = "logged in" if self.is_logged_in else "not logged in"
         result = f"{len(self.failing_rows())} failed" if self.failures else "none failed"

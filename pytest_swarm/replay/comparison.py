@@ -11,14 +11,22 @@ from pytest_swarm.analysis.differences import Code, ResponseBaseline, difference
 from pytest_swarm.audits.replay import Outcome
 from pytest_swarm.replay.bindings import MARKER
 from pytest_swarm.replay.messages import Response
+from pytest_swarm.replay.steps import ASSET_TYPE, Step, has_credentials
 from swarm_loadgen import patterns
 from swarm_loadgen.content import Body
 from swarm_loadgen.masking import Mask
-from swarm_loadgen.record import ANSWERED, HTTP_ERROR, SIGNED_OUT, ClientRecord, Shape
+from swarm_loadgen.record import ANSWERED, ERROR_PAGE, HTTP_ERROR, SIGNED_OUT, ClientRecord, Shape
 from swarm_loadgen.shapes import describe
 
 _RATE_LIMIT = re.compile(rb"(?i)too many (?:\w+ ){0,2}(?:attempts|requests|logins|tries)|rate.limit(?:ed| exceeded)")
 """Login forms report their limit with status 200 or 403. One version may reach it before the other."""
+_QUOTA = re.compile(rb"(?i)quota\b|too many|limit.(?:reached|exceeded)|(?:reached|exceeded)\b.{0,40}(?:limit|maximum)")
+_EXPIRED = re.compile(rb"(?i)expired|unauthenticated|unauthori[sz]ed")
+_MISSING_FIELD = re.compile(
+    rb"(?i)(?:is|field) required(?! to| for)|(?:required|missing|unknown) (?:field|param|propert)|is missing|be blank"
+)
+_NOT_UNDERSTOOD = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.UNSUPPORTED_MEDIA_TYPE)
+_INVALID = (HTTPStatus.OK, HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
 _REPORTED_CHANGES = (Code.STATUS_OR_TYPE, Code.MISSING_KEYS, Code.VALUE_TYPE)
 """Other differences, such as the title or the size, depend on the data that earlier replays wrote."""
 
@@ -31,6 +39,10 @@ class Judgement:
     is_signed_out: bool = False
     message: str = ""
     """The error message in the body of a failed response."""
+    is_error_page: bool = False
+
+    def adding(self, outcome: Outcome, remark: str) -> Judgement:
+        return dataclasses.replace(self, outcome=outcome, detail=self.detail + remark)
 
 
 def record_of(response: Response, mask: Mask) -> ClientRecord:
@@ -53,12 +65,47 @@ def judge(response: Response, expected: Sequence[ClientRecord], mask: Mask, *, i
     found = difference(record, ResponseBaseline(expected))
     if found is None:
         return Judgement(Outcome.PASSED)
-    if found.error or _is_rejection(response.status, expected[0].status or 0, is_write=is_write):
+    # A single-page application returns its page for any unknown path.
+    was_asset = ASSET_TYPE.match((expected[0].shape or Shape()).media_type)
+    is_fallback = was_asset and response.status == HTTPStatus.OK and response.media_type == "text/html"
+    if found.error or is_fallback or _is_rejection(response.status, expected[0].status or 0, is_write=is_write):
         if response.status < HTTPStatus.INTERNAL_SERVER_ERROR and _RATE_LIMIT.search(response.body):
             return Judgement(Outcome.SKIPPED, "is rate-limited")
         message = record.shape.first_words if record.shape else ""
-        return Judgement(Outcome.FAILED, str(found), found.error == SIGNED_OUT, message)
+        return Judgement(Outcome.FAILED, str(found), found.error == SIGNED_OUT, message, found.error == ERROR_PAGE)
     return Judgement(Outcome.CHANGED, str(found)) if found.code in _REPORTED_CHANGES else Judgement(Outcome.PASSED)
+
+
+def without_reference(step: Step, response: Response, failed: Judgement, *, has_own_session: bool) -> Judgement:
+    """Judge a rejection that no other version can confirm. It is skipped if time or earlier requests may explain it."""
+    status, body = response.status, response.body
+    if status in _NOT_UNDERSTOOD:
+        return failed
+    if status == HTTPStatus.PAYMENT_REQUIRED or _QUOTA.search(body):
+        return failed.adding(Outcome.SKIPPED, ": it reports a quota, which earlier requests may have used up")
+    says_expired = response.media_type.endswith("json") and _EXPIRED.search(body)
+    is_refused = failed.is_signed_out or status == HTTPStatus.FORBIDDEN or redirect_of(response) or says_expired
+    if is_refused and not has_own_session and has_credentials(step.request):
+        skipped = failed.adding(Outcome.SKIPPED, ": the recorded credentials may have expired")
+        return dataclasses.replace(skipped, is_signed_out=True)
+    # A quota can be worded in any way, so a write fails only if the response shows another cause.
+    has_cause = failed.is_signed_out or failed.is_error_page or (status in _INVALID and _MISSING_FIELD.search(body))
+    if step.is_write and not step.is_login and not has_cause:
+        return failed.adding(Outcome.SKIPPED, ": earlier writes may have used up a quota")
+    return failed
+
+
+def redirect_of(response: Response) -> str:
+    return (
+        response.header("location") if HTTPStatus.MULTIPLE_CHOICES <= response.status < HTTPStatus.BAD_REQUEST else ""
+    )
+
+
+def redirects_elsewhere(response: Response, expected: Sequence[ClientRecord], mask: Mask) -> bool:
+    """Whether the response redirects to another place than the one where all the expected responses lead."""
+    places = {each.shape.location for each in expected if each.shape and each.request_class == ANSWERED}
+    shape = record_of(response, mask).shape if redirect_of(response) else None
+    return shape is not None and len(places) == 1 and shape.location not in places
 
 
 def asks_for_login(record: ClientRecord) -> bool:

@@ -70,6 +70,7 @@ class Matrix:
             last_write = " ".join(step.name) if step.is_write else last_write
 
     def routes(self) -> list[RouteResult]:
+        queries = {each.name for each in self._control.steps if each.request.graphql()[0] == "query"}
         return [
             RouteResult(
                 method=name[0],
@@ -77,6 +78,7 @@ class Matrix:
                 cells=cells,
                 change=self._changes.get(name, ""),
                 skipped=self._skips.get(name, ""),
+                is_query=name in queries,
             )
             for name, cells in self._cells.items()
         ]

@@ -11,10 +11,11 @@ from typing import TypeVar
 
 from pytest_swarm.audits.replay import Outcome
 from pytest_swarm.replay.bindings import ANYWHERE, WHOLE_FIELD, Bindings, key_of, keys_in
-from pytest_swarm.replay.comparison import Judgement, judge, record_of
+from pytest_swarm.replay.comparison import Judgement, judge, record_of, redirects_elsewhere, without_reference
 from pytest_swarm.replay.issued import Issued, issued_by
 from pytest_swarm.replay.markers import fresh
 from pytest_swarm.replay.messages import Request, Response
+from pytest_swarm.replay.redirects import Pages
 from pytest_swarm.replay.steps import Step
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ClientRecord
@@ -60,8 +61,9 @@ class Attempt:
 class Replayer:
     """`expected` has the responses of each step on the old version, beginning with the recorded one."""
 
-    def __init__(self, steps: Sequence[Step], mask: Mask) -> None:
+    def __init__(self, steps: Sequence[Step], mask: Mask, origin: str = "http://localhost") -> None:
         self.mask = mask
+        self._pages = Pages(steps, origin)
         self.strategy = Strategy()
         self.expected: dict[Step, list[ClientRecord]] = {each: [record_of(each.response, mask)] for each in steps}
 
@@ -77,7 +79,8 @@ class Replayer:
             elif not bindings.can_render(step.request):
                 attempt = _skipped(step, "")  # the step that it depends on is reported
             else:
-                attempt = self._confirmed(step, bindings, routing)
+                has_own_session = (is_logged_in or step.is_login) and not self.strategy.keeps_session
+                attempt = self._confirmed(step, bindings, routing, has_own_session=has_own_session)
             if step in wanted:
                 self._learn(attempt, bindings)
                 attempts.append(attempt)
@@ -89,10 +92,23 @@ class Replayer:
         return attempts
 
     def judged(self, step: Step, request: Request, send: Send) -> Attempt:
-        response = send(request)
-        return Attempt(step, request, response, judge(response, self.expected[step], self.mask, is_write=step.is_write))
+        expected = self.expected[step]
 
-    def _confirmed(self, step: Step, bindings: Bindings, routing: Routing) -> Attempt:
+        def fetch(request: Request) -> tuple[Response, Judgement]:
+            response = send(request)
+            return response, judge(response, expected, self.mask, is_write=step.is_write)
+
+        response, judgement = fetch(request)
+        # The first replay of the control shows whether the place of a redirect is constant.
+        is_changed_page = judgement.outcome is Outcome.CHANGED and request.method in ("GET", "HEAD") and expected[1:]
+        if is_changed_page and redirects_elsewhere(response, expected, self.mask):
+            try:
+                judgement = judgement.adding(*self._pages.follow(step, request, response, fetch))
+            except ValueError:
+                judgement = judgement.adding(Outcome.FAILED, ", which is not a valid URL")
+        return Attempt(step, request, response, judgement)
+
+    def _confirmed(self, step: Step, bindings: Bindings, routing: Routing, *, has_own_session: bool) -> Attempt:
         """Send a step. A failure counts only if it recurs, and a rejection only if the other version accepts the step.
 
         Otherwise a locked database, a quota that earlier replays used up, or a slow job would be taken for skew.
@@ -101,14 +117,16 @@ class Replayer:
         first = self._attempt(step, bindings, send)
         if first.judgement.outcome is not Outcome.FAILED or not routing.other or not first.response.status:
             return first
-        other = routing.other.get(send, send)
+        other, judgement = routing.other.get(send, send), first.judgement
         is_rejection = first.response.status < HTTPStatus.INTERNAL_SERVER_ERROR
-        if is_rejection and other != send:
+        if is_rejection and other == send:
+            judgement = without_reference(step, first.response, judgement, has_own_session=has_own_session)
+        elif is_rejection:
             reference = self._attempt(step, bindings, other)
             if not reference.is_good and reference.response.status == first.response.status:
-                detail = f"{first.judgement.detail} on both versions"
-                skipped = dataclasses.replace(first.judgement, outcome=Outcome.SKIPPED, detail=detail)
-                return dataclasses.replace(first, judgement=skipped)
+                judgement = judgement.adding(Outcome.SKIPPED, " on both versions")
+        if judgement.outcome is Outcome.SKIPPED:
+            return dataclasses.replace(first, judgement=judgement)
         second = self._attempt(step, bindings, send)
         return second if second.is_good else first
 

@@ -153,7 +153,7 @@ class SkewCheck:
         if beyond:
             limits[f"{beyond} routes beyond the first {MAX_ROUTES} were not replayed"] = None
         self._notices += [notice(ReplayCode.RECORDING_LIMITED, limit=each) for each in limits]
-        self._replayer = Replayer(steps, Mask.of(secrets))
+        self._replayer = Replayer(steps, Mask.of(secrets), self._site.origin)
         return steps
 
     def _start_twin(self) -> None:

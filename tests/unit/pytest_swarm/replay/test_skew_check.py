@@ -145,10 +145,12 @@ def test_what_is_not_version_skew_raises_no_alarm(check: Check, fault: str, note
     assert all(each.severity is Severity.NOTE for each in audit.findings())
 
 
-def test_a_rejection_fails_if_no_other_version_can_be_compared(check: Check) -> None:
+def test_a_quota_is_not_judged_if_no_other_version_can_be_compared(check: Check) -> None:
     audit, *_ = check("quota", "exclusive lock")
 
-    assert ("POST /orders", "new") in failures(audit)
+    assert not audit.failures
+    reason = "it reports a quota, which earlier requests may have used up"
+    assert f"not judged: POST /orders returns 400 instead of 201: {reason}" in audit.lines()
 
 
 def test_a_route_that_both_versions_reject_is_not_shown_as_passed(check: Check) -> None:

@@ -1,0 +1,82 @@
+"""Decides whether a page that now redirects elsewhere has only moved."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import re
+from collections.abc import Callable, Sequence
+from http import HTTPStatus
+from urllib.parse import urljoin, urlsplit
+
+from pytest_swarm.audits.replay import Outcome
+from pytest_swarm.replay.comparison import Judgement, is_login, redirect_of
+from pytest_swarm.replay.destructive import is_destructive
+from pytest_swarm.replay.messages import Request, Response
+from pytest_swarm.replay.selectors import route_query
+from pytest_swarm.replay.steps import Step
+
+_MAX_HOPS = 3
+_PERMANENT = (HTTPStatus.MOVED_PERMANENTLY, HTTPStatus.PERMANENT_REDIRECT)
+_WORD = re.compile(r"<[^<>]*>|\b([^\W\d_]{2,})\b")
+"""Skips tags, and the numbers and tokens that differ between two responses."""
+
+Fetch = Callable[[Request], tuple[Response, Judgement]]
+"""Sends a request, and judges the response as if it were the page's."""
+
+
+class Pages:
+    """The pages of a recording. `origin` is the one that the application expects."""
+
+    def __init__(self, steps: Sequence[Step], origin: str) -> None:
+        self._steps, self._origin = steps, origin
+        self._moved: dict[str, str] = {}
+        """The first route that moved permanently to each new place. A second one has not moved, but is gone."""
+
+    def follow(self, step: Step, request: Request, response: Response, fetch: Fetch) -> tuple[Outcome, str]:
+        """Return the outcome of a read that redirects elsewhere, and a remark. Raises ValueError for an invalid URL."""
+        is_permanent = not redirect_of(step.response)
+        old = _place(request.target), _place(self._target(request, step.response))
+        for _ in range(_MAX_HOPS):
+            request = dataclasses.replace(request, target=self._target(request, response))
+            new = _place(request.target)
+            is_permanent = is_permanent and response.status in _PERMANENT and new not in self._words
+            # Only a trailing slash, a prefix such as a language, or the origin differs. Every path ends like the root.
+            is_same = any(new.endswith(each) if each else not new for each in old)
+            if not request.target.startswith("/") or is_destructive(request):
+                return (Outcome.SKIPPED, ", which is not followed") if is_same else (Outcome.FAILED, "")
+            response, judgement = fetch(request)
+            if judgement.outcome in (Outcome.FAILED, Outcome.SKIPPED):
+                return judgement.outcome, f", which {judgement.detail}"
+            if not redirect_of(response):
+                is_renamed = is_permanent and self._moved.setdefault(new, step.route) == step.route
+                if is_same or is_renamed or (is_login(old[1]) and is_login(new)) or self._shows(old[1], response):
+                    return Outcome.CHANGED, ""
+                return Outcome.FAILED, ", which is not the same page"
+        return Outcome.FAILED, ", which keeps redirecting"
+
+    def _target(self, request: Request, response: Response) -> str:
+        """Return where a response redirects to: a request target, or the URL of another origin."""
+        url = urljoin(self._origin + request.target, redirect_of(response)).partition("#")[0]
+        return (url.removeprefix(self._origin) or "/") if f"{url}/".startswith(f"{self._origin}/") else url
+
+    def _shows(self, place: str, response: Response) -> bool:
+        """Whether the response has most of the words that told this page from the others. The root need not differ."""
+        words = self._words.get(place, set())
+        own = words.difference(*(each for other, each in self._words.items() if other != place))
+        own = own if own or place else words
+        return bool(own) and 2 * len(own & _words_of(response)) >= len(own)
+
+    @functools.cached_property
+    def _words(self) -> dict[str, set[str]]:
+        pages = (each for each in self._steps if each.request.method == "GET" and each.response.status == HTTPStatus.OK)
+        return {_place(each.request.target): _words_of(each.response) for each in pages}
+
+
+def _place(target: str) -> str:
+    query = route_query(target)
+    return urlsplit(target).path.rstrip("/").lower() + (query and f"?{query}")
+
+
+def _words_of(response: Response) -> set[str]:
+    return set(_WORD.findall(response.body.decode(errors="replace"))) - {""}
