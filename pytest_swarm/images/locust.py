@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     import docker
 
 LOCUST_MOUNT = "/opt/locust"
+GENERATOR_PACKAGES = ("lxml", "webencodings")  # what the load generator imports, and Locust does not install
 
 
 def ensure_locust(client: docker.DockerClient, image: str, owner: Owner, *, progress: Callable[[str], None]) -> Path:
@@ -30,4 +31,4 @@ def ensure_locust(client: docker.DockerClient, image: str, owner: Owner, *, prog
         volumes = {str(packages): {"bind": LOCUST_MOUNT, "mode": "rw"}}
         output_of(client, image, arguments, entrypoint="python3", volumes=volumes, labels=owner.labels)
 
-    return cached_package("locust", progress, "Locust for the load container", compile_packages)
+    return cached_package("locust", progress, "Locust for the load container", compile_packages, GENERATOR_PACKAGES)

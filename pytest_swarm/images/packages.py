@@ -40,9 +40,13 @@ class DownloadError(ExpectedError):
 
 
 def cached_package(
-    name: str, progress: Callable[[str], None], what: str, finish: Callable[[Path], None] = lambda folder: None
+    name: str,
+    progress: Callable[[str], None],
+    what: str,
+    finish: Callable[[Path], None] = lambda folder: None,
+    others: Sequence[str] = (),
 ) -> Path:
-    """Return the cached folder with a package and its dependencies. Raises DownloadError.
+    """Return the cached folder with a package, the `others` and their dependencies. Raises DownloadError.
 
     When a locked version has changed, download the package, shown as `what`, and call `finish` on the new folder.
     """
@@ -52,7 +56,7 @@ def cached_package(
         progress(f"downloading {what}")
         # Stage and rename, so that an incomplete folder is never mistaken for a complete one.
         with staging_folder(Owner.current(), cache_directory()) as draft:
-            download([name], platform.machine(), draft / "packages")
+            download([name, *others], platform.machine(), draft / "packages")
             finish(draft / "packages")
             try:
                 (draft / "packages").rename(target)

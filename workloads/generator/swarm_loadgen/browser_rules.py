@@ -56,6 +56,12 @@ def is_insecure(url: str) -> bool:
         return True
 
 
+def parse_cookies(text: str) -> dict[str, str]:
+    """Parse a Cookie header. `http.cookies` would drop all cookies because of one value that browsers accept."""
+    pairs = (part.partition("=") for part in text.split(";"))
+    return {name.strip(): value.strip() for name, equals, value in pairs if equals and name.strip()}
+
+
 def redirect_rejection(
     url: str, method: str, status: int, headers: Message, cookie: str, *, use: str | None = None
 ) -> str:
@@ -75,7 +81,7 @@ def redirect_rejection(
         return "redirects to http://, which is mixed content"
     is_repeated = method in ("GET", "HEAD") or status in _METHOD_PRESERVING_REDIRECTS
     # With a new cookie, the next request differs and may get another response.
-    sent = {each.partition("=")[0].strip() for each in cookie.split(";")}
+    sent = parse_cookies(cookie)
     has_new_cookie = any(each.partition("=")[0].strip() not in sent for each in headers.get_all("Set-Cookie", []))
     return "redirects to itself" if is_repeated and not has_new_cookie and _is_same_resource(url, target) else ""
 

@@ -20,7 +20,6 @@ _WINDOW_BITS = {
     "deflate": (zlib.MAX_WBITS, -zlib.MAX_WBITS),  # browsers also accept it without the zlib header
 }
 _ZSTD_MAGIC = (b"\x28\xb5\x2f\xfd", *(bytes([first]) + b"\x2a\x4d\x18" for first in range(0x50, 0x60)))
-_OLD_BROTLI_CHUNK_BYTES = 32
 _CACHE_SIZE = 256
 
 T = TypeVar("T")
@@ -153,19 +152,11 @@ def _inflate(data: bytes, formats: tuple[int, ...], max_bytes: int) -> tuple[byt
 
 
 def _unbrotli(data: bytes, max_bytes: int) -> tuple[bytes, bool] | None:
-    # Imported lazily because few responses need it. Locust depends on brotli.
+    # Imported lazily because few responses need it.
     import brotli  # type: ignore[import-untyped]
 
     decoder = brotli.Decompressor()
     try:
-        if hasattr(decoder, "can_accept_more_data"):
-            return decoder.process(data, output_buffer_limit=max_bytes), decoder.is_finished()
-        # Before brotli 1.2, the output can be limited only by feeding small inputs.
-        output = bytearray()
-        for start in range(0, len(data), _OLD_BROTLI_CHUNK_BYTES):
-            output += decoder.process(data[start : start + _OLD_BROTLI_CHUNK_BYTES])
-            if len(output) >= max_bytes:
-                break
-        return bytes(output), decoder.is_finished()
+        return decoder.process(data, output_buffer_limit=max_bytes), decoder.is_finished()
     except brotli.error:
         return None

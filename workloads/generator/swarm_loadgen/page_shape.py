@@ -1,16 +1,20 @@
-"""Detects error output and sign-in or sign-out controls in an HTML page. Pure.
+"""Finds the title, error output, and sign-in or sign-out controls of an HTML page. Pure.
 
-All functions take lowercase bytes and search for literals first: a regular expression over a long page is too slow.
+Every response is described, so each function searches for literals first, and parses no more than it needs.
+Bytes must be in lowercase.
 """
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Iterator
 
+from swarm_loadgen.markup import Tag, tags_of
+
 _MAX_MATCHES = 200
 _EDGE_BYTES = 64 * 1024
-_MAX_TAG_BYTES = 500
+_MAX_TAG_BYTES = 4096
 _STACK_FRAME = re.compile(rb"at [\w$.<> /`\[\]]{1,200}\([^\n)]{0,300}(?::\d+\)|\) in )")  # Java, Node.js or .NET
 _ERROR_MARKERS = {
     b"<b>fatal error</b>:": "Fatal error",
@@ -22,9 +26,28 @@ _ERROR_MARKERS = {
     b"sqlstate[": "SQLSTATE",
 }
 """Runtimes write these into a page after its status has been sent."""
-_SESSION_VERB = re.compile(rb"(?<![a-z])(?:log|sign)[-_ ]?(in|on|out|off)(?![a-z])")
-_CONTROL = re.compile(rb"""<(?:a|form|button)\s[^>]*(?:href|action|url)\s*=\s*["']?[^\s"'>?]*\Z""")
-_LABEL = re.compile(rb"\s*</(?:a|button|span)\b")
+_SESSION_VERB = re.compile(r"(?<![a-z])(?:log|sign)[-_ ]?(in|on|out|off)(?![a-z])")
+_URL_ATTRIBUTES = ("href", "action", "url")  # suffixes, as in `formaction` and `data-url`
+
+
+def title_of(page: str) -> str:
+    """Return the title, with its character references."""
+    return next((each.text for each in _verbatim_tags(page) if each.name == "title"), "")
+
+
+def text_of(page: str) -> str:
+    """Return the text, with its character references and a line break for each tag."""
+    return "\n".join(each.text for each in _verbatim_tags(page) if each.name not in ("script", "style"))
+
+
+def _verbatim_tags(page: str) -> Iterator[Tag]:
+    # An echoed secret such as `a&copy` could not be masked after it was decoded.
+    return tags_of(page.replace("&", "&amp;"))
+
+
+def has_password_field(page: str) -> bool:
+    tags = tags_of(page) if "password" in page.lower() else ()
+    return any(each.name == "input" and each.attributes.get("type", "").lower() == "password" for each in tags)
 
 
 def error_in_page(page: bytes) -> str:
@@ -43,13 +66,14 @@ def is_cut_off(page: bytes) -> bool:
 
 def session_controls(page: bytes) -> tuple[bool, bool]:
     """Return whether the page has a link, form or button to sign in, and whether it has one to sign out."""
-    found = set()
-    for at in (*_find_all(page, b"log"), *_find_all(page, b"sign")):
-        if word := _SESSION_VERB.match(page, at):
-            before = page[max(at - _MAX_TAG_BYTES, 0) : at]
-            is_label = before.rstrip().endswith(b">") and _LABEL.match(page, word.end())
-            if is_label or _CONTROL.match(before, max(before.rfind(b"<"), 0)):
-                found.add(word[1] in (b"in", b"on"))
+    text, found = page.decode("latin-1"), set()
+    verbs = [at for word in (b"log", b"sign") for at in _find_all(page, word) if _SESSION_VERB.match(text, at)]
+    for tag, following in itertools.pairwise(tags_of(text[: max(verbs) + _MAX_TAG_BYTES] if verbs else "")):
+        if following.name in ("/a", "/button", "/span") and (label := _SESSION_VERB.fullmatch(tag.text.strip())):
+            found.add(label[1] in ("in", "on"))
+        for name, url in tag.attributes.items() if tag.name in ("a", "form", "button") else ():
+            if name.endswith(_URL_ATTRIBUTES) and ("log" in url or "sign" in url):
+                found.update(each in ("in", "on") for each in _SESSION_VERB.findall(url.partition("?")[0]))
     return True in found, False in found
 
 
