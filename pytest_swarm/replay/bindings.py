@@ -6,12 +6,13 @@ import dataclasses
 import functools
 import re
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from urllib.parse import quote, unquote
 
 from pytest_swarm.replay.fields import Field, rewrite_fields
 from pytest_swarm.replay.issued import MIN_DISTINCT_LENGTH, Issued, resource_name
 from pytest_swarm.replay.messages import Request
+from swarm_loadgen.browser_rules import parse_cookies
 
 Key = tuple[str, str]
 """A resource and a recorded value. The resource is ANYWHERE or WHOLE_FIELD for values that are not short ids."""
@@ -43,19 +44,29 @@ class Bindings:
             self._encoded[old] = dict(_encodings(old, value)) if old != value else {}
 
     def learn(self, recorded: Sequence[Issued], replayed: Sequence[Issued]) -> None:
-        """Pair the values that two responses to the same step issued in the same place."""
-        now = defaultdict(list)
+        """Pair the values that two responses to the same step issued in the same place.
+
+        A token may be valid only for its form, and rows come and go. Position decides only if that form is not found.
+        """
+        by_place, by_form = defaultdict(list), defaultdict(list)
         for each in replayed:
-            now[each.place].append(each.value)
+            by_place[each.place].append(each.value)
+            by_form[each.place, each.form].append(each.value)
         for each in recorded:
-            if values := now[each.place]:
-                # A page may have fewer forms than before, and then one token serves for all.
-                self.bind(key_of(each), values.pop(0) if len(values) > 1 else values[0])
+            if values := by_place[each.place]:
+                self.bind(key_of(each), _take(values))
+        tokens = [each for each in recorded if any(each.form)]
+        targets = "\n".join(each.form[1] for each in tokens)
+        substitute = _substitution(self._encoded.values() if tokens else (), targets)
+        for each in tokens:
+            form = self._with_fields(Request(*each.form))
+            if values := by_form[each.place, (form.method, substitute(form.target))]:
+                self.bind(key_of(each), _take(values))
 
     def keep_cookies(self, request: Request, recorded: Iterable[Issued]) -> None:
         """Note that a step did not renew its cookies. Those that are specific to this replay keep their values."""
-        pairs = (each.strip().partition("=") for each in request.header("cookie").split(";"))
-        sent: dict[tuple[str, ...], str] = {("cookie", name): value.strip('"') for name, _, value in pairs}
+        cookies = parse_cookies(request.header("cookie"))
+        sent: dict[tuple[str, ...], str] = {("cookie", name): value.strip('"') for name, value in cookies.items()}
         for each in recorded:
             previous = sent.get(each.place, "")
             if (current := self._values.get((ANYWHERE, previous), self._kept.get(previous, previous))) != previous:
@@ -63,7 +74,7 @@ class Bindings:
 
     def with_kept_cookies(self, request: Request) -> Request:
         """Return a rendered request with the kept values in its headers, which may mirror a CSRF cookie."""
-        substitute = _substitution([dict(_encodings(*each)) for each in self._kept.items()], request)
+        substitute = _substitution([dict(_encodings(*each)) for each in self._kept.items()], _text_of(request))
         return dataclasses.replace(request, headers=tuple((name, substitute(value)) for name, value in request.headers))
 
     def lose(self, keys: Iterable[Key]) -> None:
@@ -79,12 +90,8 @@ class Bindings:
 
     def render(self, request: Request) -> Request:
         """Return the recorded request with the values of this replay."""
-
-        def replace(field: Field) -> str:
-            return next((self._values[key] for key in _keys_of(field, request) if key in self._values), field.value)
-
-        substitute = _substitution(self._encoded.values(), request)
-        request = rewrite_fields(request, replace)
+        substitute = _substitution(self._encoded.values(), _text_of(request))
+        request = self._with_fields(request)
         return dataclasses.replace(
             request,
             target=substitute(request.target),
@@ -92,10 +99,22 @@ class Bindings:
             body=substitute(request.body.decode("latin-1")).encode("latin-1"),
         )
 
+    def _with_fields(self, request: Request) -> Request:
+        """Replace the values that are whole fields, such as short ids."""
 
-def _substitution(replacements: Collection[Mapping[str, str]], request: Request) -> Callable[[str], str]:
-    """Return a function that applies those replacements whose values the request uses."""
-    used = _text_of(request) if replacements else ""
+        def replace(field: Field) -> str:
+            return next((self._values[key] for key in _keys_of(field, request) if key in self._values), field.value)
+
+        return rewrite_fields(request, replace)
+
+
+def _take(values: list[str]) -> str:
+    """A page may have fewer forms than before, and then the last token serves for the rest."""
+    return values.pop(0) if len(values) > 1 else values[0]
+
+
+def _substitution(replacements: Iterable[Mapping[str, str]], used: str) -> Callable[[str], str]:
+    """Return a function that applies those replacements whose values occur in `used`."""
     pairs = {old: new for each in replacements for old, new in each.items() if old in used}
     if not pairs:
         return str

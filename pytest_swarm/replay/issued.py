@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-import html
 import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
-from urllib.parse import parse_qsl, unquote, urlsplit
+from urllib.parse import parse_qsl, unquote, urljoin, urlsplit
 
 from pytest_swarm.replay.messages import Request, Response
+from swarm_loadgen.browser_rules import parse_cookies
+from swarm_loadgen.ids import is_id
+from swarm_loadgen.markup import Tag, tags_of
 
 MIN_DISTINCT_LENGTH = 8
 """A value of this length is recognised anywhere. A shorter one, such as the id 7, needs the name of its resource."""
-_MAX_VALUES = 200
+_MAX_VALUES = 1000  # a list may have a form, with its own token, in each row
 _MAX_DEPTH = 6
 _TOKEN_NAME = re.compile(
     r"[cx]srf|token|nonce|session|secret|jwt|^__\w+state|^access$|^refresh$|api_?key", re.IGNORECASE
@@ -20,8 +22,6 @@ _TOKEN_NAME = re.compile(
 _ID_NAME = re.compile(r"(?:^|_)(?:id|pk|uuid|guid|key|code|slug|number|version)$|[a-z](?:Id|ID)$|^$")
 _ID_SUFFIX = re.compile(r"[_-]?(?:ids?|pk|uuid)$")
 _VERBS = frozenset({"add", "create", "new"})
-_TAG = re.compile(r"<(?:input|meta)\b[^<>]{0,4000}>", re.IGNORECASE)
-_ATTRIBUTE = re.compile(r"""\b(name|value|content)\s*=\s*(?:"([^"]*)"|'([^']*)')""", re.IGNORECASE)
 _SCRIPT_TOKEN = re.compile(r"""([cx]srf[\w-]{0,20}|token)["']?\s*[:=]\s*["']([^"'\s]{8,2000})["']""", re.IGNORECASE)
 
 
@@ -32,6 +32,8 @@ class Issued(NamedTuple):
     value: str
     resource: str = ""
     """What an id refers to, such as `order`; empty for cookies and tokens."""
+    form: tuple[str, str] = ("", "")
+    """The method and the target of the form that has this token."""
 
 
 def issued_by(request: Request, response: Response) -> list[Issued]:
@@ -40,9 +42,9 @@ def issued_by(request: Request, response: Response) -> list[Issued]:
     if response.media_type.endswith("json"):
         found += _in_json(response.json(), (), _resource_of(request.path) if request.is_write else "")
     elif "html" in response.media_type:
-        found += _in_page(response.body.decode(errors="replace"))
+        found += _in_page(response.body.decode(errors="replace"), request.target)
     usable = (each for each in found if len(each.value) >= (1 if each.resource else MIN_DISTINCT_LENGTH))
-    return list(dict.fromkeys(usable))[:_MAX_VALUES]
+    return list({(each.place, each.value): each for each in usable}.values())[:_MAX_VALUES]
 
 
 def resource_name(name: str) -> str:
@@ -60,8 +62,8 @@ def _in_headers(request: Request, response: Response) -> Iterator[Issued]:
     for name, value in response.headers:
         name = name.lower()
         if name == "set-cookie":
-            cookie, _, content = value.partition(";")[0].partition("=")
-            yield Issued(("cookie", cookie.strip()), content.strip().strip('"'))
+            for cookie, content in parse_cookies(value.partition(";")[0]).items():
+                yield Issued(("cookie", cookie), content.strip('"'))
         elif name in ("etag", "authorization") or _TOKEN_NAME.search(name):
             yield Issued(("header", name), value.removeprefix("Bearer "))
         elif name == "location":
@@ -76,7 +78,7 @@ def _in_location(location: str, *, is_write: bool) -> Iterator[Issued]:
     yield from (Issued(("query", name), value) for name, value in parse_qsl(parts.query) if "/" not in value)
     segments = [unquote(each) for each in parts.path.split("/")] if is_write else []
     for index, segment in enumerate(segments):
-        if re.search(r"\d", segment):
+        if any(map(is_id, (segment, *re.split("[-_.]", segment)))):  # an id may be a part, as in `17-green-tea`
             yield Issued(
                 ("location", str(len(segments)), str(index)), segment, _resource_of("/".join(segments[:index]))
             )
@@ -99,9 +101,32 @@ def _in_json(value: Any, place: tuple[str, ...], resource: str) -> Iterator[Issu
         yield Issued(("json", *place), str(value), named or (owners and resource_name(owners[0])) or resource)
 
 
-def _in_page(page: str) -> Iterator[Issued]:
-    for tag in _TAG.findall(page):
-        attributes = {name.lower(): html.unescape(one or other) for name, one, other in _ATTRIBUTE.findall(tag)}
-        if _TOKEN_NAME.search(name := attributes.get("name", "")):
-            yield Issued(("field", name), attributes.get("value") or attributes.get("content", ""))
-    yield from (Issued(("script", name), value) for name, value in _SCRIPT_TOKEN.findall(page))
+def _in_page(page: str, address: str) -> Iterator[Issued]:
+    tags = [*tags_of(page)]
+    forms = {each.attributes.get("id"): each for each in tags if each.name == "form"}
+    form, fields, overrides = None, [], {}
+    for tag in tags:
+        form = tag if tag.name == "form" else form
+        if name := tag.attributes.get("name") or tag.attributes.get("id"):
+            owner = None if tag.name == "meta" else forms.get(tag.attributes.get("form", ""), form)
+            value = tag.text if tag.name == "textarea" else tag.attributes.get("value") or tag.attributes.get("content")
+            if value and name == "_method":
+                overrides[owner] = value
+            elif value and _TOKEN_NAME.search(name):
+                fields.append((name, value, owner))
+    for name, value, owner in fields:
+        yield Issued(("field", name), value, form=_submission(owner, overrides.get(owner, ""), address))
+    # Scripts also get tokens from attributes, such as `data-csrf` and `hx-headers`.
+    texts = (" ".join([*(f'{name}="{value}"' for name, value in each.attributes.items()), each.text]) for each in tags)
+    yield from (Issued(("script", name), value) for name, value in _SCRIPT_TOKEN.findall("\n".join(texts)))
+
+
+def _submission(form: Tag | None, override: str, address: str) -> tuple[str, str]:
+    """Return the method and the target of a form, without the origin: that differs between recording and replay."""
+    if form is None:
+        return "", ""
+    try:
+        action = urlsplit(urljoin(address, form.attributes.get("action", "").strip()))
+    except ValueError:
+        return "", ""
+    return (override or form.attributes.get("method", "get")).upper(), f"{action.path}?{action.query}"
