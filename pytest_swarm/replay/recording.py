@@ -51,7 +51,7 @@ class Sources:
     login: explorer.Login | None = None
     paths: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     start: str = dataclasses.field(default="/", repr=False)
-    scope: explorer.Scope = dataclasses.field(default_factory=explorer.Scope)
+    scope: explorer.Scope = explorer.Scope()
 
     @property
     def allow_writes(self) -> bool:
@@ -61,13 +61,13 @@ class Sources:
 class Recorder:
     """Collects the proxy's exchanges in memory, up to the limits."""
 
-    def __init__(self) -> None:
+    def __init__(self, scope: explorer.Scope = explorer.Scope()) -> None:
         self.exchanges: list[Exchange] = []
         self.assets: dict[str, Request] = {}
         """The requests for scripts and styles, by path and query."""
         self.limits: dict[str, None] = {}
         """What was not recorded, in the order of occurrence."""
-        self.scope = explorer.Scope()
+        self.scope = scope
         self.gate: Gate | None = None
         """Set while the explorer runs."""
         self.is_explicit = False

@@ -12,6 +12,7 @@ from urllib.parse import urljoin, urlsplit
 from pytest_swarm.audits.replay import Outcome
 from pytest_swarm.replay.comparison import Judgement, is_login, redirect_of
 from pytest_swarm.replay.destructive import is_destructive
+from pytest_swarm.replay.explorer import Scope
 from pytest_swarm.replay.messages import Request, Response
 from pytest_swarm.replay.selectors import route_query
 from pytest_swarm.replay.steps import Step
@@ -28,8 +29,8 @@ Fetch = Callable[[Request], tuple[Response, Judgement]]
 class Pages:
     """The pages of a recording. `origin` is the one that the application expects."""
 
-    def __init__(self, steps: Sequence[Step], origin: str) -> None:
-        self._steps, self._origin = steps, origin
+    def __init__(self, steps: Sequence[Step], origin: str, scope: Scope) -> None:
+        self._steps, self._origin, self._scope = steps, origin, scope
         self._moved: dict[str, str] = {}
         """The first route that moved permanently to each new place. A second one has not moved, but is gone."""
 
@@ -43,7 +44,7 @@ class Pages:
             is_permanent = is_permanent and response.status in _PERMANENT and new not in self._words
             # Only a trailing slash, a prefix such as a language, or the origin differs. Every path ends like the root.
             is_same = any(new.endswith(each) if each else not new for each in old)
-            if not request.target.startswith("/") or is_destructive(request):
+            if not request.target.startswith("/") or is_destructive(request) or not self._scope.allows(request.target):
                 return (Outcome.SKIPPED, ", which is not followed") if is_same else (Outcome.FAILED, "")
             response, judgement = fetch(request)
             if judgement.outcome in (Outcome.FAILED, Outcome.SKIPPED):

@@ -12,6 +12,7 @@ from typing import TypeVar
 from pytest_swarm.audits.replay import Outcome
 from pytest_swarm.replay.bindings import ANYWHERE, WHOLE_FIELD, Bindings, key_of, keys_in
 from pytest_swarm.replay.comparison import Judgement, judge, record_of, redirects_elsewhere, without_reference
+from pytest_swarm.replay.explorer import Scope
 from pytest_swarm.replay.issued import Issued, issued_by
 from pytest_swarm.replay.markers import fresh
 from pytest_swarm.replay.messages import Request, Response
@@ -61,9 +62,11 @@ class Attempt:
 class Replayer:
     """`expected` has the responses of each step on the old version, beginning with the recorded one."""
 
-    def __init__(self, steps: Sequence[Step], mask: Mask, origin: str = "http://localhost") -> None:
+    def __init__(
+        self, steps: Sequence[Step], mask: Mask, origin: str = "http://localhost", scope: Scope = Scope()
+    ) -> None:
         self.mask = mask
-        self._pages = Pages(steps, origin)
+        self._pages = Pages(steps, origin, scope)
         self.strategy = Strategy()
         self.expected: dict[Step, list[ClientRecord]] = {each: [record_of(each.response, mask)] for each in steps}
 

@@ -12,6 +12,7 @@ from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.replay import as_load, asset_check
 from pytest_swarm.replay.control import establish_control
 from pytest_swarm.replay.copies import START_SECONDS, Copy, CopyFailed, RequestPath
+from pytest_swarm.replay.explorer import Scope
 from pytest_swarm.replay.matrix import Matrix, control_problem, notice
 from pytest_swarm.replay.messages import Request
 from pytest_swarm.replay.proxy import serving
@@ -31,7 +32,7 @@ class SkewCheck:
         self._site = site
         self._progress = progress
         self._allow_writes = allow_writes
-        self._recorder = Recorder()
+        self._recorder = Recorder(Scope(allow_writes))
         self._copies = contextlib.ExitStack()
         self._path: RequestPath | None = None
         self._twin: Copy | None = None
@@ -154,7 +155,7 @@ class SkewCheck:
         if beyond:
             limits[f"{beyond} routes beyond the first {MAX_ROUTES} were not replayed"] = None
         self._notices += [notice(ReplayCode.RECORDING_LIMITED, limit=each) for each in limits]
-        self._replayer = Replayer(steps, Mask.of(secrets), self._site.origin)
+        self._replayer = Replayer(steps, Mask.of(secrets), self._site.origin, self._recorder.scope)
         return steps
 
     def _start_twin(self) -> None:

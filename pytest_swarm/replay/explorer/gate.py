@@ -14,7 +14,6 @@ from pytest_swarm.replay.destructive import is_destructive
 from pytest_swarm.replay.explorer.danger import is_dangerous_request
 from pytest_swarm.replay.explorer.login_form import carries
 from pytest_swarm.replay.explorer.model import Login, Scope, Skip
-from pytest_swarm.replay.explorer.routes import is_plain
 from pytest_swarm.replay.messages import Request, without
 
 PHASE_HEADER = "swarm-rollout-phase"
@@ -62,7 +61,7 @@ class Gate:
         if request.is_write or request.header("upgrade"):
             return Skip.WRITE
         is_free = not request.is_navigation or phase in (Phase.ENTERING, Phase.LOGGING_IN)
-        return None if is_free or is_plain(request.target) or scope.includes(request.target) else Skip.NOT_PLAIN
+        return None if is_free or scope.allows(request.target) else Skip.NOT_PLAIN
 
     def _is_login(self, request: Request) -> bool:
         login, body = self._login, request.body.decode(errors="replace")

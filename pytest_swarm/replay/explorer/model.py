@@ -10,6 +10,8 @@ from urllib.parse import unquote
 
 import msgspec
 
+from pytest_swarm.replay.explorer.routes import is_plain
+
 
 @dataclass(frozen=True)
 class Login:
@@ -25,6 +27,10 @@ class Scope:
     include: tuple[str, ...] = ()
     """Links to follow although they are not plain."""
     exclude: tuple[str, ...] = ()
+
+    def allows(self, target: str) -> bool:
+        """Whether a page may be opened at this address."""
+        return (is_plain(target) or self.includes(target)) and not self.excludes(target)
 
     def includes(self, target: str) -> bool:
         return self.allow_writes or _matches(target, self.include)

@@ -111,8 +111,8 @@ def test_a_page_that_redirects_elsewhere_fails_unless_it_has_moved(changes: Site
     assert [each.judgement.outcome for each in attempts if each.step.route in changes] == outcomes
 
 
-@pytest.mark.parametrize("location", ["/logout", "/posts?action=delete", f"{ORIGIN}.test/a", "//other.example/a"])
-def test_a_redirect_is_not_followed_to_another_origin_or_to_a_destructive_route(location: str) -> None:
+@pytest.mark.parametrize("location", ["/logout", "/upgrade?step=1", f"{ORIGIN}.test/a", "//other.example/a"])
+def test_a_redirect_is_not_followed_to_another_origin_or_to_a_page_that_is_not_plain(location: str) -> None:
     sent: list[str] = []
 
     attempts = replay(READS, OLD, {"/team": to(location)}, sent)
