@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from pytest_swarm.analysis.differences import FACTOR, Code, Difference, ResponseBaseline, difference
 from pytest_swarm.analysis.json_values import changed_values
-from pytest_swarm.analysis.kinds import MISSING_ASSET
+from pytest_swarm.analysis.kinds import MISSING_ASSET, NOT_JUDGED
 from pytest_swarm.analysis.rejections import with_rejections
 from pytest_swarm.analysis.significance import is_significant
 from swarm_loadgen.ids import path_without_ids
@@ -27,6 +27,7 @@ _NOTICEABLE_SECONDS = 0.2
 _scheduled = operator.attrgetter("scheduled")
 
 Records = Sequence[ClientRecord]
+Endpoint = tuple[str, str]  # a method and a path
 
 
 @dataclasses.dataclass(frozen=True)
@@ -68,8 +69,9 @@ class Reclassified(NamedTuple):
 class _Endpoint:
     """The responses of one endpoint since the change, in the order of their requests, and how each one differs."""
 
-    def __init__(self, before: Records) -> None:
+    def __init__(self, before: Records, status_only: bool) -> None:
         self.before = before
+        self._status_only = status_only
         self.after: list[ClientRecord] = []
         self._baseline = ResponseBaseline(before)
         self._differences: list[Difference | None] = []
@@ -86,6 +88,7 @@ class _Endpoint:
             yield from self._pop()
         for record in tail:
             new = difference(record, self._baseline)
+            new = new._replace(error="") if new and self._status_only else new
             self.after.append(record)
             self._differences.append(new)
             if new and new.error:
@@ -150,10 +153,9 @@ class _Endpoint:
 class Comparison:
     """Compares responses with those that ended before a change `began`. They may be added all at once, or in parts."""
 
-    def __init__(self, records: Records, began: float) -> None:
+    def __init__(self, records: Records, began: float, status_only: bool = False) -> None:
         self._began = began
-        before = _by_endpoint(each for each in records if each.finished < began and each.request_class == ANSWERED)
-        self._endpoints = {key: _Endpoint(responses) for key, responses in before.items()}
+        self._endpoints = {key: _Endpoint(before, status_only) for key, before in baselines_of(records, began).items()}
 
     def add(self, records: Records) -> Iterator[Reclassified]:
         """Add responses, and yield how that reclassifies them and earlier ones, in order. Must be consumed."""
@@ -168,10 +170,12 @@ class Comparison:
         return tuple(sorted(map(_merge_paths, changes.values()), key=lambda each: each.first))
 
 
-def compare(records: Records, began: float, ended: float) -> tuple[Records, tuple[Change, ...]]:
+def compare(
+    records: Records, began: float, ended: float, status_only: bool = False
+) -> tuple[Records, tuple[Change, ...]]:
     """Return the records with new sign-outs, error pages and browser rejections as losses, and the other changes."""
-    records = with_rejections(records, began)
-    comparison = Comparison(records, began)
+    records = records if status_only else with_rejections(records, began)
+    comparison = Comparison(records, began, status_only)
     # Added all at once, no response ceases to be a loss.
     lost = {id(each.record): each.difference for each in comparison.add(records)}
     if lost:
@@ -179,11 +183,19 @@ def compare(records: Records, began: float, ended: float) -> tuple[Records, tupl
     return records, comparison.changes(ended)
 
 
-def _by_endpoint(records: Iterable[ClientRecord]) -> Mapping[tuple[str, str], Records]:
+def endpoint_of(record: ClientRecord) -> Endpoint:
+    return record.method, path_without_ids(record.path)
+
+
+def baselines_of(records: Records, began: float) -> Mapping[Endpoint, Records]:
+    return _by_endpoint(each for each in records if each.finished < began and each.request_class == ANSWERED)
+
+
+def _by_endpoint(records: Iterable[ClientRecord]) -> Mapping[Endpoint, Records]:
     by_endpoint = defaultdict(list)
     for record in records:
-        if record.shape is not None and record.error not in MISSING_ASSET:
-            by_endpoint[record.method, path_without_ids(record.path)].append(record)
+        if record.shape is not None and record.error not in (*MISSING_ASSET, NOT_JUDGED):
+            by_endpoint[endpoint_of(record)].append(record)
     return by_endpoint
 
 

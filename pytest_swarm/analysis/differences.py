@@ -71,15 +71,16 @@ class ResponseBaseline:
         self.media_types = {each.media_type for each in shapes}
         self.failures = {each.failure for each in shapes}
         self.replaced_cookies = {name for each in shapes for name in each.replaced_cookies}
-        self.masked_signs = {sign for each in shapes for sign in each.masked_signs}
-        self.had_error_title = any(patterns.is_error_title(each.title) for each in shapes)
+        self.signs = {sign for each in shapes for sign in _signs_of(each)}
+        self.elements = set.intersection(*[set(each.elements) for each in shapes] or [set()])
         self.was_cut_off = any(each.is_cut_off for each in shapes)
 
         self.had_password = any(each.asks_to_log_in for each in shapes)
         self.offered_sign_in = any(each.signed_out for each in shapes)
         self.was_signed_in = all(each.signed_in for each in shapes)
-        led_to_login = any(_redirects_to(each, patterns.LOGIN) for each in shapes)
-        self.was_signed_out = self.had_password or led_to_login or bool(_SIGNED_OUT_STATUSES & self.statuses)
+        self.was_signed_out = (
+            self.had_password or patterns.LOGIN in self.signs or bool(_SIGNED_OUT_STATUSES & self.statuses)
+        )
 
         fully_read = {each.shape for each in records if each.shape and not each.reading_limit}
         key_sets = [frozenset(each.keys or ()) for each in fully_read]
@@ -96,37 +97,38 @@ def difference(record: ClientRecord, baseline: ResponseBaseline) -> Difference |
     """Return only the most important difference, because the others usually follow from it."""
     shape, status = record.shape, record.status or 0
     assert shape is not None
-    is_out = not baseline.was_signed_out and (status in _SIGNED_OUT_STATUSES or _redirects_to(shape, patterns.LOGIN))
+    is_out = not baseline.was_signed_out and (status in _SIGNED_OUT_STATUSES or patterns.LOGIN in _signs_of(shape))
     if is_out or status not in baseline.statuses or baseline.location not in (None, shape.location):
         now, before = _format_status([status], shape.location), _format_status(baseline.statuses, baseline.location)
-        is_error = record.request_class == ANSWERED and _redirects_to(shape, patterns.ERROR_LOCATION)
+        is_error = record.request_class == ANSWERED and patterns.ERROR_LOCATION in _signs_of(shape)
         return Difference(Code.STATUS_OR_TYPE, (now, before), SIGNED_OUT if is_out else ERROR_PAGE if is_error else "")
     if record.request_class != ANSWERED:
         return None
+    if 300 <= status < 400:
+        return _cookies(shape, baseline)  # Clients ignore the body of a redirect.
     if baseline.smallest and not record.body_bytes:
         return Difference(Code.EMPTY, error=ERROR_PAGE)
-    return _shape_difference(shape, baseline) or _size(record.body_bytes, shape, baseline)
+    return _shape_difference(shape, baseline, _size(record.body_bytes, shape, baseline))
 
 
 @functools.lru_cache(maxsize=1024)
-def _shape_difference(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
+def _shape_difference(shape: Shape, baseline: ResponseBaseline, resized: Difference | None) -> Difference | None:
     """Cached, because most responses of a long run share a few shapes."""
-    for check in (_cookies, _page, _media_type, _failure, _session, _json_keys, _title, _end_tag):
-        if found := check(shape, baseline):
-            return found
-    return None
+    title = functools.partial(_error_title, is_resized=resized is not None)
+    checks = (_cookies, _password, title, _media_type, _failure, _session, _json_keys, _title, _end_tag)
+    return next(filter(None, (check(shape, baseline) for check in checks)), resized)
 
 
 def _format_status(statuses: Collection[int], location: str | None) -> str:
     return " or ".join(map(str, sorted(statuses))) + (f" to {location}" if location else "")
 
 
-def _redirects_to(shape: Shape, sign: str) -> bool:
-    return bool(shape.location) and (sign in shape.masked_signs or sign in patterns.classify_location(shape.location))
-
-
-def _has_new_sign(shape: Shape, baseline: ResponseBaseline, sign: str) -> bool:
-    return sign in shape.masked_signs and sign not in baseline.masked_signs
+@functools.lru_cache(maxsize=1024)
+def _signs_of(shape: Shape) -> frozenset[str]:
+    """Return what `patterns.py` recognises in the location and the title, or did before they were masked."""
+    return frozenset(
+        {*shape.masked_signs, *patterns.classify_location(shape.location), *patterns.classify_title(shape.title)}
+    )
 
 
 def _cookies(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
@@ -135,19 +137,24 @@ def _cookies(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
     if not replaced:
         return None
     session = min(filter(patterns.is_session_cookie, replaced), default="")
-    is_session = session or _has_new_sign(shape, baseline, patterns.SESSION_COOKIE)
+    is_session = session or patterns.SESSION_COOKIE in _signs_of(shape) - baseline.signs
     return Difference(Code.COOKIE, (session or min(replaced),), SIGNED_OUT if is_session else "")
 
 
-def _page(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
-    if shape.asks_to_log_in and not baseline.had_password:
-        # The same page may only have gained a login form.
-        is_same_page = bool(shape.title) and _title_of(shape) in baseline.titles
-        return Difference(Code.PASSWORD, error="" if is_same_page else SIGNED_OUT)
-    is_error = patterns.is_error_title(shape.title) or _has_new_sign(shape, baseline, patterns.ERROR_TITLE)
-    return (
-        Difference(Code.ERROR_TITLE, (shape.title,), ERROR_PAGE) if is_error and not baseline.had_error_title else None
-    )
+def _password(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
+    if not shape.asks_to_log_in or baseline.had_password:
+        return None
+    # The same page may only have gained a login form.
+    is_same_page = bool(shape.title) and _title_of(shape) in baseline.titles
+    return Difference(Code.PASSWORD, error="" if is_same_page else SIGNED_OUT)
+
+
+def _error_title(shape: Shape, baseline: ResponseBaseline, *, is_resized: bool) -> Difference | None:
+    """A word in a title, as in "500 new products", counts only if the rest of the page was replaced, too."""
+    is_replaced = is_resized or 2 * len(baseline.elements.difference(shape.elements)) > len(baseline.elements)
+    new = _signs_of(shape) - baseline.signs
+    is_error = patterns.NOTICE_TITLE in new or (patterns.ERROR_TITLE in new and is_replaced)
+    return Difference(Code.ERROR_TITLE, (shape.title,), ERROR_PAGE) if is_error else None
 
 
 def _media_type(shape: Shape, baseline: ResponseBaseline) -> Difference | None:

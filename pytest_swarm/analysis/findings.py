@@ -79,7 +79,13 @@ class Code(FindingKind):
     NO_CHANGE_SEEN = _UNPROVEN, "no change was detected"
     ONLY_CACHED = _UNPROVEN, "a cache served all responses since the deploy began"
     VERSIONS_STILL_MIXED = _UNPROVEN, "both the old and the new version were still responding when the run ended"
+    MOSTLY_NOT_JUDGED = _UNPROVEN, "too few requests could be judged: use longer-lived credentials, or lift the quota"
 
+    NOT_JUDGED = (
+        _CAVEAT,
+        "{count} requests were denied (first: {first}) and not judged: the recorded credentials may have expired, or "
+        "the load may have used up a quota",
+    )
     REACH_UNKNOWN = _CAVEAT, "it is unknown whether requests reached {service} behind {proxy}"
     UPSTREAMS_UNKNOWN = _CAVEAT, "it is unknown whether {proxy} still sends requests to stopped tasks of {service}"
     SAME_VERSION = _CAVEAT, "all responses still name version {version}"

@@ -7,6 +7,7 @@ import heapq
 from collections.abc import Iterable, Iterator, Sequence
 
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
+from pytest_swarm.analysis.kinds import NOT_JUDGED
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import AFTER, BEFORE, MIGRATION, ROLLBACK, Operation, Phase, is_named
 from pytest_swarm.runtime.messages import Message
@@ -115,6 +116,15 @@ def blind_spots(ledger: Ledger, expected: Expectations) -> Iterator[RunFinding]:
         yield Code.NO_REQUEST_LOG()
     if ledger.answered and not ledger.names_versions and len(ledger.versions) < expected.versions:
         yield Code.NO_VERSION_HEADER()
+
+
+def not_judged(ledger: Ledger) -> Iterator[RunFinding]:
+    """Yield a caveat on the denied requests, and a reason if they are most of the run, or of its last phase."""
+    if denied := [each.record for each in ledger.entries if each.record.error == NOT_JUDGED]:
+        yield Code.NOT_JUDGED(count=len(denied), first=f"{denied[0].method} {denied[0].path}, {denied[0].status}")
+        last = [each.record.error == NOT_JUDGED for each in ledger.entries if each.phase is ledger.phases[-1]]
+        if 2 * len(denied) > ledger.sent or 2 * sum(last) > len(last):
+            yield Code.MOSTLY_NOT_JUDGED()
 
 
 def hidden_by(clients: Iterable[str]) -> list[RunFinding]:

@@ -14,6 +14,8 @@ from swarm_loadgen.record import GRPC_STATUS, HTTP_ERROR, ClientRecord
 
 UNVERSIONED = "unversioned"
 """The error of a response that reports no version although others do."""
+NOT_JUDGED = "not-judged"
+"""The error of a recorded request that was denied, perhaps only because its credentials have expired."""
 MISSING_ASSET = (names.MISSING_ASSET, names.MISSING_OLD_ASSET)
 
 _ERRORS_WITH_A_KIND = (names.WITHOUT_TEXT, names.SIGNED_OUT, names.ERROR_PAGE, names.REJECTED, *MISSING_ASSET)

@@ -4,6 +4,7 @@ Each request has exactly one class. The client assigns it, with these exceptions
 
 - A response without a version is an http-error if others have one: it did not come from the service.
 - A login prompt, an error page or a response that browsers reject is an http-error if it is new since the change.
+- A recorded request that is denied is answered, but not judged: see `denials.py`.
 - A successful request that the service finished twice is a duplicate.
 
 Counts are integers, and are never rounded into percentages.
@@ -20,11 +21,12 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from pytest_swarm.analysis.changes import Change, compare, without_broken_links
+from pytest_swarm.analysis.changes import Change, Endpoint, compare, without_broken_links
 from pytest_swarm.analysis.connection_tracking import TaskPlace
+from pytest_swarm.analysis.denials import without_denials
 from pytest_swarm.analysis.entry import Entry, ServerEvent
 from pytest_swarm.analysis.held_connections import WebSockets
-from pytest_swarm.analysis.kinds import UNVERSIONED, format_kinds
+from pytest_swarm.analysis.kinds import NOT_JUDGED, UNVERSIONED, format_kinds
 from pytest_swarm.analysis.log_join import join
 from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, Phase, is_named
 from pytest_swarm.analysis.rejections import rejection_notes
@@ -126,6 +128,7 @@ class Ledger:
         return sum(
             not entry.finished and not any(abs(entry.record.finished - death) < _LOG_LAG_SECONDS for death in deaths)
             for entry in self._successes
+            if entry.record.error != NOT_JUDGED  # a proxy may have denied it
         )
 
     @functools.cached_property
@@ -285,6 +288,17 @@ def share_bound(runs: int) -> str:
     return f"{math.ceil(100 * (1 - 0.05 ** (1 / runs)))}%"
 
 
+class Rules(NamedTuple):
+    """How the settings of a load affect what counts as lost."""
+
+    status_only: bool = False
+    recorded: Mapping[Endpoint, bool] = {}
+    """The routes of a recording; see `without_denials`."""
+
+
+DEFAULT_RULES = Rules()
+
+
 class Classified(NamedTuple):
     """The requests that count, each in its final class, with the changes and notes from the comparison."""
 
@@ -294,14 +308,21 @@ class Classified(NamedTuple):
 
 
 def classify(
-    records: Sequence[ClientRecord], began: float, ended: float, *, strict_versions: bool = True
+    records: Sequence[ClientRecord],
+    began: float,
+    ended: float,
+    rules: Rules = DEFAULT_RULES,
+    *,
+    strict_versions: bool = True,
 ) -> Classified:
     """Compare the responses with those before a change. Both the final verdict and --undo use this.
 
     Without `strict_versions`, versions are ignored unless every successful response has one.
     """
     counted, broken_links = without_broken_links(records if strict_versions else _without_versions(records), began)
-    return Classified(*compare(_fail_unversioned(counted) if strict_versions else counted, began, ended), broken_links)
+    counted = _fail_unversioned(counted) if strict_versions and not rules.status_only else counted
+    counted = without_denials(counted, began, rules.recorded, is_final=True)
+    return Classified(*compare(counted, began, ended, rules.status_only), broken_links)
 
 
 def balance(
@@ -310,6 +331,7 @@ def balance(
     phases: Sequence[Phase],
     requested: int,
     led_to: Mapping[str, TaskPlace] | None = None,
+    rules: Rules = DEFAULT_RULES,
     *,
     strict_versions: bool = True,
 ) -> Ledger:
@@ -320,7 +342,7 @@ def balance(
     operations = [operation for phase in phases for operation in phase.operations]
     began = min((each.started for each in operations), default=math.inf)
     ended = max((each.finished for each in operations), default=math.inf)
-    counted, changes, broken_links = classify(records, began, ended, strict_versions=strict_versions)
+    counted, changes, broken_links = classify(records, began, ended, rules, strict_versions=strict_versions)
     requested -= len(records) - len(counted)
     entries = tuple(join(_in_order(counted), events, phases, led_to or {}))
     counts = Counter(entry.request_class for entry in entries)

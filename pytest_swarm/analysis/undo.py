@@ -14,7 +14,8 @@ from collections.abc import Sequence
 
 from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.changes import Comparison, without_broken_links
-from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.denials import without_denials
+from pytest_swarm.analysis.ledger import DEFAULT_RULES, Ledger, Rules
 from pytest_swarm.analysis.phases import Operation, Phase
 from pytest_swarm.analysis.rejections import with_rejections
 from swarm_loadgen.record import ANSWERED, CLASSES, HTTP_ERROR, LOST_CLASSES, ClientRecord, Instant
@@ -35,8 +36,9 @@ class BudgetMonitor:
     the deploy, and the first one for each asset. Only a late addition to the reference makes it start over.
     """
 
-    def __init__(self, budget: Budget, began: float) -> None:
+    def __init__(self, budget: Budget, began: float, rules: Rules = DEFAULT_RULES) -> None:
         self._budget = budget
+        self._rules = rules
         self._began = began
         self._records: list[ClientRecord] = []
         self._start_over()
@@ -70,13 +72,14 @@ class BudgetMonitor:
         return record.finished < self._began or bool(record.is_baseline)
 
     def _screen(self, records: Sequence[ClientRecord]) -> Sequence[ClientRecord]:
-        return with_rejections(without_broken_links(records, self._began)[0], self._began)
+        counted = without_denials(without_broken_links(records, self._began)[0], self._began, self._rules.recorded)
+        return counted if self._rules.status_only else with_rejections(counted, self._began)
 
     def _start_over(self) -> None:
         self._reference = list(filter(self._is_reference, self._records))
         self._counted_reference = len(self._screen(self._reference))
         counted = self._screen(self._records)
-        self._comparison = Comparison(counted, self._began)
+        self._comparison = Comparison(counted, self._began, self._rules.status_only)
         self._origin = min((each.scheduled for each in counted), default=math.inf)
         self._total = 0
         self._lost = Counter[str]()
@@ -145,15 +148,6 @@ class _Downtime:
         return min(later.since(earlier), later.time - self._began)
 
 
-def broken_now(
-    budget: Budget, records: Sequence[ClientRecord], update: Operation, now: Instant, remaining: int = 0
-) -> list[Verdict]:
-    """Return what a `BudgetMonitor` finds in these records."""
-    monitor = BudgetMonitor(budget, update.started)
-    monitor.add(records)
-    return monitor.broken(update, now, remaining)
-
-
 def needs_verdict(budget: Budget) -> bool:
     """Whether `broken_in_the_end` can find anything that a `BudgetMonitor` has not."""
     return any(key not in (*_COUNTS, _DOWNTIME) for key in budget.limits)
@@ -163,8 +157,8 @@ def broken_in_the_end(budget: Budget, ledger: Ledger, began: float) -> list[Verd
     """Return the limits of the final verdict that call for a rollback of a deploy that `began` at this moment.
 
     This omits limits that could not be measured, or that only requests before the deploy exceeded. It leaves two kinds
-    to `broken_now`: the counts, if requests were lost before the deploy (the verdict includes those losses); and the
-    downtime, because only `broken_now` sees the responses that arrive while the last counted request hangs.
+    to the monitor: the counts, if requests were lost before the deploy (the verdict includes those losses); and the
+    downtime, because only the monitor sees the responses that arrive while the last counted request hangs.
     """
     since = dataclasses.replace(ledger, entries=tuple(each for each in ledger.entries if each.record.finished >= began))
     return [

@@ -6,6 +6,7 @@ import dataclasses
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.findings import Code, RunFinding
+from pytest_swarm.analysis.kinds import NOT_JUDGED
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.outage import outage_of
 from pytest_swarm.analysis.phases import Operation
@@ -41,9 +42,11 @@ def earlier_losses(ledger: Ledger, began: float) -> Iterator[RunFinding]:
 def deploy_evidence(ledger: Ledger, pages: Sequence[ClientRecord], update: Operation) -> Iterator[RunFinding]:
     """Yield a finding if a run may have lost nothing only because nothing was deployed, or not yet.
 
-    `pages` are the unclassified records of the URL itself, without its assets.
+    `pages` are the unclassified records of all routes, or of the URL itself without its assets.
     """
-    history = ResponseHistory(pages, update.started)
+    # The login page that an expired session gets is no sign of a deploy.
+    denied = {each.record.request_id for each in ledger.entries if each.record.error == NOT_JUDGED}
+    history = ResponseHistory([each for each in pages if not denied or each.request_id not in denied], update.started)
     if history.are_mixed(update.finished):
         yield Code.VERSIONS_STILL_MIXED()
         return

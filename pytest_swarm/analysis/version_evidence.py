@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import functools
 import math
+import operator
 from array import array
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
@@ -21,6 +22,8 @@ _TAIL = 8  # how many of the last responses are checked for mixed versions
 _MIN_CLIENTS = 2
 _REQUEST_LIMIT_STEP = 100  # servers limit the requests per connection to a multiple of this
 _AGE_TOLERANCE = 0.1
+_UNCHANGED = "="
+_route = operator.attrgetter("method", "path")
 
 
 class Fingerprint(NamedTuple):
@@ -59,7 +62,7 @@ _BODY = (
 
 
 class ResponseHistory:
-    """The successful responses of one endpoint before a command `began`, and since."""
+    """The successful responses of one or many routes before a command `began`, and since."""
 
     def __init__(self, records: Sequence[ClientRecord], began: float) -> None:
         good = sorted((each for each in records if each.request_class == ANSWERED), key=lambda each: each.scheduled)
@@ -89,17 +92,39 @@ class ResponseHistory:
         signal = next(filter(self._has_changed, (*_IDENTITY, *_BODY)), None)
         if signal is None:
             return False
-        known = set(_values(self._before, signal))
-        after = _values([each for each in self._since if each.scheduled >= finished], signal)
+        # Only routes that change count: those with a new value, and others that named the same version as these.
+        versions = {_route(each): each.version for each in self._before}
+        groups = {route: (signal is _IDENTITY[0] and version) or route for route, version in versions.items()}
+        read = self._by_route(signal)
+        known = {_UNCHANGED, *_values(self._before, read)}
+        changed = {
+            groups[_route(each)] for each in self._since if (value := read(each)) is not None and value not in known
+        }
+        late = [each for each in self._since if each.scheduled >= finished and groups.get(_route(each)) in changed]
+        after = _values(late, read)
         return len({value in known for value in after[-min(_TAIL, math.ceil(len(after) / 2)) :]}) > 1
 
     def _has_changed(self, signal: Signal) -> bool:
         if signal not in self._changed:
-            before = _values(self._before, signal)
+            read = self._by_route(signal)
+            before = _values(self._before, read)
             half = len(before) // 2
             is_stable = not _has_new_values(before[:half], before[half:])
-            self._changed[signal] = is_stable and _has_new_values(before, _values(self._since, signal))
+            self._changed[signal] = is_stable and _has_new_values(before, _values(self._since, read))
         return self._changed[signal]
+
+    def _by_route(self, signal: Signal) -> Signal:
+        """Return the signal relative to each route's first response, so that all routes form one sample."""
+        firsts = {_route(each): each for each in reversed(self._before) if signal(each) is not None}
+
+        def read(record: ClientRecord) -> str | None:
+            first, value = firsts.get(_route(record)), signal(record)
+            # That many first responses equal themselves says nothing about how stable the signal is.
+            if first is None or (first is record and len(firsts) > 1):
+                return None
+            return _UNCHANGED if value == signal(first) else value
+
+        return read
 
 
 def _values(records: Sequence[ClientRecord], signal: Signal) -> list[str]:

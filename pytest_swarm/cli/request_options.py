@@ -49,6 +49,7 @@ def add_request_options(command: argparse.ArgumentParser, *, has_url: bool = Fal
     add("--expect", default="200-399", metavar="STATUSES", help="statuses that count as success (default: %(default)s)")
     add("--contains", metavar="TEXT", help="text that a successful response must contain")
     add("--until", metavar="TEXT", help="text that a response must end with, such as the last event of a stream")
+    add("--status-only", action="store_true", help="do not infer losses from content, such as a maintenance page")
     add("--cookies", action="store_true", help="store and send cookies, as a browser does")
     add("--assets", action="store_true", help="also request the page's scripts, styles and images")
     text = "connect to HOST2:PORT2 instead of HOST1:PORT1; each part may be empty"

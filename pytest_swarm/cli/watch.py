@@ -14,7 +14,7 @@ from pytest_swarm.cli.reporting import UNPROVEN, Reporter, exit_status
 from pytest_swarm.cli.request_options import request_keywords
 from pytest_swarm.cli.watch_verdict import NAME_THE_VERSION, noticeable_changes, verdict_lines
 from pytest_swarm.host.entry_point import UsageError
-from pytest_swarm.load import rate_selection
+from pytest_swarm.load import preconditions, rate_selection
 from pytest_swarm.load.generator import InvalidRun, LoadFailed
 from pytest_swarm.load.host_target import NoSuchHost, unused_proxy
 from pytest_swarm.load.settings import BadLoad, LoadSettings
@@ -25,14 +25,20 @@ from pytest_swarm.measure.process import CannotRun, display_name, require_comman
 from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.measure.url_target import UrlTarget
 from pytest_swarm.measure.url_workload import WatchOptions, address_of, fixed_rate, url_workload
+from pytest_swarm.replay.comparison import record_of
+from pytest_swarm.replay.messages import Request
 from pytest_swarm.replay.recording import NothingRecorded
-from pytest_swarm.replay.sites import url_site
+from pytest_swarm.replay.sites import Site, url_site
 from pytest_swarm.replay.skew_check import SkewCheck
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.errors import message_of
+from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from swarm_loadgen.config import HELD_CLIENTS
+from swarm_loadgen.masking import Mask
+
+_MAX_REDIRECTS = 5
 
 
 def watch(args: argparse.Namespace, progress: Progress) -> int:
@@ -61,7 +67,8 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
                 undo_command.require_shell_command(undo)
             change: Callable[[UrlTarget], ChangeOutcome] = deploy
             if sources is not None:
-                skew = SkewCheck(url_site(workload), console.progress, allow_writes=sources.allow_writes)
+                _require_own_origin(site := url_site(workload), workload)
+                skew = SkewCheck(site, console.progress, allow_writes=sources.allow_writes)
                 workload = skew.prepare(sources, workload, options.rate)
                 options = dataclasses.replace(options, rate=workload.rate)
                 change = functools.partial(_deploy_and_replay, deploy, skew)
@@ -86,13 +93,27 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
         return reporter.write(status)
 
 
+def _require_own_origin(site: Site, workload: LoadSettings) -> None:
+    """Raise InvalidRun if the URL redirects to another origin: a recording would measure only the redirect."""
+    headers, hop = workload.request.with_user_agent("swarm-rollout").headers, workload
+    for _ in range(_MAX_REDIRECTS if workload.method == "GET" else 0):
+        response = site.live(site.old).send(Request("GET", hop.path, headers=tuple(headers.items())))
+        location = preconditions.redirect_target([record_of(response, Mask.of_request(headers, None, hop.path))], hop)
+        if preconditions.leaves_origin(hop, location):
+            raise InvalidRun(Message(preconditions.REDIRECTS, url=address_of(workload), location=location))
+        if not (path := preconditions.path_at(hop, location)):
+            return
+        hop = dataclasses.replace(hop, path=path)
+
+
 def _deploy_and_replay(deploy: DeployCommand, skew: SkewCheck, target: UrlTarget) -> ChangeOutcome:
     """Only the deploy decides which version responds, so the replay runs once, after it."""
     outcome = deploy(target)
     if outcome.was_interrupted or outcome.exit_status:
         return outcome
     with contextlib.suppress(NoSuchHost):
-        (skew.after_rollback if outcome.undo else skew.after_update)()
+        if not deploy.run_until_signal(skew.after_rollback if outcome.undo else skew.after_update):
+            return dataclasses.replace(outcome, was_interrupted=True)
     return dataclasses.replace(outcome, audits=skew.audits())
 
 

@@ -55,6 +55,7 @@ def build_config(
         cookies=settings.cookies,
         routes=[each.as_route(request) for each in numbers],
         order=[numbers[each] for each in settings.routes],
+        masked=list(settings.masked),
         read_back=_read_back(settings, files),
     )
 

@@ -11,11 +11,13 @@ from collections.abc import Sequence
 
 from pytest_swarm.analysis.kinds import format_kinds, kind_of
 from pytest_swarm.load.settings import LoadSettings
-from pytest_swarm.load.url import DEFAULT_PORTS, Url, read_url
+from pytest_swarm.load.url import read_url
 from pytest_swarm.load.validation import read_statuses
 from pytest_swarm.runtime.messages import Message
+from swarm_loadgen.browser_rules import origin_of
 from swarm_loadgen.record import ANSWERED, ClientRecord
 
+REDIRECTS = "{url} redirects to {location}: use that URL, or {use.expect:'300-399'} to accept redirects"
 _TOO_MANY_REQUESTS, _UNAVAILABLE = 429, 503
 """Traefik's rate limiter returns 429, and nginx's 503."""
 _REDIRECTS = (301, 302, 303, 307, 308)
@@ -80,10 +82,14 @@ def path_at(settings: LoadSettings, address: str) -> str:
         # The record has a placeholder instead of an id or a masked value.
         return ""
     try:
-        own, other = read_url(_request_url(settings)), read_url(address)
+        path = read_url(address).path
     except ValueError:
         return ""
-    return other.path if _origin(own) == _origin(other) and other.path != own.path else ""
+    return "" if leaves_origin(settings, address) or path == settings.shown_path else path
+
+
+def leaves_origin(settings: LoadSettings, address: str) -> bool:
+    return bool(address) and origin_of(address) != origin_of(_request_url(settings))
 
 
 def _request_url(settings: LoadSettings) -> str:
@@ -91,10 +97,6 @@ def _request_url(settings: LoadSettings) -> str:
     url = read_url(settings.url)
     host = next((value for name, value in settings.headers.items() if name.lower() == "host"), url.host_header)
     return f"{url.scheme}://{host}{settings.shown_path}"
-
-
-def _origin(url: Url) -> tuple[str, str, int]:
-    return url.scheme, url.host, url.port or DEFAULT_PORTS[url.scheme]
 
 
 def _accepted_rate(records: Sequence[ClientRecord]) -> int:

@@ -25,6 +25,8 @@ class RouteSettings:
     expect: frozenset[int] = SUCCESS_STATUSES
     name: str
     """The path as records and reports show it, such as /checks/*/log. The real path may hold secrets."""
+    is_stateful: bool = False
+    """Whether the request has credentials, which may expire, or is a write, which may use up a quota."""
 
     def as_route(self, common: Request) -> Route:
         """Return the route for the load generator. `common` has the scheme, the TLS settings and default headers."""

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
+from pytest_swarm.analysis.ledger import Rules
 from pytest_swarm.load import read_back, validation
 from pytest_swarm.load.routes import RouteSettings, check_routes, distinct_routes
 from pytest_swarm.load.url import Destination, destination, read_connect_to, read_url
@@ -26,7 +27,10 @@ MAX_LOAD_SECONDS = 3600.0
 _CLOSED_ONLY = ("users", "requests", "failure_pause", "first_source_port", "deadline")
 _OPEN_ONLY = ("rate", "duration", "late_after")
 _LOCUSTFILE_ONLY = ("env", "options", "tags", "exclude_tags")
-_WITH_LOCUSTFILE = ("locustfile", "users", "duration", "targets", "port", "scheme", "read_timeout", "minimum_rate")
+_WITH_LOCUSTFILE = (
+    *("locustfile", "users", "duration", "targets", "port", "scheme", "read_timeout", "minimum_rate", "status_only"),
+    *_LOCUSTFILE_ONLY,
+)
 _INTEGERS = ("users", "requests", "body_bytes", "first_source_port")
 _FLOATS = (*_OPEN_ONLY, "deadline", "failure_pause", "body_seconds", "connect_timeout", "read_timeout")
 
@@ -69,6 +73,7 @@ class LoadOptions(TypedDict, total=False):
     cacert: str | None
     contains: str | None
     until: str | None
+    status_only: bool
     read_back: str | None
     read_back_contains: str | None
     read_back_timeout: float
@@ -100,7 +105,8 @@ class LoadSettings:
 
     `expect` lists the successful statuses, by default 2xx: 307, (200, 404), range(200, 400) or "200-399". Redirects are
     not followed. A response must also contain `contains` and end with `until`, ignoring whitespace. Without `until`, a
-    stream that a stopping task ends cleanly counts as a success.
+    stream that a stopping task ends cleanly counts as a success. With `status_only`, no other content makes a response
+    lost, such as a maintenance page or a login form.
 
     With `read_back`, such as "/orders/{id}", each request is a write: `{id}` in its path, headers and body becomes a
     unique marker. An acknowledged write must appear at that path within `read_back_timeout`, with the text
@@ -150,6 +156,7 @@ class LoadSettings:
     expect: int | str | Iterable[int] = SUCCESS_STATUSES
     contains: str | None = None
     until: str | None = None
+    status_only: bool = False
     read_back: str | None = dataclasses.field(default=None, repr=False)
     read_back_contains: str | None = None
     read_back_timeout: float = 30.0
@@ -160,6 +167,8 @@ class LoadSettings:
     exclude_tags: Sequence[str] = ()
     routes: tuple[RouteSettings, ...] = dataclasses.field(default=(), repr=False)
     """Requests that are sent in turn instead of the single one. Not a keyword of `load()`."""
+    masked: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    """Secrets to mask although no route has them, such as the password of a recorded login. Not a keyword either."""
 
     def __post_init__(self) -> None:
         check_routes(self.routes)
@@ -172,6 +181,10 @@ class LoadSettings:
     @property
     def minimum_sent(self) -> int:
         return self.requests or 1
+
+    @property
+    def rules(self) -> Rules:
+        return Rules(self.status_only, {(each.method, each.name): each.is_stateful for each in self.routes})
 
     @property
     def request(self) -> Request:
@@ -233,7 +246,7 @@ def _parse(values: dict[str, Any]) -> LoadSettings:
     if unknown := [name for name in values if name not in known]:
         raise ValueError(f"a load has no setting {unknown[0]!r}; it has {', '.join(known)}")
     has_locustfile = values.get("locustfile") is not None
-    if has_locustfile and (extra := [name for name in values if name not in _WITH_LOCUSTFILE + _LOCUSTFILE_ONLY]):
+    if has_locustfile and (extra := [name for name in values if name not in _WITH_LOCUSTFILE]):
         raise invalid("locustfile", "defines its own requests: remove {extra}", extra=_names(extra))
     for name in (*_INTEGERS, *_FLOATS):
         if values.get(name) is not None:

@@ -6,6 +6,7 @@ raise no exceptions: they are forwarded to the command at once, and shorten the 
 - The first SIGINT interrupts the deploy. The load continues, to show what a half-done deploy leaves behind.
 - SIGTERM, SIGHUP or a second SIGINT stop the load now, because SIGKILL may follow within seconds. The reports are
   written before the command is waited for.
+- Any signal ends the replay that follows the deploy.
 - Only Ctrl-C on a terminal, or a second SIGINT, ends a running undo (the rollback command of `--undo`).
 """
 
@@ -58,7 +59,7 @@ class DeployCommand:
         self._undo_failure = ""
         self._undo_result: Undo | None = None
         self._has_finished = self._is_half_done = self._has_survived = self._is_stopping = False
-        self._undo_outlasts_load = False
+        self._undo_outlasts_load = self._is_interruptible = False
         self._next_check = 0.0
         self._broken_limits: Sequence[Verdict] = ()
         self._load_failure = ""
@@ -92,6 +93,17 @@ class DeployCommand:
             cut_short=self._load_failure or ("" if is_complete else "the run was interrupted"),
         )
 
+    def run_until_signal(self, work: Callable[[], object]) -> bool:
+        """Run work that follows the deploy, and return whether it ended before any signal."""
+        with contextlib.suppress(KeyboardInterrupt):
+            try:
+                self._is_interruptible = True
+                if not self._signals:
+                    work()
+            finally:
+                self._is_interruptible = False
+        return not self._signals
+
     def close(self) -> None:
         """Wait for the commands that still run after the report, and restore the signal handlers."""
         with self._signal_handlers:
@@ -113,7 +125,7 @@ class DeployCommand:
 
     def _on_signal(self, number: signal.Signals) -> None:
         self._signals.append(number)
-        if self._signals.count(signal.SIGINT) > _MAX_INTERRUPTS:
+        if self._signals.count(signal.SIGINT) > _MAX_INTERRUPTS or (self._is_interruptible and len(self._signals) == 1):
             raise KeyboardInterrupt
         self._forward(number)
 

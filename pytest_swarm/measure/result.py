@@ -11,7 +11,7 @@ from pytest_swarm.analysis import loss_groups
 from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
-from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, verdict, violations
+from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, not_judged, verdict, violations
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.audits.collection import Audits
@@ -167,6 +167,8 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
     findings = [*violations(ledger, expected), *blind_spots(ledger, expected), *observed.findings]
     findings += [Code.BROKEN_ASSETS(assets=each) for each in ledger.broken_links]
     findings += [Code.NOT_CHECKED(limit=each) for each in ledger.caveats]
+    denials = list(not_judged(ledger))
+    findings += [each for each in denials if each.severity is Severity.CAVEAT]
     audits = observed.audits.merged(change.audits)
     findings += [each for audit in audits.present().values() for each in audit.findings()]
     if audits.release is not None:
@@ -177,7 +179,7 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
         # Other reasons, such as a phase without requests, are only consequences of the early end.
         findings = [Code.CUT_SHORT(reason=change.cut_short), *minor]
     elif findings == minor and all(each.is_kept for each in verdicts):
-        findings += observed.findings_if_passing
+        findings += [each for each in denials if each not in minor] or observed.findings_if_passing
     return Result(
         config=config,
         settings=observed.settings,

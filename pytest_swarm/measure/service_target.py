@@ -209,7 +209,7 @@ class ServiceTarget:
         finished = max((each.finished for each in records), default=started)
         phases = split_into_phases(started, finished, with_first_served(operations, first_served(events)))
         led_to = self._connections.tasks_of(records) if self._connections is not None else {}
-        ledger = balance(records, events, phases, output.requested, led_to)
+        ledger = balance(records, events, phases, output.requested, led_to, workload.rules)
         # The wait for the first response is latency, not downtime, unless a fault was already active.
         untouched_until = min([self._warmed_up, *(each.started for each in operations)])
         ledger = dataclasses.replace(ledger, untouched_until=untouched_until)

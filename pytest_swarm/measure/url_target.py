@@ -111,7 +111,10 @@ class UrlTarget:
     def broken_now(self) -> list[Verdict]:
         """Return the limits that are exceeded whatever happens next. Requests after `counted_until` count, too."""
         if self._monitor is None:
-            self._monitor, self._monitored = undo.BudgetMonitor(self._config.budget, self._began), 0
+            self._monitor, self._monitored = (
+                undo.BudgetMonitor(self._config.budget, self._began, self.workload.rules),
+                0,
+            )
         new, deploy = self.generator.reader.records(self._monitored), self.deploy
         self._monitored += len(new)
         self._monitor.add([each for each in new if each.scheduled >= self._since])
@@ -148,8 +151,7 @@ class UrlTarget:
         if location == address_of(workload):
             raise InvalidRun(Message("{url} redirects to itself: use {use.cookies:True}, or another URL", url=location))
         if location:
-            template = "{url} redirects to {location}: use that URL, or {use.expect:'300-399'} to accept redirects"
-            raise InvalidRun(Message(template, url=address_of(workload), location=location))
+            raise InvalidRun(Message(preconditions.REDIRECTS, url=address_of(workload), location=location))
 
     def _launch(self, workload: LoadSettings) -> None:
         options, results, destination = self.options, self._config.results, workload.destination
@@ -245,9 +247,9 @@ class UrlTarget:
         write_atomically(self._rate_file, str(rate))
 
     def _pages(self, since: float = 0.0) -> list[ClientRecord]:
-        """Return the requests for all routes, or for the URL itself without its assets."""
-        records = [each for each in self.generator.reader.records() if each.scheduled >= since]
-        return records if self.workload.routes else main_requests(records, self.workload)
+        return main_requests(
+            [each for each in self.generator.reader.records() if each.scheduled >= since], self.workload
+        )
 
     def _observe(
         self, output: LoadOutput, replaced: Sequence[Replacement] = (), undone: Operation | None = None
@@ -259,7 +261,8 @@ class UrlTarget:
         started = min((each.scheduled for each in records), default=began)
         ended = max((each.finished for each in records), default=operations[0].finished)
         requested = output.requested - (len(output.records) - len(records))
-        ledger = balance(records, [], split_into_phases(started, ended, operations), requested, strict_versions=False)
+        phases = split_into_phases(started, ended, operations)
+        ledger = balance(records, [], phases, requested, rules=self.workload.rules, strict_versions=False)
         findings = list(earlier_losses(ledger, began))
         held: dict[str, WebSockets] = {}
         for each in (self._websockets, self._streams):

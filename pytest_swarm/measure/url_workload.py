@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -67,12 +66,8 @@ def fixed_rate(workload: LoadSettings, options: WatchOptions) -> float | None:
 
 
 def main_requests(records: Sequence[ClientRecord], workload: LoadSettings) -> list[ClientRecord]:
-    """Return the requests for one endpoint: the URL itself, without its assets, or the most frequent route."""
-    if not workload.routes:
-        path = workload.shown_path
-        return [each for each in records if each.path == path]
-    ((main, _),) = Counter((each.method, each.name) for each in workload.routes).most_common(1)
-    return [each for each in records if (each.method, each.path) == main]
+    """Return the requests for all routes, or for the URL itself without its assets."""
+    return [each for each in records if workload.routes or each.path == workload.shown_path]
 
 
 def address_of(workload: LoadSettings) -> str:

@@ -15,9 +15,9 @@ from pytest_swarm.replay.bindings import MARKER
 from pytest_swarm.replay.comparison import asks_for_login, record_of
 from pytest_swarm.replay.destructive import is_destructive
 from pytest_swarm.replay.markers import new_marker
-from pytest_swarm.replay.messages import Request
+from pytest_swarm.replay.messages import Request, Response
 from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, Send, in_time
-from pytest_swarm.replay.steps import has_password
+from pytest_swarm.replay.steps import has_password, secrets_of
 from swarm_loadgen.config import Method
 
 _WRITE_INTERVAL_SECONDS = 10.0
@@ -62,8 +62,11 @@ def verified(replayer: Replayer, captured: Sequence[Attempt], old: Send) -> list
     return list(by_route.values())
 
 
-def with_routes(workload: LoadSettings, attempts: Sequence[Attempt], rate: float | None) -> LoadSettings:
-    """Return the workload with these routes. Without a `rate`, slow routes lower the workload's own."""
+def with_routes(
+    workload: LoadSettings, attempts: Sequence[Attempt], rate: float | None, secrets: Sequence[str] = ()
+) -> LoadSettings:
+    """Return the workload with these routes, masking `secrets`. Without a `rate`, slow routes lower its own."""
+    workload = dataclasses.replace(workload, masked=tuple(secrets))
     reads = [each for each in attempts if not each.step.is_write]
     if not reads or workload.rate is None:
         return workload
@@ -96,4 +99,5 @@ def _route(attempt: Attempt) -> RouteSettings:
         body=request.body or None,
         expect=frozenset(range(HTTPStatus.OK, last)),
         name=attempt.step.route,
+        is_stateful=attempt.step.is_write or bool(secrets_of([(request, Response(0))])),
     )

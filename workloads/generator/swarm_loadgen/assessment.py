@@ -12,6 +12,7 @@ from swarm_loadgen.browser_rules import cors_rejection, redirect_rejection
 from swarm_loadgen.content import Body, BodyCache
 from swarm_loadgen.fingerprints import FingerprintSampler
 from swarm_loadgen.masking import Mask, printable
+from swarm_loadgen.patterns import as_redirect
 from swarm_loadgen.reading_limits import SAMPLED
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, TRUNCATED, WITHOUT_END, WITHOUT_TEXT, ClientRecord
 from swarm_loadgen.request import Request
@@ -78,9 +79,10 @@ def _indicates_cache_hit(name: str, value: str) -> bool:
 def assess(record: ClientRecord, response: Response, request: Request) -> None:
     """Record the class, the shape (see `Shape`) and the fingerprint of a response."""
     body, headers = response.open_body(), response.headers
-    _classify(record, response, body, request)
+    status, location = as_redirect(response.status, headers.get)
+    _classify(record, response, body, request, is_expected=not request.expect.isdisjoint((status, response.status)))
     is_good = record.request_class == ANSWERED
-    location, cookies = headers.get("Location", ""), response.replaced_cookies
+    cookies = response.replaced_cookies
     found = describe(body, location, cookies, is_good=is_good, had_cookies=response.had_cookies, mask=request.mask)
     record.body_bytes = len(response.body)
     record.shape, record.reading_limit = found.shape, found.reading_limit or None
@@ -91,9 +93,9 @@ def assess(record: ClientRecord, response: Response, request: Request) -> None:
             record.shape = dataclasses.replace(found.shape, rejected=reason)
 
 
-def _classify(record: ClientRecord, response: Response, body: Body, request: Request) -> None:
+def _classify(record: ClientRecord, response: Response, body: Body, request: Request, *, is_expected: bool) -> None:
     status = response.status
-    if status not in request.expect:
+    if not is_expected:
         record.request_class, record.error = HTTP_ERROR, UNEXPECTED_STATUS
         location = safe_location(response.headers.get("Location", ""), request.mask)
         record.detail = f"status {status}" + (f" to {location}" if location else "")

@@ -135,6 +135,7 @@ class Config:
     """Distinct routes that are sent instead of `route`, which still has the scheme and the TLS settings."""
     order: Sequence[int] = dataclasses.field(default=(), repr=False)
     """Indexes into `routes`, sent in a cycle."""
+    masked: Sequence[str] = dataclasses.field(default=(), repr=False)  # secrets besides those of the routes
     read_back: ReadBack | None = None
 
     def to_json(self) -> str:

@@ -7,8 +7,11 @@ value of `?next=/login` must not hide a sign-out.
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
+from http import HTTPStatus
 
 LOGIN, ERROR_LOCATION, ERROR_TITLE, SESSION_COOKIE = "login", "error-place", "error-title", "session-cookie"
+NOTICE_TITLE = "notice-title"
 
 ERROR_MEMBERS = frozenset({"error", "errors", "exception", "errormessage", "error_message"})
 """The lowercase names of JSON members that report an error, unless they are empty."""
@@ -31,24 +34,22 @@ _BALANCER_COOKIE = re.compile(
     re.IGNORECASE,
 )
 """Sticky-session cookies. A client whose task was replaced gets a new value."""
-_ERROR_TITLES = tuple(
-    re.compile(pattern, re.IGNORECASE)
-    for pattern in (
-        # A status, such as "502 Bad Gateway".
-        r"^\W*(?:error|http)?\W*[45]\d\d\b",
-        r"\b(?:error|exception|unavailable|not found)\b",
-        r"\b(?:under|for|scheduled) maintenance\b",
-        r"\bbe (?:right )?back\b",
-        # "Maintenance" as the whole title, or as the part next to the site name.
-        r"(?:^|\s[^\w\s&+]\s)\W*(?:(?:web)?site )?maintenance(?: mode| page)?\W*(?:$|\s[^\w\s&+]\s)",
-        # A directory listing, which a server shows when the index page is missing.
-        r"^(?:index of|directory listing for) /",
-        # The default page of an unconfigured server.
-        r"^(?:welcome to nginx|caddy works|iis windows)\b|\bapache2? .*\bdefault page\b",
-    )
+_ERROR_WORD = re.compile(
+    r"^\W*(?:http\W*)?[45]\d\d\b|\b(?:error|exception|unavailable|not found|maintenance|be (?:right )?back)\b",
+    re.IGNORECASE,
 )
-"""The titles of pages that are served in place of the service's content."""
-_ERROR_PATH = re.compile(r"/(?:maintenance|unavailable|error)(?=$|[/._?-])", re.IGNORECASE)
+_REASONS = "|".join(each.phrase for each in HTTPStatus if each >= HTTPStatus.BAD_REQUEST)
+_NOTICE = re.compile(
+    rf"(?:(?:http|error|status|[45]\d\d)\b\W*)*(?:(?:page )?(?:{_REASONS})|(?:server|application|database|fatal) error)?"
+    r"|(?:(?:web)?site |service )?(?:is )?(?:temporarily )?(?:unavailable|(?:under |down for )?maintenance(?: mode)?)"
+    r"|(?:we\W?ll |we will )?be (?:right )?back(?: soon| shortly)?"
+    # What a server shows when the index page or its configuration is missing.
+    r"|(?:index of|directory listing for) /.*|welcome to nginx.*|caddy works|iis windows.*|apache2? .*default page.*",
+    re.IGNORECASE,
+)
+_TITLE_SEPARATOR = re.compile(r"\s[^\w\s&+]\s")
+_ERROR_PATH = re.compile(r"/(?:maintenance|unavailable|error)(?:[-_]?(?:page|mode|\d+))?(?=$|[/.?])", re.IGNORECASE)
+_REDIRECT_HEADERS = ("x-inertia-location", "x-inertia-redirect", "hx-redirect", "hx-location", "x-remix-redirect")
 
 
 def classify_location(location: str) -> set[str]:
@@ -56,8 +57,18 @@ def classify_location(location: str) -> set[str]:
     return {sign for sign, pattern in ((LOGIN, _LOGIN), (ERROR_LOCATION, _ERROR_PATH)) if pattern.search(location)}
 
 
-def is_error_title(title: str) -> bool:
-    return any(pattern.search(title) for pattern in _ERROR_TITLES)
+def classify_title(title: str) -> set[str]:
+    """Return ERROR_TITLE if a word suggests an error, and NOTICE_TITLE if the title says nothing else."""
+    parts = [each.strip(" .!") for each in _TITLE_SEPARATOR.split(title)]
+    # Next to the site's name, a single word such as "Maintenance" may name a section.
+    is_notice = any(each and _NOTICE.fullmatch(each) for each in parts if " " in each or len(parts) == 1)
+    return {ERROR_TITLE, NOTICE_TITLE} if is_notice else {ERROR_TITLE} if _ERROR_WORD.search(title) else set()
+
+
+def as_redirect(status: int, header: Callable[[str], str | None]) -> tuple[int, str]:
+    """Return the status and the location, with a redirect that a page's script follows, such as Inertia's, as 302."""
+    target = next(filter(None, map(header, _REDIRECT_HEADERS)), "") if status < 500 else ""
+    return (302, target) if target else (status, header("location") or "")
 
 
 def is_session_cookie(name: str) -> bool:

@@ -178,6 +178,7 @@ class Shape:
     is_cut_off: bool = False  # the page lacks `</html>`
     signed_in: bool = False  # the page offers to sign out, or the JSON reports that the user is authenticated
     signed_out: bool = False  # the page offers to sign in, or the JSON reports that the user is not authenticated
+    elements: tuple[str, ...] = ()  # which of a few common HTML elements the page has
     masked_signs: tuple[str, ...] = ()
     """What `patterns.py` recognised in the title, the location or a cookie name before masking, but not after."""
 

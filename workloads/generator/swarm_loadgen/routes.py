@@ -24,7 +24,7 @@ class Routes:
         self._is_write = itertools.cycle([self._write is not None, *([False] if config.routes else [])])
         self.prefix = marker_prefix(config.run_id) if config.routes or config.read_back else ""
         in_read = request_values({}, None, config.read_back.path if config.read_back else "")
-        values = itertools.chain(in_read, secret_values([config.route, *config.routes]))
+        values = itertools.chain(in_read, config.masked, secret_values([config.route, *config.routes]))
         self.mask = Mask.of(values, marker_prefix=self.prefix)
 
     def next(self, number: int) -> tuple[Route, bool]:

@@ -30,6 +30,7 @@ _PHP_FATAL_ERROR = re.compile(r"<b>((?:fatal|parse) error)</b>:", re.IGNORECASE)
 _PASSWORD_FIELD = re.compile(r"<input\b[^>]{0,500}?\btype\s*=\s*[\"']?password\b", re.IGNORECASE)
 _TAG = re.compile(r"<(script|style)\b.*?(?:</\1\s*>|\Z)|<[^<>]{0,2000}>", re.IGNORECASE | re.DOTALL)
 _FIRST_WORD = re.compile(rb"\s*([a-z_]+)(?:\s*\Z|[:!.])")
+_ELEMENTS = ("a ", "button", "form", "img", "input", "link", "main", "nav", "script", "table", "ul")
 _TRACEBACK = "Traceback (most recent call last)"
 _NO_MASK = Mask()
 
@@ -122,11 +123,7 @@ def _page_shape(body: Body, content: Content, mask: Mask) -> Shape:
     found = _PHP_FATAL_ERROR.search(page) or _TITLE.search(page)
     raw_title = found[1] if found else ""
     title = safe_text(raw_title, mask, is_html=True)
-    is_hidden = (
-        title != raw_title
-        and patterns.is_error_title(safe_text(raw_title, _NO_MASK, is_html=True))
-        and not patterns.is_error_title(title)
-    )
+    hidden = patterns.classify_title(safe_text(raw_title, _NO_MASK, is_html=True)) - patterns.classify_title(title)
     data = content.data
     if content.limit and len(data) > limits.ALWAYS_READ_BYTES + _PAGE_SCAN_BYTES:
         # Rendering stops at an error, so most errors are at the end.
@@ -141,7 +138,8 @@ def _page_shape(body: Body, content: Content, mask: Mask) -> Shape:
         is_cut_off=content.is_whole and is_cut_off(lower),
         signed_in=offers_sign_out,
         signed_out=offers_sign_in,
-        masked_signs=(patterns.ERROR_TITLE,) if is_hidden else (),
+        elements=tuple(each.strip() for each in _ELEMENTS if lower.find(f"<{each}".encode(), 0, _PAGE_SCAN_BYTES) >= 0),
+        masked_signs=tuple(sorted(hidden)),
     )
 
 

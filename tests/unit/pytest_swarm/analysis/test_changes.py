@@ -114,7 +114,7 @@ def test_a_sign_out_and_an_error_page_are_losses_whatever_their_status(shape: Sh
     "instead",
     [
         dataclasses.replace(PAGE, title="Site Maintenance"),
-        dataclasses.replace(PAGE, title="Acme | Maintenance"),
+        dataclasses.replace(PAGE, title="Acme | Down for maintenance"),
         dataclasses.replace(PAGE, title="We'll be right back!"),
         dataclasses.replace(PAGE, title="Directory listing for /"),
         dataclasses.replace(PAGE, title="Welcome to nginx!"),

@@ -8,10 +8,10 @@ from collections.abc import Sequence
 
 import pytest
 
-from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
-from pytest_swarm.analysis.undo import broken_in_the_end, broken_now, have_ended
+from pytest_swarm.analysis.undo import BudgetMonitor, broken_in_the_end, have_ended
 from pytest_swarm.cli.watch_verdict import undo_lines
 from pytest_swarm.measure.result import Undo
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, REFUSED, TIMED_OUT, ClientRecord, Instant, Shape
@@ -35,6 +35,14 @@ def record(number: int, due: float, seconds: float = 0.01, fate: str = ANSWERED)
 def ten_a_second(seconds: int, fates: dict[float, str] | None = None) -> list[ClientRecord]:
     """Requests from 0 on, with what became of those that are due at some moments."""
     return [record(n + 1, n / 10, fate=(fates or {}).get(n / 10, ANSWERED)) for n in range(seconds * 10)]
+
+
+def broken_now(
+    budget: Budget, records: Sequence[ClientRecord], update: Operation, now: Instant, remaining: int = 0
+) -> list[Verdict]:
+    monitor = BudgetMonitor(budget, update.started)
+    monitor.add(records)
+    return monitor.broken(update, now, remaining)
 
 
 def broken(budget: str, records: Sequence[ClientRecord], now: float = 20.0, to_come: int = 0) -> list[str]:

@@ -132,3 +132,34 @@ def test_a_server_is_new_if_all_clients_lost_their_connections_to_the_old_one(
 )
 def test_connections_that_end_by_themselves_are_no_evidence(ends: Callable[[int, float, int], bool]) -> None:
     assert not have_all_reconnected(kept(ends), BEGAN)
+
+
+def on_routes(count: int, version: Callable[[int, bool], str], body: Callable[[int, bool], str]) -> ResponseHistory:
+    """Each route is requested once, and 60 more requests follow before the deploy. 100 follow after it."""
+    records = []
+    for number in range(count + 160):
+        route, is_new = number % count, number >= count + 60
+        due = number / 1000 + (BEGAN if is_new else 0)
+        record = ClientRecord("", "", due, due, path=f"/{route}", request_class=ANSWERED, finished=due)
+        record.version, record.imprint = version(route, is_new), f"0.{body(route, is_new)}.."
+        records.append(record)
+    return ResponseHistory(records, BEGAN)
+
+
+@pytest.mark.parametrize("count", [2, 60, 300])
+def test_all_routes_form_one_sample(count: int) -> None:
+    def own(route: int, _: bool) -> str:
+        return str(route)
+
+    updated = on_routes(count, lambda _, is_new: "2" if is_new else "1", own)
+    assert (updated.have_changed(), updated.has_new_body(), updated.are_mixed(BEGAN)) == (True, False, False)
+    # A round-robin balancer may send each route to the same server every time.
+    assert on_routes(count, lambda route, is_new: "2" if is_new and route % 2 else "1", own).are_mixed(BEGAN)
+
+
+def test_routes_that_a_release_leaves_alone_are_not_the_old_version() -> None:
+    other_service = on_routes(60, lambda route, is_new: "7" if route % 2 else str(is_new), lambda *_: "")
+    some_pages = on_routes(60, lambda *_: "", lambda route, is_new: "same" if route % 2 else str(is_new))
+
+    assert (other_service.have_changed(), other_service.are_mixed(BEGAN)) == (True, False)
+    assert (some_pages.has_new_body(), some_pages.are_mixed(BEGAN)) == (True, False)

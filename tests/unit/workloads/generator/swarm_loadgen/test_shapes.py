@@ -17,7 +17,7 @@ PAGE = b"<html><TITLE lang=en> Log&nbsp;in \n &amp; go</title><input name=x type
 def test_a_page_has_a_title_and_may_ask_to_log_in() -> None:
     shape = shape_of("text/html; charset=utf-8", "", "", PAGE)
 
-    assert shape == Shape(media_type="text/html", title="Log in & go", asks_to_log_in=True)
+    assert shape == Shape(media_type="text/html", title="Log in & go", asks_to_log_in=True, elements=("input",))
 
 
 def test_a_compressed_page_is_read_too() -> None:
