@@ -5,7 +5,6 @@ A load from a recording never logs in again, so a denial alone does not show tha
 
 from __future__ import annotations
 
-import math
 from collections.abc import Mapping, Sequence
 
 from pytest_swarm.analysis.changes import Endpoint, baselines_of, endpoint_of
@@ -39,14 +38,12 @@ def without_denials(
             elif is_final and each.request_class == ANSWERED and (each.status or 0) < 400:
                 accepted[each.method, each.path] = max(each.scheduled, accepted.get((each.method, each.path), 0.0))
 
-    def is_excused(record: ClientRecord) -> bool:
-        has_recovered = accepted.get((record.method, record.path), -math.inf) > record.finished + _CLOCK_SKEW_SECONDS
-        return not has_recovered or record.status in (*_QUOTA_STATUSES, _FORBIDDEN)  # a quota does recover
+    def as_counted(record: ClientRecord) -> ClientRecord:
+        has_recovered = accepted.get((record.method, record.path), 0.0) > record.finished + _CLOCK_SKEW_SECONDS
+        is_proven = has_recovered and record.status not in (*_QUOTA_STATUSES, _FORBIDDEN)  # a quota does recover
+        return record if is_proven else record.altered(request_class=ANSWERED, error=NOT_JUDGED)
 
-    return [
-        each.altered(request_class=ANSWERED, error=NOT_JUDGED) if id(each) in denied and is_excused(each) else each
-        for each in records
-    ]
+    return [as_counted(each) if id(each) in denied else each for each in records]
 
 
 def _is_denied(record: ClientRecord, baseline: ResponseBaseline | None) -> bool:

@@ -79,7 +79,7 @@ class Code(FindingKind):
     NO_CHANGE_SEEN = _UNPROVEN, "no change was detected"
     ONLY_CACHED = _UNPROVEN, "a cache served all responses since the deploy began"
     VERSIONS_STILL_MIXED = _UNPROVEN, "both the old and the new version were still responding when the run ended"
-    MOSTLY_NOT_JUDGED = _UNPROVEN, "too few requests could be judged: use longer-lived credentials, or lift the quota"
+    MOSTLY_NOT_JUDGED = _UNPROVEN, "{count} denied requests were not judged: extend the token lifetime or quota"
 
     NOT_JUDGED = (
         _CAVEAT,

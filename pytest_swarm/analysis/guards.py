@@ -124,7 +124,7 @@ def not_judged(ledger: Ledger) -> Iterator[RunFinding]:
         yield Code.NOT_JUDGED(count=len(denied), first=f"{denied[0].method} {denied[0].path}, {denied[0].status}")
         last = [each.record.error == NOT_JUDGED for each in ledger.entries if each.phase is ledger.phases[-1]]
         if 2 * len(denied) > ledger.sent or 2 * sum(last) > len(last):
-            yield Code.MOSTLY_NOT_JUDGED()
+            yield Code.MOSTLY_NOT_JUDGED(count=len(denied))
 
 
 def hidden_by(clients: Iterable[str]) -> list[RunFinding]:

@@ -10,7 +10,7 @@ from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.node_targets import port_of
 from pytest_swarm.load.probe import Result
-from pytest_swarm.load.proxy_route import DISCOVERY_SECONDS, NO_ROUTE, NOT_STARTED, host_header, probe_ports
+from pytest_swarm.load.proxy_route import DISCOVERY_SECONDS, NO_ROUTE, NOT_STARTED, probe_ports
 from pytest_swarm.load.settings import LoadSettings, Scheme
 from pytest_swarm.load.url import Destination
 from pytest_swarm.stack.translation import BadStack
@@ -72,7 +72,7 @@ def discover_port(
     if port is None and destination is not None and (destination.has_explicit_port or destination.port in ports):
         port = port_of(destination, ports, entrance.name)
     candidates = ports if port is None else [port]
-    needs_route = is_proxied or host_header(settings)
+    needs_route = is_proxied or settings.request.host_header
     seconds, retry_on = (DISCOVERY_SECONDS, NO_ROUTE) if needs_route else (_STARTUP_SECONDS, NOT_STARTED)
     results = probe_ports(swarm, candidates, settings, seconds, retry_on)
     chosen, scheme = choose(results, settings.scheme if settings.url or scheme_is_given else None)

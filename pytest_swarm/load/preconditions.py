@@ -94,9 +94,7 @@ def leaves_origin(settings: LoadSettings, address: str) -> bool:
 
 def _request_url(settings: LoadSettings) -> str:
     """Return the URL as the service sees it, without its query."""
-    url = read_url(settings.url)
-    host = next((value for name, value in settings.headers.items() if name.lower() == "host"), url.host_header)
-    return f"{url.scheme}://{host}{settings.shown_path}"
+    return f"{settings.scheme}://{settings.request.host_header}{settings.shown_path}"
 
 
 def _accepted_rate(records: Sequence[ClientRecord]) -> int:

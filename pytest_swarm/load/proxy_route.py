@@ -44,7 +44,7 @@ def probe_ports(
         # A command line is not private, and a query may contain a secret.
         "path": settings.shown_path,
         "seconds": seconds,
-        "host": host_header(settings),
+        "host": settings.request.host_header,
         "retry_on": sorted(retry_on - read_statuses(settings.expect)),
     }
     if not has_local_network(cluster):
@@ -58,11 +58,6 @@ def probe_ports(
         labels=cluster.owner.labels,
     )
     return {port: (scheme, status) for port, (scheme, status) in json.loads(output)}
-
-
-def host_header(settings: LoadSettings) -> str:
-    headers = (settings.request_message or {}).get("headers", {})
-    return next((value for name, value in headers.items() if name.lower() == "host"), "")
 
 
 def _changes(service: Service) -> list[float]:

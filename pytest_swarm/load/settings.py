@@ -203,11 +203,6 @@ class LoadSettings:
         )
 
     @property
-    def request_message(self) -> Mapping[str, Any] | None:
-        """The fields of `request` that differ from their defaults, as JSON values; None if none does."""
-        return self.request.to_json() or None
-
-    @property
     def shown_path(self) -> str:
         """The path as it is recorded: without its query, which may contain a secret."""
         return self.path.partition("?")[0]

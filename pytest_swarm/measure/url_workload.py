@@ -67,7 +67,8 @@ def fixed_rate(workload: LoadSettings, options: WatchOptions) -> float | None:
 
 def main_requests(records: Sequence[ClientRecord], workload: LoadSettings) -> list[ClientRecord]:
     """Return the requests for all routes, or for the URL itself without its assets."""
-    return [each for each in records if workload.routes or each.path == workload.shown_path]
+    path = workload.shown_path
+    return [each for each in records if workload.routes or each.path == path]
 
 
 def address_of(workload: LoadSettings) -> str:

@@ -39,8 +39,9 @@ _ERROR_WORD = re.compile(
     re.IGNORECASE,
 )
 _REASONS = "|".join(each.phrase for each in HTTPStatus if each >= HTTPStatus.BAD_REQUEST)
+_REASONS += "|(?:server|application|database|fatal) error"
 _NOTICE = re.compile(
-    rf"(?:(?:http|error|status|[45]\d\d)\b\W*)*(?:(?:page )?(?:{_REASONS})|(?:server|application|database|fatal) error)?"
+    rf"(?:(?:http|error|status|[45]\d\d)\b\W*)*(?:(?:page )?(?:{_REASONS}))?"
     r"|(?:(?:web)?site |service )?(?:is )?(?:temporarily )?(?:unavailable|(?:under |down for )?maintenance(?: mode)?)"
     r"|(?:we\W?ll |we will )?be (?:right )?back(?: soon| shortly)?"
     # What a server shows when the index page or its configuration is missing.

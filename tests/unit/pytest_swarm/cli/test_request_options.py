@@ -34,7 +34,7 @@ def test_everything_in_one() -> None:
         *["--connect-to", "shop.example:443::8443"],
     )
 
-    assert settings.request_message == {
+    assert settings.request.to_json() == {
         "scheme": "https",
         "expect": [201],
         "headers": {

@@ -216,12 +216,12 @@ def test_a_body_makes_a_post_and_reaches_the_generator() -> None:
     keywords: dict[str, Any] = {"body": "{}", "headers": {"Accept": "text/html"}, "expect": (200, 404)}
     route = config(**keywords).route
 
-    assert parse_settings(keywords).request_message == {
+    assert parse_settings(keywords).request.to_json() == {
         "expect": [200, 404],
         "headers": {"Accept": "text/html"},
         "body": "e30=",
     }
-    assert parse_settings({}).request_message is None
+    assert parse_settings({}).request.to_json() == {}
     assert (route.method, route.request.body, route.request.expect) == ("POST", b"{}", {200, 404})
     assert config(body="").route.request.body == b""
 
