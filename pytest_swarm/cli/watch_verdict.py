@@ -98,6 +98,8 @@ def _details(result: Result, outage: Outage) -> Iterator[str]:
             return
         if finding.kind in _ADVICE:
             yield _ADVICE[finding.kind]
+        elif finding.kind is Code.NOT_JUDGED and result.status is Status.UNPROVEN:
+            yield str(finding)  # The headline of an unproven run has no caveats.
     if change.cut_short and not change.was_interrupted:
         yield f"only a part of the run was measured, with {ledger.lost} of {ledger.sent} lost"
     paths = {each.name for each in result.settings.routes} or {result.settings.shown_path}

@@ -13,9 +13,11 @@ from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.analysis.undo import BudgetMonitor
+from pytest_swarm.cli.watch_verdict import verdict_lines
 from pytest_swarm.load.routes import RouteSettings
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, Status, evaluate
+from pytest_swarm.runtime.messages import KEYWORDS
 from swarm_loadgen.record import ClientRecord, Instant
 from tests.unit.workloads.generator.swarm_loadgen.deploys import Reply, document, page, record_of
 
@@ -63,6 +65,7 @@ def test_a_lasting_denial_is_no_loss_and_leaves_the_run_unproven(denial: Reply) 
 
     assert (result.status, result.ledger.lost, result.ledger.changes, is_undone) == (Status.UNPROVEN, 0, (), False)
     assert "150 requests were denied (first: GET /me" in result.explain()
+    assert verdict_lines(result, KEYWORDS)[1].startswith("150 requests were denied")
 
 
 def test_a_run_passes_with_a_caveat_if_most_requests_were_judged() -> None:
