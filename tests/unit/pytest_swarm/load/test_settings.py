@@ -40,7 +40,7 @@ def command(**keywords: Any) -> list[str]:
 def test_an_editor_knows_every_keyword() -> None:
     settings = {field.name: get_type_hints(LoadSettings)[field.name] for field in dataclasses.fields(LoadSettings)}
 
-    del settings["routes"]
+    del settings["routes"], settings["masked"]
     # Its path may be said as a text.
     assert get_type_hints(LoadOptions) == {**settings, "locustfile": str | Path | None}
 
@@ -216,12 +216,12 @@ def test_a_body_makes_a_post_and_reaches_the_generator() -> None:
     keywords: dict[str, Any] = {"body": "{}", "headers": {"Accept": "text/html"}, "expect": (200, 404)}
     route = config(**keywords).route
 
-    assert parse_settings(keywords).request_message == {
+    assert parse_settings(keywords).request.to_json() == {
         "expect": [200, 404],
         "headers": {"Accept": "text/html"},
         "body": "e30=",
     }
-    assert parse_settings({}).request_message is None
+    assert parse_settings({}).request.to_json() == {}
     assert (route.method, route.request.body, route.request.expect) == ("POST", b"{}", {200, 404})
     assert config(body="").route.request.body == b""
 
