@@ -15,9 +15,9 @@ from pytest_swarm.replay.bindings import MARKER
 from pytest_swarm.replay.comparison import asks_for_login, record_of
 from pytest_swarm.replay.destructive import is_destructive
 from pytest_swarm.replay.markers import new_marker
-from pytest_swarm.replay.messages import Request, Response
+from pytest_swarm.replay.messages import Request
 from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, Send, in_time
-from pytest_swarm.replay.steps import has_password, secrets_of
+from pytest_swarm.replay.steps import has_credentials, has_password
 from swarm_loadgen.config import Method
 
 _WRITE_INTERVAL_SECONDS = 10.0
@@ -99,5 +99,5 @@ def _route(attempt: Attempt) -> RouteSettings:
         body=request.body or None,
         expect=frozenset(range(HTTPStatus.OK, last)),
         name=attempt.step.route,
-        is_stateful=attempt.step.is_write or bool(secrets_of([(request, Response(0))])),
+        is_stateful=attempt.step.is_write or has_credentials(request),
     )

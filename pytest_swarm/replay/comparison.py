@@ -47,16 +47,18 @@ class Judgement:
 
 def record_of(response: Response, mask: Mask) -> ClientRecord:
     """Describe a response as the load generator does."""
-    is_good = 0 < response.status < HTTPStatus.BAD_REQUEST
+    status, location = patterns.as_redirect(response.status, response.header)
+    is_good = 0 < status < HTTPStatus.BAD_REQUEST
     body = Body(response.body, response.header("content-type"), response.header("content-encoding"))
-    shape = describe(body, MARKER.sub("*", response.header("location")), is_good=is_good, mask=mask).shape
+    shape = describe(body, MARKER.sub("*", location), is_good=is_good, mask=mask).shape
     request_class = ANSWERED if is_good else HTTP_ERROR
-    return ClientRecord(
-        "", "", 0.0, 0.0, request_class=request_class, status=response.status, body_bytes=len(body.raw), shape=shape
-    )
+    size = len(body.raw)
+    return ClientRecord("", "", 0.0, 0.0, request_class=request_class, status=status, body_bytes=size, shape=shape)
 
 
-def judge(response: Response, expected: Sequence[ClientRecord], mask: Mask, *, is_write: bool) -> Judgement:
+def judge(
+    response: Response, expected: Sequence[ClientRecord], mask: Mask, *, is_write: bool, status_only: bool = False
+) -> Judgement:
     if not response.status:
         return Judgement(Outcome.FAILED, response.error)
     if response.status == HTTPStatus.TOO_MANY_REQUESTS:
@@ -68,12 +70,14 @@ def judge(response: Response, expected: Sequence[ClientRecord], mask: Mask, *, i
     # A single-page application returns its page for any unknown path.
     was_asset = ASSET_TYPE.match((expected[0].shape or Shape()).media_type)
     is_fallback = was_asset and response.status == HTTPStatus.OK and response.media_type == "text/html"
-    if found.error or is_fallback or _is_rejection(response.status, expected[0].status or 0, is_write=is_write):
+    looks_failed = (found.error or is_fallback) and not status_only
+    if looks_failed or _is_rejection(record.status or 0, expected[0].status or 0, is_write=is_write):
         if response.status < HTTPStatus.INTERNAL_SERVER_ERROR and _RATE_LIMIT.search(response.body):
             return Judgement(Outcome.SKIPPED, "is rate-limited")
         message = record.shape.first_words if record.shape else ""
         return Judgement(Outcome.FAILED, str(found), found.error == SIGNED_OUT, message, found.error == ERROR_PAGE)
-    return Judgement(Outcome.CHANGED, str(found)) if found.code in _REPORTED_CHANGES else Judgement(Outcome.PASSED)
+    is_reported = found.error or found.code in _REPORTED_CHANGES
+    return Judgement(Outcome.CHANGED, str(found)) if is_reported else Judgement(Outcome.PASSED)
 
 
 def without_reference(step: Step, response: Response, failed: Judgement, *, has_own_session: bool) -> Judgement:

@@ -68,6 +68,7 @@ class Replayer:
         self.mask = mask
         self._pages = Pages(steps, origin, scope)
         self.strategy = Strategy()
+        self.status_only = False
         self.expected: dict[Step, list[ClientRecord]] = {each: [record_of(each.response, mask)] for each in steps}
 
     def replay(self, steps: Sequence[Step], routing: Routing) -> list[Attempt]:
@@ -99,7 +100,7 @@ class Replayer:
 
         def fetch(request: Request) -> tuple[Response, Judgement]:
             response = send(request)
-            return response, judge(response, expected, self.mask, is_write=step.is_write)
+            return response, judge(response, expected, self.mask, is_write=step.is_write, status_only=self.status_only)
 
         response, judgement = fetch(request)
         # The first replay of the control shows whether the place of a redirect is constant.

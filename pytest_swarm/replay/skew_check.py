@@ -64,6 +64,7 @@ class SkewCheck:
     def establish(self, workload: LoadSettings, rate: float | None) -> LoadSettings:
         """Establish the control, and return the recording as a load. Raises NothingRecorded."""
         steps, old = self._steps(), self._site.live(self._site.old)
+        self._replayer.status_only = workload.status_only
         with self._timed("replaying the recording on the old version"):
             self._control = establish_control(self._replayer, steps, old.send, can_log_in=self._allow_writes)
             if problem := control_problem(self._control, self._replayer.mask):
@@ -78,7 +79,8 @@ class SkewCheck:
             if self._path is None and any(each.is_login for each in steps):
                 self._replayer.replay(around_writes(self._control.steps), Routing(old.send, old.send))
             # Verified after another replay, whose login may end the session of the load.
-            return as_load.with_routes(workload, as_load.verified(self._replayer, captured, old.send), rate)
+            routes = as_load.verified(self._replayer, captured, old.send)
+            return as_load.with_routes(workload, routes, rate, self._replayer.mask.values)
 
     def after_migration(self) -> None:
         with self._timed("replaying the recording on both versions"):
