@@ -12,7 +12,6 @@ _MAX_SCANNED = 2000
 _MAX_JSON_DEPTH = 3
 
 _ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f]")
-_ID = re.compile(r"\b[0-9a-f]+\b|\d+", re.IGNORECASE)
 _TRACEBACK = "Traceback (most recent call last)"
 _FRAME = re.compile(r"\s+(at |from |File \"|\.\.\. \d+ )|#\d+ |goroutine \d+ ")
 _ACCESS = re.compile(r"\b(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) +\"?/\S*( HTTP/[\d.]+)?\"? +(\S+ )?\d{3}\b")
@@ -65,11 +64,6 @@ def relevant_line(lines: Sequence[str], redact: Callable[[str], str] = str) -> s
             best, quoted = rank, text
     quoted = " ".join(redact(quoted[:_MAX_SCANNED]).split())
     return quoted if len(quoted) <= MAX_LENGTH else quoted[: MAX_LENGTH - 3] + "..."
-
-
-def without_ids(line: str) -> str:
-    """Remove times, ids and other numbers, so that repetitions of one failure compare equal."""
-    return _ID.sub("", line)
 
 
 def _candidates(lines: Sequence[str], depth: int = 0) -> Iterator[tuple[_Rank, str]]:

@@ -13,9 +13,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.entry import Entry
-from pytest_swarm.analysis.exceptions import relevant_line, without_ids
+from pytest_swarm.analysis.exceptions import relevant_line
 from pytest_swarm.analysis.loss_groups import groups_with_entries
 from pytest_swarm.audits.services import LoggedException
+from swarm_loadgen.ids import without_ids
 
 _USUAL_SECONDS = 5.0  # earlier lines may be from the start of the stack, when its database was not ready
 _MAX_GROUPS = 10

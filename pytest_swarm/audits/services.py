@@ -7,9 +7,9 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
-from pytest_swarm.analysis.exceptions import without_ids
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
+from swarm_loadgen.ids import without_ids
 
 How = Literal["crashed", "exited", "unhealthy", "rejected"]
 

@@ -7,9 +7,9 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 
-from pytest_swarm.analysis.exceptions import without_ids
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.audits.services import How, ServiceFailure
+from swarm_loadgen.ids import without_ids
 
 _EXIT_CODE = re.compile(r"exit\D{1,12}(\d+)")
 _AFTER_FAULT_SECONDS = 15.0  # healthchecks and reconnecting clients give up some time after a fault

@@ -8,22 +8,19 @@ import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
-from swarm_loadgen.masking import Mask, printable, request_values
-from swarm_loadgen.placeholders import redact_text, redact_urls
+from swarm_loadgen.masking import Mask, is_secret_name, redact_text, request_values
 
-_SECRET_NAME = re.compile(r"pass|pwd|secret|token|key|credential|auth|private|salt|cookie|dsn", re.IGNORECASE)
-_FILE_VARIABLE = re.compile(r"[_-](file|path)$", re.IGNORECASE)
 _URL_PASSWORD = re.compile(r"://[^\s/@:]*:([^\s/@]+)@")
 _MIN_WORDS = 2
 _NESTED_SHELLS = 2
-_ASSIGNED_VALUE = re.compile(r"[=:]\s*(.+)")
+_SETTING = re.compile(r"[=:]\s*(.+)")
 
 
 def secret_values(variables: Iterable[tuple[str, str]]) -> Iterator[str]:
     """Yield the values of variables whose names suggest a secret, and the passwords of URLs in any variable."""
     for name, value in variables:
         yield from _URL_PASSWORD.findall(value)
-        if _SECRET_NAME.search(name) and not _FILE_VARIABLE.search(name):
+        if is_secret_name(name):
             yield from (value, *value.splitlines())
 
 
@@ -31,11 +28,7 @@ def values_in_file(content: bytes) -> Iterator[str]:
     """Yield the parts of a secret's file that a program may print: its lines, and the values of its settings."""
     yield from request_values({}, content, "")
     for line in content.decode(errors="replace").splitlines():
-        yield from (
-            line,
-            *_URL_PASSWORD.findall(line),
-            *(each.strip("\"', ") for each in _ASSIGNED_VALUE.findall(line)),
-        )
+        yield from (line, *_URL_PASSWORD.findall(line), *(each.strip("\"', ") for each in _SETTING.findall(line)))
 
 
 def _words(argument: str) -> list[str]:
@@ -65,12 +58,8 @@ class OutputFilter:
         pairs += [(option, value) for option, value in itertools.pairwise(argv) if option.startswith("--")]
         # The verdict names the service and its image anyway.
         public = f"{spec.get('Name', '')} {container.get('Image', '')}"
-        self._mask = Mask.of(each for each in (*secret_values(pairs), *supplied) if each not in public)
-
-    def mask_known(self, text: str) -> str:
-        """Remove known values and control characters. Masks twice: a colour code may be inside a value or beside it."""
-        return self._mask(printable(self._mask(text)))
+        self.mask_known = Mask.of(each for each in (*secret_values(pairs), *supplied) if each not in public).clean
 
     def __call__(self, text: str) -> str:
         """Remove known values and anything that looks like a secret: an existing swarm's secrets are unknown."""
-        return redact_text(redact_urls(self.mask_known(text)))
+        return redact_text(self.mask_known(text))

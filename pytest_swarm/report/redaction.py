@@ -6,13 +6,16 @@ the values of all environment variables are also redacted in every other text.
 
 from __future__ import annotations
 
+import dataclasses
 import json
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
+from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.host.ownership import LABEL
-from swarm_loadgen.masking import Mask, printable
+from swarm_loadgen.masking import Mask
+from swarm_loadgen.placeholders import USERINFO
 
 REDACTED = "***"
 
@@ -24,8 +27,6 @@ _PUBLIC_PREFIXES = ("com.docker.", "swarm.", LABEL)  # labels that an engine or 
 _PUBLIC_ATTRIBUTES = re.compile(r"name|image|container|driver|type|signal|exitCode|execID|scope|\w+\.(new|old|id)")
 """Event attributes that are safe to show. A container event mixes them with the container's labels."""
 _PROGRAM = re.compile(r"[\w./-]+")
-_USERINFO = re.compile(r"(?<=://)[^\s/@\"']+(?=@)")
-_PASSWORD = re.compile(r"://[^\s/@:]*:([^\s/@]+)@")
 
 
 def redact(files: Mapping[str, str], supplied: Collection[str] = ()) -> dict[str, str]:
@@ -41,7 +42,13 @@ def redact(files: Mapping[str, str], supplied: Collection[str] = ()) -> dict[str
             names.add(value)
         elif key.lower() == "env" and isinstance(value, list):
             values.update(each.partition("=")[2] for each in value if isinstance(each, str))
-    hide = _text_redactor(values - names, Mask.of(each for each in supplied if each not in names))
+    parts = {part for value in values - names for part in (*value.splitlines(), *secret_values([("", value)]))}
+    variables = dataclasses.replace(Mask.of(each for each in parts if len(each) >= _MIN_LENGTH), replacement=REDACTED)
+    mask = Mask.of(each for each in supplied if each not in names)
+
+    def hide(text: str) -> str:
+        return USERINFO.sub(f"{REDACTED}@", mask(variables.clean(text)))
+
     return {
         name: hide(files[name])
         if documents is None
@@ -59,19 +66,6 @@ def _parse(text: str) -> list[Any] | None:
             continue
         return documents if all(isinstance(each, dict | list) for each in documents) else None
     return None
-
-
-def _text_redactor(values: Iterable[str], mask: Mask) -> Callable[[str], str]:
-    """Return a function that redacts these values, and the credentials in URLs, from a text."""
-    parts = {line.strip() for value in values for line in (*value.splitlines(), *_PASSWORD.findall(value))}
-    words = sorted((part for part in parts if len(part) >= _MIN_LENGTH), key=len, reverse=True)
-    known = re.compile("|".join(rf"(?<!\w){re.escape(word)}(?!\w)" for word in words)) if words else None
-
-    def hide(text: str) -> str:
-        text = printable(text)
-        return _USERINFO.sub(REDACTED, mask(known.sub(REDACTED, text) if known is not None else text))
-
-    return hide
 
 
 def _members(item: Any) -> Iterator[tuple[str, Any]]:

@@ -1,4 +1,4 @@
-"""The one rule for which parts of a path are ids, and which of those may be credentials. Pure."""
+"""The one rule for which parts of a path or a text are ids, and which of those may be credentials. Pure."""
 
 from __future__ import annotations
 
@@ -15,6 +15,11 @@ _TOKEN = re.compile(
 )
 _NAME = re.compile(r"\d[\d.:_-]*|(?=\D*\d)[\w~=-]{16,}|.*(?:@|%40).*", re.DOTALL)
 """A number, a date, a version, a long slug with a number, or an email address."""
+_LONG_WORD = re.compile(r"\beyJ[\w.-]+|[\w-]{16,}")
+_NUMBERED_NAME = re.compile(r"(?:\d{1,14}_){0,4}[a-z]+(?:_[a-z]+|_\d{1,4})+")
+"""A migration such as `20240101120000_add_total`, or a partition such as `orders_2024_01`."""
+_MIN_TOKEN_DIGITS = 4  # class names, which `is_token` may take for base64, have fewer digits
+_NUMBER = re.compile(r"\b[0-9a-f]+\b|\d+", re.IGNORECASE)
 
 
 def is_token(segment: str) -> bool:
@@ -30,3 +35,18 @@ def is_id(segment: str) -> bool:
 def path_without_ids(path: str) -> str:
     """Replace the ids in a path: `/orders/17` becomes `/orders/*`."""
     return "/".join("*" if is_id(part) else part for part in path.split("/"))
+
+
+def without_ids(text: str) -> str:
+    """Remove times, ids and other numbers, so that repetitions of one message compare equal."""
+    return _NUMBER.sub("", text)
+
+
+def without_tokens(text: str) -> str:
+    """Replace the tokens in a text with `*`."""
+    return _LONG_WORD.sub(lambda word: "*" if _is_token_in_text(word[0]) else word[0], text)
+
+
+def _is_token_in_text(word: str) -> bool:
+    has_digits = sum(map(str.isdigit, word)) >= _MIN_TOKEN_DIGITS
+    return word.startswith("eyJ") or (has_digits and not _NUMBERED_NAME.fullmatch(word))

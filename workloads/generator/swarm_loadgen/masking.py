@@ -1,4 +1,7 @@
-"""Makes text from a server safe to report: masks the user's values and removes control characters. Pure."""
+"""The one masker: makes text from a server safe to report, and keeps it readable. Pure.
+
+A `Mask` removes the values that the user is known to have supplied; `redact_text` removes what looks like a secret.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +17,8 @@ import urllib.parse
 from collections.abc import Iterable, Iterator, Mapping
 
 from swarm_loadgen import markers
+from swarm_loadgen.ids import is_token, without_tokens
+from swarm_loadgen.placeholders import redact_urls
 
 _MIN_LENGTH = 4  # shorter values, such as `1` or `en`, occur in every text
 _MIN_SUBSTRING_LENGTH = 8  # a shorter value is masked only as a whole word
@@ -22,12 +27,43 @@ MAX_REQUEST_VALUES = 2000
 _MAX_VALUES = 100_000
 _MIN_INDEXED = 200  # fewer values are faster to try one by one
 _MAX_BODY_BYTES = 256 * 1024
+_SECRET_NAME = re.compile(
+    r"""passw | secret(?!ar) | token(?!i[sz]) | credential | cookie | authori[sz]ation | [cx]srf | jwt
+      | (?: (?<!by)(?<!com)pass | pass_?(?:phrase|code) | pwd | (?<!primary_)(?<!foreign_)(?<!sort_)(?<!_[pf])key
+          | auth | authentication | private | salt | dsn | nonce | _t?otp | _pin )s?_
+      | (?: session | sess(?:ion)?_?id | _sid )_$""",
+    re.VERBOSE,
+)
+"""Applies to the lowercase words of a name, each between underscores. Short words count only at the end of a word."""
+_ABOUT_A_SECRET = re.compile(r"_(?:file|path|dir|type|method|enabled|error|exception)_$")
+_WORD = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+")
+_PROSE_WORDS = frozenset({"key", "keys", "auth", "authentication", "session", "pass", "private"})
+"""Before a colon, these are part of a sentence, as in `missing key: total`."""
 _PUBLIC_HEADER = re.compile(
     r"accept.*|content-(?:type|length|encoding|language)|host|origin|user-agent|cache-control|connection|te|sec-.*"
-    r"|x-forwarded-(?:proto|host|port)|x-requested-with|access-control-request-.*",
+    r"|x-forwarded-(?:proto|host|port)|x-requested-with|access-control-request-.*|pragma|priority|if-modified-since",
     re.IGNORECASE,
 )
 """These headers describe the request. Any other may carry a credential."""
+_CONSTANTS = frozenset({"true", "false", "null", "none"})
+_LOCATION = re.compile(r"(?:https?://[\w.:-]+(?=/|$)|(?=/))[\w.~%:/-]*")  # without credentials and a query
+_PLAIN_NAME = re.compile(r"[A-Za-z][a-z]{0,10}(?:_[a-z]{1,11})*")
+_TIMESTAMP = re.compile(
+    r"""\b(?: (?: \d{4}[-/]\d\d[-/]\d\d | (?:\d\d?[-/ ])? [A-Z][a-z]{2} [-/ ]+ (?:\d\d?,?\ )? \d{1,4} ) [T:\ ] )?
+    (?!00:00:00) \d\d?:\d\d:\d\d (?:[.,]\d{1,9})? (?: Z | \ ?[+-]\d\d:?\d\d )? (?:\ \d{4}\b(?![\ -]\d))?""",
+    re.VERBOSE,
+)
+"""As in ISO 8601, syslog and access logs. Midnight is none: it is how a program prints a date of birth."""
+_MAX_TIMESTAMP_LENGTH = 40
+_ASSIGNMENT = re.compile(r"""(?<![\w-])([\w-]+)(["'\]]{0,2}\s*(?:=>?|:(?!:)))\s*(?i:bearer\s+|basic\s+)?""")
+_ASSIGNED_VALUE = re.compile(r""""[^"]*"|'[^']*'|[^\s"',;&)}\]]+""")
+_ADDRESS = re.compile(r"(?<![^\s<>\"'@,;:/=)])[^\s<>\"'@,;:/=]+@(?!v?\d+\.\d+\.\d+/)[^\s<>\"'@,;)]+")
+"""An email address, or password@host, but not package@version in a path."""
+_LONG_NUMBER = re.compile(
+    rf"( {_TIMESTAMP.pattern} | \b\d{{4}}-\d\d-\d\d\b(?!-) ) | \b\d[\d -]{{7,}}\d\b(?!:\d\d:)", re.VERBOSE
+)
+"""A phone, card or account number. The group matches the timestamps and dates that look like one."""
+_OFFER = re.compile(r"""\bvalue="([^"]{4,200})"|[?&;][\w.%\[\]-]{1,80}=([^\s&#"'<>]{4,200})""")
 _JSON_VALUE = re.compile(r'("(?:[^"\\]|\\.)*")(\s*:)?|(\d+)')
 _FORM = re.compile(r"[^\s=&<>]+=[^\r\n]*")
 _PART_HEADER = re.compile(r'^content-(?:disposition|type):(?:.*filename=(".*"))?.*', re.IGNORECASE | re.MULTILINE)
@@ -45,21 +81,41 @@ def printable(text: str) -> str:
     return _RUNNER_COMMAND.sub("## ", plain)
 
 
+def is_secret_name(name: str) -> bool:
+    """Whether the name of a variable, an option, a header or a field suggests that its value is a secret."""
+    words = f"_{'_'.join(_WORD.findall(name)).lower()}_"
+    return bool(_SECRET_NAME.search(words)) and not _ABOUT_A_SECRET.search(words)
+
+
+def redact_text(text: str) -> str:
+    """Mask what looks like a password, a token or personal data, and remove credentials and queries from URLs."""
+    text = redact_urls(text)
+    assigned = (_ASSIGNED_VALUE.match(text, each.end()) for each in _ASSIGNMENT.finditer(text) if _is_secret(each))
+    text = _ADDRESS.sub("*", _replace_spans(text, (each.span() for each in assigned if each), "*"))
+    return without_tokens(_LONG_NUMBER.sub(lambda found: found[1] or "*", text))
+
+
+def _is_secret(assignment: re.Match[str]) -> bool:
+    name, sign = assignment.groups()
+    return is_secret_name(name) and not (sign == ":" and name.lower() in _PROSE_WORDS)
+
+
 @dataclasses.dataclass(frozen=True)
 class Mask:
     """Replaces known values with `*`. Apply it before a text is shortened or changed in any other way."""
 
     values: tuple[str, ...] = dataclasses.field(default=(), repr=False)
-    """Sorted longest first, so that masking a short value cannot leave part of a longer one."""
     marker_prefix: str = ""
     """Markers are masked too: they are no secret, but would make every response look different."""
+    replacement: str = "*"
 
     @classmethod
     def of(cls, values: Iterable[str], *, limit: int = _MAX_VALUES, marker_prefix: str = "") -> Mask:
         """Return a mask for these values, including their URL, JSON and HTML encodings."""
-        known = dict.fromkeys(each.strip() for each in values if len(each.strip()) >= _MIN_LENGTH)
+        stripped = (each.strip() for each in values)
+        known = dict.fromkeys(each for each in stripped if len(each) >= _MIN_LENGTH and each.lower() not in _CONSTANTS)
         encodings = {encoding for each in itertools.islice(known, limit) for encoding in _encodings(each)}
-        return cls(tuple(sorted(encodings, key=lambda each: (-len(each), each))), marker_prefix)
+        return cls(tuple(sorted(encodings)), marker_prefix)
 
     @classmethod
     def of_request(cls, headers: Mapping[str, str], body: bytes | None, path: str) -> Mask:
@@ -68,10 +124,16 @@ class Mask:
     def __call__(self, text: str) -> str:
         if self.marker_prefix and self.marker_prefix in text:
             text = re.sub(f"{self.marker_prefix}[0-9a-z]{{{markers.DIGITS}}}", "*", text)
-        for value in self._candidates(text):
-            if value[:_PREFIX_LENGTH] in text:
-                text = _mask_value(text, value)
-        return text
+        # All values are located first: masking one could hide the start of another, and leave its end.
+        present = (value for value in self._candidates(text) if value[:_PREFIX_LENGTH] in text)
+        return _replace_spans(text, (span for value in present for span in _echoes(text, value)), self.replacement)
+
+    def clean(self, text: str) -> str:
+        """Mask the text, and remove its control characters."""
+        text = self(text)
+        shown = printable(text)
+        # Removing an escape sequence may join the parts of a value.
+        return shown if shown == text else self(shown)
 
     def __hash__(self) -> int:
         # A mask is part of a cache key for every response.
@@ -83,20 +145,16 @@ class Mask:
         return Mask(tuple(each for each in self.values if "<" in each or "\n" in each))
 
     def _candidates(self, text: str) -> Iterable[str]:
-        """Return the values that may occur in the text, longest first."""
+        """Return the values that may occur in the text."""
         if len(self.values) < max(_MIN_INDEXED, len(text)):
             return self.values
         pieces = {text[start : start + _MIN_LENGTH] for start in range(len(text))}
-        positions = sorted(each for piece in pieces for each in self._positions.get(piece, ()))
-        return [self.values[each] for each in positions]
+        return (value for piece in pieces for value in self._by_start.get(piece, ()))
 
     @functools.cached_property
-    def _positions(self) -> Mapping[str, list[int]]:
-        """The indexes of the values, by their first characters."""
-        positions: dict[str, list[int]] = {}
-        for position, value in enumerate(self.values):
-            positions.setdefault(value[:_MIN_LENGTH], []).append(position)
-        return positions
+    def _by_start(self) -> Mapping[str, list[str]]:
+        groups = itertools.groupby(sorted(self.values), lambda value: value[:_MIN_LENGTH])
+        return {start: list(values) for start, values in groups}
 
 
 def request_values(headers: Mapping[str, str], body: bytes | None, path: str) -> Iterator[str]:
@@ -108,7 +166,31 @@ def request_values(headers: Mapping[str, str], body: bytes | None, path: str) ->
     yield from _body_values((body or b"")[:_MAX_BODY_BYTES].decode(errors="replace").strip())
 
 
+def site_values(visit: Iterable[tuple[Iterable[str], str]]) -> set[str]:
+    """Return the values that a client only sent back: a link or a form field had them first, and they look harmless.
+
+    `visit` has the values of each request, and the page that it returned.
+    """
+    offered: set[str] = set()
+    was_offered: dict[str, bool] = {}
+    for sent, page in visit:
+        for value in sent:
+            was_offered.setdefault(value, urllib.parse.unquote_plus(value) in offered)
+        offered.update(urllib.parse.unquote_plus(html.unescape(one or other)) for one, other in _OFFER.findall(page))
+    return {value for value, is_offered in was_offered.items() if is_offered and _looks_harmless(value)}
+
+
+def _looks_harmless(value: str) -> bool:
+    plain = urllib.parse.unquote_plus(value)
+    return redact_text(plain) == plain and not any(map(is_token, plain.split("/")))
+
+
 def _header_values(name: str, value: str) -> Iterator[str]:
+    location, _, query = value.replace("#", "?", 1).partition("?")
+    if _LOCATION.fullmatch(location) and not is_secret_name(name):
+        # Headers such as Referer repeat a path, which reports show anyway.
+        yield from (*filter(is_token, location.split("/")), *_form_values(query.replace("?", "&")))
+        return
     yield value
     scheme, _, credentials = value.partition(" ")
     if name.endswith("authorization") or scheme.lower() == "bearer":
@@ -147,15 +229,39 @@ def _encodings(value: str) -> set[str]:
     return {value, raw.decode("latin-1"), *in_urls, json.dumps(value)[1:-1], repr(value)[1:-1], html.escape(value)}
 
 
-def _mask_value(text: str, value: str) -> str:
-    if len(value) < _MIN_SUBSTRING_LENGTH:
-        return re.sub(rf"(?<![^\W_]){re.escape(value)}(?![^\W_])", "*", text)
-    text = text.replace(value, "*")
-    if len(value) <= _PREFIX_LENGTH or " " in value or "://" in value:
-        return text
-    first, *rests = text.split(value[:_PREFIX_LENGTH])
-    return "*".join([first, *(rest[_common_prefix_length(rest, value[_PREFIX_LENGTH:]) :] for rest in rests)])
+def _echoes(text: str, value: str) -> Iterator[tuple[int, int]]:
+    """Yield the spans in which the text repeats the value, or the start of a long token."""
+    head = value if " " in value or "://" in value or _is_path(value) else value[:_PREFIX_LENGTH]
+    start = text.find(head)
+    while start >= 0:
+        end = start + sum(itertools.takewhile(bool, map(str.__eq__, value, text[start : start + len(value)])))
+        if is_echo := not _is_coincidence(text, start, end, value):
+            yield start, end
+        start = text.find(head, end if is_echo else start + 1)
 
 
-def _common_prefix_length(one: str, other: str) -> int:
-    return sum(1 for _ in itertools.takewhile(bool, map(str.__eq__, one, other)))
+def _is_coincidence(text: str, start: int, end: int, value: str) -> bool:
+    """Whether the span is only a part of a longer word, name, path or timestamp."""
+    before, after = text[max(0, start - 1) : start], text[end : end + 2]
+    if len(value) < _MIN_SUBSTRING_LENGTH and (before.isalnum() or after[:1].isalnum()):
+        return True
+    if _PLAIN_NAME.fullmatch(value):
+        return before == "_" or bool(re.match("[a-z_]", after))
+    if _is_path(value):
+        return bool(re.match(r"[/.-]?\w", after))
+    nearby = _TIMESTAMP.finditer(text, max(0, start - _MAX_TIMESTAMP_LENGTH), end + _MAX_TIMESTAMP_LENGTH)
+    return any(each.start() <= start and end <= each.end() and each[0] != value for each in nearby)
+
+
+def _is_path(value: str) -> bool:
+    return bool(_LOCATION.fullmatch(value)) and not any(map(is_token, value.split("/")))
+
+
+def _replace_spans(text: str, spans: Iterable[tuple[int, int]], replacement: str) -> str:
+    """Replace the spans. Those that overlap are replaced as one."""
+    kept, position = [], 0
+    for start, end in sorted(spans):
+        if start >= position:
+            kept.append(text[position:start])
+        position = max(position, end)
+    return replacement.join([*kept, text[position:]])

@@ -1,4 +1,4 @@
-"""Normalises and redacts text by its form: removes ids, tokens, addresses, passwords and URL queries. Pure."""
+"""Removes the credentials, queries and ids from URLs. Pure."""
 
 from __future__ import annotations
 
@@ -6,21 +6,7 @@ import re
 
 from swarm_loadgen.ids import path_without_ids
 
-_ADDRESS = re.compile(r"[^\s<>\"'@,;:/=]+@[^\s<>\"'@,;)]+")  # an email address, or password@host
-_NAMED_SECRET = re.compile(
-    r"""(
-        (?: pass(?:word|wd|phrase)? | pwd | secret | token | api[-_]?key | access[-_]?key | credentials? | cookie
-          | authorization | session[-_]?id )
-        ["']? \s* [=:] \s* (?:bearer\s+|basic\s+)?
-    )
-    (?: "[^"]*" | '[^']*' | [^\s"',;&)}\]]+ )""",
-    re.IGNORECASE | re.VERBOSE,
-)
-_LONG_NUMBER = re.compile(r"\b\d[\d -]{7,}\d\b")  # a phone, card or account number; also matches dates
-_JWT = re.compile(r"\beyJ[\w.-]+")
-_LONG_WORD = re.compile(r"[\w-]{16,}")
-_MIN_TOKEN_DIGITS = 4  # column and class names have fewer digits
-_USERINFO = re.compile(r"(?<=://)[^\s/@?#]*@")
+USERINFO = re.compile(r"(?<=://)[^\s/@?#]*@")
 # Users also type spaces and quotes in a query.
 _QUERY_TAIL = r"""
     (?: .{0,4000} &[^\s&=]+= )?  # up to the last parameter in the line
@@ -47,16 +33,6 @@ def location_without_secrets(location: str) -> str:
     return origin + path_without_ids(_PATH_PARAMETER.sub("", url.removeprefix(origin)))
 
 
-def redact_text(text: str) -> str:
-    """Mask personal data, tokens and passwords in the text of a page or an error."""
-    text = _JWT.sub("*", _ADDRESS.sub("*", _NAMED_SECRET.sub(r"\1*", text)))
-    return _LONG_WORD.sub(_mask_token, _LONG_NUMBER.sub("*", text))
-
-
-def _mask_token(word: re.Match[str]) -> str:
-    return "*" if sum(map(str.isdigit, word[0])) >= _MIN_TOKEN_DIGITS else word[0]
-
-
 def redact_urls(text: str, *urls: str) -> str:
     """Remove credentials and queries from all URLs and bare paths in the text.
 
@@ -64,7 +40,7 @@ def redact_urls(text: str, *urls: str) -> str:
     """
     for url in urls:
         text = text.replace(url, redact_url(url))
-    return _BARE_QUERY.sub("", _QUERY.sub(r"\1", _USERINFO.sub("", text)))
+    return _BARE_QUERY.sub("", _QUERY.sub(r"\1", USERINFO.sub("", text)))
 
 
 def redact_url(url: str) -> str:

@@ -7,8 +7,8 @@ import html
 import os
 import re
 
-from swarm_loadgen.masking import Mask, printable
-from swarm_loadgen.placeholders import location_without_secrets, redact_text, redact_urls
+from swarm_loadgen.masking import Mask, redact_text
+from swarm_loadgen.placeholders import location_without_secrets
 
 _MAX_TEXT_LENGTH = 100
 _MAX_DETAIL_LENGTH = 200
@@ -32,17 +32,16 @@ def keyed_hash(content: bytes, size: int = 4) -> str:
 def safe_text(text: str, mask: Mask, *, is_html: bool = False) -> str:
     """Return a title or an error message as one short line."""
     text = _sanitize(html.unescape(_sanitize(text, mask)) if is_html else text, mask)
-    return shorten(_redacted_line(text[:_MAX_SCAN_LENGTH]), _MAX_TEXT_LENGTH)
+    return shorten(_one_line(redact_text(text[:_MAX_SCAN_LENGTH])), _MAX_TEXT_LENGTH)
 
 
 def safe_detail(text: str, mask: Mask) -> str:
     """Return the text of an exception, which may quote a server, as one short line."""
-    # Mask twice, because an escape sequence may split a value.
-    text = mask(printable(mask(text)))
+    text = mask.clean(text)
     if len(text) > _MAX_SCAN_LENGTH:
         # Cut between words: the filters would not recognise half of a secret.
         text = f"{text[:_MAX_SCAN_LENGTH].rpartition(' ')[0]}..."
-    return shorten(_redacted_line(text), _MAX_DETAIL_LENGTH)
+    return shorten(_one_line(redact_text(text)), _MAX_DETAIL_LENGTH)
 
 
 def safe_name(name: str, mask: Mask) -> str:
@@ -75,15 +74,8 @@ def shorten(text: str, length: int) -> str:
     return text if len(text) <= length else f"{text[:length]}..."
 
 
-def _redacted_line(text: str) -> str:
-    return _one_line(redact_text(redact_urls(text)))
-
-
 def _sanitize(text: str, mask: Mask) -> str:
-    text = mask(text[:_MAX_MASK_LENGTH])
-    shown = printable(text)
-    # Removing an escape sequence may join the parts of a value.
-    return shown if shown == text else mask(shown)
+    return mask.clean(text[:_MAX_MASK_LENGTH])
 
 
 def _one_line(text: str) -> str:

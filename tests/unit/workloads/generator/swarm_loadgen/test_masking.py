@@ -1,11 +1,16 @@
 """The user's own values and control characters are removed from the text that a server returns."""
 
 import base64
+import html
 import json
+import random
+import string
+import urllib.parse
+from datetime import UTC, datetime
 
 import pytest
 
-from swarm_loadgen.masking import Mask, printable
+from swarm_loadgen.masking import Mask, is_secret_name, printable, redact_text, request_values, site_values
 
 BASIC = "Basic " + base64.b64encode(b"annabel:open sesame").decode()
 
@@ -44,3 +49,102 @@ def test_text_stays_text():
     assert printable("\x1b[31mred\x1b[0m\x1b]0;title\x07 é\r\n\tnext") == "red é\n\tnext"
     assert printable("500 ##[add-mask]lost") == "500 ## [add-mask]lost"
     assert printable("a\x00\x07\r\x9b\u202e\ud83d\uffff") == "a" + "\ufffd" * 7
+
+
+SECRET_NAMES = """salt HASH_SALT dsn SENTRY_DSN apiKey APIKEY X-Api-Key key PGPASSWORD MYSQL_PWD DBPASS --requirepass
+user[password] password1 passphrase SECRET_KEY_BASE csrfmiddlewaretoken X-XSRF-TOKEN Authorization masterauth Cookie
+AWS_ACCESS_KEY_ID credentials PRIVATE_PEM JSESSIONID connect.sid _wpnonce otp"""
+ORDINARY_NAMES = """author authority keyword keyboard passenger bypass secretary tokenizer shipping sort_key orders_pkey
+DB_PASSWORD_FILE KEY_PATH token_type POSTGRES_HOST_AUTH_METHOD SESSION_DRIVER KeyError TokenExpiredError title"""
+
+
+def test_one_list_decides_which_names_are_secret():
+    assert [name for name in SECRET_NAMES.split() if not is_secret_name(name)] == []
+    assert [name for name in ORDINARY_NAMES.split() if is_secret_name(name)] == []
+
+
+@pytest.mark.parametrize(
+    ("header", "value", "text", "masked"),
+    [
+        ("Next-Url", "/billing/invoices", "GET /billing/invoices", "GET /billing/invoices"),
+        ("Referer", "https://shop.example/", "302 to https://shop.example/", "302 to https://shop.example/"),
+        ("Referer", "https://shop.example/find?q=gout#to=anna", "/find gout anna", "/find * *"),
+        ("HX-Current-URL", "/reset/9f8e7d6c5b4a", "/reset/ rejects 9f8e7d6c5b4a", "/reset/ rejects *"),
+        ("X-Secret", "/plain/words", "got /plain/words", "got *"),
+        ("X-Upstream", "https://ann:otter@db/", "got https://ann:otter@db/", "got *"),
+        ("X-Inertia", "true", "expected true", "expected true"),
+    ],
+)
+def test_a_header_that_repeats_a_location_is_no_secret(header, value, text, masked):
+    assert Mask.of_request({header: value}, None, "/")(text) == masked
+
+
+def test_tokens_with_a_common_start_are_each_masked_whole():
+    assert Mask.of(["same-long-start-wombat-walks", "same-long-start-otter"])("got same-long-start-otter") == "got *"
+
+
+def test_a_date_of_birth_is_masked_although_timestamps_are_not():
+    mask = Mask.of(["1990-05-17"])
+    assert mask("born 1990-05-17 00:00:00, or 1990-05-17") == "born * 00:00:00, or *"
+
+
+def test_what_a_page_offered_first_belongs_to_the_site_unless_it_looks_private():
+    page = """<a href="/p?sort=total&amp;tab=My+work&amp;t=9f8e7d6c5b4a">Alice</a>
+    <input name="app" value="Shop &amp; Co"><input name="mail" value="ann@shop.example"><input value="gout">"""
+    sent = ["total", "My work", "9f8e7d6c5b4a", "Alice", "Shop & Co", "ann%40shop.example", "gout"]
+    assert site_values([(["gout"], page), (sent, "")]) == {"total", "My work", "Shop & Co"}
+
+
+WORDS = ("order", "customer", "project", "invoice", "total", "name", "status", "account", "settings", "admin")
+ALPHABETS = (string.ascii_letters + string.digits, "0123456789abcdef", string.digits, "bcdfgxz", "aZ9/+=-_. &<'\"é")
+ECHOES = ("{}", "bad value '{}'.", "Key (x)=({}) exists", "/find/{}?page=2", "20:06:37 {} 20:06:38", "\x1b[1m{}\x1b[0m")
+ENCODINGS = (str, urllib.parse.quote_plus, html.escape, lambda value: json.dumps(value)[1:-1])
+TIME_FORMATS = (
+    *("[%Y-%m-%d %H:%M:%S.%f]", "%Y-%m-%dT%H:%M:%SZ", "%Y-%m-%d %H:%M:%S,503 +0000", "%Y/%m/%d %H:%M:%S"),
+    *("%b %d %H:%M:%S", "[%d/%b/%Y:%H:%M:%S +0000]", "[%a %b %d %H:%M:%S.%f %Y]", "%a, %d %b %Y %H:%M:%S GMT"),
+)
+
+
+def requests_with(value: str) -> list[tuple[dict[str, str], bytes | None, str]]:
+    encoded = urllib.parse.quote(value, safe="")
+    return [
+        ({"X-Custom": value}, None, "/"),
+        ({"Authorization": f"Bearer {value}"}, None, "/"),
+        ({"Cookie": f"a=1; any={encoded}"}, None, "/"),
+        ({"Referer": f"https://shop.example/find?q={encoded}"}, None, "/"),
+        ({}, None, f"/find?q={encoded}"),
+        ({}, f"a=1&note={encoded}".encode(), "/"),
+        ({}, json.dumps({"user": {"notes": [value]}}).encode(), "/"),
+    ]
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_no_value_of_the_user_survives_an_echo(seed):
+    rng = random.Random(seed)
+    for _ in range(500):
+        noise = "".join(rng.choices(rng.choice(ALPHABETS), k=rng.randint(6, 40)))
+        value = rng.choice([f"q{noise}q", "".join(rng.sample(WORDS, 2)), " ".join(rng.sample(WORDS, 2)), "493817"])
+        mask = Mask.of_request(*rng.choice(requests_with(value)))
+        echo = rng.choice(ECHOES)
+        assert mask.clean(echo.format(rng.choice(ENCODINGS)(value))) == printable(echo.format("*")), value
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_titles_paths_timestamps_and_columns_survive(seed):
+    rng = random.Random(seed)
+    for _ in range(200):
+        one, two, three, offered = rng.sample(WORDS, 4)
+        now = datetime.fromtimestamp(rng.uniform(1.6e9, 2e9), UTC)
+        headers = {"Referer": f"https://shop.example/{two}/", "Next-Url": f"/{two}/{three}", "Cookie": "sid=k3x9v2m7"}
+        form = {"back": f"/{two}/", "role": one, "day": f"{now:%Y-%m-%d}", "at": f"{now:%H:%M}", "year": now.year}
+        sent = set(request_values(headers, urllib.parse.urlencode(form).encode(), f"/?sort={offered}"))
+        mask = Mask.of(sent - site_values([((), f'<a href="?sort={offered}">'), (sent, "")]))
+        for text in (
+            f"{two.title()} - {three.title()} and {offered}",
+            f"302 to https://shop.example/{two}/{three}.php",
+            f"/go/pkg/mod/{two}@v1.25.0/{three}.go:12",
+            f"{now.strftime(rng.choice(TIME_FORMATS))} KeyError: '{three}'",
+            f"no such column: {two}.{one}_id, {three}_{one} or {offered}; missing key: {three}",
+            f"migration {now:%Y%m%d%H%M%S}_add_{one} failed on {three}_events_1999_12",
+        ):
+            assert redact_text(mask.clean(text)) == text

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from swarm_loadgen.ids import path_without_ids
-from swarm_loadgen.placeholders import redact_text
+from swarm_loadgen.masking import redact_text
 
 
 @pytest.mark.parametrize(
@@ -36,6 +36,9 @@ def test_paths_have_no_ids(path: str, common: str) -> None:
         ('{"api_key": "a b", "x": 1}', '{"api_key": *, "x": 1}'),
         ("Authorization: Bearer abc", "Authorization: Bearer *"),
         ("no card 4111 1111 1111 1111", "no card *"),
+        ("call 2025 550 123 at 2026-01-02 10:00:00", "call * at 2026-01-02 10:00:00"),
+        ("failed: salt=abc user[password]=x author=ann", "failed: salt=* user[password]=* author=ann"),
+        ("key sk_live_4eC39HqLyjWD1ar2 is revoked", "key * is revoked"),
         ("no such column: customer_address_line_2", "no such column: customer_address_line_2"),
         ("500 Internal Server Error", "500 Internal Server Error"),
     ],
