@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import IntEnum
 
 MAX_LENGTH = 300
@@ -21,7 +21,6 @@ _TYPE = rf"(?<!{_NAME})(?:[A-Za-z]{_NAME}{{0,150}})?(?:Error|Exception|Violation
 _EXCEPTION = re.compile(
     rf"\b[A-Z]\w*(?:::[A-Z]\w*)+(?: \(|: )\S"  # Ruby: `PG::UndefinedColumn: ...`, and Rails: `Name (...)`
     rf"|{_TYPE}(?: \[\w+\])?(?:: |\(code: \d+\): | \()\S"
-    rf"|^{_TYPE}$"
     r"|(?:(?<=in `)|(?<=in '))[^']+': (?P<ruby>.+ \([A-Z][\w:]+\))$"
     r"|\bpanic(?: serving \S+|ked at .+)?: "
     r"|^fatal error: |\b(?:Fatal|Parse) error: (?! *Uncaught)"
@@ -37,11 +36,13 @@ _FAILURE_WORDS = re.compile(
     re.IGNORECASE,
 )
 _DATABASE_WORDS = re.compile(r"SQLSTATE|\bpq: |\b(?:column|relation|table|constraint)\b", re.IGNORECASE)
-_JSON_ERRORS = ("exception", "exc_info", "error", "err", "error.message", "stack_trace", "stack", "traceback")
-_JSON_MESSAGES = ("message", "msg", "event", "log")
-_JSON_LEVELS = ("level", "levelname", "severity", "log.level", "level_name")
-_PINO_ERROR = 50
-_ERROR_NAMES = frozenset({"error", "err", "fatal", "critical", "panic", "dpanic", "severe", "alert", "emergency"})
+# The keys of structured logs, in any case and at any depth.
+_ERROR_KEY = re.compile(r"(?:^|[._@])(?:exception|exc_info|err|error|stack|stack_?trace|traceback)(?:[._]?message)?$")
+_MESSAGE_KEY = re.compile(r"^@?(?:message|msg|event|log|text)$")
+_LEVEL_KEY = re.compile(r"(?:level|severity)(?:_?(?:name|text))?$")
+_ERROR_PARTS = (re.compile(r"(?:type|name|class|kind)$"), re.compile(r"(?:message|msg|value)$"))
+_ERROR_LEVELS = {"error", "err", "fatal", "critical", "panic", "dpanic", "severe", "alert", "emergency"}
+_PINO_ERRORS = (50, 60)  # loggers with other scales also write the level's name
 
 
 class _Rank(IntEnum):
@@ -99,6 +100,9 @@ def _ranked(line: str) -> tuple[_Rank, str] | None:
         return None
     if (found := _EXCEPTION.search(line)) and not re.search(r"\bServer Error: ", line[: found.end()]):
         return _Rank.EXCEPTION, found["ruby"] or line[found.start() :]
+    if re.fullmatch(_TYPE, line):
+        # A type without a message explains little; the error's properties may follow.
+        return _Rank.DATABASE_ERROR, line
     if _ERROR_LEVEL.search(line):
         rank = _Rank.ERROR_LEVEL
     elif _FAILURE_WORDS.search(line) and not _ACCESS.search(line):
@@ -121,22 +125,35 @@ def _json_object(line: str) -> dict[str, object] | None:
 def _json_candidates(entry: dict[str, object], depth: int) -> Iterator[tuple[_Rank, str]]:
     if depth >= _MAX_JSON_DEPTH:
         return
-    message = next((text for key in _JSON_MESSAGES if isinstance(text := entry.get(key), str)), "")
-    levels = [entry.get(key) for key in _JSON_LEVELS]
-    if any(str(each).lower() in _ERROR_NAMES or (isinstance(each, int) and each >= _PINO_ERROR) for each in levels):
+    members = list(_members(entry, _MAX_JSON_DEPTH))
+    message = _first_text(members, _MESSAGE_KEY)
+    levels = {str(value).lower() for key, value in members if _LEVEL_KEY.search(key)}
+    if levels & _ERROR_LEVELS or entry.get("level") in _PINO_ERRORS:
         yield _Rank.ERROR_LEVEL, _ESCAPES.sub("", message.partition("\n")[0])
     yield from _candidates(message.splitlines(), depth + 1)
-    for key in _JSON_ERRORS:
-        if text := _error_text(entry.get(key)):
+    for key, value in members:
+        if _ERROR_KEY.search(key) and (text := _error_text(value)):
             yield _Rank.DATABASE_ERROR, _ESCAPES.sub("", text.partition("\n")[0])
             yield from _candidates(text.splitlines(), depth + 1)
 
 
+def _members(entry: dict[str, object], depth: int) -> Iterator[tuple[str, object]]:
+    """Yield the members with lowercase keys, and then those of the objects inside, except for errors."""
+    members = [(key.lower(), value) for key, value in entry.items()]
+    yield from members
+    for key, value in members:
+        if isinstance(value, dict) and depth and not (_ERROR_KEY.search(key) and _error_text(value)):
+            yield from _members(value, depth - 1)
+
+
+def _first_text(members: Iterable[tuple[str, object]], key: re.Pattern[str]) -> str:
+    return next((value for name, value in members if isinstance(value, str) and key.search(name)), "")
+
+
 def _error_text(error: object) -> str:
-    """Return an error field as text. Loggers write a string, a list of lines, or an object."""
+    """Return an error field as text. Loggers write a string, an object, or a list of lines or of objects."""
     if isinstance(error, list):
-        return "\n".join(each for each in error if isinstance(each, str))
+        return "\n".join(_error_text(each) for each in error if not isinstance(each, list))
     if isinstance(error, dict):
-        parts = (error.get("type") or error.get("name") or error.get("class"), error.get("message") or error.get("msg"))
-        return ": ".join(each for each in parts if isinstance(each, str))
+        return ": ".join(filter(None, (_first_text(_members(error, 0), key) for key in _ERROR_PARTS)))
     return error if isinstance(error, str) else ""

@@ -76,6 +76,23 @@ CASES = {
     ),
     "zap": (json.dumps({"level": "error", "msg": "query", "error": "pq: no body"}), "pq: no body"),
     "json message": (json.dumps({"level": "ERROR", "message": "queue is gone"}), "queue is gone"),
+    "nested error, and a level on another scale": (
+        '{"message": "failed", "context": {"exception": {"class": "DbFault", "message": "no body"}}, "level": 400}\n'
+        '{"message": "done", "context": {}, "level": 200, "level_name": "INFO"}',
+        "DbFault: no body",
+    ),
+    "capitalised keys": (json.dumps({"LogLevel": "Critical", "Message": "queue is gone"}), "queue is gone"),
+    "traceback in the text": (
+        json.dumps({"text": f"failed\n{TRACEBACK}", "record": {}}),
+        "shop.DoesNotExist: no order",
+    ),
+    "list of errors": (json.dumps({"exception": [{"exc_type": "Gone", "exc_value": "no body"}]}), "Gone: no body"),
+    "flat keys": (json.dumps({"error.message": "no body", "trace_id": "7f", "error.id": "9"}), "no body"),
+    "type alone": ("NullPointerException\nERROR request failed", "NullPointerException"),
+    "type, then properties": (
+        "Error\n    at run (a.js:5:2) {\n  parent: error: column body does not exist\n}",
+        "parent: error: column body does not exist",
+    ),
     "colour": ("\x1b[31mKeyError: 'body'\x1b[0m", "KeyError: 'body'"),
     "shell": ("starting\nsh: 1: worker: not found", "sh: 1: worker: not found"),
     "nothing": ('listening\n"GET /error HTTP/1.1" 500 12\n{"level": "info", "error": null}\n{"a', ""),
