@@ -8,10 +8,10 @@ from collections.abc import Iterable
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.load.settings import LoadSettings
 from swarm_loadgen.ids import path_without_ids
+from swarm_loadgen.masking import is_secret_name
 from swarm_loadgen.record import UNSENT, ClientRecord
 
 _WRITE_METHODS = ("POST", "PUT", "PATCH", "DELETE")
-_CREDENTIAL_HEADERS = ("auth", "cookie", "token", "api-key", "apikey", "session")
 _MORE = (
     "--explore --login tests the other pages as a user, --run tests what your own tests request, and --read-back "
     "tests that writes are kept"
@@ -42,7 +42,7 @@ class Scope:
 def scope_of(ledger: Ledger, settings: LoadSettings) -> Scope:
     records = [entry.record for entry in ledger.entries if entry.request_class != UNSENT]
     writes = sum(record.method.upper() in _WRITE_METHODS for record in records)
-    has_credentials = any(word in name.lower() for name in settings.headers for word in _CREDENTIAL_HEADERS)
+    has_credentials = any(map(is_secret_name, settings.headers))
     is_logged_in = has_credentials or any(record.shape and record.shape.signed_in for record in records)
     if settings.locustfile is None:
         # The built-in load has one route: its other requests load that page's assets, or read a write back.

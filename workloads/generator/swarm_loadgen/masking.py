@@ -81,6 +81,7 @@ def printable(text: str) -> str:
     return _RUNNER_COMMAND.sub("## ", plain)
 
 
+@functools.lru_cache(maxsize=4096)
 def is_secret_name(name: str) -> bool:
     """Whether the name of a variable, an option, a header or a field suggests that its value is a secret."""
     words = f"_{'_'.join(_WORD.findall(name)).lower()}_"
