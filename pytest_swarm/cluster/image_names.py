@@ -15,10 +15,11 @@ def version_names(old: str, new: str) -> tuple[str, ...]:
     """
     (old_name, _, old_digest), (new_name, _, new_digest) = old.partition("@"), new.partition("@")
     if old_name != new_name:
-        return _tag_or_digest(old), _tag_or_digest(new)
+        return tag_or_digest(old), tag_or_digest(new)
     return (old, new) if old_digest and new_digest and old_digest != new_digest else ()
 
 
-def _tag_or_digest(image: str) -> str:
+def tag_or_digest(image: str) -> str:
+    """Return the reference, with its digest only if it has no tag."""
     name = image.partition("@")[0]
     return name if ":" in name.rpartition("/")[2] else image

@@ -56,11 +56,11 @@ def permanent_failure(
     recent = [task for task in failed if task["ID"] not in earlier]
     if len(recent) < _CRASH_LOOP_FAILURES:
         return ""
-    last = max(recent, key=_changed_at)
+    last = max(recent, key=changed_at)
     repeats = sum((slot_of(task), _error_of(task)) == (slot_of(last), _error_of(last)) for task in recent)
     if repeats < _CRASH_LOOP_FAILURES:
         return ""
-    if state_of(last) != "complete" and _changed_at(last) < _dependencies_ready_at(all_tasks(), service["ID"]):
+    if state_of(last) != "complete" and changed_at(last) < _dependencies_ready_at(all_tasks(), service["ID"]):
         return ""
     return f"{describe_slot(last)} ended {repeats} times in the same way: {_error_of(last)}"
 
@@ -75,7 +75,7 @@ def _out_of_restarts(service: ApiObject, tasks: Sequence[ApiObject], failed: Seq
     abandoned = [task for task in failed if slot_of(task) not in filled and task["DesiredState"] == "shutdown"]
     replicas = (service["Spec"]["Mode"].get("Replicated") or {}).get("Replicas")
     # Empty slots may be left over from before the service was scaled down.
-    return max(abandoned, key=_changed_at) if abandoned and (replicas is None or len(filled) < replicas) else None
+    return max(abandoned, key=changed_at) if abandoned and (replicas is None or len(filled) < replicas) else None
 
 
 def _dependencies_ready_at(tasks: Sequence[ApiObject], service_id: str) -> float:
@@ -85,10 +85,10 @@ def _dependencies_ready_at(tasks: Sequence[ApiObject], service_id: str) -> float
     healthy = [task for task in others if is_live(task) and (task.get("ServiceID"), slot_of(task)) not in failing]
     if any(state_of(task) != "running" for task in healthy):
         return math.inf
-    return max((_changed_at(task) + _DEPENDENCY_SECONDS for task in healthy), default=0.0)
+    return max((changed_at(task) + _DEPENDENCY_SECONDS for task in healthy), default=0.0)
 
 
-def _changed_at(task: ApiObject) -> float:
+def changed_at(task: ApiObject) -> float:
     return parse_timestamp(task["Status"]["Timestamp"])
 
 

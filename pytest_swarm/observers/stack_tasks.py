@@ -18,9 +18,11 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.audits.services import How, ServicesAudit
 from pytest_swarm.audits.task_failures import FailedTask, judge_failures
 from pytest_swarm.cluster.access import SwarmAccess
-from pytest_swarm.cluster.conditions import ApiObject, is_running, may_exit, parse_timestamp, state_of
+from pytest_swarm.cluster.conditions import ApiObject, is_running, may_exit, state_of
 from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.task_failures import changed_at
 from pytest_swarm.cluster.task_logs import healthcheck_output
 from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.observers.task_output import read_task_log
@@ -48,10 +50,7 @@ def short_name(service: ApiObject) -> str:
 
 
 def version_of(task: ApiObject) -> str:
-    """Return a task's image, with its digest only if it has no tag."""
-    image = str(task["Spec"]["ContainerSpec"]["Image"])
-    name = image.partition("@")[0]
-    return name if ":" in name.rpartition("/")[2] else image
+    return tag_or_digest(task["Spec"]["ContainerSpec"]["Image"])
 
 
 class StackTasks:
@@ -90,7 +89,7 @@ class StackTasks:
         problem = "the managers did not respond in time" if self._thread.is_alive() else self._problem
         lasting = [each for each in dict(self._services).values() if not self._is_one_shot(each)]
         names = {each["ID"]: short_name(each) for each in lasting if not self._has_completed_before(each, began)}
-        since = [(names.get(task["ServiceID"]), _changed_at(task)) for task in self._first if is_running(task)]
+        since = [(names.get(task["ServiceID"]), changed_at(task)) for task in self._first if is_running(task)]
         stable = {name for name, _ in since} - {name for name, moment in since if moment > began - _STABLE_SECONDS}
         running = {names.get(task["ServiceID"]) for task in (*self._first, *self._last) if is_running(task)}
         failures, failing_before = judge_failures(
@@ -139,7 +138,7 @@ class StackTasks:
         if self._polled == -math.inf:
             self._first = tasks
         now = time.time()
-        for task in sorted(tasks, key=_changed_at, reverse=True):
+        for task in sorted(tasks, key=changed_at, reverse=True):
             self._record(task, services[task["ServiceID"]], now)
         self._polled, self._problem = began, ""
 
@@ -157,7 +156,7 @@ class StackTasks:
             status = one_line(redact(task["Status"].get("Err") or "exit code 0"))[:MAX_LENGTH]
             how: How = "unhealthy" if "unhealthy" in status else _HOW[state]
             # The clock of an existing swarm may differ from this machine's.
-            moment = min(max(_changed_at(task), self._polled), now)
+            moment = min(max(changed_at(task), self._polled), now)
             failed = self._failed[task["ID"]] = FailedTask(short_name(service), version_of(task), moment, how, status)
             key = failed.service, failed.version
             if self._logs_read[key] < _MAX_LOGS and not self._is_one_shot(service):
@@ -172,7 +171,3 @@ class StackTasks:
         if how == "unhealthy":
             return healthcheck_output(self._swarm.nodes, task["ServiceID"], redact)
         return one_line(redact(lines[-1]))[:MAX_LENGTH] if lines else ""
-
-
-def _changed_at(task: ApiObject) -> float:
-    return parse_timestamp(task["Status"]["Timestamp"])
