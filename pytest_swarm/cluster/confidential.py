@@ -20,7 +20,7 @@ def secret_values(variables: Iterable[tuple[str, str]]) -> Iterator[str]:
     """Yield the values of variables whose names suggest a secret, and the passwords of URLs in any variable."""
     for name, value in variables:
         yield from _URL_PASSWORD.findall(value)
-        if is_secret_name(name):
+        if value and is_secret_name(name):
             yield from (value, *value.splitlines())
 
 
