@@ -27,6 +27,8 @@ class RouteSettings:
     """The path as records and reports show it, such as /checks/*/log. The real path may hold secrets."""
     is_stateful: bool = False
     """Whether the request has credentials, which may expire, or is a write, which may use up a quota."""
+    public: tuple[str, ...] = dataclasses.field(default=(), repr=False, compare=False)
+    """The values in the query and the body that are not masked."""
 
     def as_route(self, common: Request) -> Route:
         """Return the route for the load generator. `common` has the scheme, the TLS settings and default headers."""
@@ -36,7 +38,9 @@ class RouteSettings:
         request = dataclasses.replace(
             common, headers=headers, body=self.body, expect=frozenset(self.expect), contains="", until=""
         )
-        return Route(self.method, self.path, request, body_bytes=0, body_seconds=0.0, name=self.name)
+        return Route(
+            self.method, self.path, request, body_bytes=0, body_seconds=0.0, name=self.name, public=self.public
+        )
 
 
 def distinct_routes(routes: Sequence[RouteSettings]) -> dict[RouteSettings, int]:

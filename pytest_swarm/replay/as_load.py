@@ -19,6 +19,7 @@ from pytest_swarm.replay.messages import Request
 from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, Send, in_time
 from pytest_swarm.replay.steps import has_credentials, has_password
 from swarm_loadgen.config import Method
+from swarm_loadgen.masking import request_values
 
 _WRITE_INTERVAL_SECONDS = 10.0
 _READS_PER_WRITE = 9
@@ -100,4 +101,5 @@ def _route(attempt: Attempt) -> RouteSettings:
         expect=frozenset(range(HTTPStatus.OK, last)),
         name=attempt.step.route,
         is_stateful=attempt.step.is_write or has_credentials(request),
+        public=tuple(attempt.step.public.intersection(request_values({}, request.body, request.target))),
     )

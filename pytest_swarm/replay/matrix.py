@@ -108,7 +108,7 @@ class Matrix:
     def _remember(self, attempts: Sequence[Attempt]) -> None:
         for request in (one for each in attempts for one in (each.request, each.step.request)):
             self._sent |= {*secrets_of([(request, Response(0))]), *request_values({}, request.body, request.target)}
-        self._masked = Mask.of(self._sent)
+        self._masked = Mask.of(self._sent.difference(*{each.step.public for each in attempts}))
 
     def _failure(
         self, combination: Combination, attempt: Attempt, version: str, log: Sequence[LogLine], after: str

@@ -16,11 +16,12 @@ from pytest_swarm.replay.explorer import Scope
 from pytest_swarm.replay.messages import Request, Response
 from pytest_swarm.replay.selectors import route_query
 from pytest_swarm.replay.steps import Step
+from swarm_loadgen.markup import tags_of
 
 _MAX_HOPS = 3
 _PERMANENT = (HTTPStatus.MOVED_PERMANENTLY, HTTPStatus.PERMANENT_REDIRECT)
-_WORD = re.compile(r"<[^<>]*>|\b([^\W\d_]{2,})\b")
-"""Skips tags, and the numbers and tokens that differ between two responses."""
+_WORD = re.compile(r"\b[^\W\d_]{2,}\b")
+"""Skips the numbers and tokens that differ between two responses."""
 
 Fetch = Callable[[Request], tuple[Response, Judgement]]
 """Sends a request, and judges the response as if it were the page's."""
@@ -80,4 +81,4 @@ def _place(target: str) -> str:
 
 
 def _words_of(response: Response) -> set[str]:
-    return set(_WORD.findall(response.body.decode(errors="replace"))) - {""}
+    return {word for tag in tags_of(response.body.decode(errors="replace")) for word in _WORD.findall(tag.text)}

@@ -13,7 +13,8 @@ from pytest_swarm.replay.fields import fields_of
 from pytest_swarm.replay.issued import Issued, issued_by
 from pytest_swarm.replay.messages import Request, Response
 from pytest_swarm.replay.selectors import route_query
-from swarm_loadgen.masking import Mask, printable, request_values
+from swarm_loadgen.masking import Mask, is_secret_name, printable, request_values, site_values
+from swarm_loadgen.page_shape import has_password_field
 from swarm_loadgen.placeholders import location_without_secrets
 
 MAX_ROUTES = 300
@@ -25,8 +26,6 @@ _MIN_SECRET_LENGTH = 12  # a shorter value, such as the password "admin", may be
 ASSET_TYPE = re.compile(r"image/|font/|audio/|video/|text/css|text/event-stream|.*(?:javascript|wasm|font|manifest)")
 _ASSET_PATH = re.compile(r"\.(?:m?js|css|map|ico|png|jpe?g|gif|svg|webp|woff2?|ttf|eot|webmanifest)$", re.IGNORECASE)
 _PASSWORD_FIELD = re.compile(r"pass(?:w|phrase|code|$)|pwd", re.IGNORECASE)
-_PASSWORD_INPUT = re.compile(rb"""type\s*=\s*["']?password""", re.IGNORECASE)
-_SECRET_FIELD = re.compile(r"pass|pwd|secret|token|key|auth|credential", re.IGNORECASE)
 
 Exchange = tuple[Request, Response]
 
@@ -40,6 +39,8 @@ class Step:
     route: str
     markers: tuple[str, ...] = ()
     """The markers that this request is the first to send."""
+    public: frozenset[str] = frozenset()
+    """The values that the recording only sent back to the site, which need no masking."""
 
     @property
     def name(self) -> tuple[str, str]:
@@ -80,7 +81,8 @@ def has_credentials(request: Request) -> bool:
 
 def is_logged_in(exchanges: Iterable[Exchange]) -> bool:
     """Whether a request with credentials was accepted."""
-    accepted = (one for one, reply in exchanges if 0 < reply.status < 400 and not _PASSWORD_INPUT.search(reply.body))
+    good = ((one, reply.body.decode("latin-1")) for one, reply in exchanges if 0 < reply.status < 400)
+    accepted = (one for one, page in good if not has_password_field(page))
     return any(each.header("authorization") or each.header("x-api-key") or has_password(each) for each in accepted)
 
 
@@ -91,7 +93,7 @@ def secrets_of(exchanges: Iterable[Exchange]) -> set[str]:
         headers = {name: value for name, value in request.headers if name.lower() != "referer"}
         found.update(request_values(headers, None, ""))
         named = (each for each in fields_of(request) if not each.is_in_path)
-        found.update(each.value for each in named if _SECRET_FIELD.search(each.name))
+        found.update(each.value for each in named if is_secret_name(each.name))
     return found
 
 
@@ -123,6 +125,9 @@ def _long_secrets(exchanges: Sequence[Exchange]) -> list[str]:
 
 def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
     mask = Mask.of(_long_secrets(exchanges))
+    pages = (reply.body.decode(errors="replace") if "html" in reply.media_type else "" for _, reply in exchanges)
+    sent = (request_values({}, each.body, each.target) for each, _ in exchanges)
+    public = frozenset(site_values(zip(sent, pages, strict=True)) - secrets_of(exchanges))
     seen: set[str] = set()
     namesakes: dict[str, dict[str, int]] = {}
     for request, response in exchanges:
@@ -134,7 +139,7 @@ def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
         shown = printable(_route_of(request, mask))[:_MAX_ROUTE_LENGTH]
         numbers = namesakes.setdefault(shown, {})
         number = numbers.setdefault(_route_of(request, Mask()), len(numbers) + 1)
-        yield Step(request, response, shown if number == 1 else f"{shown} ({number})", new)
+        yield Step(request, response, shown if number == 1 else f"{shown} ({number})", new, public)
 
 
 def _route_of(request: Request, mask: Mask) -> str:

@@ -42,6 +42,8 @@ class Route:
     """How long the upload of the body takes."""
     name: str = ""
     """The path to record; by default the path without its query."""
+    public: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    """The values in the query and the body that came from the site, and are not masked."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -10,6 +10,8 @@ import urllib.request
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from swarm_loadgen.browser_rules import parse_cookies
+
 _MAX_COOKIES, _MAX_COOKIE_BYTES = 180, 4096  # the limits of browsers
 _LOOPBACK = re.compile(r"(?:(?:.*\.)?localhost|127\.[0-9.]+|\[::1\])(?::[0-9]+)?", re.IGNORECASE)
 _EXPIRY = re.compile(r";\s*(?:max-age|expires)\s*=[^;]*", re.IGNORECASE)
@@ -64,11 +66,6 @@ class CookieJar:
 
     def _request(self, path: str) -> urllib.request.Request:
         return urllib.request.Request(self._origin + (path if path.startswith("/") else "/"))
-
-
-def parse_cookies(text: str) -> dict[str, str]:
-    pairs = (part.partition("=") for part in text.split(";"))
-    return {name.strip(): value.strip() for name, equals, value in pairs if equals and name.strip()}
 
 
 def replaced_cookies(sent: Mapping[str, str], path: str, lines: Sequence[str]) -> list[str]:

@@ -17,9 +17,10 @@ from typing import NamedTuple, cast
 
 from swarm_loadgen.assessment import Response, assess, assess_head, encode_like_body
 from swarm_loadgen.bodies import BodyBuffer
+from swarm_loadgen.browser_rules import parse_cookies
 from swarm_loadgen.config import OR_ADDRESS
 from swarm_loadgen.connection import Connection, StrictResponse
-from swarm_loadgen.cookies import CookieJar, parse_cookies, replaced_cookies
+from swarm_loadgen.cookies import CookieJar, replaced_cookies
 from swarm_loadgen.failures import record_failure, record_generator_failure
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.request import Request

@@ -8,7 +8,8 @@ import re
 _TOKEN = re.compile(
     r"""(?i: ^ (?=.*\d) (?=.*[a-f]) [0-9a-f-]{7,} $          # a UUID or a hash
            | \beyJ | (?<![^\W_]) (?=[a-z]*\d) [a-z\d]{16} )  # a JWT, or a long word with a digit
-      | ^ (?=.*[a-z]) (?=.*[A-Z]) (?=.*\d) [\w~=-]{8,} $     # base64
+      | ^ (?=.*[a-z]) (?=.*[A-Z]) (?=.*\d) [\w~=-]{8,} (?:\.\w+)? $  # base64
+      | ^ (?=[a-z\d]{8,}$) (?: [a-z]* \d+ [a-z]+ ){2}         # base36
       | (?: [a-z]{1,4} [A-Z]{1,4} ){5}                       # base64 without a digit
     """,
     re.VERBOSE,

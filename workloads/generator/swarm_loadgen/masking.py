@@ -18,6 +18,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from swarm_loadgen import markers
 from swarm_loadgen.ids import is_token, without_tokens
+from swarm_loadgen.markup import tags_of
 from swarm_loadgen.placeholders import redact_urls
 
 _MIN_LENGTH = 4  # shorter values, such as `1` or `en`, occur in every text
@@ -63,7 +64,6 @@ _LONG_NUMBER = re.compile(
     rf"( {_TIMESTAMP.pattern} | \b\d{{4}}-\d\d-\d\d\b(?!-) ) | \b\d[\d -]{{7,}}\d\b(?!:\d\d:)", re.VERBOSE
 )
 """A phone, card or account number. The group matches the timestamps and dates that look like one."""
-_OFFER = re.compile(r"""\bvalue="([^"]{4,200})"|[?&;][\w.%\[\]-]{1,80}=([^\s&#"'<>]{4,200})""")
 _JSON_VALUE = re.compile(r'("(?:[^"\\]|\\.)*")(\s*:)?|(\d+)')
 _FORM = re.compile(r"[^\s=&<>]+=[^\r\n]*")
 _PART_HEADER = re.compile(r'^content-(?:disposition|type):(?:.*filename=(".*"))?.*', re.IGNORECASE | re.MULTILINE)
@@ -177,7 +177,9 @@ def site_values(visit: Iterable[tuple[Iterable[str], str]]) -> set[str]:
     for sent, page in visit:
         for value in sent:
             was_offered.setdefault(value, urllib.parse.unquote_plus(value) in offered)
-        offered.update(urllib.parse.unquote_plus(html.unescape(one or other)) for one, other in _OFFER.findall(page))
+        for tag in tags_of(page):
+            for name, text in tag.attributes.items():
+                offered.update([text] if name == "value" else _form_values(text.partition("#")[0].partition("?")[2]))
     return {value for value, is_offered in was_offered.items() if is_offered and _looks_harmless(value)}
 
 

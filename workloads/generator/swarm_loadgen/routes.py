@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import itertools
+import re
 import urllib.parse
 from collections.abc import Iterator, Sequence
 
@@ -45,13 +46,14 @@ def _with_marker(route: Route, text: str) -> Route:
 def secret_values(routes: Sequence[Route]) -> Iterator[str]:
     """Yield what must not be recorded. Headers come first, so that no number of large bodies can displace them."""
     for route in routes:
-        yield from request_values(route.request.headers, None, route.path)
+        yield from request_values(route.request.headers, None, "")
+        yield from (each for each in request_values({}, None, route.path) if each not in route.public)
         if route.name:
-            hidden = set(route.path.partition("?")[0].split("/")) - {*route.name.split("/"), PLACEHOLDER}
+            hidden = set(route.path.partition("?")[0].split("/")) - {*re.split("[/? ]", route.name), PLACEHOLDER}
             yield from (*hidden, *map(urllib.parse.unquote, hidden))
     for route in routes:
         for value in itertools.islice(dict.fromkeys(request_values({}, route.request.body, "")), MAX_REQUEST_VALUES):
-            yield from value.split(PLACEHOLDER)
+            yield from () if value in route.public else value.split(PLACEHOLDER)
 
 
 def _with_filler(route: Route) -> Route:

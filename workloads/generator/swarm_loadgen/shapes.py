@@ -12,7 +12,7 @@ from swarm_loadgen import reading_limits as limits
 from swarm_loadgen.content import READ_QUOTA, Body, BodyCache, Content
 from swarm_loadgen.json_shape import error_message, json_shape
 from swarm_loadgen.masking import Mask
-from swarm_loadgen.page_shape import error_in_page, is_cut_off, session_controls
+from swarm_loadgen.page_shape import error_in_page, has_password_field, is_cut_off, session_controls, text_of, title_of
 from swarm_loadgen.placeholders import redact_url
 from swarm_loadgen.record import Shape
 from swarm_loadgen.server_text import safe_location, safe_media_type, safe_name, safe_text
@@ -24,11 +24,8 @@ _MAX_LOCATION_LENGTH = 1000
 _MAX_STATUS_TEXT_BYTES = 200
 _JSON_COST = 4  # parsing JSON takes about this many times as long as searching a page
 _MAX_COOKIES = 50
-_TITLE = re.compile(r"<title[^>]{0,200}>([^<]*)", re.IGNORECASE)
 _PHP_FATAL_ERROR = re.compile(r"<b>((?:fatal|parse) error)</b>:", re.IGNORECASE)
 """PHP writes this with a good status if the response has already started, or if errors are displayed."""
-_PASSWORD_FIELD = re.compile(r"<input\b[^>]{0,500}?\btype\s*=\s*[\"']?password\b", re.IGNORECASE)
-_TAG = re.compile(r"<(script|style)\b.*?(?:</\1\s*>|\Z)|<[^<>]{0,2000}>", re.IGNORECASE | re.DOTALL)
 _FIRST_WORD = re.compile(rb"\s*([a-z_]+)(?:\s*\Z|[:!.])")
 _ELEMENTS = ("a ", "button", "form", "img", "input", "link", "main", "nav", "script", "table", "ul")
 _TRACEBACK = "Traceback (most recent call last)"
@@ -120,8 +117,8 @@ def _describe_json(body: Body, content: Content, is_good: bool, mask: Mask) -> D
 
 def _page_shape(body: Body, content: Content, mask: Mask) -> Shape:
     page = _leading_text(body, content, mask)
-    found = _PHP_FATAL_ERROR.search(page) or _TITLE.search(page)
-    raw_title = found[1] if found else ""
+    found = _PHP_FATAL_ERROR.search(page)
+    raw_title = found[1] if found else title_of(page)
     title = safe_text(raw_title, mask, is_html=True)
     hidden = patterns.classify_title(safe_text(raw_title, _NO_MASK, is_html=True)) - patterns.classify_title(title)
     data = content.data
@@ -133,7 +130,7 @@ def _page_shape(body: Body, content: Content, mask: Mask) -> Shape:
     offers_sign_in, offers_sign_out = session_controls(lower[: limits.ALWAYS_READ_BYTES])
     return Shape(
         title=title,
-        asks_to_log_in=_PASSWORD_FIELD.search(page) is not None,
+        asks_to_log_in=has_password_field(page),
         failure=error_in_page(lower),
         is_cut_off=content.is_whole and is_cut_off(lower),
         signed_in=offers_sign_out,
@@ -158,7 +155,7 @@ def _failure_in_text(data: bytes) -> str:
 def _error_excerpt(text: str, mask: Mask) -> str:
     """Return the first line with text, or the last line of a traceback, which names the error."""
     is_html = "<" in text
-    lines = [line.strip() for line in (_TAG.sub("\n", text) if is_html else text).split("\n")]
+    lines = [line.strip() for line in (text_of(text) if is_html else text).split("\n")]
     lines = [line for line in lines if line and ("&" not in line or html.unescape(line).strip())]
     if not lines:
         return ""
