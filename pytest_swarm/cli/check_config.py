@@ -46,6 +46,7 @@ class CheckConfig:
     sources: Sources | None = None
     """What to record and replay, if anything."""
     given_rate: float | None = None
+    start_timeout: float | None = None
 
     def require_replicas(self, service: str, replicas: int | None) -> None:
         """Raise BadStack if `hold` cannot work. `replicas` is None for a global service."""
@@ -57,8 +58,8 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
     """Return the configuration and the session options. Raises UsageError."""
     files = (*args.files, *args.compose_file)
     options = options_from(args, engines=(args.engine,), host=args.swarm_host)
-    if options.is_existing and (files or options.reuse or args.docker_version):
-        given = files[0] if files else "--reuse" if options.reuse else "--docker-version"
+    flags = {"--reuse": options.reuse, "--docker-version": args.docker_version, "--start-timeout": args.start_timeout}
+    if options.is_existing and (given := next(iter([*files, *filter(flags.get, flags)]), None)):
         raise UsageError(f"{given} applies to a new cluster, but an existing swarm is named, too: remove one of them")
     if not files and not options.is_existing:
         raise UsageError("name a Compose file, or an existing swarm with --context NAME or --swarm-host URL")
@@ -83,6 +84,7 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         dialect=args.dialect,
         sources=None if args.runs else sources_from(args, workload, is_disposable=bool(files)),
         given_rate=args.rate,
+        start_timeout=args.start_timeout,
     ), options
 
 

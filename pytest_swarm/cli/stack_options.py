@@ -91,6 +91,8 @@ def _add_load_options(command: argparse.ArgumentParser) -> None:
         help="cluster engine: orchestrator (swarmd) or docker (Docker's swarm mode) (default: %(default)s)",
     )
     add_options(group, "cluster")
+    text = "time limit for each service of the old version to start (default: 2m or more; one-shot services: 15m)"
+    add("--start-timeout", type=duration, metavar="TIME", help=text)
     add("--swarm-host", metavar="URL", help="manager of an existing swarm to test: a unix, tcp or ssh URL")
     add("--restore", action="store_true", help="on an existing swarm, restore the services' images afterwards")
     add("--durations", action="store_true", help="print the duration of each step at the end")
@@ -101,9 +103,9 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.cli.advise import advise
     from pytest_swarm.cli.check import check
     from pytest_swarm.cli.check_config import check_config
-    from pytest_swarm.cli.deployment import on_new_cluster
+    from pytest_swarm.cli.deployment import NotStarted, on_new_cluster
     from pytest_swarm.cli.existing_service import on_existing_swarm
-    from pytest_swarm.cli.reporting import Reporter
+    from pytest_swarm.cli.reporting import UNPROVEN, Reporter
     from pytest_swarm.runtime.console import Console
 
     config, options = check_config(args)
@@ -111,6 +113,9 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
     deploying = (on_existing_swarm if options.is_existing else on_new_cluster)(config, reporter)
     try:
         return (advise if config.runs else check)(deploying, config, reporter)
+    except NotStarted as error:
+        reporter.console.result(f"unproven: {error}".splitlines())
+        return reporter.write(UNPROVEN)
     finally:
         if args.durations:
             reporter.console.result(map(str, progress.durations.steps))

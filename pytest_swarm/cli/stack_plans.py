@@ -41,8 +41,9 @@ def plan_versions(config: CheckConfig, publish_mode: PublishMode, progress: Call
     # Placement depends on which services change, and the first plan shows that.
     old, new = plan(())
     members, before = planned_members(old), old.configuration["services"]
-    after = (new or old).configuration["services"]
-    changed = [*new_images(request, members | planned_members(new or old))]
+    final = new or old
+    after = final.configuration["services"]
+    changed = [*new_images(request, members | planned_members(final))]
     changed += [each for each in after if after[each] != before.get(each)]
     main = main_service(request, members, changed, config.through.partition(":")[0])
     config.require_replicas(main, members[main].replicas)
@@ -52,6 +53,8 @@ def plan_versions(config: CheckConfig, publish_mode: PublishMode, progress: Call
     needs, request = with_new_images(_both(old, new), dataclasses.replace(request, service=main), old)
     removed = [each for each in before if each not in after]
     notes = note("the new file lacks {}, which docker stack deploy leaves running", removed)
+    late = [each for each in sorted(final.one_shots) if each in changed and main in final.depends_on[each]]
+    notes += note(f"{{}} depends on {main}, but one-shot services run before its update", late, " and ")
     return Plans(old, new, needs, request, tuple(dict.fromkeys([*old.notes, *(new.notes if new else ()), *notes])))
 
 

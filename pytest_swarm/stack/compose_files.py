@@ -19,7 +19,8 @@ from typing import Any
 from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.stack.compose_program import compose_command
 from pytest_swarm.stack.env_errors import env_file_error
-from pytest_swarm.stack.translation import BadStack, Body, awaited_services, note, translate
+from pytest_swarm.stack.hooks import with_one_shots
+from pytest_swarm.stack.translation import BadStack, Body, Dependencies, awaited_services, note, translate
 from swarm_loadgen.masking import Mask, printable
 
 __all__ = ["BadStack", "Merged", "find_file", "resolve"]
@@ -47,9 +48,10 @@ class Merged:
     """A possible reason for a missing image or file."""
     confidential: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     """Values that no message may show: those from `.env` and `env_file`, and those of variables that look secret."""
-    depends_on: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
+    depends_on: Mapping[str, Dependencies] = dataclasses.field(default_factory=dict)
     awaited: frozenset[str] = frozenset()
     """The services whose completion another service waits for."""
+    folder: Path = Path()  # of the first file, where relative paths begin
 
 
 def find_file(path: Path) -> Path:
@@ -88,7 +90,7 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:
             hidden += compose.dotenv_values({}, referenced).values()
         mask = Mask.of(" ".join(each.split()) for each in hidden if each not in paths)
         raise BadStack(printable(mask(str(error)))) from None
-    declared = compose.read_all_profiles()
+    (model, hook_notes), (declared, _) = with_one_shots(model), with_one_shots(compose.read_all_profiles())
     inactive = [name for name in declared.get("services") or () if name not in (model.get("services") or ())]
     notes = compose.notes + note("skipped, because COMPOSE_PROFILES does not include their profiles: {}", inactive)
     values = compose.dotenv_values(declared, referenced)
@@ -102,9 +104,10 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:
     hint = f"{', '.join(unset)} {'is' if len(unset) == 1 else 'are'} not set" if unset else ""
     configuration, ignored = translate(model, {**os.environ, **values})
     confidential = (*from_shell, *values.values(), *_confidential_environment(model, declared))
-    depends_on = {name: tuple(body.get("depends_on") or ()) for name, body in (model.get("services") or {}).items()}
-    all_notes = tuple(filter(None, [*notes, hint, *ignored]))
-    return Merged(configuration, str(model["name"]), all_notes, hint, confidential, depends_on, awaited_services(model))
+    depends_on = {name: body.get("depends_on") or {} for name, body in (model.get("services") or {}).items()}
+    all_notes = tuple(filter(None, [*notes, hint, *hook_notes, *ignored]))
+    awaited, folder = awaited_services(model), files[0].parent
+    return Merged(configuration, str(model["name"]), all_notes, hint, confidential, depends_on, awaited, folder)
 
 
 def _confidential_environment(model: Body, declared: Body) -> Iterator[str]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import dataclasses
 import enum
 import errno
+import filecmp
 import os
 from pathlib import Path, PurePosixPath
 
@@ -90,6 +91,24 @@ def find_mount(source: str, target: str = "") -> Mount:
     if looks_like_file:
         return Mount(path, Origin.MISSING, f"{path} is not on this machine")
     return Mount(path, Origin.EMPTY_FOLDER)
+
+
+def adds_nothing(new: Path, old: Path) -> bool:
+    """Whether `new` is a copy of `old`, or is absent or a placeholder, as a data folder is in a fresh checkout."""
+    try:
+        is_empty = not _exists(new) or (new.is_dir() and set(os.listdir(new)) <= {".gitignore", ".gitkeep", ".keep"})
+        return is_empty or _are_equal(new.resolve(), old.resolve())
+    except (OSError, RuntimeError):  # `find_mount` reports what is unreadable
+        return False
+
+
+def _are_equal(first: Path, second: Path) -> bool:
+    if first.is_symlink():
+        return first.readlink() == second.readlink()
+    if not first.is_dir():
+        return filecmp.cmp(first, second, shallow=False)
+    names = set(os.listdir(first))
+    return names == set(os.listdir(second)) and all(_are_equal(first / each, second / each) for each in names)
 
 
 def payload_problem(path: Path) -> str:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import copy
 import dataclasses
+import os
 import re
 from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
@@ -16,9 +17,10 @@ from pytest_swarm.cluster.engines import PublishMode, missing_ipvs_reason
 from pytest_swarm.images.services import Build
 from pytest_swarm.stack import adaptation
 from pytest_swarm.stack.compose_files import BadStack, Merged
-from pytest_swarm.stack.mounts import Mount, Origin, find_mount, payload_problem
+from pytest_swarm.stack.hooks import owner_of
+from pytest_swarm.stack.mounts import Mount, Origin, adds_nothing, find_mount, payload_problem
 from pytest_swarm.stack.release_plan import ReleaseRequest
-from pytest_swarm.stack.translation import lookup, note, word_set
+from pytest_swarm.stack.translation import Dependencies, lookup, note, word_set
 
 _BUILD_KEYS = word_set("args cache_from cache_to context dockerfile labels no_cache platforms pull tags target")
 """The keys of `build` that the local engine's builder supports or can ignore."""
@@ -52,10 +54,11 @@ class StackPlan:
     machines: tuple[str, ...] = ()
     """Labels that each mark one node as the stand-in for a machine in a constraint."""
     confidential: tuple[str, ...] = dataclasses.field(default=(), repr=False)
-    depends_on: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
+    depends_on: Mapping[str, Dependencies] = dataclasses.field(default_factory=dict)
     one_shots: frozenset[str] = frozenset()
     """The services that the file declares to run to completion."""
     updated: Collection[str] = ()
+    folder: Path = Path()
 
 
 def plan_stack(
@@ -77,12 +80,12 @@ def plan_stack(
     if not services:
         raise BadStack("; ".join(["the compose file has no services", *merged.notes]))
     images: dict[str, str] = {}
-    builds, other_names = {}, {}
+    builds, other_names, projects = {}, {}, dict.fromkeys([merged.project or name, name])
     for service, body in services.items():
         build = body.pop("build", None)
         if "image" not in body and build is None:
             raise BadStack(f"service {service} has neither an image nor a build")
-        names = [f"{each}{mark}{service}" for each in dict.fromkeys([merged.project or name, name]) for mark in "-_"]
+        names = [f"{each}{mark}{owner_of(service)}" for each in projects for mark in "-_"]
         image = body.get("image") or names[0]
         tag = name_in_nodes(image, {**(previous.images if previous else {}), **images})
         known = None if build is None else _build(build)
@@ -93,8 +96,9 @@ def plan_stack(
             other_names[tag] = tuple(names[1:])
         if known is not None:
             builds[tag] = known
+    kept = _keep_mounts(configuration, merged.folder, previous) if previous else []
     mounts, notes, missing = _mounts(configuration)
-    notes = [*merged.notes, *notes, *adaptation.adapt_tasks(services), *adaptation.proxy_caveats(services)]
+    notes = [*merged.notes, *kept, *notes, *adaptation.adapt_tasks(services), *adaptation.proxy_caveats(services)]
     notes += _publish_on_hosts(services) if publish_mode == "host" else []
     networks, network_notes = adaptation.adapt_networks(configuration)
     folders = {str(each.path) for each in mounts if each.is_data}
@@ -120,15 +124,12 @@ def plan_stack(
         merged.depends_on,
         frozenset(service for service, body in services.items() if _is_one_shot(body, service in merged.awaited)),
         updated,
+        merged.folder,
     )
 
 
 def _is_one_shot(body: Mapping[str, Any], is_awaited: bool) -> bool:
-    condition = lookup(body, "deploy.restart_policy.condition") or str(body.get("restart")).partition(":")[0]
-    is_job = str(lookup(body, "deploy.mode")).endswith("-job")
-    return lookup(body, "deploy.replicas") != 0 and (
-        is_job or (is_awaited and condition in ("no", "none", "on-failure"))
-    )
+    return lookup(body, "deploy.replicas") != 0 and (is_awaited or str(lookup(body, "deploy.mode")).endswith("-job"))
 
 
 def with_new_images(plan: StackPlan, request: ReleaseRequest, old: StackPlan) -> tuple[StackPlan, ReleaseRequest]:
@@ -221,12 +222,30 @@ def _payloads(configuration: Mapping[str, Any], given: Mapping[str, Path]) -> tu
     return tuple(dict.fromkeys(files)), missing
 
 
+def _keep_mounts(configuration: Mapping[str, Any], folder: Path, previous: StackPlan) -> list[str]:
+    """Give a second checkout the first one's path for each mount that it does not change, and return notes.
+
+    On a server, both versions are deployed from one folder, so their relative paths are the same.
+    """
+    mounted = {*previous.mounts, *(each.path for each in previous.empty)}
+    kept, changed = set[str](), set[str]()
+    for _, _, entry, key in _bind_mounts(configuration):
+        new, relative = Path(entry[key]), os.path.relpath(entry[key], folder)
+        if new not in mounted and (old := Path(os.path.normpath(previous.folder / relative))) in mounted:
+            is_kept = adds_nothing(new, old)
+            entry[key] = str(old if is_kept else new)
+            (kept if is_kept else changed).add(relative)
+    notes = note("unchanged or empty in the new version's folder, so both versions share: {}", sorted(kept))
+    return notes + note("changed in the new version's folder, so it mounts its own copy of: {}", sorted(changed))
+
+
 def _mounts(configuration: Mapping[str, Any]) -> tuple[list[Mount], list[str], list[str]]:
     """Return the bind mounts, notes, and a message for each unavailable mount."""
     notes, missing = adaptation.adapt_volumes(configuration), []
     mounts: dict[Path, Mount] = {}
-    for what, body, source, target in _bind_mounts(configuration):
-        mount = find_mount(source, target)
+    for what, body, entry, key in _bind_mounts(configuration):
+        source = str(entry[key])
+        mount = find_mount(source, str(entry.get("target", "")))
         if mount.origin is Origin.MISSING:
             missing.append(f"{what}: {mount.problem}")
         elif mount.origin is Origin.NO_DEVICE:
@@ -240,13 +259,13 @@ def _mounts(configuration: Mapping[str, Any]) -> tuple[list[Mount], list[str], l
     return list(mounts.values()), notes, missing
 
 
-def _bind_mounts(configuration: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any], str, str]]:
-    """Yield a description, the service's body, the path on the node and the path in the container."""
+def _bind_mounts(configuration: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any], dict[str, Any], str]]:
+    """Yield a description, the service's body, and the entry and key that hold the path on the node."""
     for service, body in configuration["services"].items():
         for volume in list(body.get("volumes") or ()):
             if volume.get("type") == "bind" and volume.get("source"):
-                yield f"a volume of service {service}", body, volume["source"], str(volume.get("target", ""))
+                yield f"a volume of service {service}", body, volume, "source"
     for name, volume in (configuration.get("volumes") or {}).items():
         options = (volume or {}).get("driver_opts") or {}
         if "bind" in str(options.get("o", "")).split(",") and options.get("device"):
-            yield f"the volume {name}", {"volumes": []}, str(options["device"]), ""
+            yield f"the volume {name}", {"volumes": []}, options, "device"

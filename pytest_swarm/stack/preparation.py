@@ -31,6 +31,7 @@ from pytest_swarm.stack.release_plan import (
     left_behind,
     main_service,
     new_images,
+    prerequisites,
     repository_of,
 )
 from pytest_swarm.stack.translation import BadStack, lookup
@@ -71,7 +72,8 @@ def prepare(
     added = {name: spec for name, spec in lasting.items() if name not in old}
 
     def needs(name: str) -> tuple[str, ...]:
-        return tuple(sorted(dependencies_of([name], members).intersection(added)))
+        changed = prerequisites(name, members, main).intersection(lasting)
+        return tuple(sorted(changed | dependencies_of([name], members).intersection(added)))
 
     one_shots = in_dependency_order(new.keys() - lasting.keys(), members)
     migrations = [Migration(name, new[name], needs=needs(name)) for name in one_shots]
@@ -139,11 +141,10 @@ def _next_specs(
     mounts = tuple(each for each in next_plan.mounts if each not in plan.mounts)
     provide(cluster, dataclasses.replace(next_plan, mounts=mounts), _homes(swarm, services, next_plan))
     drafts = {name: f"draft-{secrets.token_hex(3)}-{number}" for number, name in enumerate(bodies)}
-    configuration = {**next_plan.configuration, "services": {drafts[name]: draft_body(bodies[name]) for name in bodies}}
     with contextlib.ExitStack() as cleanup:
         for draft in drafts.values():
             cleanup.callback(remove_service, swarm, f"{plan.name}_{draft}")
-        run_stack_deploy(cluster.nodes[0], dataclasses.replace(next_plan, configuration=configuration))
+        run_stack_deploy(cluster.nodes[0], next_plan, {drafts[name]: draft_body(bodies[name]) for name in bodies})
         specs = {name: swarm.api.inspect_service(f"{plan.name}_{draft}")["Spec"] for name, draft in drafts.items()}
     return {name: from_draft(specs[name], drafts[name], name, bodies[name], old.get(name)) for name in bodies}
 

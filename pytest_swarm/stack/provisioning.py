@@ -123,9 +123,9 @@ def _provide_mounts(node: Node, archive: bytes, plan: StackPlan) -> None:
     node.run_command(["sh", "-c", _CREATE_PATHS, "sh", *folders, "--", *files])
 
 
-def run_stack_deploy(manager: Node, plan: StackPlan) -> None:
-    """Upload the configuration, secrets and configs, and deploy them. None of them stays on the manager's disk."""
-    plan = dataclasses.replace(plan, configuration=with_stack_labels(plan.configuration))
+def run_stack_deploy(manager: Node, plan: StackPlan, services: Mapping[str, Any]) -> None:
+    """Deploy these services with the plan's networks, secrets and configs. No file stays on the manager's disk."""
+    plan = dataclasses.replace(plan, configuration=with_stack_labels({**plan.configuration, "services": services}))
     manager.container.put_archive("/", stack_archive(plan))
     status, output = manager.container.exec_run(["sh", "-c", _DEPLOY, "sh", f"/{_FOLDER}", plan.name])
     if status != 0:

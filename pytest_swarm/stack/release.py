@@ -51,7 +51,7 @@ class Migration:
     spec: Spec = dataclasses.field(repr=False)
     is_command: bool = False
     needs: tuple[str, ...] = ()
-    """The new long-running services that it depends on."""
+    """The new and changed long-running services that must be up to date before it runs."""
 
     def __str__(self) -> str:
         return f"the migration command of {self.name}" if self.is_command else f"the one-shot service {self.name}"
@@ -79,7 +79,7 @@ class Release:
         self._runs: list[MigrationRun] = []
         self._created: list[str] = []
         self._exited: set[str] = set()
-        self._old_tasks: dict[str, frozenset[str]] | None = None
+        self._old_tasks: dict[str, frozenset[str]] = {}  # of the services whose update has begun
 
     def migrate(self, *, timeout: float = MIGRATION_SECONDS) -> list[Operation]:
         """Run each migration once, for at most `timeout` seconds. Raises MigrationFailed at the first that fails."""
@@ -91,27 +91,16 @@ class Release:
         With `hold`, half of each service's tasks run the new version for that many seconds. Raises OperationFailed,
         and DeadlineExceeded after `timeout` seconds (default: as long as the update policies may need).
         """
-        self._old_tasks = {name: _live_tasks(each.service) for name, each in self.changes.items()}
-        if not self.changes and not self.added:
-            return None
-        steps = [_step(each, each.new_spec, self._old_tasks[name]) for name, each in self.changes.items()]
-        timeout = timeout or self._longest_update()
-        with recorded(self.swarm, "update", steps, self.services[self.main]) as operations:
-            # The changed services may call the new ones, and the new ones may not start without the changed ones.
-            self._create(self.added)
-            roll_out(steps, hold, timeout)
-            self._wait_for(self.added, timeout)
-        return operations[0]
+        return self._update([*self.changes, *self.added], hold, timeout)
 
     def rollback(self, *, timeout: float | None = None) -> Operation | None:
         """Return the changed services to their old specifications, and remove the new ones. The data stays migrated,
         and no one-shot service runs again. Returns None if nothing was changed. Raises as `update` does.
         """
-        old_tasks = self._old_tasks or {}
-        if not old_tasks and not self._created:
+        if not self._old_tasks and not self._created:
             return None
         self._find_exited()
-        changes = [(self.changes[name], tasks) for name, tasks in old_tasks.items() if name not in self._exited]
+        changes = [(self.changes[name], tasks) for name, tasks in self._old_tasks.items() if name not in self._exited]
         # After a failed update, some old tasks may still run.
         steps = [_step(each, each.old_spec, _live_tasks(each.service) - tasks) for each, tasks in changes]
         timeout = timeout or self._longest_update()
@@ -119,7 +108,7 @@ class Release:
             roll_out(steps, 0.0, timeout)
             while self._created:
                 self.services.pop(self._created.pop()).remove(timeout=timeout)
-        self._old_tasks = None
+        self._old_tasks = {}
         return operations[0]
 
     def summary(self) -> str:
@@ -149,9 +138,26 @@ class Release:
         kept = [KeptService(each.name, each.image, each.is_one_shot or each.name in self._exited) for each in self.kept]
         return ReleaseAudit(services=(*changed, *added), migrations=tuple(self._runs), kept=tuple(kept))
 
+    def _update(self, names: Collection[str], hold: float = 0.0, timeout: float | None = None) -> Operation | None:
+        changes = {name: self.changes[name] for name in names if name in self.changes}
+        added = [name for name in names if name in self.added]
+        if not changes and not added:
+            return None
+        self._old_tasks = {name: _live_tasks(each.service) for name, each in changes.items()} | self._old_tasks
+        steps = [_step(each, each.new_spec, self._old_tasks[name]) for name, each in changes.items()]
+        timeout = timeout or self._longest_update()
+        with recorded(self.swarm, "update", steps, self.services[self.main]) as operations:
+            # The changed services may call the new ones, and the new ones may not start without the changed ones.
+            self._create(added)
+            roll_out(steps, hold, timeout)
+            self._wait_for(added, timeout)
+        return operations[0]
+
     def _migrate(self, migration: Migration, timeout: float) -> Operation:
-        self._create(migration.needs)
-        self._wait_for(migration.needs, CONVERGE_SECONDS)
+        added = [name for name in migration.needs if name in self.added]
+        self._create(added)
+        self._update([name for name in migration.needs if name not in added and name not in self._old_tasks])
+        self._wait_for(added, CONVERGE_SECONDS)
         started = time.time()
         ended = run_once(self.swarm, migration.spec, timeout)
         name = "failed migration" if ended.failure else "migration"

@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
 from pytest_swarm.runtime.messages import Message
+from pytest_swarm.stack.hooks import owner_of
 from pytest_swarm.stack.translation import BadStack
 
 _SHELL_OPERATORS = frozenset(["&&", "||", ";", "|", ">", ">>", "<"])
@@ -79,6 +80,9 @@ def new_images(request: ReleaseRequest, members: Mapping[str, Member]) -> dict[s
             template = "{name.update} names {service}, but the stack has only {services}"
             raise BadStack(Message(template, service=name, services=", ".join(members)))
     images, seen = dict(request.updates), dict[str, str]()
+    for name, member in members.items():
+        if (owner := owner_of(name)) in request.updates and member.image == members[owner].image:
+            images.setdefault(name, request.updates[owner])
     for image in request.images:
         repository = repository_of(image)
         if (other := seen.setdefault(repository, image)) != image:
@@ -103,8 +107,7 @@ def left_behind(members: Mapping[str, Member], images: Mapping[str, str], change
     ]
 
     def is_behind(member: Member, other: Member, new_image: str) -> bool:
-        is_related = repository_of(member.image) == repository_of(other.image) or have_one_build(member, other)
-        lags = member.is_one_shot and is_related and _tag_of(member.image) != _tag_of(new_image)
+        lags = member.is_one_shot and _are_related(member, other) and _tag_of(member.image) != _tag_of(new_image)
         return lags or _tag_of(member.image) == _tag_of(other.image)
 
     unchanged = [name for name in members if name not in changed]
@@ -114,6 +117,10 @@ def left_behind(members: Mapping[str, Member], images: Mapping[str, str], change
 def have_one_build(first: Member, second: Member) -> bool:
     """Whether both images are built from the same sources."""
     return first.build is not None and first.build == second.build
+
+
+def _are_related(first: Member, second: Member) -> bool:
+    return repository_of(first.image) == repository_of(second.image) or have_one_build(first, second)
 
 
 def _tag_of(image: str) -> str:
@@ -131,6 +138,14 @@ def dependencies_of(names: Collection[str], members: Mapping[str, Member]) -> se
         found |= new
         pending += new
     return found
+
+
+def prerequisites(name: str, members: Mapping[str, Member], main: str) -> set[str]:
+    """Return the services that must run their new version before a migration in the service `name`.
+
+    The application, which is whatever shares the repository or build of `main`, needs the migration first.
+    """
+    return {each for each in dependencies_of([name], members) if not _are_related(members[each], members[main])}
 
 
 def in_dependency_order(names: Collection[str], members: Mapping[str, Member]) -> list[str]:

@@ -4,25 +4,30 @@ from __future__ import annotations
 
 import dataclasses
 import warnings
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import cast
+from typing import Any, cast
 
 from pytest_swarm.audits.release import ReleaseCode
+from pytest_swarm.cluster.conditions import LIVE_STATES, OperationFailed, describe_tasks, state_of
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.images.services import has_image
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.compose_files import find_file, resolve
 from pytest_swarm.stack.plan import StackPlan, plan_stack, with_new_images
 from pytest_swarm.stack.preparation import prepare
 from pytest_swarm.stack.provisioning import StackCluster, image_sources, provide, run_stack_deploy
 from pytest_swarm.stack.release import Release
 from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
-from pytest_swarm.stack.translation import BadStack
+from pytest_swarm.stack.start_order import Wait, is_optional, start_order
+from pytest_swarm.stack.translation import BadStack, lookup
 
 __tracebackhide__ = is_expected
+_NOT_STARTED = LIVE_STATES - {"starting", "running"}
 
 
 class Stack(Mapping[str, Service]):
@@ -131,25 +136,47 @@ def find_stack(swarm: Swarm, name: str, plan: StackPlan | None = None) -> Stack:
     return Stack(name, {each.removeprefix(f"{name}_"): swarm.service(each) for each in names}, plan)
 
 
-def deploy(cluster: Swarm, plan: StackPlan, timeout: float = CONVERGE_SECONDS, one_shot_timeout: float = 0.0) -> Stack:
+def deploy(
+    cluster: Swarm,
+    plan: StackPlan,
+    timeout: float | None = None,
+    one_shot_timeout: float | None = None,
+    warn: Callable[[str], None] = warnings.warn,
+) -> Stack:
     """Deploy the stack on a local cluster whose nodes have the images. Wait until every service runs or has completed.
 
     Raises BadStack if Docker rejects the stack, OperationFailed if a task cannot start, and DeadlineExceeded.
     """
-    local = cast(StackCluster, cluster)
+    local, bodies = cast(StackCluster, cluster), plan.configuration["services"]
     with cluster.progress.durations.of(f"deploying {plan.name}"):
         provide(local, plan)
-        run_stack_deploy(local.nodes[0], plan)
-        stack = find_stack(cluster, plan.name, plan)
-        for service in stack.values():
+        for step in start_order(plan.depends_on, bodies):
+            if not isinstance(step, Wait):
+                run_stack_deploy(local.nodes[0], plan, {name: bodies[name] for name in step})
+                continue
+            service = cluster.service(f"{plan.name}_{step.service}")
+            service.is_declared_one_shot = step.service in plan.one_shots
             cluster.progress(f"waiting for {service.name}")
-            service.wait_converged(timeout=timeout)
-        # A one-shot service counts as converged while it still runs, but a load needs its work done.
-        for name in sorted(plan.one_shots):
-            stack[name].is_declared_one_shot = True
-            cluster.progress(f"waiting for {stack[name].name} to complete")
-            stack[name].wait_converged(timeout=one_shot_timeout or timeout, to_complete=True)
-        return stack
+            try:
+                _wait(service, step, timeout or (one_shot_timeout if service.is_declared_one_shot else None))
+            except (OperationFailed, DeadlineExceeded) as error:
+                if not is_optional(step.service, plan.depends_on):
+                    raise
+                warn(f"the optional dependency {step.service} did not start: {one_line(error)}")
+        return find_stack(cluster, plan.name, plan)
+
+
+def _wait(service: Service, wait: Wait, timeout: float | None) -> None:
+    def has_started() -> Done[None] | NotYet:
+        tasks = service.tasks()
+        return NotYet(describe_tasks(tasks)) if {*map(state_of, tasks)} <= _NOT_STARTED else Done(None)
+
+    if wait.until_ready:
+        # A one-shot service counts as converged while it still runs, but its work must be done.
+        limit: dict[str, Any] = {"timeout": timeout} if timeout else {}
+        service.wait_converged(to_complete=service.is_declared_one_shot, **limit)
+    elif lookup(service.inspect(), "Spec.Mode.Replicated.Replicas") != 0:
+        wait_until(has_started, what=f"service {service.name} to start", timeout=timeout or CONVERGE_SECONDS)
 
 
 def caveats_of(stack: Stack) -> list[str]:

@@ -11,6 +11,9 @@ from typing import Any
 from pytest_swarm.runtime.errors import ExpectedError
 
 Body = dict[str, Any]
+Dependencies = Mapping[str, Mapping[str, Any]]
+"""The `depends_on` of a service: the `condition` and `required` of each dependency."""
+STARTED, COMPLETED = "service_started", "service_completed_successfully"
 
 
 def word_set(text: str) -> frozenset[str]:
@@ -64,11 +67,11 @@ class _Ignored:
     """Collects the dropped keys, with the services or resources that had them."""
 
     def __init__(self) -> None:
-        self._owners: dict[str, dict[str, None]] = {}
+        self._owners: dict[str, dict[str, dict[str, None]]] = {}
 
-    def add(self, key: str, owner: str) -> None:
-        if key not in _SILENTLY_IGNORED:
-            self._owners.setdefault(key, {})[owner] = None
+    def add(self, key: str, owner: str, template: str = "") -> None:
+        if template or key not in _SILENTLY_IGNORED:
+            self._owners.setdefault(template or "a swarm ignores {}", {}).setdefault(key, {})[owner] = None
 
     def keep(self, body: Mapping[str, Any], keys: Collection[str], owner: str, prefix: str = "") -> Body:
         """Return the body with only these keys, and without null values and `x-` extensions."""
@@ -79,7 +82,10 @@ class _Ignored:
         return {key: value for key, value in present.items() if key in keys}
 
     def notes(self) -> list[str]:
-        return note("a swarm ignores {}", [f"{key} ({', '.join(self._owners[key])})" for key in sorted(self._owners)])
+        return [
+            template.format(", ".join(f"{key} ({', '.join(owners[key])})" for key in sorted(owners)))
+            for template, owners in self._owners.items()
+        ]
 
 
 def translate(model: Mapping[str, Any], variables: Mapping[str, str]) -> tuple[Body, list[str]]:
@@ -103,6 +109,9 @@ def translate(model: Mapping[str, Any], variables: Mapping[str, str]) -> tuple[B
                 entry.pop("external", None)
             if "ipam" in entry:
                 entry["ipam"] = _ipam(entry["ipam"], name, ignored)
+    for section in model.keys() - {"name", "services", *_SECTION_KEYS}:
+        if isinstance(model[section], dict) and not section.startswith("x-"):
+            ignored.add(section, ", ".join(model[section]))
     return configuration, [*notes, *ignored.notes()]
 
 
@@ -110,7 +119,7 @@ def awaited_services(model: Mapping[str, Any]) -> frozenset[str]:
     """Return the services whose completion another service waits for."""
     bodies = (model.get("services") or {}).values()
     dependencies = [each for body in bodies for each in (body.get("depends_on") or {}).items()]
-    return frozenset(name for name, how in dependencies if how["condition"] == "service_completed_successfully")
+    return frozenset(name for name, how in dependencies if how["condition"] == COMPLETED)
 
 
 def _require_definitions(model: Mapping[str, Any], services: Mapping[str, Body]) -> None:
@@ -129,8 +138,8 @@ def _require_definitions(model: Mapping[str, Any], services: Mapping[str, Body])
 
 def _service(name: str, declared: Body, is_job: bool, ignored: _Ignored) -> Body:
     """Translate one service. `is_job` means that another service waits for it to complete."""
-    if any(each["condition"] != "service_started" for each in (declared.get("depends_on") or {}).values()):
-        ignored.add("the conditions of depends_on", name)
+    if any(each["condition"] != STARTED for each in (declared.get("depends_on") or {}).values()):
+        ignored.add("depends_on", name, "the first deploy follows the conditions of {}, which a swarm ignores")
     handled = word_set("scale links container_name") | {key for key, _, _ in _LIMITS}
     body = ignored.keep(declared, _SERVICE_KEYS | handled, name)
     _move_into_deploy(name, body, is_job, ignored)
@@ -187,11 +196,16 @@ def _move_into_deploy(name: str, body: Body, is_job: bool, ignored: _Ignored) ->
             resources[kind] = amounts | {key: str(amounts[key]) for key in ("cpus", "memory") if key in amounts}
     if "scale" in body:
         deploy.setdefault("replicas", body["scale"])
-    if "restart_policy" not in deploy and (body.get("restart") == "no" or (is_job and "restart" not in body)):
-        # By default a swarm restarts every task that exits. A failed one is still restarted: it may have started too
-        # early, because a swarm does not wait for dependencies.
+    policy = deploy.get("restart_policy") or {}
+    restart = policy.get("condition") if policy else body.get("restart")
+    never_completes = is_job and restart in (None, "any", "always", "unless-stopped")
+    if never_completes and restart:
+        ignored.add(f"restart: {restart}", name, "an awaited service must complete, so this is ignored: {}")
+    if never_completes or restart == "no":
+        # By default a swarm restarts every task that exits. A failed one is still restarted: a dependency that has
+        # started may not be ready.
         body.pop("restart", None)
-        deploy["restart_policy"] = {"condition": "on-failure"}
+        deploy["restart_policy"] = {**policy, "condition": "on-failure"}
     if deploy := {key: value for key, value in deploy.items() if value or key == "replicas"}:
         body["deploy"] = deploy
 

@@ -165,6 +165,47 @@ def test_a_migration_command_has_the_new_image_and_the_environment_of_its_servic
     assert "graceful is 1" in (tmp_path / "report.html").read_text()
 
 
+def test_the_first_deploy_follows_depends_on(swarm: Cluster, tmp_path: Path) -> None:
+    def after(name: str, condition: str, *, required: bool = True) -> dict[str, Any]:
+        return {"depends_on": {name: {"condition": f"service_{condition}", "required": required}}}
+
+    # The database becomes healthy only after a service that waits for its start.
+    health = {"test": "[ -e /data/journal ]", "interval": "200ms", "start_period": "1m"}
+    services = {
+        "db": SERVER | {"volumes": DATA, "healthcheck": health},
+        "early": one_shot("early") | after("db", "started") | {"restart": "no"},
+        "migrate": one_shot("migrate") | after("db", "healthy") | {"restart": "unless-stopped"},
+        "extra": {"image": OLD, "entrypoint": ["sh", "-c", "echo no licence; exit 3"]}
+        | {"deploy": {"restart_policy": {"condition": "none"}}},
+        "fill": one_shot("fill") | after("extra", "completed_successfully", required=False),
+        "worker": SERVICES["worker"]
+        | waits("migrate")
+        | {"pre_start": [{"entrypoint": one_shot("hook")["entrypoint"]}]},
+    }
+
+    with pytest.warns(UserWarning, match="the optional dependency extra did not start: .* no licence"):
+        stack = swarm.deploy_stack(write(tmp_path / "compose.yml", **services), name="ordered")
+
+    assert [each for each in journal(swarm, stack) if each != "fill"] == ["early", "migrate", "hook"]
+    stack.remove()
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [("echo no database; exit 3", "    no database"), ("while :; do read -t 1 a; done", "--start-timeout raises")],
+)
+def test_an_old_version_that_does_not_start_is_unproven(tmp_path: Path, script: str, expected: str) -> None:
+    migrate = {"image": OLD, "entrypoint": ["sh", "-c", script], "deploy": {"restart_policy": {"condition": "none"}}}
+    file = write(tmp_path / "compose.yml", migrate=migrate)
+
+    result = check(file, "--image", NEW, "--start-timeout", "15s", "--nodes", 1, "--report-dir", tmp_path)
+
+    assert result.returncode == 6, result.stdout + result.stderr
+    assert result.stdout.startswith("unproven: the old version did not start")
+    assert expected in result.stdout
+
+
 def test_an_existing_swarm_is_restored_without_another_migration(swarm: Cluster, stack: Stack, tmp_path: Path) -> None:
     swarm.load_images({NEW: NEW})
     services, migrate = names(swarm), stack["migrate"].inspect()["Spec"]

@@ -175,7 +175,11 @@ def test_a_variable_without_a_value_may_be_why_something_is_missing(tmp_path: Pa
     ("text", "expected", "note"),
     [
         ("depends_on: [db, not-there]", {}, ""),
-        ("depends_on: {db: {condition: service_healthy}}", {}, "a swarm ignores the conditions of depends_on (web)"),
+        (
+            "depends_on: {db: {condition: service_healthy}}",
+            {},
+            "the first deploy follows the conditions of depends_on (web), which a swarm ignores",
+        ),
         ("scale: 2", {"deploy": {"replicas": 2}}, ""),
         ("deploy: {replicas: 0}", {"deploy": {"replicas": 0}}, ""),
         ("mem_limit: 1g", {"deploy": {"resources": {"limits": {"memory": "1073741824"}}}}, ""),
@@ -215,15 +219,18 @@ def test_names_that_only_docker_compose_gives_are_aliases(tmp_path: Path) -> Non
     )
 
 
-def test_a_job_that_others_wait_for_may_end(tmp_path: Path) -> None:
+@pytest.mark.parametrize("restart", ["", "restart: always", "deploy: {restart_policy: {condition: any}}"])
+def test_a_job_that_others_wait_for_may_end(tmp_path: Path, restart: str) -> None:
     text = """
 name: other
 services:
   web: {image: w, depends_on: {migrate: {condition: service_completed_successfully}}}
-  migrate: {image: w}
-"""
-    found = merged(tmp_path, text)
+  migrate:
+    image: w
+    """
+    found = merged(tmp_path, text + restart)
 
+    assert any("must complete" in each for each in found.notes) == bool(restart)
     assert found.configuration["services"]["migrate"]["deploy"] == {"restart_policy": {"condition": "on-failure"}}
     assert found.project == "other"
 

@@ -265,3 +265,30 @@ def test_two_digests_of_one_repository_stay_two_images() -> None:
     plan = plan_stack("shop", Merged(configuration), "ingress")
 
     assert {name: plan.images[body["image"]] for name, body in plan.configuration["services"].items()} == images
+
+
+@pytest.mark.parametrize(
+    ("files", "mounted"),
+    [
+        ({}, "old"),
+        ({".gitkeep": ""}, "old"),
+        ({"sub/a": "1", "b": "1"}, "old"),
+        ({"sub/a": "2", "b": "1"}, "new"),
+        ({"sub/a": "1"}, "new"),
+    ],
+)
+def test_a_second_checkout_changes_only_the_mounts_that_differ(
+    tmp_path: Path, files: dict[str, str], mounted: str
+) -> None:
+    def checkout(name: str, contents: dict[str, str], previous: StackPlan | None = None) -> StackPlan:
+        folder = tmp_path / name / "data"
+        for file, text in contents.items():
+            (folder / file).parent.mkdir(parents=True, exist_ok=True)
+            (folder / file).write_text(text)
+        db = {"image": "db:1", "volumes": [{"type": "bind", "source": str(folder), "target": "/data"}]}
+        return plan_stack("shop", Merged({"services": {"db": db}}, folder=folder.parent), "ingress", previous=previous)
+
+    new = checkout("new", files, checkout("old", {"sub/a": "1", "b": "1"}))
+
+    assert new.configuration["services"]["db"]["volumes"][0]["source"] == str(tmp_path / mounted / "data")
+    assert new.notes[0].endswith("share: data" if mounted == "old" else "own copy of: data")

@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 import threading
 import time
+from typing import Any
 
 import pytest
 
+from pytest_swarm.cluster.service_spec import pinned_image_of
+from pytest_swarm.stack.compose_files import Merged
+from pytest_swarm.stack.plan import plan_stack
+from pytest_swarm.stack.preparation import prepare
+from pytest_swarm.stack.release import MigrationFailed
+from pytest_swarm.stack.release_plan import ReleaseRequest
 from pytest_swarm.stack.stack import Stack
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm, set_state
 
@@ -68,3 +76,29 @@ def test_a_service_with_its_new_image_is_left_out_if_another_changes(update: dic
         release = Stack("shop", services).prepare_release(update={"web": "shop:1", **update})
 
         assert (release.main, list(release.changes)) == ("web", changes)
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_changed_dependency_is_updated_before_its_migration_and_is_rolled_back(fails: bool) -> None:
+    bodies = {"web": {"image": "shop:1"}, "db": {"image": "db:1"}, "migrate": {"image": "shop:1"}}
+    depends_on: Any = {"migrate": {"db": {}, "web": {}}}
+    merged = Merged({"services": bodies}, depends_on=depends_on, awaited=frozenset(["migrate"]))
+    with MemorySwarm() as swarm:
+        services = {"web": swarm.add("web"), "db": swarm.add("db", "db:1")}
+        services["migrate"] = swarm.add("migrate", restart="none", state="complete")
+        request = ReleaseRequest(("shop:2", "db:2"), service="web")
+        release = prepare(swarm, services, request, plan_stack("shop", merged, "ingress"))
+        swarm.api.next_states = ["running", "failed" if fails else "complete"]
+
+        def images() -> list[str]:
+            return [pinned_image_of(services[name].inspect()["Spec"]) for name in ("db", "web")]
+
+        with pytest.raises(MigrationFailed) if fails else contextlib.nullcontext():
+            release.migrate()
+        assert images() == ["db:2", "shop:1"]
+        assert swarm.operations[0].name == "update"
+
+        if not fails:
+            release.update()
+        release.rollback()
+        assert images() == ["db:1", "shop:1"]

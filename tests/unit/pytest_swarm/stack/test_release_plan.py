@@ -120,7 +120,7 @@ def test_a_file_declares_one_shots_by_mode_or_by_a_dependency() -> None:
 
     plan = plan_stack("shop", Merged({"services": services}, awaited=frozenset(["migrate", "forever"])), "ingress")
 
-    assert plan.one_shots == {"migrate", "job"}
+    assert plan.one_shots == {"migrate", "job", "forever"}
 
 
 def test_two_versions_with_one_name_get_two_names_in_the_nodes() -> None:
