@@ -94,6 +94,22 @@ def test_losses_fail_the_step_and_are_undone(tmp_path: Path) -> None:
     assert (tmp_path / "the report/summary.json").exists()
 
 
+@pytest.mark.parametrize(("options", "extras"), [("--rate=5", "http2"), ("--rate=5\n--explore", "http2,browser")])
+def test_playwright_is_installed_only_to_explore(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, options: str, extras: str
+) -> None:
+    programs = tmp_path / "swarm-rollout/bin"
+    programs.mkdir(parents=True)
+    for name in ("python3", "python", "uv", "chromium"):
+        (programs / name).write_text('#!/bin/sh\necho "$@"\n')
+        (programs / name).chmod(0o755)
+    monkeypatch.setenv("PATH", str(programs), prepend=os.pathsep)
+
+    ended = run(INSTALL, tmp_path, options=options)
+
+    assert (ended.returncode, ended.stdout.split()[-1]) == (0, f".[{extras}]")
+
+
 def test_nothing_that_users_type_is_pasted_into_a_script() -> None:
     assert [step["name"] for step in (INSTALL, DEPLOY) if "${{" in step["run"]] == []
     assert set(DEPLOY["env"].values()) == {f"${{{{ inputs.{name} }}}}" for name in ACTION["inputs"]}
