@@ -59,5 +59,5 @@ def _range_of(declared: str) -> _Range:
         if name in names:
             return _Range(family, (numbers[0] if numbers else _LENGTHS.get(name[:4], _LONG),))
     if name.startswith(("timestamp", "datetime")):
-        return _Range("timestamp")
+        return _Range("timestamp", (name != "timestamp",))  # MySQL's plain timestamp begins in 1970
     return _Range("json") if name in ("json", "jsonb") else _Range(declared)

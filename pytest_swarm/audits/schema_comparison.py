@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 
 from pytest_swarm.audits.column_types import type_change
 from pytest_swarm.audits.schema import SchemaChange
 
 UNIQUE, CHECK = "unique", "check"
+_REJECTS_NULL = re.compile(r"NULLS NOT DISTINCT|^CHECK \(+\S+ IS NOT NULL\)+$", re.IGNORECASE)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -96,10 +98,13 @@ def _restricts_old_writes(constraint: Constraint, earlier: Collection[Constraint
     if constraint in earlier:
         return False
     new_columns = [added[name] for name in constraint.columns if name in added]
-    # The old version leaves such a column NULL, which satisfies a key; a required one is reported by itself.
-    if constraint.kind != CHECK and any(not column.has_default for column in new_columns):
+    # The old version leaves such a column NULL, which satisfies most keys; a required one is reported by itself.
+    rejects_null = _REJECTS_NULL.search(constraint.definition)
+    if constraint.kind != CHECK and not rejects_null and any(not column.has_default for column in new_columns):
         return False
     if constraint.kind == UNIQUE:
         return not any(each.kind == UNIQUE and each.columns <= constraint.columns for each in earlier)
+    if rejects_null and any(not column.has_default for column in new_columns):
+        return True
     # The existing rows satisfy it with the same defaults that the old version's rows will get.
     return not new_columns or len(new_columns) < len(constraint.columns)

@@ -32,20 +32,23 @@ WITH tables AS (
     AND n.nspname !~ '^(pg_|information_schema$|_timescaledb)')
 SELECT json_build_array('column', current_database(), t.name, a.attname,
   coalesce((SELECT 'enum(' || string_agg(quote_literal(enumlabel), ',' ORDER BY enumsortorder) || ')'
-            FROM pg_enum WHERE enumtypid = a.atttypid), format_type(a.atttypid, a.atttypmod)),
+              || CASE y.typelem WHEN 0 THEN '' ELSE '[]' END
+            FROM pg_enum WHERE enumtypid IN (y.oid, y.typelem)), format_type(a.atttypid, a.atttypmod)),
   NOT a.attnotnull, a.atthasdef OR a.attidentity <> '', a.attnum, t.is_view)
-FROM tables t JOIN pg_attribute a ON a.attrelid = t.oid WHERE a.attnum > 0 AND NOT a.attisdropped
+FROM tables t JOIN pg_attribute a ON a.attrelid = t.oid JOIN pg_type y ON y.oid = a.atttypid
+WHERE a.attnum > 0 AND NOT a.attisdropped
 UNION ALL
 SELECT json_build_array('constraint', current_database(), t.name, c.conname,
   CASE c.contype WHEN 'c' THEN 'check' ELSE 'other' END,
   ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = t.oid AND attnum = ANY (c.conkey)),
   regexp_replace(pg_get_constraintdef(c.oid),
     '( DEFERRABLE| INITIALLY DEFERRED| NOT VALID| ON (UPDATE|DELETE) .*)+$', ''))
-FROM tables t JOIN pg_constraint c ON c.conrelid = t.oid WHERE c.contype IN ('c', 'f', 'x')
+FROM tables t JOIN pg_constraint c ON c.conrelid = t.oid WHERE c.contype IN ('c', 'f', 'x') AND c.conislocal
 UNION ALL
 SELECT json_build_array('constraint', current_database(), t.name, c.relname,
   CASE WHEN i.indpred IS NULL AND i.indexprs IS NULL THEN 'unique' ELSE 'partly unique' END,
-  ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = t.oid AND attnum = ANY (i.indkey)),
+  ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = t.oid AND attnum = ANY (i.indkey)
+    AND pg_index_column_has_property(c.oid, array_position(i.indkey::int2[], attnum) + 1, 'orderable')),
   regexp_replace(pg_get_indexdef(i.indexrelid), '^.* USING \\w+', 'UNIQUE'))
 FROM tables t JOIN pg_index i ON i.indrelid = t.oid JOIN pg_class c ON c.oid = i.indexrelid WHERE i.indisunique
 """
@@ -54,8 +57,8 @@ _OWN = "NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')"
 MYSQL_CATALOG = f"""
 SELECT JSON_ARRAY('column', c.table_schema, c.table_name, c.column_name, CAST(c.column_type AS CHAR),
   c.is_nullable = 'YES',
-  COALESCE(c.column_default, 'NULL') <> 'NULL' OR c.extra LIKE '%auto_increment%' OR c.extra LIKE '%GENERATED%',
-  c.ordinal_position,
+  COALESCE(c.column_default, 'NULL') <> 'NULL' OR c.extra LIKE '%auto_increment%' OR c.extra LIKE '%GENERATED%'
+    OR (c.data_type = 'enum' AND c.is_nullable = 'NO'), c.ordinal_position,
   (c.table_schema, c.table_name) IN (SELECT table_schema, table_name FROM information_schema.views))
 FROM information_schema.columns c WHERE c.table_schema {_OWN};
 SELECT JSON_ARRAY('constraint', table_schema, table_name, index_name, 'unique', NULL,

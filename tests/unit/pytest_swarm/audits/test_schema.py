@@ -56,10 +56,26 @@ def test_only_what_can_break_the_old_version_is_a_change(after: list[list[Any]],
         ("text", "longtext"),
         ("enum('a','b')", "enum('b','a','it''s')"),
         ("real", "double precision"),
+        ("timestamp(6)", "datetime(6)"),
+        ("enum('a')[]", "enum('a','b')[]"),
     ],
 )
 def test_a_type_may_grow_but_not_shrink(narrow: str, wide: str) -> None:
     assert (type_change(narrow, wide), type_change(wide, narrow)) == (None, "type-narrowed")
+
+
+@pytest.mark.parametrize(
+    ("kind", "definition", "breaks"),
+    [
+        ("check", "CHECK ((a IS NOT NULL))", True),
+        ("check", "CHECK ((a > 0))", False),
+        ("unique", "UNIQUE (a) NULLS NOT DISTINCT", True),
+    ],
+)
+def test_a_new_column_may_reject_the_null_of_the_old_version(kind: str, definition: str, breaks: bool) -> None:
+    after = [ID, column("a", 2), ["constraint", "shop", "posts", "rule", kind, ["a"], definition]]
+
+    assert any(breaking_changes("db", snapshot_of([ID]), snapshot_of(after))) == breaks
 
 
 def test_another_kind_of_type_is_a_change_and_a_display_width_is_none() -> None:
