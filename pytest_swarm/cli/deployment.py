@@ -107,11 +107,12 @@ def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployme
             is_proxied=bool(through),
             scheme_is_given=config.scheme_is_given,
         )
-        notes(*caveats_of(stack), note)
+        notes(note)
         hint = _reuse_hint(options, plan.name, cluster.boot_times.total)
         request = dataclasses.replace(plans.request, service=main)
         with _starting():  # this waits for one-shot services that the file does not declare
             release = prepare(cluster, dict(stack), request, plan, plans.new)
+        notes(*caveats_of(stack))
         yield Deployment(series, cluster, release, main, service, through, workload, hint)
 
 

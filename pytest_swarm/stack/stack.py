@@ -9,7 +9,8 @@ from pathlib import Path
 from typing import Any, cast
 
 from pytest_swarm.audits.release import ReleaseCode
-from pytest_swarm.cluster.conditions import LIVE_STATES, OperationFailed, describe_tasks, state_of
+from pytest_swarm.cluster.conditions import LIVE_STATES, OperationFailed, describe_tasks, may_exit, state_of
+from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
@@ -180,9 +181,17 @@ def _wait(service: Service, wait: Wait, timeout: float | None) -> None:
 
 
 def caveats_of(stack: Stack) -> list[str]:
-    """Return the warnings of running tasks, such as a published port on which nothing listens."""
-    statuses = [(name, task["Status"]) for name in stack for task in stack[name].tasks()]
-    caveats = [f"{name}: {each['Err']}" for name, each in statuses if each["State"] == "running" and each.get("Err")]
+    """Return the warnings of running tasks, such as a port on which nothing listens, and the services that failed."""
+    caveats = []
+    for name, service in stack.items():
+        tasks = service.tasks()
+        errors = [each["Status"].get("Err") for each in tasks if state_of(each) == "running"]
+        caveats += [f"{name}: {error}" for error in errors if error]
+        # An undeclared one-shot service counts as started while it runs, and may fail afterwards.
+        if {*map(state_of, tasks)} & {"failed", "complete"} == {"failed"} and may_exit(service.inspect()):
+            redact = OutputFilter(service.inspect()["Spec"], service.cluster.confidential)
+            log = " | ".join(map(redact, service.last_words())) or "it logged nothing"
+            caveats.append(f"{name} failed in the first deploy: {log}")
     return list(dict.fromkeys(caveats))
 
 

@@ -16,6 +16,7 @@ from pytest_swarm.stack.compose_files import BadStack, Merged
 from pytest_swarm.stack.plan import StackPlan, plan_stack
 from pytest_swarm.stack.provisioning import image_sources, stack_archive
 from pytest_swarm.stack.stack import Stack, caveats_of
+from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
 
 
 def plan(hint: str = "", **configuration: Any) -> StackPlan:
@@ -105,9 +106,20 @@ def test_a_port_that_nobody_serves_is_told_once() -> None:
         return SimpleNamespace(tasks=lambda: [{"Status": {"State": state, "Err": said}} for state, said in tasks])
 
     dead = "nothing listens on published port 8443/tcp"
-    stack = Stack("shop", {"web": service(("running", dead), ("running", dead), ("failed", "x")), "db": service()})
+    stack = Stack("shop", {"web": service(("running", dead), ("running", dead), ("shutdown", "x")), "db": service()})
 
     assert caveats_of(stack) == [f"web: {dead}"]
+
+
+@pytest.mark.parametrize(("restart", "state"), [("on-failure", "failed"), ("none", "complete"), ("any", "failed")])
+def test_an_undeclared_one_shot_that_failed_is_quoted(restart: str, state: str) -> None:
+    with MemorySwarm() as swarm:
+        setup = swarm.add("setup", restart=restart, state=state)
+        setup.last_words = lambda: ["no database", "giving up"]
+
+        caveats = caveats_of(Stack("shop", {"setup": setup}))
+
+    assert caveats == ["setup failed in the first deploy: no database | giving up"] * (restart == "on-failure")
 
 
 def test_a_stack_gives_its_services_and_is_not_updated_itself() -> None:
