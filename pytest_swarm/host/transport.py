@@ -13,36 +13,38 @@ import shlex
 import socket
 import subprocess
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Callable
 from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
-from docker.transport.unixconn import UnixHTTPAdapter, UnixHTTPConnection, UnixHTTPConnectionPool
+from docker.transport.unixconn import UnixHTTPAdapter, UnixHTTPConnectionPool
 from requests import RequestException, Response
 from requests.adapters import HTTPAdapter
 from urllib3.connection import HTTPConnection
 
 _LOGIN_SECONDS = 30
 _EXIT_SECONDS = 5.0
+_OpenSocket = Callable[[Any], socket.socket]
 
 
-class ClosingConnection(UnixHTTPConnection):  # type: ignore[misc]  # docker-py has no types
-    """Closes its socket if connecting fails."""
+class ClosingConnection(HTTPConnection):
+    """A connection over the socket that `open_socket` returns for a timeout."""
+
+    def __init__(self, open_socket: _OpenSocket, timeout: float) -> None:
+        super().__init__("localhost", timeout=timeout)
+        self._open_socket = open_socket
 
     def connect(self) -> None:
-        sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        sock.settimeout(self.timeout)
-        try:
-            sock.connect(self.unix_socket)
-        except BaseException:
-            sock.close()
-            raise
-        self.sock = sock
+        self.sock = self._open_socket(self.timeout)
 
 
 class ClosingPool(UnixHTTPConnectionPool):  # type: ignore[misc]  # docker-py has no types
+    def __init__(self, open_socket: _OpenSocket, timeout: float, maxsize: int) -> None:
+        super().__init__("", "", timeout, maxsize=maxsize)
+        self._open_socket = open_socket
+
     def _new_conn(self) -> ClosingConnection:
-        return ClosingConnection(self.base_url, self.socket_path, self.timeout)
+        return ClosingConnection(self._open_socket, self.timeout)
 
 
 class ClosingAdapter(UnixHTTPAdapter):  # type: ignore[misc]  # docker-py has no types
@@ -50,11 +52,19 @@ class ClosingAdapter(UnixHTTPAdapter):  # type: ignore[misc]  # docker-py has no
         with self.pools.lock:
             pool = self.pools.get(url)
             if pool is None:
-                pool = self.pools[url] = self.make_pool(url)
+                pool = self.pools[url] = ClosingPool(self.open_socket, self.timeout, self.max_pool_size)
         return pool
 
-    def make_pool(self, url: str) -> UnixHTTPConnectionPool:
-        return ClosingPool(url, self.socket_path, self.timeout, maxsize=self.max_pool_size)
+    def open_socket(self, timeout: float | None) -> socket.socket:
+        """Connect to the engine. The socket is closed if that fails."""
+        sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        sock.settimeout(timeout)
+        try:
+            sock.connect(self.socket_path)
+        except BaseException:
+            sock.close()
+            raise
+        return sock
 
 
 def ssh_command(url: str) -> list[str]:
@@ -87,15 +97,20 @@ class TlsAdapter(HTTPAdapter):
         return super().send(*arguments, **{**options, "verify": self._verify})
 
 
-class SshProcesses:
-    """The `ssh` processes of one client, one per connection."""
+class SshAdapter(ClosingAdapter):
+    """Connects through `ssh`, with one process per connection. Raises ValueError for an invalid URL."""
 
-    def __init__(self, command: Sequence[str]) -> None:
-        self._command = command
+    def __init__(self, url: str, timeout: float) -> None:
+        self._command = ssh_command(url)
         self._processes: list[subprocess.Popen[bytes]] = []
         self._stderr = tempfile.TemporaryFile()  # noqa: SIM115 - `close` closes it
+        super().__init__("", timeout)
 
-    def open(self) -> socket.socket:
+    def get_connection(self, url: str, proxies: Any = None) -> UnixHTTPConnectionPool:
+        """Share one pool among all URLs, because each new connection costs a login."""
+        return super().get_connection("", proxies)
+
+    def open_socket(self, timeout: float | None) -> socket.socket:
         """Start another process, and return a socket that is connected to the engine."""
         # Polling also reaps the processes that have exited.
         self._processes = [process for process in self._processes if process.poll() is None]
@@ -105,9 +120,19 @@ class SshProcesses:
             # A new session keeps Ctrl-C from killing ssh: a rollback may still need the connection.
             process = subprocess.Popen(self._command, stdin=fd, stdout=fd, stderr=self._stderr, start_new_session=True)
         self._processes.append(process)
+        local.settimeout(timeout)
         return local
 
-    def last_error(self) -> str:
+    def send(self, *arguments: Any, **options: Any) -> Response:
+        try:
+            response: Response = super().send(*arguments, **options)
+        except RequestException:
+            if message := self._last_error():
+                raise RequestException(message) from None
+            raise
+        return response
+
+    def _last_error(self) -> str:
         """Return ssh's error message if the latest process failed, otherwise an empty string."""
         try:
             if not self._processes or self._processes[-1].wait(_EXIT_SECONDS) == 0:
@@ -119,6 +144,7 @@ class SshProcesses:
         return lines[-1].strip() if lines else ""
 
     def close(self) -> None:
+        super().close()
         for process in self._processes:
             process.terminate()
         for process in self._processes:
@@ -129,50 +155,3 @@ class SshProcesses:
                 process.wait()
         self._processes = []
         self._stderr.close()
-
-
-class SshConnection(HTTPConnection):
-    def __init__(self, ssh: SshProcesses, timeout: float) -> None:
-        super().__init__("localhost", timeout=timeout)
-        self._ssh = ssh
-
-    def connect(self) -> None:
-        self.sock = self._ssh.open()
-        self.sock.settimeout(self.timeout)
-
-
-class SshPool(UnixHTTPConnectionPool):  # type: ignore[misc]  # docker-py has no types
-    def __init__(self, ssh: SshProcesses, timeout: float, maxsize: int) -> None:
-        super().__init__("", "", timeout, maxsize=maxsize)
-        self._ssh = ssh
-
-    def _new_conn(self) -> SshConnection:
-        return SshConnection(self._ssh, self.timeout)
-
-
-class SshAdapter(ClosingAdapter):
-    """Connects through `ssh`. Raises ValueError for an invalid URL."""
-
-    def __init__(self, url: str, timeout: float) -> None:
-        self._ssh = SshProcesses(ssh_command(url))
-        super().__init__("", timeout)
-
-    def get_connection(self, url: str, proxies: Any = None) -> UnixHTTPConnectionPool:
-        """Share one pool among all URLs, because each new connection costs a login."""
-        return super().get_connection("", proxies)
-
-    def make_pool(self, url: str) -> SshPool:
-        return SshPool(self._ssh, self.timeout, self.max_pool_size)
-
-    def send(self, *arguments: Any, **options: Any) -> Response:
-        try:
-            response: Response = super().send(*arguments, **options)
-        except RequestException:
-            if message := self._ssh.last_error():
-                raise RequestException(message) from None
-            raise
-        return response
-
-    def close(self) -> None:
-        super().close()
-        self._ssh.close()
