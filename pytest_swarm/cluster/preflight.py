@@ -23,7 +23,7 @@ from pytest_swarm.host.entry_point import UsageError, run_command
 from pytest_swarm.host.error_format import advice_for
 from pytest_swarm.host.folders import cache_directory, staging_folder
 from pytest_swarm.host.ownership import Owner
-from pytest_swarm.host.short_lived import short_lived_container
+from pytest_swarm.host.short_lived import rejection_of, short_lived_container
 from pytest_swarm.images.locust import ensure_locust
 from pytest_swarm.images.node import ensure_node_image, ensure_service_images, node_run_options
 from pytest_swarm.options import DEFAULT_DOCKER, docker_major
@@ -64,24 +64,12 @@ def require_shared_files(client: docker.DockerClient, extra: Iterable[Path] = ()
         parent.mkdir(parents=True, exist_ok=True)
         # A new subfolder, because the engine may have an unrelated folder at the parent's path.
         with staging_folder(Owner.current(), parent) as folder:
-            if not _engine_sees(client, folder):
+            mount = Mount("/probe", str(folder), type="bind")
+            if "bind source path does not exist" in rejection_of(client, mounts=[mount]):
                 raise DockerUnavailable(
                     f"the Docker Engine does not see the files in {parent}: run pytest on the engine's own machine, or "
                     "mount that folder of the engine's machine here, at the same path"
                 )
-
-
-def _engine_sees(client: docker.DockerClient, folder: Path) -> bool:
-    # The engine validates mounts before it looks up the image, so no image is needed and no container is created.
-    config = client.api.create_host_config(mounts=[Mount("/probe", str(folder), type="bind")])
-    try:
-        client.api.create_container(
-            "swarm-rollout-probe:none", ["-"], host_config=config, labels=Owner.current().labels
-        )
-    except APIError as error:
-        # Any other error is about the missing image.
-        return "bind source path does not exist" not in str(error.explanation)
-    return True
 
 
 def check_capabilities(client: docker.DockerClient, node_image: str) -> None:

@@ -30,6 +30,21 @@ def short_lived_container(
             container.remove(force=True, v=True)
 
 
+def rejection_of(client: docker.DockerClient, **host_config: Any) -> str:
+    """Return why the engine rejects a container with these settings, or else its complaint about a missing image.
+
+    The engine validates the settings before it looks up the image, so no image is needed and no container is created.
+    """
+    from docker.errors import APIError
+
+    config, labels = client.api.create_host_config(**host_config), Owner.current().labels
+    try:
+        client.api.create_container("swarm-rollout-probe:none", ["-"], host_config=config, labels=labels)
+    except APIError as error:
+        return str(error.explanation)
+    return ""
+
+
 def output_of(client: docker.DockerClient, image: str, command: Sequence[str], **options: Any) -> bytes:
     """Run a command in a new container and return its standard output. Raises ContainerError if it fails."""
     from docker.errors import ContainerError

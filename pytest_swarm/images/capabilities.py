@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pytest_swarm.host.ownership import Owner
+from pytest_swarm.host.short_lived import rejection_of
 
 if TYPE_CHECKING:
     import docker
@@ -18,13 +18,4 @@ def dropped_capabilities(host: docker.DockerClient) -> list[str]:
     Some hosts lack this capability. Docker 20.10 then fails to start a container unless it is dropped, whereas later
     versions leave it out of ALL, and reject a request to drop it.
     """
-    from docker.errors import APIError
-
-    # The engine validates capabilities before it looks up the image, so no container is created.
-    config = host.api.create_host_config(cap_drop=[_UNNEEDED])
-    try:
-        host.api.create_container("swarm-rollout-probe:none", ["-"], host_config=config, labels=Owner.current().labels)
-    except APIError as error:
-        if "invalid CapDrop" in str(error.explanation):
-            return []
-    return [_UNNEEDED]
+    return [] if "invalid CapDrop" in rejection_of(host, cap_drop=[_UNNEEDED]) else [_UNNEEDED]
