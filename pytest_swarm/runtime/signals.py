@@ -11,18 +11,16 @@ import signal
 import termios
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from types import FrameType
 
 _TERMINATING = (signal.SIGTERM, signal.SIGHUP)
 
 
-@contextmanager
-def sigterm_as_interrupt() -> Iterator[None]:
+def sigterm_as_interrupt() -> AbstractContextManager[None]:
     """Make SIGTERM and SIGHUP raise KeyboardInterrupt, so that a cancelled job or a closed terminal cleans up."""
     # A handler that other code has installed stays in place.
-    with _handling([each for each in _TERMINATING if signal.getsignal(each) is signal.SIG_DFL], _interrupt):
-        yield
+    return _handling([each for each in _TERMINATING if signal.getsignal(each) is signal.SIG_DFL], _interrupt)
 
 
 @contextmanager
@@ -42,12 +40,10 @@ def defer_interrupts() -> Iterator[None]:
         _interrupt(pending[0])
 
 
-@contextmanager
-def handling_signals(handle: Callable[[signal.Signals], None]) -> Iterator[None]:
+def handling_signals(handle: Callable[[signal.Signals], None]) -> AbstractContextManager[None]:
     """Call `handle` on SIGINT, SIGTERM and SIGHUP. Under `nohup`, SIGHUP stays ignored."""
     is_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
-    with _handling([signal.SIGINT, signal.SIGTERM, *([] if is_nohup else [signal.SIGHUP])], handle):
-        yield
+    return _handling([signal.SIGINT, signal.SIGTERM, *([] if is_nohup else [signal.SIGHUP])], handle)
 
 
 def discard_output(descriptor: int) -> None:
