@@ -11,7 +11,7 @@ import ipaddress
 import random
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -27,7 +27,7 @@ from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import defer_interrupts
-from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, cancellable_pool, wait_until
 
 if TYPE_CHECKING:
     import docker
@@ -72,7 +72,7 @@ def boot(plan: BootPlan, progress: Progress) -> Booted:
     network = _create_network(plan)
     progress(f"starting {len(plan.names)} nodes")
     began = time.monotonic()
-    with contextlib.ExitStack() as on_failure, node_pool(len(plan.names)) as (pool, cancelled):
+    with contextlib.ExitStack() as on_failure, cancellable_pool(len(plan.names)) as (pool, cancelled):
 
         def prepare(node: Node) -> float:
             prepare_node(node, plan.engine, cancelled)
@@ -94,17 +94,6 @@ def boot(plan: BootPlan, progress: Progress) -> Booted:
         on_failure.pop_all()
     times = BootTimes(started - began, prepared - started, joined - prepared, ready - joined)
     return Booted(nodes, network, times, version)
-
-
-@contextlib.contextmanager
-def node_pool(size: int) -> Iterator[tuple[ThreadPoolExecutor, threading.Event]]:
-    """Yield a thread pool and an event that is set on exit, so no thread keeps waiting after an error or Ctrl-C."""
-    cancelled = threading.Event()
-    with ThreadPoolExecutor(size) as pool:
-        try:
-            yield pool, cancelled
-        finally:
-            cancelled.set()
 
 
 def docker_version(node: Node) -> str:

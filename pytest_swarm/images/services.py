@@ -14,9 +14,7 @@ import dataclasses
 import json
 import os
 import tarfile
-import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
@@ -27,6 +25,7 @@ from pytest_swarm.images.building import Build as Build
 from pytest_swarm.images.building import BuildFailed, build_image
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.waiting import cancellable_pool
 
 if TYPE_CHECKING:
     import docker
@@ -161,19 +160,14 @@ def tag_image(engine: docker.DockerClient, name: str, image_id: str) -> bool:
 
 def load_into_all(engines: Sequence[docker.DockerClient], archives: Mapping[str, Archive]) -> None:
     """Load archives into all engines in parallel. Raises BadImage for an archive without an image."""
-    cancelled = threading.Event()
 
     def load(engine: docker.DockerClient) -> None:
         for name, archive in archives.items():
             if not cancelled.is_set():
                 load_archive(engine, name, archive)
 
-    with ThreadPoolExecutor(len(engines)) as pool:
-        try:
-            list(pool.map(load, engines))
-        finally:
-            # After an error or Ctrl-C, skip the remaining archives.
-            cancelled.set()
+    with cancellable_pool(len(engines)) as (pool, cancelled):
+        list(pool.map(load, engines))
 
 
 def _find_loaded(engine: docker.DockerClient, archive: Archive) -> Image | None:

@@ -25,7 +25,7 @@ from pytest_swarm.host.ownership import DIRECTORY_LABEL, SERVICE_LABEL
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.runtime.waiting import DeadlineExceeded, cancellable_pool
 
 if TYPE_CHECKING:
     import docker
@@ -71,7 +71,7 @@ def attach(plan: BootPlan, cluster: ClusterInfo, progress: Progress) -> Booted:
     if missing := len(plan.names) - len(nodes):
         raise CannotReuse(f"{missing} of the cluster's {len(plan.names)} nodes are missing; {remedy}")
     try:
-        with boot.node_pool(len(nodes)) as (pool, cancelled):
+        with cancellable_pool(len(nodes)) as (pool, cancelled):
             list(pool.map(lambda node: revive(node, plan.engine, cancelled), nodes))
         boot.wait_until_ready(nodes[0], len(nodes), plan.managers)
         version = boot.docker_version(nodes[0])

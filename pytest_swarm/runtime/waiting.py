@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
+import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Generic, TypeVar
 
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
@@ -52,3 +55,14 @@ def wait_until(
         if clock() >= deadline:
             raise DeadlineExceeded(f"{what}: not within {timeout:g} s; last seen: {result.reason}")
         sleep(interval)
+
+
+@contextlib.contextmanager
+def cancellable_pool(size: int) -> Iterator[tuple[ThreadPoolExecutor, threading.Event]]:
+    """Yield a thread pool and an event that is set on exit, so no thread goes on after an error or Ctrl-C."""
+    cancelled = threading.Event()
+    with ThreadPoolExecutor(size) as pool:
+        try:
+            yield pool, cancelled
+        finally:
+            cancelled.set()

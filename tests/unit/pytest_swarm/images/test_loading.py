@@ -18,6 +18,7 @@ from pytest_swarm.images.services import (
     BadImage,
     load_archive,
 )
+from pytest_swarm.runtime import waiting
 from tests.unit.pytest_swarm.images.fakes import FakeEngine, tar
 
 
@@ -97,7 +98,7 @@ def test_after_an_error_or_ctrl_c_no_node_loads_another_image(monkeypatch: pytes
         has_begun.set()
         assert is_leaving.wait(10)
 
-    monkeypatch.setattr(services, "ThreadPoolExecutor", Pool)
+    monkeypatch.setattr(waiting, "ThreadPoolExecutor", Pool)
     monkeypatch.setattr(services, "load_archive", load)
     engines: Any = ["n1", "n2"]
 
