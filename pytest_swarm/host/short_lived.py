@@ -12,6 +12,8 @@ from pytest_swarm.runtime.signals import defer_interrupts
 if TYPE_CHECKING:
     import docker
 
+_RUN_SECONDS = 900
+
 
 @contextlib.contextmanager
 def short_lived_container(
@@ -51,7 +53,7 @@ def output_of(client: docker.DockerClient, image: str, command: Sequence[str], *
 
     with short_lived_container(client, image, command, **options) as container:
         container.start()
-        status = container.wait()["StatusCode"]
+        status = container.wait(timeout=_RUN_SECONDS)["StatusCode"]
         if status != 0:
             raise ContainerError(container, status, command, image, container.logs(stdout=False, stderr=True))
         return bytes(container.logs(stdout=True, stderr=False))

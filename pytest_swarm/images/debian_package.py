@@ -108,7 +108,7 @@ def _run(*command: str) -> str:
 def main() -> int:
     try:
         sys.stdout.write(f"{build(Path(*sys.argv[1:2] or ['dist']))}\n")
-    except (DownloadError, OSError) as error:
+    except (DownloadError, OSError, subprocess.TimeoutExpired) as error:
         sys.stderr.write(f"cannot build the package: {error}\n")
         return 1
     return 0

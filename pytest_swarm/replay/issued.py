@@ -78,7 +78,7 @@ def _in_location(location: str, *, is_write: bool) -> Iterator[Issued]:
     yield from (Issued(("query", name), value) for name, value in parse_qsl(parts.query) if "/" not in value)
     segments = [unquote(each) for each in parts.path.split("/")] if is_write else []
     for index, segment in enumerate(segments):
-        if any(map(is_id, (segment, *re.findall(r"\d+", segment)))):  # an id may be a part, as in `17-green-tea`
+        if any(map(is_id, (segment, *re.split("[-_.A-Z]", segment)))):  # an id may be a part: `17-green-tea`, `B17`
             yield Issued(
                 ("location", str(len(segments)), str(index)), segment, _resource_of("/".join(segments[:index]))
             )

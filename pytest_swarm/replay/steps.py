@@ -13,7 +13,8 @@ from pytest_swarm.replay.fields import fields_of
 from pytest_swarm.replay.issued import Issued, issued_by
 from pytest_swarm.replay.messages import Request, Response
 from pytest_swarm.replay.selectors import route_query
-from swarm_loadgen.masking import Mask, is_secret_name, printable, request_values, site_values
+from pytest_swarm.replay.site_values import site_values
+from swarm_loadgen.masking import Mask, is_secret_name, printable, request_values
 from swarm_loadgen.page_shape import has_password_field
 from swarm_loadgen.placeholders import location_without_secrets
 

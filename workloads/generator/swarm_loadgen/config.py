@@ -42,7 +42,7 @@ class Route:
     """How long the upload of the body takes."""
     name: str = ""
     """The path to record; by default the path without its query."""
-    public: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    public: Sequence[str] = dataclasses.field(default=(), repr=False, compare=False)
     """The values in the query and the body that came from the site, and are not masked."""
 
 

@@ -18,7 +18,6 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from swarm_loadgen import markers
 from swarm_loadgen.ids import is_token, without_tokens
-from swarm_loadgen.markup import tags_of
 from swarm_loadgen.placeholders import redact_urls
 
 _MIN_LENGTH = 4  # shorter values, such as `1` or `en`, occur in every text
@@ -165,27 +164,6 @@ def request_values(headers: Mapping[str, str], body: bytes | None, path: str) ->
             yield from _header_values(name.lower(), value)
     yield from _form_values(path.partition("?")[2])
     yield from _body_values((body or b"")[:_MAX_BODY_BYTES].decode(errors="replace").strip())
-
-
-def site_values(visit: Iterable[tuple[Iterable[str], str]]) -> set[str]:
-    """Return the values that a client only sent back: a link or a form field had them first, and they look harmless.
-
-    `visit` has the values of each request, and the page that it returned.
-    """
-    offered: set[str] = set()
-    was_offered: dict[str, bool] = {}
-    for sent, page in visit:
-        for value in sent:
-            was_offered.setdefault(value, urllib.parse.unquote_plus(value) in offered)
-        for tag in tags_of(page):
-            for name, text in tag.attributes.items():
-                offered.update([text] if name == "value" else _form_values(text.partition("#")[0].partition("?")[2]))
-    return {value for value, is_offered in was_offered.items() if is_offered and _looks_harmless(value)}
-
-
-def _looks_harmless(value: str) -> bool:
-    plain = urllib.parse.unquote_plus(value)
-    return redact_text(plain) == plain and not any(map(is_token, plain.split("/")))
 
 
 def _header_values(name: str, value: str) -> Iterator[str]:

@@ -98,6 +98,7 @@ def test_a_token_is_paired_by_its_form_or_else_by_position(replayed: str) -> Non
         ("/api/v2/notes/7", ["7"]),
         ("/oauth2/done", []),
         ("/notes/NOTE-12", ["NOTE-12"]),
+        ("/seats/B17/k3j9xz2m", ["B17", "k3j9xz2m"]),
         ("/u/a%40b.test", ["a@b.test"]),
     ],
 )
