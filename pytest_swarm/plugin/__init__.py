@@ -50,9 +50,6 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> Generator[None
 
 def pytest_configure(config: pytest.Config) -> None:
     markers.register(config)
-    # `--run` records the tests' requests, but a --base-url in addopts would send them to another site.
-    if (recording := os.environ.get("SWARM_ROLLOUT_BASE_URL")) and getattr(config.option, "base_url", None):
-        config.option.base_url = recording
     session = Session(options.resolve(config.getoption, os.environ, config.getini), Progress.on_standard_error())
     config.stash[SESSION_KEY] = session
     config.pluginmanager.register(workers.FigureCollector(session), "swarm_figures")
