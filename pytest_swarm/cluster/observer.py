@@ -100,15 +100,13 @@ class TaskObserver:
 
 
 def replacements(transitions: Sequence[Transition], started: float, finished: float) -> tuple[Replacement, ...]:
-    """Return the slots that got a new task in an interval, each from its first state change to its last."""
+    """Return the slots that got a new task in an interval, each from its first state change to its last.
+
+    A change is seen up to a poll late, when its requests are already lost, so it counts from the previous poll.
+    """
     old_tasks = {each.task for each in transitions if each.time < started}
-    times: dict[int, list[float]] = {}
-    new_tasks: dict[int, str] = {}
-    for each in transitions:
-        if started <= each.time <= finished:
-            times.setdefault(each.slot, []).append(each.time)
-            if each.task not in old_tasks:
-                new_tasks[each.slot] = each.task
-    return tuple(
-        Replacement(f"slot {slot}", min(times[slot]), max(times[slot]), new_tasks[slot]) for slot in sorted(new_tasks)
-    )
+    within = [each for each in transitions if started <= each.time <= finished]
+    began = {each.slot: max(started, each.time - each.unseen_seconds) for each in reversed(within)}
+    ended = {each.slot: each.time for each in within}
+    new_tasks = {each.slot: each.task for each in within if each.task not in old_tasks}
+    return tuple(Replacement(f"slot {slot}", began[slot], ended[slot], new_tasks[slot]) for slot in sorted(new_tasks))

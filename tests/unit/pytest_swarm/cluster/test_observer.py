@@ -8,7 +8,7 @@ import threading
 import pytest
 from docker.errors import NotFound
 
-from pytest_swarm.analysis.phases import Replacement
+from pytest_swarm.analysis.phases import Operation, Replacement, phase_at, slots_replaced_at, split_into_phases
 from pytest_swarm.analysis.task_lifetimes import Transition, lifetimes_of
 from pytest_swarm.cluster import observer as observer_module
 from pytest_swarm.cluster.observer import TaskObserver, replacements
@@ -103,3 +103,24 @@ def test_replacements_are_found_in_the_transitions() -> None:
         seen(9.0, "b2", 2, "running"),
     ]
     assert replacements(transitions, 0.5, 5.0) == (Replacement("slot 1", 1.0, 1.6),)
+
+
+@pytest.mark.parametrize(
+    ("lost_at", "slots"), [(9.9, []), (10.05, ["slot 1"]), (12.0, []), (13.1, ["slot 2"]), (14.5, [])]
+)
+def test_a_loss_before_the_poll_that_shows_its_cause_belongs_to_the_replacement(
+    lost_at: float, slots: list[str]
+) -> None:
+    """A task that is not drained dies within milliseconds, between two polls."""
+    transitions = [
+        Transition(1.0, "a1", 1, "n1", "running", "running"),
+        Transition(1.0, "a2", 2, "n2", "running", "running"),
+        Transition(10.25, "a1", 1, "n1", "shutdown", "shutdown", unseen_seconds=1.0),
+        Transition(11.0, "b1", 1, "n1", "running", "running", unseen_seconds=0.25),
+        Transition(13.25, "a2", 2, "n2", "shutdown", "shutdown", unseen_seconds=0.25),
+        Transition(14.0, "b2", 2, "n2", "running", "running", unseen_seconds=0.25),
+    ]
+    update = Operation("update", 10.0, 15.0, replacements(transitions, 10.0, 15.0))
+
+    assert slots_replaced_at(phase_at(split_into_phases(0.0, 20.0, [update]), lost_at), lost_at) == slots
+    assert update.replacements[0].started == update.started
