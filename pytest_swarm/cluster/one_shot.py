@@ -17,8 +17,7 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.service_spec import Spec, with_container
 from pytest_swarm.cluster.submission import api_errors, submit
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.cluster.task_logs import failure_log, read_log
-from pytest_swarm.host.engine_client import engine_errors
+from pytest_swarm.cluster.task_logs import last_lines
 from pytest_swarm.host.ownership import SERVICE_LABEL
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import one_line
@@ -30,7 +29,6 @@ _START_SECONDS = 300.0  # includes pulling the image
 _REQUEST_SECONDS = 30.0
 _POLL_SECONDS = 0.2
 _LOG_LINES = 12
-_LOG_SECONDS = 10.0
 _MAX_LINE_CHARACTERS = 300
 _MAX_NAME_PREFIX = 48  # a service's name has at most 63 characters
 _WAITING_STATES = ("new", "pending", "assigned", "accepted", "preparing")
@@ -99,7 +97,7 @@ def _attempt(swarm: Swarm, spec: Spec, timeout: float) -> Exit:
         failure = _wait_for_exit(swarm, service_id, timeout)
         if not failure:
             return Exit()
-        lines = [redact(line)[:_MAX_LINE_CHARACTERS] for line in _log(swarm, service_id)]
+        lines = [redact(line)[:_MAX_LINE_CHARACTERS] for line in last_lines(swarm.api, service_id, _LOG_LINES)]
         return Exit(redact.mask_known(failure), tuple(lines), _was_rejected(swarm, service_id))
     finally:
         # By name: an interrupted request may have created the service.
@@ -163,11 +161,3 @@ def _was_rejected(swarm: Swarm, service_id: str) -> bool:
         return {state_of(task) for task in swarm.api.tasks(filters={"service": service_id})} == {"rejected"}
     except api_errors():
         return False
-
-
-def _log(swarm: Swarm, service_id: str) -> list[str]:
-    text = read_log(swarm.api, f"services/{service_id}", {"details": 1, "tail": 10 * _LOG_LINES}, _LOG_SECONDS)
-    try:
-        return failure_log(text, swarm.api.tasks(filters={"service": service_id}), _LOG_LINES)
-    except engine_errors():  # the failure is useful without its log
-        return []

@@ -19,9 +19,9 @@ from pytest_swarm.cluster.observer import TaskObserver, replacements
 from pytest_swarm.cluster.service_spec import Deployment, Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.submission import api_errors, send_spec, submit
 from pytest_swarm.cluster.task_failures import permanent_failure
-from pytest_swarm.cluster.task_logs import failure_log, healthcheck_output, plain_log
-from pytest_swarm.cluster.update_limits import keep_alive_hint, longest_drain, longest_update
-from pytest_swarm.host.engine_client import SERVICE_LABEL, engine_errors
+from pytest_swarm.cluster.task_logs import LogReader, healthcheck_output, last_lines, plain_log
+from pytest_swarm.cluster.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
+from pytest_swarm.host.engine_client import API_TIMEOUT_SECONDS, SERVICE_LABEL, engine_errors
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -69,12 +69,13 @@ class Service:
         return sorted(name for name, node_id in self.cluster.node_ids().items() if node_id in used)
 
     def logs(self) -> str:
-        """Return the logs of all tasks, each line prefixed with its task's name."""
-        return plain_log(self._raw_logs(), self.name, self.tasks())
+        """Return the logs of all tasks, each line prefixed with its task's name. Raises DeadlineExceeded."""
+        log = b"".join(LogReader(self.cluster.api, f"services/{self.id}", {"details": 1}, API_TIMEOUT_SECONDS))
+        return plain_log(log.decode(errors="replace"), self.name, self.tasks())
 
     def last_words(self, lines: int = 5) -> list[str]:
         """Return the last log lines of the latest failed task that logged anything, or of all tasks if none failed."""
-        return failure_log(self._raw_logs(), self.tasks(), lines)
+        return last_lines(self.cluster.api, self.id, lines)
 
     def update(
         self, image: str | None = None, *, force: bool = False, hold: float = 0.0, timeout: float = CONVERGE_SECONDS
@@ -153,16 +154,19 @@ class Service:
         self,
         image: str | None = None,
         superseded: Collection[str] = (),
-        timeout: float = CONVERGE_SECONDS,
+        timeout: float | None = None,
         *,
         ends: Collection[str] = UPDATED,
         to_complete: bool = False,
     ) -> None:
         """Wait until all replicas run `image`, the `superseded` tasks are replaced, and the update state is in `ends`.
-        With `to_complete`, also wait until the tasks of a one-shot service have exited.
+        With `to_complete`, also wait until the tasks of a one-shot service have exited. The default `timeout` is
+        120 s plus the time that the service's healthcheck allows.
 
         Raises DeadlineExceeded, and OperationFailed if the update ends in another state or the tasks keep failing.
         """
+        if timeout is None:
+            timeout = longest_start(submit(self.inspect, what="a lookup", timeout=CONVERGE_SECONDS)["Spec"])
         last: tuple[float, NotYet] | None = None
         failure = ""
         ended_earlier: set[str] | None = None
@@ -287,10 +291,6 @@ class Service:
             log = [redact(line) for line in self.last_words()]
         reason = redact.mask_known(reason) + (f"; healthcheck output: {health}" if health else "")
         return "\n    ".join([f"{reason}\nThe log of {self.name} ends:", *log]) if log else reason
-
-    def _raw_logs(self) -> str:
-        lines = self.cluster.api.service_logs(self.id, stdout=True, stderr=True, details=True)
-        return b"".join(lines).decode(errors="replace")
 
     def _containers_gone(self) -> Done[None] | NotYet:
         filters = {"label": f"{SERVICE_LABEL}={self.id}"}

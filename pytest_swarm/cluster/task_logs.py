@@ -4,32 +4,86 @@ from __future__ import annotations
 
 import contextlib
 import re
+import threading
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.conditions import FAILED_STATES, ApiObject, state_of
 from pytest_swarm.host.engine_client import SERVICE_LABEL, engine_errors
+from pytest_swarm.runtime.waiting import DeadlineExceeded
 
 # The API prefixes each line with the IDs of the node, the service and the task.
 _DETAILS = re.compile(r"\S*com\.docker\.swarm\.task\.id=(\w+)\S* ?")
 _MAX_OUTPUT_CHARACTERS = 300
 _MAX_LOG_BYTES = 4 * 1024 * 1024
+_LAST_LINES_SECONDS = 10.0
 _FRAME_HEADER = re.compile(rb"[\0-\3]\0\0\0(....)", re.DOTALL)
 
 
+class LogReader:
+    """Yields the log of `containers/ID`, `tasks/ID` or `services/ID` in chunks. docker-py's calls have no deadline.
+
+    Raises `engine_errors`, and DeadlineExceeded if the log has not ended after `seconds`. With the option `follow`,
+    only the response headers have that deadline, and the log is read until `close`.
+    """
+
+    def __init__(self, api: Any, path: str, options: Mapping[str, int], seconds: float) -> None:
+        url, query = f"{api.base_url}/v{api.api_version}/{path}/logs", {"stdout": 1, "stderr": 1, **options}
+        self._timeout = DeadlineExceeded(f"the log of {path} did not end within {seconds:g} s: check docker node ls")
+        self._deadline = None if options.get("follow") else time.monotonic() + seconds
+        self._reply = api.get(url, params=query, stream=True, timeout=min(seconds, api.timeout))
+        api._raise_for_status(self._reply)
+        if self._deadline is None:
+            api._disable_socket_timeout(api._get_raw_response_socket(self._reply))
+
+    def __iter__(self) -> Iterator[bytes]:
+        with self._reply, contextlib.nullcontext() if self._deadline is None else self._closing_at(self._deadline):
+            yield from _without_frames(self._reply.iter_content(64 * 1024))
+
+    def close(self) -> None:
+        """End the read from another thread."""
+        from docker.types import CancellableStream
+
+        with contextlib.suppress(*engine_errors()):  # the log may have just ended
+            CancellableStream(iter(()), self._reply).close()
+
+    @contextlib.contextmanager
+    def _closing_at(self, deadline: float) -> Iterator[None]:
+        # A socket's timeout starts again with every byte.
+        timer = threading.Timer(deadline - time.monotonic(), self.close)
+        timer.daemon = True
+        timer.start()
+        try:
+            yield
+        except engine_errors():
+            if time.monotonic() < deadline:
+                raise
+        finally:
+            timer.cancel()
+        if time.monotonic() >= deadline:
+            raise self._timeout
+
+
 def read_log(api: Any, path: str, options: Mapping[str, int], seconds: float) -> str:
-    """Return as much of the log of `tasks/ID` or `services/ID` as arrives in time and without an error."""
-    url, query = f"{api.base_url}/v{api.api_version}/{path}/logs", {"stdout": 1, "stderr": 1, **options}
-    data, deadline = bytearray(), time.monotonic() + seconds
-    # docker-py has no call for a task's log, and its call for a service's log never times out.
-    with contextlib.suppress(*engine_errors()), api.get(url, params=query, stream=True, timeout=seconds) as reply:
-        for chunk in reply.iter_content(64 * 1024) if reply.ok else ():
+    """Return as much of a log as arrives in time and without an error, to quote from it."""
+    data = bytearray()
+    with contextlib.suppress(DeadlineExceeded, *engine_errors()):
+        for chunk in LogReader(api, path, options, seconds):
             data += chunk
-            if len(data) > _MAX_LOG_BYTES or time.monotonic() > deadline:
+            if len(data) > _MAX_LOG_BYTES:
                 break
-    return _without_frames(bytes(data)).decode(errors="replace")
+    return data.decode(errors="replace")
+
+
+def last_lines(api: Any, service_id: str, count: int) -> list[str]:
+    """Return the `failure_log` of a service; nothing after an error, because a failure is useful without its log."""
+    text = read_log(api, f"services/{service_id}", {"details": 1, "tail": 10 * count}, _LAST_LINES_SECONDS)
+    try:
+        return failure_log(text, api.tasks(filters={"service": service_id}), count)
+    except engine_errors():
+        return []
 
 
 def plain_log(text: str, service: str, tasks: Iterable[ApiObject]) -> str:
@@ -76,10 +130,16 @@ def healthcheck_output(nodes: Iterable[SwarmNode], service_id: str, redact: Call
     return outputs[-1][-_MAX_OUTPUT_CHARACTERS:] if outputs else ""
 
 
-def _without_frames(data: bytes) -> bytes:
-    """Join the frames of a multiplexed stream. The log of a task with a terminal has none."""
-    parts, at = [], 0
-    while header := _FRAME_HEADER.match(data, at):
-        at = header.end() + int.from_bytes(header[1])
-        parts.append(data[header.end() : at])
-    return b"".join(parts) if parts else data
+def _without_frames(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the payload of a multiplexed stream. The log of a task with a terminal has no frames."""
+    data = b""
+    for chunk in chunks:
+        data += chunk
+        parts, at = [], 0
+        while (header := _FRAME_HEADER.match(data, at)) and header.end() + int.from_bytes(header[1]) <= len(data):
+            at = header.end() + int.from_bytes(header[1])
+            parts.append(data[header.end() : at])
+        data = data[at:]
+        if not _FRAME_HEADER.match(data[:8].ljust(8, b"\0")):  # not even the start of a frame
+            parts, data = [*parts, data], b""
+        yield b"".join(parts)

@@ -1,4 +1,4 @@
-"""Computes how long an update may take, and explains one that keep-alive connections have delayed. Pure."""
+"""Computes how long a deploy or an update may take, and explains an update that keep-alive connections have delayed. Pure."""
 
 from __future__ import annotations
 
@@ -11,8 +11,15 @@ import durationpy
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.cluster.service_spec import stop_grace_seconds, update_policy
 
-BASE_SECONDS = 120.0  # for everything except waiting for old tasks: images, starts, healthchecks
+BASE_SECONDS = 120.0  # for everything that the specification does not state, such as loading images
 _DEFAULT_DRAIN_SECONDS = 60.0  # how long our orchestrator keeps an old task for its open connections
+_NANOSECONDS = 1e9
+_HEALTHCHECK_DEFAULTS = {"StartPeriod": 0, "Interval": 30 * _NANOSECONDS, "Timeout": 30 * _NANOSECONDS, "Retries": 3}
+
+
+def longest_start(spec: Mapping[str, Any]) -> float:
+    """Return how many seconds the tasks of a new service may take to become healthy."""
+    return BASE_SECONDS + _healthcheck_seconds(spec)
 
 
 def longest_update(spec: Mapping[str, Any], tasks: int) -> float:
@@ -20,7 +27,7 @@ def longest_update(spec: Mapping[str, Any], tasks: int) -> float:
     policy = update_policy(spec)
     batches = math.ceil(tasks / (policy.parallelism or max(1, tasks)))
     per_batch = _drain_timeout(spec) + stop_grace_seconds(spec) + policy.delay_seconds + policy.monitor_seconds
-    return BASE_SECONDS + batches * per_batch
+    return BASE_SECONDS + batches * (per_batch + _healthcheck_seconds(spec))
 
 
 def longest_drain(transitions: Iterable[Transition], since: float, now: float) -> float:
@@ -53,6 +60,15 @@ def keep_alive_hint(spec: Mapping[str, Any], drain_seconds: float) -> str:
         f"old tasks kept running for up to {drain_seconds:.0f} s because of keep-alive connections: if the clients use "
         f"HTTP, the label swarm.ingress=http on {spec['Name']} ends this wait (docs/orchestrator.md)"
     )
+
+
+def _healthcheck_seconds(spec: Mapping[str, Any]) -> float:
+    """Return how long the engine waits before it gives up on a new task. Zero stands for Docker's default."""
+    given = ((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Healthcheck")
+    if not given or given.get("Test") == ["NONE"]:
+        return 0.0
+    check = {key: given.get(key) or default for key, default in _HEALTHCHECK_DEFAULTS.items()}
+    return float(check["StartPeriod"] + check["Retries"] * (check["Interval"] + check["Timeout"])) / _NANOSECONDS
 
 
 def _drain_timeout(spec: Mapping[str, Any]) -> float:

@@ -14,12 +14,13 @@ import logging
 import threading
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_swarm.analysis.entry import FINISHED, RECEIVED, ServerEvent
 from pytest_swarm.audits.quotes import LogLine
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.host.engine_client import SERVICE_LABEL, TASK_LABEL, engine_errors
+from pytest_swarm.cluster.task_logs import LogReader
+from pytest_swarm.host.engine_client import SERVICE_LABEL, TASK_LABEL, TRANSFER_TIMEOUT_SECONDS, engine_errors
 from pytest_swarm.observers.task_output import LogTail, without_timestamp
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
@@ -74,20 +75,22 @@ class _Container:
     def log_name(self) -> str:
         return f"the log of task {self.task} on {self.node.name}"
 
+    def open_log(self, **options: int) -> LogReader:
+        path = f"containers/{self.id}"
+        return LogReader(self.node.client.api, path, {"timestamps": 1, **options}, TRANSFER_TIMEOUT_SECONDS)
 
-@dataclasses.dataclass
-class _Stream:
+
+class _Stream(NamedTuple):
     container: _Container
-    chunks: Any
-    thread: threading.Thread = dataclasses.field(init=False)
-    is_closing: bool = False
+    log: LogReader
+    thread: threading.Thread
 
 
 class LogCollector:
     """Streams the logs of a service's containers on all nodes, between `start` and `finish`.
 
-    A docker-py stream ends silently whether the log ends, or the connection breaks or times out. So a running container
-    is streamed again from the start, and an exited one is read once more in full. Duplicate events are merged.
+    A stream may break at any time. So a running container is streamed again from the start, and an exited one is read
+    once more in full. Duplicate events are merged.
     """
 
     def __init__(self, nodes: Sequence[Node], service_id: str) -> None:
@@ -190,27 +193,18 @@ class LogCollector:
 
     def _start_stream(self, container: _Container) -> None:
         with self._recording_errors(container.log_name):
-            chunks = container.node.client.api.logs(container.id, stream=True, follow=True, timestamps=True)
-            stream, name = _Stream(container, chunks), f"service-log-{container.task}"
-            stream.thread = threading.Thread(target=self._read_stream, args=(stream,), name=name, daemon=True)
+            log, name = container.open_log(follow=1), f"service-log-{container.task}"
+            thread = threading.Thread(target=self._read_stream, args=(container, log), name=name, daemon=True)
             with self._lock:
                 self._streamed.add(container.id)
-                self._streams[container.id] = stream
-            stream.thread.start()
+                self._streams[container.id] = _Stream(container, log, thread)
+                thread.start()
 
-    def _read_stream(self, stream: _Stream) -> None:
-        try:
-            rest, tail = b"", LogTail()
-            for chunk in stream.chunks:
-                lines, _, rest = (rest + chunk).rpartition(b"\n")
-                self._add(lines, stream.container, tail)
-            self._add(rest, stream.container, tail)
-        except engine_errors() as error:
-            if not stream.is_closing:
-                self._record_error(stream.container.log_name, error)
-        finally:
-            with self._lock:
-                del self._streams[stream.container.id]
+    def _read_stream(self, container: _Container, log: LogReader) -> None:
+        with contextlib.suppress(*engine_errors()):  # the next read reports an error that persists
+            self._read(container, log)
+        with self._lock:
+            del self._streams[container.id]
 
     def _read_log(self, container: _Container) -> None:
         with self._lock:
@@ -219,7 +213,7 @@ class LogCollector:
             was_streamed = container.id in self._streamed
         # If the container was removed in the meantime, its stream has read the log.
         with self._recording_errors(container.log_name, may_be_gone=was_streamed):
-            self._add(container.node.client.api.logs(container.id, timestamps=True), container, LogTail())
+            self._read(container, container.open_log())
             if container.state in _ENDED:
                 with self._lock:
                     self._complete.add(container.id)
@@ -231,9 +225,7 @@ class LogCollector:
     def _close_streams(self) -> list[_Stream]:
         streams = self._open_streams()
         for stream in streams:
-            stream.is_closing = True
-            with contextlib.suppress(OSError, AttributeError):  # the stream may have just ended by itself
-                stream.chunks.close()
+            stream.log.close()
         return streams
 
     @contextlib.contextmanager
@@ -243,7 +235,7 @@ class LogCollector:
 
         try:
             yield
-        except engine_errors() as error:
+        except (*engine_errors(), DeadlineExceeded) as error:
             if not (may_be_gone and isinstance(error, NotFound)):
                 self._record_error(source, error)
         else:
@@ -257,6 +249,13 @@ class LogCollector:
             self._problems[source] = text
         if not is_known:
             logger.warning("the service's log could not be read", extra={"what": source, "error": text})
+
+    def _read(self, container: _Container, log: LogReader) -> None:
+        rest, tail = b"", LogTail()
+        for chunk in log:
+            lines, _, rest = (rest + chunk).rpartition(b"\n")
+            self._add(lines, container, tail)
+        self._add(rest, container, tail)
 
     def _add(self, output: bytes, container: _Container, tail: LogTail) -> None:
         """Record the events, and add the other lines to `tail`, which belongs to one read of the log from its start."""

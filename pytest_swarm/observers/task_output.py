@@ -41,17 +41,22 @@ class LogTail:
 
     def lines(self) -> list[LogLine]:
         """Return the lines in the order of their times."""
-        parsed = []
-        for line in self._lines:
-            if found := _TIMESTAMP.match(line):
-                with contextlib.suppress(ValueError):
-                    parsed.append(LogLine(parse_timestamp(found[0].strip()), line[found.end() :]))
-        return sorted(parsed, key=lambda each: each.time)
+        return _parse(self._lines)
+
+
+def read_lines(api: Any, path: str, count: int, seconds: float, since: float = 0.0) -> list[LogLine]:
+    """Return the last lines of each task in a log, through a manager: as many as arrive in time."""
+    return _parse(read_log(api, path, {"timestamps": 1, "tail": count, "since": int(since)}, seconds).split("\n"))
 
 
 def read_task_log(api: Any, task_id: str, lines: int) -> list[LogLine]:
-    """Return the last lines of a task's log, through a manager; as many as arrive in time, or none after an error."""
-    text = read_log(api, f"tasks/{task_id}", {"timestamps": 1, "tail": lines}, _READ_SECONDS)
-    tail = LogTail()
-    tail.extend(text.split("\n"))
-    return tail.lines()
+    return read_lines(api, f"tasks/{task_id}", lines, _READ_SECONDS)
+
+
+def _parse(lines: Iterable[str]) -> list[LogLine]:
+    parsed = []
+    for line in lines:
+        if found := _TIMESTAMP.match(line):
+            with contextlib.suppress(ValueError):
+                parsed.append(LogLine(parse_timestamp(found[0].strip()), line[found.end() :]))
+    return sorted(parsed, key=lambda each: each.time)

@@ -141,12 +141,13 @@ class Cluster(Swarm, FaultMethods):
         healthcheck: Healthcheck | None = None,
         networks: Sequence[str] = (),
         endpoint_mode: EndpointMode = "vip",
-        timeout: float = CONVERGE_SECONDS,
+        timeout: float | None = None,
     ) -> Service:
         """Create a service and wait until all replicas are running. `publish` maps published to target TCP ports
         (default: `{8080: 8080}`). `command` replaces the image's ENTRYPOINT, and `args` its CMD.
 
-        Raises docker.errors.APIError if the swarm rejects the service, and DeadlineExceeded after `timeout` seconds.
+        Raises docker.errors.APIError if the swarm rejects the service, and DeadlineExceeded after `timeout` seconds
+        (default: 120 plus the time that the healthcheck allows).
         """
         deployment = Deployment(
             image=image,

@@ -8,14 +8,14 @@ import ssl
 import time
 from collections.abc import Callable, Sequence
 
-from pytest_swarm.cluster.conditions import is_running, parse_timestamp
+from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.cluster.task_logs import read_log
 from pytest_swarm.load.proxy_route import DISCOVERY_SECONDS, NO_ROUTE
 from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.observers.task_output import read_lines
 from pytest_swarm.replay.messages import Request, Response
 from pytest_swarm.replay.transport import Upstream, send
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -96,11 +96,8 @@ def read_logs(swarm: Swarm, service_ids: Sequence[str], since: float) -> list[Lo
     time.sleep(_LOG_DELAY_SECONDS)
     lines = []
     for service_id in service_ids:
-        with contextlib.suppress(*api_errors(ValueError)):
+        with contextlib.suppress(*api_errors()):
             redact = OutputFilter(swarm.api.inspect_service(service_id)["Spec"], swarm.confidential)
-            options = {"timestamps": 1, "since": int(since), "tail": _MAX_LOG_LINES}
-            for line in read_log(swarm.api, f"services/{service_id}", options, _LOG_READ_SECONDS).split("\n"):
-                stamp, _, text = line.partition(" ")
-                if stamp[:4].isdecimal():
-                    lines.append(LogLine(parse_timestamp(stamp), text, redact))
+            log = read_lines(swarm.api, f"services/{service_id}", _MAX_LOG_LINES, _LOG_READ_SECONDS, since)
+            lines += [LogLine(*each, redact) for each in log]
     return lines

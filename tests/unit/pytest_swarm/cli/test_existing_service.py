@@ -218,7 +218,7 @@ def test_the_log_of_a_failed_update_has_no_secrets_and_no_control_characters(
     log = (
         b"\x1b[2Jproduction: wombat-walks otter-swims heron-flies\x07\ngot lynx-hides, mole-digs, hare-runs; token=bat"
     )
-    monkeypatch.setattr(docker.APIClient, "service_logs", lambda *_, **__: [log])
+    monkeypatch.setattr("pytest_swarm.cluster.task_logs.LogReader", lambda *_: [log])
     monkeypatch.setattr(docker.APIClient, "containers", lambda *_, **__: [])
 
     assert manager.run("check -H X-Shop:lynx-hides -d pin=mole-digs --path /?k=hare-runs") == 1

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Any
-from unittest import mock
 
 import pytest
 from docker.errors import APIError
 
+from pytest_swarm.cluster import task_logs
 from pytest_swarm.cluster.one_shot import Exit, run_once
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
 
@@ -28,18 +28,16 @@ def test_a_lost_reply_to_the_creation_does_not_end_the_migration() -> None:
         assert list(swarm.api.by_name) == ["web"]
 
 
-def test_a_log_that_stalls_is_quoted_as_far_as_it_arrived() -> None:
-    def stalling(size: int) -> Iterator[bytes]:
-        line = b"com.docker.swarm.task.id=t1 no such table\n"
-        yield b"\2\0\0\0" + len(line).to_bytes(4) + line
+def test_a_log_that_stalls_is_quoted_as_far_as_it_arrived(monkeypatch: pytest.MonkeyPatch) -> None:
+    def stalling(*_: object) -> Iterator[bytes]:
+        yield b"com.docker.swarm.task.id=t1 no such table\n"
         raise TimeoutError
 
+    monkeypatch.setattr(task_logs, "LogReader", stalling)
     with MemorySwarm() as swarm:
-        swarm.api.next_states, swarm.api.get = ["failed"], mock.MagicMock()
-        swarm.api.get.return_value.__enter__.return_value.iter_content = stalling
+        swarm.api.next_states = ["failed"]
 
         assert run_once(swarm, swarm.add("web").inspect()["Spec"], 5).log == ("no such table",)
-        assert swarm.api.get.call_args.kwargs["timeout"] > 0
 
 
 @pytest.mark.parametrize(

@@ -12,6 +12,8 @@ from docker.errors import APIError
 from requests import Response
 
 from pytest_swarm.analysis.phases import images_in_service
+from pytest_swarm.cluster import service as service_module
+from pytest_swarm.cluster import task_logs
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import ChangedSince, Deployment, reverted, with_image, with_policy
@@ -266,7 +268,7 @@ def test_waiting_does_not_slow_an_update_down(monkeypatch: pytest.MonkeyPatch) -
     service = service_of(Updating())
     asked.clear()
 
-    service.wait_converged()
+    service.wait_converged(timeout=120)
 
     assert asked == ["service", "tasks", "service", "service", "service", "tasks"]
 
@@ -284,11 +286,10 @@ class Failing(Manager):
         spec = {"ContainerSpec": {"Image": "web:1"}}
         return [{"ID": "t", "Slot": 1, "NodeID": "id2", "DesiredState": "shutdown", "Status": status, "Spec": spec}]
 
-    def service_logs(self, identity: str, **_: object) -> list[bytes]:
-        return [b"com.docker.swarm.task.id=t Traceback:\n", b"com.docker.swarm.task.id=t KeyError: 'DATABASE'\n"]
 
-
-def test_a_permanent_failure_ends_the_wait_and_names_task_node_and_reason() -> None:
+def test_a_permanent_failure_ends_the_wait_and_names_task_node_and_reason(monkeypatch: pytest.MonkeyPatch) -> None:
+    log = [b"com.docker.swarm.task.id=t Traceback:\n", b"com.docker.swarm.task.id=t KeyError: 'DATABASE'\n"]
+    monkeypatch.setattr(task_logs, "LogReader", lambda *_: log)
     service = service_of(Failing())
     service.cluster.node_ids = lambda: {"n2": "id2"}  # type: ignore[method-assign]
 
@@ -317,3 +318,22 @@ def test_a_digest_names_a_version_where_no_tag_does(old: str, new: str, versions
     manager.image = old
 
     assert service_of(manager).update(new).images == versions
+
+
+@pytest.mark.parametrize(("given", "used"), [(None, 120 + 300 + 2 * (4 + 1)), (7.0, 7.0), (0.0, 0.0)])
+def test_the_wait_for_a_new_service_follows_its_healthcheck_unless_a_timeout_is_given(
+    given: float | None, used: float, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class SlowToStart(Manager):
+        def inspect_service(self, identity: str) -> dict[str, Any]:
+            found = super().inspect_service(identity)
+            check = {"StartPeriod": 300 * 10**9, "Interval": 4 * 10**9, "Timeout": 10**9, "Retries": 2}
+            found["Spec"]["TaskTemplate"]["ContainerSpec"]["Healthcheck"] = check
+            return found
+
+    timeouts: list[float] = []
+    monkeypatch.setattr(service_module, "wait_until", lambda *_, timeout, **__: timeouts.append(timeout))
+
+    service_of(SlowToStart()).wait_converged(timeout=given)
+
+    assert timeouts == [used]

@@ -7,7 +7,13 @@ from typing import Any
 import pytest
 
 from pytest_swarm.analysis.task_lifetimes import Transition
-from pytest_swarm.cluster.update_limits import BASE_SECONDS, keep_alive_hint, longest_drain, longest_update
+from pytest_swarm.cluster.update_limits import (
+    BASE_SECONDS,
+    keep_alive_hint,
+    longest_drain,
+    longest_start,
+    longest_update,
+)
 
 PORTS = {"Ports": [{"PublishedPort": 80, "TargetPort": 80}]}
 HOST_PORTS = {"Ports": [{"PublishedPort": 80, "TargetPort": 80, "PublishMode": "host"}]}
@@ -79,3 +85,20 @@ def test_the_drain_timeout_of_the_service_is_used() -> None:
 
     assert keep_alive_hint({**spec(), "Labels": labels}, 9.0)
     assert longest_update({**spec(), "Labels": labels}, 1) == BASE_SECONDS + 10 + 5 + 2
+
+
+@pytest.mark.parametrize(
+    ("healthcheck", "seconds"),
+    [
+        (None, 0),
+        ({"Test": ["NONE"], "StartPeriod": 600 * 10**9}, 0),
+        ({"Test": ["CMD", "true"], "Interval": 0}, 3 * (30 + 30)),
+        ({"StartPeriod": 600 * 10**9, "Interval": 5 * 10**9, "Timeout": 2 * 10**9, "Retries": 40}, 600 + 40 * (5 + 2)),
+    ],
+)
+def test_new_tasks_get_the_time_that_their_healthcheck_allows(healthcheck: Any, seconds: float) -> None:
+    checked = spec()
+    checked["TaskTemplate"]["ContainerSpec"]["Healthcheck"] = healthcheck
+
+    assert longest_start(checked) == BASE_SECONDS + seconds
+    assert longest_update(checked, 2) == longest_update(spec(), 2) + 2 * seconds

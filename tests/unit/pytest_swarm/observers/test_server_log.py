@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import queue
 import threading
 import time
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
@@ -18,7 +16,7 @@ from docker.errors import APIError, NotFound
 import pytest_swarm.observers.server_log
 from pytest_swarm.analysis.ledger import ServerEvent
 from pytest_swarm.observers.server_log import LogCollector, parse_line
-from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 
 def line(number: int, event: str = "finished") -> bytes:
@@ -26,7 +24,7 @@ def line(number: int, event: str = "finished") -> bytes:
 
 
 class Stream:
-    """What docker-py gives for a log that is followed: it ends in silence, whatever ended it."""
+    """A log that is followed."""
 
     def __init__(self, written: bytes) -> None:
         self._chunks: queue.Queue[bytes | None] = queue.Queue()
@@ -84,16 +82,15 @@ class Engine:
         labels = {"com.docker.swarm.task.name": "web"}
         return [{"Id": each.name, "State": each.state, "Labels": labels} for each in list(self._containers.values())]
 
-    def logs(
-        self, name: str, *, stream: bool = False, follow: bool = False, timestamps: bool = False
-    ) -> Stream | bytes:
+    def open_log(self, path: str, options: dict[str, int], seconds: float) -> Stream | list[bytes]:
+        name = path.removeprefix("containers/")
         if self.refusals:
             raise self.refusals.pop()
         if name not in self._containers:
             raise NotFound(name)
         container = self._containers[name]
-        if not follow:
-            return container.log
+        if not options.get("follow"):
+            return [container.log]
         followed = Stream(container.log)
         container.streams.append(followed)
         if container.state == "exited":
@@ -105,6 +102,7 @@ class Engine:
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pytest_swarm.observers.server_log, "_POLL_SECONDS", 0.01)
     monkeypatch.setattr(pytest_swarm.observers.server_log, "_TAIL_SECONDS", 0.5)
+    monkeypatch.setattr(pytest_swarm.observers.server_log, "LogReader", Engine.open_log)
 
 
 def collector_of(*engines: Engine) -> LogCollector:
@@ -279,68 +277,14 @@ def test_a_container_that_was_gone_before_its_log_was_read_is_told() -> None:
     assert collector.problems == ("the log of task web on n1: NotFound: no such container",)
 
 
-class QuietEngine:
-    """A socket that speaks just enough of Docker's API to follow a log in which nothing happens for a while."""
-
-    def __init__(self, path: Path, silence: float) -> None:
-        import socket
-
-        self._silence = silence
-        self._listener = socket.socket(socket.AF_UNIX)
-        self._listener.bind(str(path))
-        self._listener.listen()
-
-    def serve(self) -> None:
-        with contextlib.suppress(OSError):
-            while True:
-                connection, _ = self._listener.accept()
-                threading.Thread(target=self._answer, args=(connection,), daemon=True).start()
-
-    def close(self) -> None:
-        self._listener.shutdown(2)
-        self._listener.close()
-
-    def _answer(self, connection: Any) -> None:
-        # A client that was kept waiting by a busy machine has hung up, and asks again.
-        with connection, contextlib.suppress(OSError):
-            request = connection.recv(65536)
-            head = b"HTTP/1.1 200 OK\r\nConnection: close\r\n"
-            if b"/json" in request.split(b"\r\n")[0]:
-                body = b'{"Config": {"Tty": false}}'
-                connection.sendall(head + b"Content-Length: %d\r\n\r\n" % len(body) + body)
-                return
-            connection.sendall(head + b"\r\n")
-            threading.Event().wait(self._silence)
-            chunk = line(1)
-            connection.sendall(b"\x01\0\0\0" + len(chunk).to_bytes(4) + chunk)
-
-
-def test_a_quiet_stream_outlasts_the_timeout_of_docker_py(tmp_path: Path) -> None:
-    import docker
-
-    engine = QuietEngine(tmp_path / "docker.sock", silence=1.5)
-    server = threading.Thread(target=engine.serve)
-    server.start()
-    # The collector's own engine lists the container; only the stream is docker-py's.
-    api = docker.APIClient(base_url=f"unix://{tmp_path / 'docker.sock'}", version="1.41", timeout=0.5)
-    container = Container("a")
-    listing = Engine(container)
-    node: Any = SimpleNamespace(
-        name="n1",
-        client=SimpleNamespace(api=SimpleNamespace(containers=listing.containers, logs=api.logs)),
-        is_down=False,
-    )
-    collector = LogCollector([node], "service")
+def test_a_log_that_was_cut_off_is_reported() -> None:
+    engine = Engine(Container("a", state="exited"))
+    engine.refusals = [DeadlineExceeded("it did not end")] * 1000
+    collector = collector_of(engine)
     collector.start()
-    first = collector._streams["a"]
-    first.thread.join(timeout=5.0)
-    listing.remove(container)
-    events = collector.finish()
-    engine.close()
-    server.join(timeout=5.0)
-    api.close()
+    collector.finish()
 
-    assert numbers(events) == [1]
+    assert collector.problems == ("the log of task web on n1: DeadlineExceeded: it did not end",)
 
 
 def test_a_log_line_becomes_an_event() -> None:
