@@ -13,7 +13,7 @@ import pytest
 
 from pytest_swarm.host.engine_client import connect_host, docker_host_warning
 from pytest_swarm.plugin.errors import as_failure
-from pytest_swarm.plugin.markers import CONTROL, LOADS_KEY, VERSION_SKEW, marked_budget
+from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LOADS_KEY, VERSION_SKEW, marked_budget
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.report.junit import properties_of
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
@@ -250,6 +250,8 @@ def _swarm_isolation(request: pytest.FixtureRequest) -> Iterator[None]:
         # Read the operations again: a fault that outlasted its run got its end time only when it was healed.
         results = (dataclasses.replace(run.result, operations=tuple(run.operations)) for run in runs)
         session_of(request.config).runs.extend(results)
+        if request.node.stash.get(HAS_PASSED_KEY, False):
+            session_of(request.config).passed_tests.add(request.node.nodeid)
 
 
 def _isolate(request: pytest.FixtureRequest) -> Iterator[None]:

@@ -82,7 +82,7 @@ def _annotation(run: Result) -> str:
 
 def _row(run: RunSummary) -> dict[str, Any]:
     return {
-        "": "❌" if _problems(run) else "⚠️" if run.is_unproven else "✅",
+        "": "❌" if _problems(run) and not run.expected else "⚠️" if run.is_unproven else "✅",
         "test": _cell(f"{run.scenario} {run.load}"),
         "sent": run.sent,
         "lost": run.lost,

@@ -293,6 +293,7 @@ class RunSummary(_Part, kw_only=True):
     findings: list[FindingSummary] | UnsetType = UNSET
     status: Annotated[str, about("passed, over-budget, unproven, invalid or change-failed.")] | UnsetType = UNSET
     audits: Audits | UnsetType = UNSET
+    expected: Annotated[bool, about("The run is over budget, as its test expects; else omitted.")] | UnsetType = UNSET
 
     @property
     def has_change_failed(self) -> bool:
@@ -312,7 +313,8 @@ class RunSummary(_Part, kw_only=True):
     @property
     def broken(self) -> list[str]:
         """The limits of its budget that the run exceeded."""
-        return [limit.text for limit in self.budget if not limit.kept]
+        remark = " (expected by the test)" if self.expected else ""
+        return [limit.text + remark for limit in self.budget if not limit.kept]
 
 
 class FailureSummary(_Part):

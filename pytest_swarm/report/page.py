@@ -41,7 +41,7 @@ class Chapter:
     def is_good(self) -> bool:
         """Whether the run is conclusive and within its budget; without a budget, free of losses and duplicates."""
         run = self.summary
-        has_failed = run.broken if run.budget else run.lost + run.classes.duplicate
+        has_failed = run.broken and not run.expected if run.budget else run.lost + run.classes.duplicate
         return run.valid and not run.is_unproven and not (has_failed or run.has_change_failed)
 
 

@@ -36,6 +36,7 @@ class Session:
     """The metrics of each valid run, by its test and its name."""
     tests_with_loads: set[str] = dataclasses.field(default_factory=set)
     """The node ids of all tests that had a run, valid or not."""
+    passed_tests: set[str] = dataclasses.field(default_factory=set)  # the node ids, in this process
     baseline: Mapping[str, Figures] | None = None
     baseline_format: int = baseline_store.FORMAT
     baseline_docker_version: str = ""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from xml.etree import ElementTree
 
 import pytest
@@ -156,6 +157,35 @@ def test_github_is_told_which_test_broke_its_budget(project: pytest.Pytester, mo
     result.assert_outcomes(failed=1)
     file = f"{project.path.name}/test_github_is_told_which_test_broke_its_budget.py"
     result.stdout.fnmatch_lines([f"::error file={file},line=4,title=loss budget broken::*"])
+
+
+def test_reports_say_that_a_test_expects_its_exceeded_budget(
+    project: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    source = """
+        import pytest
+        from pytest_swarm import BudgetBroken
+
+        @pytest.mark.loss_budget(duplicates=0)
+        @pytest.mark.parametrize("passes", [True, False])
+        def test_it(load, passes):
+            with pytest.raises(BudgetBroken), load(None):
+                pass
+            assert passes
+    """
+    monkeypatch.setenv("GITHUB_ACTIONS", "true")
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(project.path / "step.md"))
+
+    result = run(project, source, "--swarm-report-dir=report")
+
+    result.assert_outcomes(passed=1, failed=1)
+    runs = json.loads((project.path / "report/summary.json").read_text())["runs"]
+    assert [each.get("expected") for each in runs] == [True, None]
+    assert " ".join(result.stdout.str().split()).count("(expected by the test)") == 1
+    (annotation,) = [line for line in result.outlines if line.startswith("::error")]
+    assert "test_it[False]" in annotation
+    assert (project.path / "step.md").read_text().count("❌") == 1
+    assert (project.path / "report/report.html").read_text().count('<details class="run bad"') == 1
 
 
 def test_a_junit_file_has_the_figures_of_each_load(project: pytest.Pytester) -> None:
