@@ -17,6 +17,7 @@ from pytest_swarm.host.entry_point import with_engine
 from pytest_swarm.host.folders import cache_path
 from pytest_swarm.host.ownership import LABEL, PREFIX, OwnerState
 from pytest_swarm.images.unpacked import VOLUME_KIND
+from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 
 if TYPE_CHECKING:
@@ -121,17 +122,12 @@ def _images(host: docker.DockerClient) -> list[Image]:
 
 def _is_removed(name: str, remove: Callable[[], object]) -> bool:
     """Remove one item, and print the error if that fails."""
-    from docker.errors import APIError
-
     try:
         remove()
-    except APIError as error:
-        sys.stderr.write(f"{name} was not removed: {error.explanation}\n")
-    except OSError as error:
-        sys.stderr.write(f"{name} was not removed: {error.strerror}\n")
-    else:
-        return True
-    return False
+    except OSError as error:  # also docker-py's errors and timeouts
+        sys.stderr.write(f"{name} was not removed: {error.strerror or one_line(error)}\n")
+        return False
+    return True
 
 
 def _remove_image(host: docker.DockerClient, image: Image) -> None:

@@ -84,7 +84,10 @@ def ensure_node_image(client: docker.DockerClient, *, progress: Progress, docker
             progress("adding the orchestrator to the node image")
             site = f"{SITE_PACKAGES}/orchestrator"
             _add_layer(client, tags.node, tags.dependencies, _source_files(), site, then="orchestrator.compiled")
-            _remove_old_images(client)
+            try:
+                _remove_old_images(client)
+            except OSError:  # a timeout: to remove an image, the engine waits for every busy container
+                progress("the Docker Engine is busy, so a later build removes the old node images")
         return tags.node
 
 

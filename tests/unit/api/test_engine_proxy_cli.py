@@ -122,7 +122,11 @@ def test_classic_build(docker: Docker, tmp_path: Path) -> None:
         assert built.returncode == 0, built.stderr
         assert docker("run", "--rm", "--network=none", name, "cat", "/built").stdout == b"built\n"
     finally:
-        docker("rmi", "-f", name)
+        # To prune a parent image, the engine locks each of its containers in turn. It would wait for any unrelated one
+        # that is being started, stopped or copied from, so the intermediate image is removed by its ID.
+        built_here = docker("history", "-q", name).stdout.decode().split()[:-1]
+        removed = docker("rmi", "-f", "--no-prune", *built_here)
+    assert removed.stdout.count(b"Deleted: ") >= len(built_here) == 2, removed.stderr
 
 
 def test_events_of_the_past_end_when_told(docker: Docker, container: str) -> None:

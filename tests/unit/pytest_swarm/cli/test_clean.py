@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from docker.errors import APIError
+from requests import ReadTimeout
 
 from pytest_swarm.cli import main
 from pytest_swarm.cli.clean import Image, removable
@@ -137,16 +138,24 @@ def test_while_a_run_goes_on_its_images_and_files_stay(
     )
 
 
+@pytest.mark.parametrize(
+    ("error", "reason"),
+    [
+        (APIError("error", response=SimpleNamespace(status_code=409), explanation="it is in use"), "it is in use"),
+        (ReadTimeout("Read timed out."), "Read timed out."),
+    ],
+)
+@pytest.mark.usefixtures("cache")
 def test_an_image_that_the_engine_keeps_is_named(
-    engine: Engine, cache: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    engine: Engine, error: Exception, reason: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def refuse(name: str) -> None:
-        raise APIError("error", response=SimpleNamespace(status_code=409), explanation="it is in use")
+        raise error
 
     monkeypatch.setattr(engine, "remove_image", refuse)
 
     assert main.main(["clean"]) == 0
 
     printed = capsys.readouterr()
-    assert printed.err == "image swarm-rollout-node:free was not removed: it is in use\n"
+    assert printed.err == f"image swarm-rollout-node:free was not removed: {reason}\n"
     assert "image swarm-rollout-node" not in printed.out

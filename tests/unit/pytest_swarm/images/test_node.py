@@ -5,8 +5,10 @@ from __future__ import annotations
 import importlib.metadata
 import os
 from pathlib import Path
+from unittest import mock
 
 import pytest
+from requests import ReadTimeout
 
 from pytest_swarm.images import node as image
 
@@ -46,3 +48,18 @@ def test_the_node_gets_every_source_file_and_an_entrypoint_it_can_run() -> None:
 
     assert f"{image.SITE_PACKAGES}/orchestrator/__main__.py" in files
     assert os.access(files[image.ENTRYPOINT], os.X_OK)
+
+
+def test_a_timeout_while_removing_old_images_does_not_fail_the_build(monkeypatch: pytest.MonkeyPatch) -> None:
+    for step in ("build_lock", "layer_tags", "_ensure_dependencies", "_add_layer"):
+        monkeypatch.setattr(image, step, mock.MagicMock())
+    monkeypatch.setattr(image, "has_image", lambda *_: False)
+    client = mock.Mock()
+    client.images.list.return_value = [mock.Mock(attrs={"Created": n}, tags=[f"node:{n}"]) for n in range(20)]
+    client.images.remove.side_effect = ReadTimeout
+    messages: list[str] = []
+
+    image.ensure_node_image(client, progress=messages.append)
+
+    assert client.images.remove.call_count == 1
+    assert messages[-1] == "the Docker Engine is busy, so a later build removes the old node images"
