@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import re
 import threading
 import time
@@ -31,16 +32,28 @@ class LogReader:
 
     def __init__(self, api: Any, path: str, options: Mapping[str, int], seconds: float) -> None:
         url, query = f"{api.base_url}/v{api.api_version}/{path}/logs", {"stdout": 1, "stderr": 1, **options}
-        self._timeout = DeadlineExceeded(f"the log of {path} did not end within {seconds:g} s: check docker node ls")
-        self._deadline = None if options.get("follow") else time.monotonic() + seconds
+        self._path, self._seconds = path, math.inf if options.get("follow") else seconds
+        self._deadline = time.monotonic() + self._seconds
         self._reply = api.get(url, params=query, stream=True, timeout=min(seconds, api.timeout))
         api._raise_for_status(self._reply)
-        if self._deadline is None:
+        if options.get("follow"):
             api._disable_socket_timeout(api._get_raw_response_socket(self._reply))
 
     def __iter__(self) -> Iterator[bytes]:
-        with self._reply, contextlib.nullcontext() if self._deadline is None else self._closing_at(self._deadline):
+        # The socket's timeout is not enough: it starts again with every byte.
+        timer = threading.Timer(min(self._deadline - time.monotonic(), threading.TIMEOUT_MAX), self.close)
+        timer.daemon = True
+        timer.start()
+        try:
             yield from _without_frames(self._reply.iter_content(64 * 1024))
+        except engine_errors():
+            if time.monotonic() < self._deadline:
+                raise
+        finally:
+            timer.cancel()
+            self._reply.close()
+        if time.monotonic() >= self._deadline:
+            raise DeadlineExceeded(f"the log of {self._path} did not end within {self._seconds:g} s: check its nodes")
 
     def close(self) -> None:
         """End the read from another thread."""
@@ -48,22 +61,6 @@ class LogReader:
 
         with contextlib.suppress(*engine_errors()):  # the log may have just ended
             CancellableStream(iter(()), self._reply).close()
-
-    @contextlib.contextmanager
-    def _closing_at(self, deadline: float) -> Iterator[None]:
-        # A socket's timeout starts again with every byte.
-        timer = threading.Timer(deadline - time.monotonic(), self.close)
-        timer.daemon = True
-        timer.start()
-        try:
-            yield
-        except engine_errors():
-            if time.monotonic() < deadline:
-                raise
-        finally:
-            timer.cancel()
-        if time.monotonic() >= deadline:
-            raise self._timeout
 
 
 def read_log(api: Any, path: str, options: Mapping[str, int], seconds: float) -> str:

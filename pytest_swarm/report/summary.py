@@ -61,7 +61,7 @@ def write_summary(directory: Path, summary: Summary) -> Path:
     return path
 
 
-def summarize_run(run: Result) -> RunSummary:
+def summarize_run(run: Result, *, is_expected: bool = False) -> RunSummary:
     ledger, config, violations = run.ledger, run.config, run.messages(Severity.INVALID)
     groups = group_losses(ledger.losses)[:_GROUPS_LISTED]
     return RunSummary(
@@ -113,6 +113,7 @@ def summarize_run(run: Result) -> RunSummary:
         changes=ledger.told_changes or msgspec.UNSET,
         gaps=run.messages(Severity.UNPROVEN) or msgspec.UNSET,
         status=run.status.value,
+        expected=is_expected or msgspec.UNSET,
         audits=run.audits if run.audits.present() else msgspec.UNSET,
         findings=[FindingSummary(each.code, each.severity.value, str(each)) for each in run.findings] or msgspec.UNSET,
     )

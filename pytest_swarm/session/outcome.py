@@ -5,20 +5,16 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
-from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.scenario_names import name_with_file, short_names
 from pytest_swarm.report.github import annotations_of
-from pytest_swarm.report.model import SCHEMA_VERSION, Outcome, RunSummary, Summary
+from pytest_swarm.report.model import SCHEMA_VERSION, Outcome, Summary
 from pytest_swarm.report.summary import summarize_cluster, summarize_failure, summarize_run
 from pytest_swarm.report.terminal import entry_hints
 from pytest_swarm.session.session import Session
-
-if TYPE_CHECKING:
-    from pytest_swarm.measure.result import Result
 
 
 def summarize(session: Session) -> Summary:
@@ -27,18 +23,9 @@ def summarize(session: Session) -> Summary:
         schema_version=SCHEMA_VERSION,
         created=time.time(),
         clusters=[summarize_cluster(cluster) for cluster in session.clusters.values()],
-        runs=[_summarize_run(session, run) for run in session.runs],
+        runs=[summarize_run(run, is_expected=session.expects(run)) for run in session.runs],
         failures=[summarize_failure(archive) for archive in session.failure_archives],
     )
-
-
-def _summarize_run(session: Session, run: Result) -> RunSummary:
-    return msgspec.structs.replace(summarize_run(run), expected=_is_expected(session, run) or msgspec.UNSET)
-
-
-def _is_expected(session: Session, run: Result) -> bool:
-    """An exceeded budget always raises an error, so a test that passed has caught it."""
-    return bool(run.broken) and not run.messages(Severity.INVALID) and run.config.scenario in session.passed_tests
 
 
 def outcome_of(session: Session) -> Outcome:
@@ -51,7 +38,7 @@ def outcome_of(session: Session) -> Outcome:
     return Outcome(
         summary=summarize(session),
         drawings=drawings,
-        annotations=annotations_of(run for run in session.runs if not _is_expected(session, run)),
+        annotations=annotations_of(run for run in session.runs if not session.expects(run)),
         not_archived=list(session.failures_not_archived),
         hints=_hints(session),
     )

@@ -57,6 +57,10 @@ class Session:
         """The folder for failure archives, which outlive the cluster's own folder."""
         return (self.options.report_dir or self.options.storage).resolve() / "failures"
 
+    def expects(self, run: Result) -> bool:
+        """Whether the run's test has caught `BudgetBroken`, which every valid run over its budget raises."""
+        return bool(run.broken) and run.status != "invalid" and run.config.scenario in self.passed_tests
+
     def wants_to_keep_cluster(self) -> bool:
         keep = self.options.keep
         return keep == "always" or (keep == "on-failure" and self.any_failed)
