@@ -1,4 +1,4 @@
-"""Computes how long a deploy or an update may take, and explains an update that keep-alive connections have delayed. Pure."""
+"""Computes how long a deploy or an update may take, and explains delays by keep-alive connections. Pure."""
 
 from __future__ import annotations
 
