@@ -233,9 +233,10 @@ class LogCollector:
         """Record an engine error as the source's problem; a successful read clears the problem."""
         from docker.errors import NotFound
 
+        errors: tuple[type[Exception], ...] = (DeadlineExceeded, *engine_errors())
         try:
             yield
-        except (*engine_errors(), DeadlineExceeded) as error:
+        except errors as error:
             if not (may_be_gone and isinstance(error, NotFound)):
                 self._record_error(source, error)
         else:
