@@ -23,7 +23,7 @@ def summarize(session: Session) -> Summary:
         schema_version=SCHEMA_VERSION,
         created=time.time(),
         clusters=[summarize_cluster(cluster) for cluster in session.clusters.values()],
-        runs=[summarize_run(run) for run in session.runs],
+        runs=[summarize_run(run, is_expected=session.expects(run)) for run in session.runs],
         failures=[summarize_failure(archive) for archive in session.failure_archives],
     )
 
@@ -38,7 +38,7 @@ def outcome_of(session: Session) -> Outcome:
     return Outcome(
         summary=summarize(session),
         drawings=drawings,
-        annotations=annotations_of(session.runs),
+        annotations=annotations_of(run for run in session.runs if not session.expects(run)),
         not_archived=list(session.failures_not_archived),
         hints=_hints(session),
     )

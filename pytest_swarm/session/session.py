@@ -36,6 +36,7 @@ class Session:
     """The metrics of each valid run, by its test and its name."""
     tests_with_loads: set[str] = dataclasses.field(default_factory=set)
     """The node ids of all tests that had a run, valid or not."""
+    passed_tests: set[str] = dataclasses.field(default_factory=set)  # the node ids, in this process
     baseline: Mapping[str, Figures] | None = None
     baseline_format: int = baseline_store.FORMAT
     baseline_docker_version: str = ""
@@ -55,6 +56,10 @@ class Session:
     def failures_directory(self) -> Path:
         """The folder for failure archives, which outlive the cluster's own folder."""
         return (self.options.report_dir or self.options.storage).resolve() / "failures"
+
+    def expects(self, run: Result) -> bool:
+        """Whether the run's test has caught `BudgetBroken`, which every valid run over its budget raises."""
+        return bool(run.broken) and run.status != "invalid" and run.config.scenario in self.passed_tests
 
     def wants_to_keep_cluster(self) -> bool:
         keep = self.options.keep
