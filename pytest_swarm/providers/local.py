@@ -17,7 +17,7 @@ from pytest_swarm.cluster.folder import lock_cluster
 from pytest_swarm.cluster.leftovers import remove_stacks
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.persistent import ClusterInfo, ClusterSpec
-from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
+from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Deployment, EndpointMode, Healthcheck, Order, service_spec
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm, node_named, try_all
@@ -184,7 +184,7 @@ class Cluster(Swarm, FaultMethods):
             service.wait_converged(timeout=timeout)
             return service
 
-    def deploy_stack(self, *files: str | Path, name: str = "", timeout: float = CONVERGE_SECONDS) -> Stack:
+    def deploy_stack(self, *files: str | Path, name: str = "", timeout: float | None = None) -> Stack:
         """Deploy Compose files with `docker stack deploy`, and wait until every service is running.
 
         Images come from the local engine, or are built for services with `build:`. `name` defaults to the first

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import os
+import re
 import string
 import threading
 import time
 from collections import Counter
 from collections.abc import Callable
+from pathlib import Path
 from urllib.parse import quote, urljoin, urlsplit
 
 from pytest_swarm.audits.replay import MAX_ASSETS
@@ -31,8 +34,9 @@ MAX_EXCHANGES = 5000
 MAX_COMMAND_SECONDS = 900.0
 _MAX_RECORDED_BYTES = 200 * 1024 * 1024
 _MAX_REDIRECTS = 5
+_ADDOPTS = re.compile(r"^addopts\b.*(?:\n[ \t].*)*", re.MULTILINE)
 _URL_VARIABLES = (
-    *("BASE_URL", "PYTEST_BASE_URL", "SWARM_ROLLOUT_BASE_URL", "PLAYWRIGHT_TEST_BASE_URL", "CYPRESS_BASE_URL"),
+    *("BASE_URL", "PYTEST_BASE_URL", "PLAYWRIGHT_TEST_BASE_URL", "CYPRESS_BASE_URL"),
     *("HURL_VARIABLE_BASE_URL", "HURL_BASE_URL"),
 )
 
@@ -136,6 +140,8 @@ def _get(base_url: str, path: str, recorder: Recorder) -> None:
 def _run_tests(command: str, base_url: str, recorder: Recorder) -> None:
     variables = [f"{name}={base_url}" for name in _URL_VARIABLES]
     variables += [f"{name}=127.0.0.1,{os.environ.get(name, '')}".rstrip(",") for name in ("no_proxy", "NO_PROXY")]
+    if _has_base_url_option():  # it wins over PYTEST_BASE_URL, and would send the tests to another site
+        variables.append(f"PYTEST_ADDOPTS={os.environ.get('PYTEST_ADDOPTS', '')} --base-url={base_url}")
     before = len(recorder.exchanges)
     # Standard output is reserved for the verdict.
     running = RunningCommand(["env", *variables, "sh", "-c", f"exec >&2\n{command}"])
@@ -153,6 +159,15 @@ def _run_tests(command: str, base_url: str, recorder: Recorder) -> None:
         recorder.limits[f"the tests failed on the old version (exit status {status}), so routes may be missing"] = None
 
 
+def _has_base_url_option() -> bool:
+    """Whether pytest's configuration has the option. Without its plugin, passing it would be an error."""
+    texts = [os.environ.get("PYTEST_ADDOPTS", "")]
+    for name in ("pytest.ini", "pytest.toml", "pyproject.toml", "tox.ini", "setup.cfg"):
+        with contextlib.suppress(OSError):
+            texts += _ADDOPTS.findall(Path(name).read_text(errors="replace"))
+    return any("--base-url" in each for each in texts)
+
+
 def _explore(sources: Sources, base_url: str, recorder: Recorder, progress: Callable[[str], None]) -> None:
     seconds, began = sources.explore_seconds, time.monotonic()
     # The gate stays until the proxy closes: a request of the browser may still be on its way.
@@ -166,7 +181,7 @@ def _explore(sources: Sources, base_url: str, recorder: Recorder, progress: Call
     if not found.is_complete and time.monotonic() - began >= seconds:
         recorder.limits[f"the exploration reached its limit of {seconds:g} s: --explore-time raises it"] = None
     if skipped := Counter(found.skipped) + Counter([*gate.skipped.values()]):
-        counts = "; ".join(f"{each}: {skipped[each]}" for each in Skip if each in skipped)
-        advice = ". --include follows such links" * (Skip.NOT_PLAIN in skipped)
+        counts = ", ".join(f"{each} ({skipped[each]})" for each in Skip if each in skipped)
+        advice = "; --include follows such links" * (Skip.NOT_PLAIN in skipped)
         pages = f"{found.pages} page{'s' * (found.pages != 1)}"
         recorder.limits[f"the explorer opened {pages}, and skipped {counts}{advice}"] = None

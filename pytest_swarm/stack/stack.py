@@ -6,7 +6,7 @@ import dataclasses
 import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, cast
+from typing import cast
 
 from pytest_swarm.audits.release import ReleaseCode
 from pytest_swarm.cluster.conditions import LIVE_STATES, OperationFailed, describe_tasks, may_exit, state_of
@@ -174,8 +174,7 @@ def _wait(service: Service, wait: Wait, timeout: float | None) -> None:
 
     if wait.until_ready:
         # A one-shot service counts as converged while it still runs, but its work must be done.
-        limit: dict[str, Any] = {"timeout": timeout} if timeout else {}
-        service.wait_converged(to_complete=service.is_declared_one_shot, **limit)
+        service.wait_converged(to_complete=service.is_declared_one_shot, timeout=timeout)
     elif lookup(service.inspect(), "Spec.Mode.Replicated.Replicas") != 0:
         wait_until(has_started, what=f"service {service.name} to start", timeout=timeout or CONVERGE_SECONDS)
 

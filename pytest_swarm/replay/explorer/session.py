@@ -12,13 +12,13 @@ from pytest_swarm.replay.explorer import login_form
 from pytest_swarm.replay.explorer.frontier import identity, refusal
 from pytest_swarm.replay.explorer.gate import Phase
 from pytest_swarm.replay.explorer.model import Control, Job, Login, Survey
-from pytest_swarm.replay.explorer.routes import route_of
+from pytest_swarm.replay.explorer.routes import page_address, route_of
 from pytest_swarm.replay.explorer.tab import Tab
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.server_text import safe_text
 
 _ON_REAL_SITES = "without --allow-writes, only a login in one step is tried; --header 'Cookie: ...' passes a session"
-MAX_LOGIN_LINKS = 3
+MAX_LOGIN_LINKS = 4
 MAX_LOGINS = 8
 OUTCOME_SECONDS = 2.0
 """How long a login form may stay after its submission, as while a script prepares the next page."""
@@ -41,11 +41,14 @@ class Session:
         """Find the login form and submit it once. Return why that failed, or an empty string."""
         self._logins += 1
         first = await self.open(start, Phase.ENTERING)
-        links = [each.url for each in login_form.login_links(first) if not refusal(each, self._scope)]
-        known = [start, *links[:MAX_LOGIN_LINKS]]
-        guesses = [self._base_url + path for path in login_form.COMMON_PATHS if self._scope.allow_writes]
-        for url in dict.fromkeys([*known, *guesses]):
-            if url not in known:
+        links, others = (
+            [each.url for each in found if page_address(each.url, self._base_url) and not refusal(each, self._scope)]
+            for found in (login_form.login_links(first), first.links)
+        )
+        guesses = [self._base_url + path for path in login_form.COMMON_PATHS if self._scope.includes(path)]
+        # A page for members, such as the account, redirects to the form.
+        for url in dict.fromkeys([start, *links[:MAX_LOGIN_LINKS], *guesses, *others[:MAX_LOGIN_LINKS]]):
+            if url in guesses and url not in (start, *links):
                 survey = await self.open(url, Phase.GUESSING)
                 finders = (login_form.password_form, login_form.user_form, login_form.opener)
                 if not self._tab.headers and not any(find(survey) for find in finders):

@@ -143,8 +143,11 @@ def test_a_visit_keeps_any_type_and_follows_only_harmless_redirects_within_the_s
     assert [each.split()[3] for each in recorder.limits] == ["/away", "/bye", "/loop"]
 
 
-def test_pytest_gets_the_address_despite_its_addopts_and_excluded_paths_are_left_out(tmp_path: Path) -> None:
-    (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = --base-url=http://127.0.0.1:1")
+def test_pytest_gets_the_address_despite_its_addopts_and_excluded_paths_are_left_out(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = -q\n  --base-url=http://127.0.0.1:1")
     (tmp_path / "conftest.py").write_text("def pytest_addoption(parser): parser.addoption('--base-url')")
     (tmp_path / "test_it.py").write_text(
         "import os, urllib.request\n"
@@ -152,7 +155,7 @@ def test_pytest_gets_the_address_despite_its_addopts_and_excluded_paths_are_left
         "    urllib.request.urlopen(pytestconfig.option.base_url + '/orders').close()\n"
         "    urllib.request.urlopen(os.environ['HURL_VARIABLE_BASE_URL'] + '/admin/users').close()"
     )
-    command = f"cd {tmp_path} && {sys.executable} -m pytest -q --disable-plugin-autoload -p swarm_rollout"
+    command = f"{sys.executable} -m pytest -q --disable-plugin-autoload"
 
     with proxied(lambda _: (200, {}, "")) as (base_url, recorder):
         visit(Sources(command, scope=Scope(exclude=("/admin/*",))), base_url, recorder, Progress(None))

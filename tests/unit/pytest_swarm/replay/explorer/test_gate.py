@@ -216,4 +216,4 @@ def test_a_script_with_the_sites_origin_and_a_checksum_is_recorded_and_other_ori
         recorder = record(site, Scope(), None)
 
     assert ([each.target for each, _ in recorder.exchanges], other.lines) == (["/", "/api"], [])
-    assert list(recorder.limits) == [f"the explorer opened 1 page, and skipped {Skip.OTHER_ORIGIN}: 1"]
+    assert list(recorder.limits) == [f"the explorer opened 1 page, and skipped {Skip.OTHER_ORIGIN} (1)"]
