@@ -19,6 +19,7 @@ from pytest_swarm.measure.process import RunningCommand
 from pytest_swarm.replay import explorer
 from pytest_swarm.replay.destructive import is_destructive
 from pytest_swarm.replay.explorer.gate import PHASE_HEADER, Gate
+from pytest_swarm.replay.explorer.login_form import ON_REAL_SITES
 from pytest_swarm.replay.explorer.model import Skip
 from pytest_swarm.replay.explorer.routes import is_same_origin, target_of
 from pytest_swarm.replay.messages import MAX_BODY_BYTES, Request, Response
@@ -171,10 +172,12 @@ def _has_base_url_option() -> bool:
 def _explore(sources: Sources, base_url: str, recorder: Recorder, progress: Callable[[str], None]) -> None:
     seconds, began = sources.explore_seconds, time.monotonic()
     # The gate stays until the proxy closes: a request of the browser may still be on its way.
-    gate = recorder.gate = Gate(sources.scope, sources.login)
+    gate = recorder.gate = Gate(sources.scope, sources.login, sources.start)
     found = explorer.explore(base_url, sources.start, sources.login, sources.scope, seconds, progress)
     if found.login_failure:
         reason = Mask.of(secrets_of(recorder.exchanges))(found.login_failure)
+        if gate.has_blocked_login and not sources.allow_writes:
+            reason = f"a request of the login was blocked: {ON_REAL_SITES}"
         raise NothingRecorded(Message("{name.login} failed: {reason}", reason=reason))
     if found.failures:
         recorder.limits[f"the browser failed in {found.failures} of its steps, so routes may be missing"] = None

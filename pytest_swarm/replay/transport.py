@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import io
+import re
 import socket
 import ssl
 import time
@@ -18,6 +20,7 @@ HOP_BY_HOP = ("connection", "keep-alive", "proxy-connection", "te", "trailer", "
 ERRORS = (OSError, h11.ProtocolError, ValueError)
 CHUNK_BYTES = 64 * 1024
 MAX_HEAD_BYTES = 512 * 1024
+_HEADER = re.compile(rb"(?!(?i:transfer-encoding\s*:\s*identity))([\w!#$%&'*+.^`|~-]+)[ \t]*(:.*)", re.DOTALL)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -67,13 +70,22 @@ def exchange(upstream: Upstream, request: Request) -> Iterator[tuple[Response, I
         headers += (("Content-Length", str(len(request.body))),)
     protocol, started = h11.Connection(h11.CLIENT, MAX_HEAD_BYTES), time.time()
     head = h11.Request(method=request.method, target=request.target, headers=encoded(headers))
-    with upstream.connect() as connection:
+    with upstream.connect() as connection, connection.makefile("rb") as file:
         connection.sendall(protocol.send(head) + request.body)
         # Informational responses, such as 103 Early Hints, precede the final one.
-        while not isinstance(event := next_event(protocol, connection.recv), h11.Response):
+        while not isinstance(event := next_event(protocol, lambda _: _read_head(file)), h11.Response):
             if time.time() > started + TIMEOUT_SECONDS:
                 raise TimeoutError
-        yield Response(event.status_code, "", started, headers=headers_of(event)), chunks(protocol, connection.recv)
+        yield Response(event.status_code, "", started, headers=headers_of(event)), chunks(protocol, file.read1)
+
+
+def _read_head(file: io.BufferedReader) -> bytes:
+    """Read the head of a response, without the malformed and repeated lines that browsers ignore and h11 rejects."""
+    lines, left = [file.readline(MAX_HEAD_BYTES)], MAX_HEAD_BYTES
+    while (line := file.readline(left)).strip(b"\r\n"):
+        left -= len(line)
+        lines.append(line if line[:1].isspace() else found[1] + found[2] if (found := _HEADER.match(line)) else b"")
+    return b"".join(dict.fromkeys(lines)) + line
 
 
 def read_body(source: Iterator[bytes], limit: int) -> bytes:

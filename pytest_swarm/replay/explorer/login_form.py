@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 from urllib.parse import unquote_plus
 
-import msgspec
-
 from pytest_swarm.replay.destructive import DESTRUCTIVE, phrases, words
 from pytest_swarm.replay.explorer.danger import route_words
 from pytest_swarm.replay.explorer.model import Control, Field, Link, Login, Survey
@@ -17,7 +15,7 @@ COMMON_PATHS = (
 )
 
 _LOGIN = phrases(r"(?:log|sign) ?(?:in|on)|authenticate|anmelden|connexion|iniciar sesión|entrar|войти|登录")
-_NEXT = phrases("next|continue|submit|enter|go")
+_NEXT = phrases("(?:next|continue|submit|enter|go)(?: with (?:e ?mail|password))?")
 _OTHER_PURPOSE = phrases(
     "sign ?up|register|create|join|trial|forgot|reset|recover|subscribe|show|cancel|back|search|change|update|save"
 )
@@ -25,6 +23,7 @@ _USER = phrases("user ?name|user|login|e ?mail|account|identifier|id|name")
 _SECOND_FACTOR = phrases("one time code|t?otp|2 ?fa|mfa|(?:verification|authentication) code")
 _TEXT_TYPES = ("text", "email", "tel")
 MAX_REASON_LENGTH = 200
+ON_REAL_SITES = "without --allow-writes, the login must be one form and one POST; else pass --header 'Cookie: ...'"
 
 
 def password_form(survey: Survey) -> Control | None:
@@ -39,12 +38,16 @@ def user_form(survey: Survey) -> Control | None:
     return _best([each for each in forms if _is_user(_texts(each)[0])], survey)
 
 
+def names_login(url: str) -> bool:
+    return bool(_LOGIN.search(route_words(url)))
+
+
 def login_links(survey: Survey) -> list[Link]:
-    """A link to a path such as /login works without its query, which only says where to return."""
+    """A link to a path such as /login works without its handler, and without its query, which says where to return."""
     links = []
     for each in survey.links:
-        if each.is_anchor and _LOGIN.search(route_words(each.url)):
-            links.append(msgspec.structs.replace(each, url=each.url.partition("?")[0]))
+        if each.is_anchor and names_login(each.url):
+            links.append(Link(each.url.partition("?")[0], each.label))
         elif each.is_anchor and _LOGIN.search(words(each.label)):
             links.append(each)
     return links
@@ -94,13 +97,15 @@ def _best(forms: list[Control], survey: Survey) -> Control | None:
         label, target = words(form.label), route_words(form.target)
         if DESTRUCTIVE.search(words(label, target, form.heading)) or _OTHER_PURPOSE.search(label):
             return 0
-        if _LOGIN.search(label):
+        if _LOGIN.fullmatch(label) or (_LOGIN.match(label) and _texts(form)):
             return 3 + 2 * bool(form.method)
+        is_neutral = not label or _NEXT.fullmatch(label) or _LOGIN.match(label)
+        is_there = is_neutral and (_LOGIN.search(words(form.heading)) or names_login(survey.url))
         hints = words(*(each.hints for each in form.fields))
         is_declared = "username" in hints and "current password" in hints  # as the attribute autocomplete does
-        is_there = _LOGIN.search(words(form.heading, route_words(survey.url))) and (not label or _NEXT.search(label))
-        is_named = is_there or (form.method and (is_declared or _LOGIN.search(target)))
-        return 1 + 3 * bool(form.method) if is_named and not _OTHER_PURPOSE.search(target) else 0
+        # A lone password field is how a site confirms a change.
+        is_sent_there = form.method and (is_neutral or _texts(form)) and (is_declared or _LOGIN.search(target))
+        return 1 + 3 * bool(form.method) if (is_there or is_sent_there) and not _OTHER_PURPOSE.search(target) else 0
 
     return max(filter(evidence, forms), key=evidence, default=None)
 

@@ -244,5 +244,10 @@
       ![...walk(document)].some((each) => each.matches("a[href],button,input") && isVisible(each));
   }
 
-  Object.defineProperty(window, "__explorer", { value: { survey, fill, click, quiet } });
+  // A navigation that the proxy drops ends the parsing without DOMContentLoaded.
+  let isParsed = false;
+  document.addEventListener("DOMContentLoaded", () => { isParsed = true; });
+  const isLoading = () => !isParsed && document.readyState !== "complete";
+
+  Object.defineProperty(window, "__explorer", { value: { survey, fill, click, quiet, isLoading } });
 })();

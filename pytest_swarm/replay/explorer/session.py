@@ -17,7 +17,6 @@ from pytest_swarm.replay.explorer.tab import Tab
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.server_text import safe_text
 
-_ON_REAL_SITES = "without --allow-writes, only a login in one step is tried; --header 'Cookie: ...' passes a session"
 MAX_LOGIN_LINKS = 4
 MAX_LOGINS = 8
 OUTCOME_SECONDS = 2.0
@@ -55,7 +54,7 @@ class Session:
                     continue
                 await self._tab.context.clear_cookies()  # the recording must see them being set
             if url != start:
-                await self.open(url, Phase.ENTERING)
+                await self.open(url, Phase.BROWSING)
             if self._tab.wants_basic_auth:
                 return "the application rejected the user and password of HTTP basic authentication"
             form_url = self._tab.survey.url
@@ -65,7 +64,7 @@ class Session:
             if self._tab.headers:
                 return ""
         seen = f'{route_of(first.url or start)}, which shows "{safe_text(first.text, Mask.of([self._login.password]))}"'
-        advice = "start at the form" if self._scope.allow_writes else f"start at the form; {_ON_REAL_SITES}"
+        advice = "start at the form" if self._scope.allow_writes else f"start at the form; {login_form.ON_REAL_SITES}"
         return f"no login form was found, starting from {seen}: {advice}"
 
     async def open(self, url: str, phase: Phase) -> Survey:
@@ -99,7 +98,7 @@ class Session:
     async def renew(self, url: str) -> str:
         """Log in again if the login form is offered, and open `url`. Return why that failed, or an empty string."""
         self._logins += 1
-        await self.open(self._form_url, Phase.ENTERING)
+        await self.open(self._form_url, Phase.BROWSING)
         failure = await self._submit()
         self._shows_login_link |= failure is None
         if self.is_signed_out(await self.open(url, Phase.BROWSING), url):

@@ -27,6 +27,7 @@ START_SECONDS = 25.0
 """The limit while a page is blank, as while a single-page application starts."""
 BLANK_SECONDS = 2.0
 """How long a blank page may be idle. The first page gets longer, because all else depends on it."""
+LOAD_SECONDS = 30.0
 CALL_SECONDS = 15.0
 QUIET_MILLISECONDS = 600
 MAX_ROUNDS = 6
@@ -75,9 +76,9 @@ class Tab:
         self._in_flight.clear()
         try:
             if page.url == url and "#" in url:
-                await page.reload(wait_until="domcontentloaded")
+                await page.reload(wait_until="commit")
             else:
-                await page.goto(url, wait_until="domcontentloaded")
+                await page.goto(url, wait_until="commit")
         except Error as error:
             if "Download is starting" in error.message or "ERR_ABORTED" in error.message:
                 return self.survey
@@ -106,7 +107,9 @@ class Tab:
         """
         assert self._page is not None
         for _ in range(MAX_WAITS):
-            await self._page.wait_for_load_state("domcontentloaded")
+            async with asyncio.timeout(LOAD_SECONDS):
+                while await self._call("isLoading"):
+                    await asyncio.sleep(0.02)
             pages = self._pages
             is_at_rest = await self._wait_for_rest()
             if (text := await self._call("survey")) and (is_at_rest or pages == self._pages):

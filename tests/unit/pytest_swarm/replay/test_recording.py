@@ -48,8 +48,10 @@ def raw(base_url: str, head: bytes) -> bytes:
     ("sent", "status", "error"),
     [
         (b"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\nHTTP/1.1 500 No\r\nContent-Length: 0\r\n\r\n", 500, ""),
-        (b"HTTP/1.1 200 OK\r\n" + b"Set-Cookie: a=1\r\n" * 300 + b"\r\n", 200, ""),
+        (b"HTTP/1.1 200 OK\r\n" + b"".join(b"Set-Cookie: a%d=1\r\n" % n for n in range(300)) + b"\r\n", 200, ""),
         (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nshort", 0, "gets no response: connection closed"),
+        (b"HTTP/1.1 200 OK\r\nA : b\r\nC D: e\r\nf\r\nTransfer-Encoding: identity\r\n\r\n", 200, ""),
+        (b"HTTP/1.1 200 OK\r\n" + b"Transfer-Encoding: chunked\r\n" * 2 + b"\r\n0\r\n\r\n", 200, ""),
         (b"", 0, "gets no response: connection closed"),
         (b"SSH-2.0\r\n\r\n", 0, "gets no response: invalid HTTP"),
     ],

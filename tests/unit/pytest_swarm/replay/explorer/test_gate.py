@@ -66,6 +66,23 @@ def test_the_login_passes_once_and_only_with_the_password() -> None:
     assert [bool(gate(request(line, {}, body, Phase.LOGGING_IN))) for line, body in sent] == [False, True, False]
 
 
+def test_a_query_passes_only_on_the_way_in() -> None:
+    gate = Gate(Scope(), ANN, "/leave/")
+    typed, from_login = {**PAGE, "Sec-Fetch-Site": "none"}, {**PAGE, "Referer": "/login"}
+
+    assert gate(request("GET /leave/", typed))
+    assert gate(request("GET /wiki?title=Home", typed, phase=Phase.ENTERING))
+    assert not gate(request("GET /cart?add=7", PAGE, phase=Phase.ENTERING))
+    assert not gate(request("GET /cart?add=7", typed))
+    assert gate(request("GET /login?next=/account", typed))
+    assert not gate(request("GET /login?p=otter-swims", from_login, phase=Phase.LOGGING_IN))
+    assert gate.has_blocked_login
+    assert gate(request("POST /session", from_login, b"p=otter-swims", Phase.LOGGING_IN))
+    assert gate(request("GET /home?welcome=1", from_login, phase=Phase.LOGGING_IN))
+    assert not gate.has_blocked_login
+    assert not gate(request("GET /cart?add=7", {**PAGE, "Referer": "/home"}, phase=Phase.LOGGING_IN))
+
+
 @pytest.mark.parametrize("allow_writes", [False, True])
 def test_a_password_does_not_make_a_deletion_a_login(allow_writes: bool) -> None:
     assert Gate(Scope(allow_writes), ANN)(request("POST /me/delete", {}, b"p=otter-swims", Phase.LOGGING_IN)) is None
@@ -190,6 +207,15 @@ def test_on_a_real_site_no_other_login_is_tried_and_no_path_is_guessed(page: str
     ):
         record(site, Scope())
     assert set(site.lines) == {"GET /", "GET /login/start"}
+
+
+@pytest.mark.soak
+@pytest.mark.usefixtures("folder")
+def test_a_page_whose_own_redirect_is_dropped_is_still_explored() -> None:
+    pages = {"GET /": "<a href=/next>Next</a><script>location.replace('/?tab=1')</script>"}
+    with sites.serving(lambda each: pages.get(each.line)) as site:
+        (note,) = record(site, Scope(), None).limits
+    assert (site.lines, Skip.NOT_PLAIN in note) == (["GET /", "GET /next"], True)
 
 
 @pytest.mark.soak

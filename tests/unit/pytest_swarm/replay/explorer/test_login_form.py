@@ -3,8 +3,8 @@
 import pytest
 
 from pytest_swarm.replay.explorer import Login
-from pytest_swarm.replay.explorer.login_form import carries, credentials, failure, password_form, user_form
-from pytest_swarm.replay.explorer.model import Control, Field, Survey
+from pytest_swarm.replay.explorer.login_form import carries, credentials, failure, login_links, password_form, user_form
+from pytest_swarm.replay.explorer.model import Control, Field, Link, Survey
 
 LOGIN = Login("ann", 's3 "é"')
 EMAIL, PASSWORD = Field(1, "email", "email"), Field(2, "password", "password")
@@ -40,6 +40,19 @@ def test_the_login_form_is_chosen_among_others() -> None:
 def test_a_form_with_a_password_must_say_that_it_logs_in(label: str, action: str, page: str, is_login: bool) -> None:
     form = Control(label=label, method="POST", target=f"http://127.0.0.1{action}", fields=FORM.fields)
     assert (password_form(Survey(f"http://127.0.0.1{page}", controls=(form,))) is form) is is_login
+
+
+@pytest.mark.parametrize(
+    ("label", "is_login"), [("Log in", True), ("Continue", True), ("Turn off two-step sign-in", False), ("OK", False)]
+)
+def test_a_form_without_a_user_needs_a_clear_label(label: str, is_login: bool) -> None:
+    form = Control(label=label, method="POST", target="http://127.0.0.1/sign-in/mfa", fields=(PASSWORD,))
+    assert (password_form(Survey("http://127.0.0.1/", controls=(form,))) is form) is is_login
+
+
+def test_a_link_to_the_login_is_followed_without_its_query_and_handler() -> None:
+    link = Link("http://127.0.0.1/user/login?redirect_to=%2f", has_handler=True)
+    assert login_links(Survey(links=(link,))) == [Link("http://127.0.0.1/user/login")]
 
 
 def test_a_lone_address_field_is_a_first_step_only_on_a_login_page() -> None:
