@@ -8,7 +8,7 @@ import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
-from swarm_loadgen.masking import Mask, is_secret_name, redact_text, request_values
+from swarm_loadgen.masking import Mask, is_secret_name, redact_text, request_values, secret_forms
 
 _URL_PASSWORD = re.compile(r"://[^\s/@:]*:([^\s/@]+)@")
 _MIN_WORDS = 2
@@ -21,7 +21,7 @@ def secret_values(variables: Iterable[tuple[str, str]]) -> Iterator[str]:
     for name, value in variables:
         yield from _URL_PASSWORD.findall(value)
         if value and is_secret_name(name):
-            yield from (value, *value.splitlines())
+            yield from (*secret_forms(value), *value.splitlines())
 
 
 def values_in_file(content: bytes) -> Iterator[str]:

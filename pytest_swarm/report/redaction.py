@@ -15,7 +15,6 @@ from typing import Any
 from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.host.ownership import LABEL
 from swarm_loadgen.masking import Mask
-from swarm_loadgen.placeholders import USERINFO
 
 REDACTED = "***"
 
@@ -26,6 +25,7 @@ _SECRET_KEYS = ("jointokens", "data", "unlockkey")
 _PUBLIC_PREFIXES = ("com.docker.", "swarm.", LABEL)  # labels that an engine or this project sets
 _PUBLIC_ATTRIBUTES = re.compile(r"name|image|container|driver|type|signal|exitCode|execID|scope|\w+\.(new|old|id)")
 """Event attributes that are safe to show. A container event mixes them with the container's labels."""
+_USERINFO = re.compile(r"(?<=://)[^\s/]*@")  # programs print passwords with an unencoded `#`, `?` or `@`
 _PROGRAM = re.compile(r"[\w./-]+")
 
 
@@ -47,7 +47,7 @@ def redact(files: Mapping[str, str], supplied: Collection[str] = ()) -> dict[str
     mask = Mask.of(each for each in supplied if each not in names)
 
     def hide(text: str) -> str:
-        return USERINFO.sub(f"{REDACTED}@", mask(variables.clean(text)))
+        return _USERINFO.sub(f"{REDACTED}@", mask(variables.clean(text)))
 
     return {
         name: hide(files[name])

@@ -17,8 +17,8 @@ _TOKEN = re.compile(
 _NAME = re.compile(r"\d[\d.:_-]*|(?=\D*\d)[\w~=-]{16,}|.*(?:@|%40).*", re.DOTALL)
 """A number, a date, a version, a long slug with a number, or an email address."""
 _LONG_WORD = re.compile(r"\beyJ[\w.-]+|[\w-]{16,}")
-_NUMBERED_NAME = re.compile(r"(?:\d{1,14}_){0,4}[a-z]+(?:_[a-z]+|_\d{1,4})+")
-"""A migration such as `20240101120000_add_total`, or a partition such as `orders_2024_01`."""
+_MIGRATION = re.compile(r"(?:\d{14}|0\d{3}|\d{4}_\d\d_\d\d_\d{6})(?:_[a-z]+|_\d{1,4})+")
+"""Such as `20240101120000_add_total` or `0007_add_total`."""
 _MIN_TOKEN_DIGITS = 4  # class names, which `is_token` may take for base64, have fewer digits
 _NUMBER = re.compile(r"\b[0-9a-f]+\b|\d+", re.IGNORECASE)
 
@@ -50,4 +50,4 @@ def without_tokens(text: str) -> str:
 
 def _is_token_in_text(word: str) -> bool:
     has_digits = sum(map(str.isdigit, word)) >= _MIN_TOKEN_DIGITS
-    return word.startswith("eyJ") or (has_digits and not _NUMBERED_NAME.fullmatch(word))
+    return word.startswith("eyJ") or (has_digits and not _MIGRATION.fullmatch(word))

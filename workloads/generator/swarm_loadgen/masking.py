@@ -28,16 +28,17 @@ _MAX_VALUES = 100_000
 _MIN_INDEXED = 200  # fewer values are faster to try one by one
 _MAX_BODY_BYTES = 256 * 1024
 _SECRET_NAME = re.compile(
-    r"""passw | secret(?!ar) | token(?!i[sz]) | credential | cookie | authori[sz]ation | [cx]srf | jwt
-      | (?: (?<!by)(?<!com)pass | pass_?(?:phrase|code) | pwd | (?<!primary_)(?<!foreign_)(?<!sort_)(?<!_[pf])key
-          | auth | authentication | private | salt | dsn | nonce | _t?otp | _pin )s?_
-      | (?: session | sess(?:ion)?_?id | _sid )_$""",
-    re.VERBOSE,
+    r"pass|pwd|secret|token|key|credential|auth|private|salt|cookie|dsn|[cx]srf|jwt|nonce|_t?otps?_|_pins?_"
+    r"|(?:session|sess(?:ion)?_?id|_sid)_$"
 )
-"""Applies to the lowercase words of a name, each between underscores. Short words count only at the end of a word."""
+"""Applies to the lowercase words of a name, each between underscores."""
+_ORDINARY_WORD = re.compile(
+    r"_(?:author(?:ity)?|unauthori[sz]ed|unauthenticated|key(?:word|board)|pass(?:enger|ed)|compass|secretary"
+    r"|tokenizer)s?(?=_)|^_(?:primary|foreign|sort)_key_$"
+)
 _ABOUT_A_SECRET = re.compile(r"_(?:file|path|dir|type|method|enabled|error|exception)_$")
 _WORD = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+")
-_PROSE_WORDS = frozenset({"key", "keys", "auth", "authentication", "session", "pass", "private"})
+_PROSE_WORDS = frozenset({"key", "keys", "auth", "authentication", "session", "private"})
 """Before a colon, these are part of a sentence, as in `missing key: total`."""
 _PUBLIC_HEADER = re.compile(
     r"accept.*|content-(?:type|length|encoding|language)|host|origin|user-agent|cache-control|connection|te|sec-.*"
@@ -47,7 +48,8 @@ _PUBLIC_HEADER = re.compile(
 """These headers describe the request. Any other may carry a credential."""
 _CONSTANTS = frozenset({"true", "false", "null", "none"})
 _LOCATION = re.compile(r"(?:https?://[\w.:-]+(?=/|$)|(?=/))[\w.~%:/-]*")  # without credentials and a query
-_PLAIN_NAME = re.compile(r"[A-Za-z][a-z]{0,10}(?:_[a-z]{1,11})*")
+_URL_HEADER = re.compile(r"referer|.*(?:origin|url|uri|path)")
+_DIRECTORY = re.compile(r"(?:https?://[\w.:-]+)?/(?:[a-z_-]+/)?")
 _TIMESTAMP = re.compile(
     r"""\b(?: (?: \d{4}[-/]\d\d[-/]\d\d | (?:\d\d?[-/ ])? [A-Z][a-z]{2} [-/ ]+ (?:\d\d?,?\ )? \d{1,4} ) [T:\ ] )?
     (?!00:00:00) \d\d?:\d\d:\d\d (?:[.,]\d{1,9})? (?: Z | \ ?[+-]\d\d:?\d\d )? (?:\ \d{4}\b(?![\ -]\d))?""",
@@ -84,7 +86,7 @@ def printable(text: str) -> str:
 def is_secret_name(name: str) -> bool:
     """Whether the name of a variable, an option, a header or a field suggests that its value is a secret."""
     words = f"_{'_'.join(_WORD.findall(name)).lower()}_"
-    return bool(_SECRET_NAME.search(words)) and not _ABOUT_A_SECRET.search(words)
+    return bool(_SECRET_NAME.search(_ORDINARY_WORD.sub("", words))) and not _ABOUT_A_SECRET.search(words)
 
 
 def redact_text(text: str) -> str:
@@ -166,29 +168,35 @@ def request_values(headers: Mapping[str, str], body: bytes | None, path: str) ->
     yield from _body_values((body or b"")[:_MAX_BODY_BYTES].decode(errors="replace").strip())
 
 
+def secret_forms(value: str) -> tuple[str, ...]:
+    """Return the values that mask a secret. With its last slash, it could pass for the start of a longer path."""
+    return (value, value[:-1]) if _DIRECTORY.fullmatch(value) else (value,)
+
+
 def _header_values(name: str, value: str) -> Iterator[str]:
     location, _, query = value.replace("#", "?", 1).partition("?")
-    if _LOCATION.fullmatch(location) and not is_secret_name(name):
+    if _URL_HEADER.fullmatch(name) and _LOCATION.fullmatch(location) and not is_secret_name(name.removesuffix("path")):
         # Headers such as Referer repeat a path, which reports show anyway.
         yield from (*filter(is_token, location.split("/")), *_form_values(query.replace("?", "&")))
         return
-    yield value
+    yield from secret_forms(value)
     scheme, _, credentials = value.partition(" ")
     if name.endswith("authorization") or scheme.lower() == "bearer":
-        yield credentials
+        yield from secret_forms(credentials)
     if scheme.lower() == "basic":
         with contextlib.suppress(ValueError):
             yield from base64.b64decode(credentials).decode().split(":", 1)
     # Cookies, and the parameters of an authorization scheme.
     for part in re.split("[;,]", value):
         found = part.partition("=")[2].strip(' "')
-        yield from (found, urllib.parse.unquote(found))
+        yield from (found, *secret_forms(urllib.parse.unquote(found)))
 
 
 def _form_values(form: str) -> Iterator[str]:
     for part in form.split("&"):
         value = part.split("=", 1)[-1]
-        yield from (value, urllib.parse.unquote_plus(value))
+        plain = urllib.parse.unquote_plus(value)
+        yield from (value, *(secret_forms(plain) if is_secret_name(part.partition("=")[0]) else [plain]))
 
 
 def _body_values(text: str) -> Iterator[str]:
@@ -212,7 +220,7 @@ def _encodings(value: str) -> set[str]:
 
 def _echoes(text: str, value: str) -> Iterator[tuple[int, int]]:
     """Yield the spans in which the text repeats the value, or the start of a long token."""
-    head = value if " " in value or "://" in value or _is_path(value) else value[:_PREFIX_LENGTH]
+    head = value if " " in value or "://" in value else value[:_PREFIX_LENGTH]
     start = text.find(head)
     while start >= 0:
         end = start + sum(itertools.takewhile(bool, map(str.__eq__, value, text[start : start + len(value)])))
@@ -223,19 +231,13 @@ def _echoes(text: str, value: str) -> Iterator[tuple[int, int]]:
 
 def _is_coincidence(text: str, start: int, end: int, value: str) -> bool:
     """Whether the span is only a part of a longer word, name, path or timestamp."""
-    before, after = text[max(0, start - 1) : start], text[end : end + 2]
-    if len(value) < _MIN_SUBSTRING_LENGTH and (before.isalnum() or after[:1].isalnum()):
+    before, after = text[max(0, start - 1) : start], text[end : end + 1]
+    if len(value) < _MIN_SUBSTRING_LENGTH and re.search(r"\w" if value.isalpha() else r"[^\W_]", before + after):
         return True
-    if _PLAIN_NAME.fullmatch(value):
-        return before == "_" or bool(re.match("[a-z_]", after))
-    if _is_path(value):
-        return bool(re.match(r"[/.-]?\w", after))
+    if _DIRECTORY.fullmatch(value):
+        return after.isalnum()
     nearby = _TIMESTAMP.finditer(text, max(0, start - _MAX_TIMESTAMP_LENGTH), end + _MAX_TIMESTAMP_LENGTH)
     return any(each.start() <= start and end <= each.end() and each[0] != value for each in nearby)
-
-
-def _is_path(value: str) -> bool:
-    return bool(_LOCATION.fullmatch(value)) and not any(map(is_token, value.split("/")))
 
 
 def _replace_spans(text: str, spans: Iterable[tuple[int, int]], replacement: str) -> str:

@@ -6,7 +6,7 @@ import re
 
 from swarm_loadgen.ids import path_without_ids
 
-USERINFO = re.compile(r"(?<=://)[^\s/@?#]*@")
+_USERINFO = re.compile(r"(?<=://)[^\s/@?#]*@")
 # Users also type spaces and quotes in a query.
 _QUERY_TAIL = r"""
     (?: .{0,4000} &[^\s&=]+= )?  # up to the last parameter in the line
@@ -40,7 +40,7 @@ def redact_urls(text: str, *urls: str) -> str:
     """
     for url in urls:
         text = text.replace(url, redact_url(url))
-    return _BARE_QUERY.sub("", _QUERY.sub(r"\1", USERINFO.sub("", text)))
+    return _BARE_QUERY.sub("", _QUERY.sub(r"\1", _USERINFO.sub("", text)))
 
 
 def redact_url(url: str) -> str:

@@ -98,3 +98,8 @@ def test_supplied_values_and_control_characters_are_removed_from_logs() -> None:
     cleaned = redact({"n1/node.log": "\x1b[2Jcannot use wombat-walks"}, ["wombat-walks"])
 
     assert cleaned == {"n1/node.log": "cannot use *"}
+
+
+def test_a_password_with_unencoded_characters_is_removed_from_a_url():
+    for sign in "#?@'":
+        assert redact({"a.log": f"no amqp://app:ot{sign}ter@queue/x"}) == {"a.log": "no amqp://***@queue/x"}

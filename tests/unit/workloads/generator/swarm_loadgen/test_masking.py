@@ -54,8 +54,9 @@ def test_text_stays_text():
 
 SECRET_NAMES = """salt HASH_SALT dsn SENTRY_DSN apiKey APIKEY X-Api-Key key PGPASSWORD MYSQL_PWD DBPASS --requirepass
 user[password] password1 passphrase SECRET_KEY_BASE csrfmiddlewaretoken X-XSRF-TOKEN Authorization masterauth Cookie
-AWS_ACCESS_KEY_ID credentials PRIVATE_PEM JSESSIONID connect.sid _wpnonce otp"""
-ORDINARY_NAMES = """author authority keyword keyboard passenger bypass secretary tokenizer shipping sort_key orders_pkey
+AWS_ACCESS_KEY_ID credentials PRIVATE_PEM JSESSIONID connect.sid _wpnonce otp COSMOS_PRIMARY_KEY AUTHCODE PASSHASH
+ENCRYPTION_KEYRING MAINTENANCE_BYPASS SSL_PKEY AUTHOR_PASSWORD SECRETARN"""
+ORDINARY_NAMES = """author authority keyword keyboard passenger secretary tokenizer shipping sort_key primaryKey
 DB_PASSWORD_FILE KEY_PATH token_type POSTGRES_HOST_AUTH_METHOD SESSION_DRIVER KeyError TokenExpiredError title"""
 
 
@@ -72,12 +73,34 @@ def test_one_list_decides_which_names_are_secret():
         ("Referer", "https://shop.example/find?q=gout#to=anna", "/find gout anna", "/find * *"),
         ("HX-Current-URL", "/reset/9f8e7d6c5b4a", "/reset/ rejects 9f8e7d6c5b4a", "/reset/ rejects *"),
         ("X-Secret", "/plain/words", "got /plain/words", "got *"),
+        ("X-Secret-Path", "/plain/words", "got /plain/words", "got *"),
+        ("X-Signature", "/b7Rt/Ws2e/Kd4", "got /b7Rt/Ws2e/Kd4, /b7Rt/Ws2e/Kd...", "got *, *..."),
+        ("X-Callback", "https://shop.example/quiet-owl", "POST https://shop.example/quiet-owl/send", "POST */send"),
         ("X-Upstream", "https://ann:otter@db/", "got https://ann:otter@db/", "got *"),
         ("X-Inertia", "true", "expected true", "expected true"),
     ],
 )
 def test_a_header_that_repeats_a_location_is_no_secret(header, value, text, masked):
     assert Mask.of_request({header: value}, None, "/")(text) == masked
+
+
+@pytest.mark.parametrize("value", ["wombatwalks", "quiet_owl", "/hooks/quiet-owl", "/quiet-owl/"])
+def test_a_long_secret_is_masked_inside_a_longer_name_or_path(value):
+    for request in (
+        ({"Cookie": f"sid={value}"}, None, "/"),
+        ({"Authorization": f"Bearer {value}"}, None, "/"),
+        ({}, f"password={value}".encode(), "/"),
+    ):
+        assert Mask.of_request(*request)(f"no sess_{value}x") in ("no sess_*x", "no sess_*/x")
+
+
+def test_a_directory_that_was_sent_does_not_hide_the_pages_in_it():
+    mask = Mask.of_request({}, b"redirect_to=%2Fwp-admin%2F", "/")
+    assert mask("302 to /wp-admin/upgrade.php") == "302 to /wp-admin/upgrade.php"
+
+
+def test_secrets_made_of_words_are_redacted():
+    assert redact_text("pass: otter, rk_test_wombatwalk_9876, quiet_owl_sleeps_2031") == "pass: *, *, *"
 
 
 def test_tokens_with_a_common_start_are_each_masked_whole():
@@ -137,7 +160,7 @@ def test_titles_paths_timestamps_and_columns_survive(seed):
         one, two, three, offered = rng.sample(WORDS, 4)
         now = datetime.fromtimestamp(rng.uniform(1.6e9, 2e9), UTC)
         headers = {"Referer": f"https://shop.example/{two}/", "Next-Url": f"/{two}/{three}", "Cookie": "sid=k3x9v2m7"}
-        form = {"back": f"/{two}/", "role": one, "day": f"{now:%Y-%m-%d}", "at": f"{now:%H:%M}", "year": now.year}
+        form = {"back": f"/{two}/", "role": one[:7], "day": f"{now:%Y-%m-%d}", "at": f"{now:%H:%M}", "year": now.year}
         sent = set(request_values(headers, urllib.parse.urlencode(form).encode(), f"/?sort={offered}"))
         mask = Mask.of(sent - site_values([((), f'<a href="?sort={offered}">'), (sent, "")]))
         for text in (
@@ -146,6 +169,6 @@ def test_titles_paths_timestamps_and_columns_survive(seed):
             f"/go/pkg/mod/{two}@v1.25.0/{three}.go:12",
             f"{now.strftime(rng.choice(TIME_FORMATS))} KeyError: '{three}'",
             f"no such column: {two}.{one}_id, {three}_{one} or {offered}; missing key: {three}",
-            f"migration {now:%Y%m%d%H%M%S}_add_{one} failed on {three}_events_1999_12",
+            f"migration {now:%Y%m%d%H%M%S}_add_{one} failed",
         ):
             assert redact_text(mask.clean(text)) == text
