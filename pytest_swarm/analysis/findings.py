@@ -79,6 +79,11 @@ class Code(FindingKind):
     NO_CHANGE_SEEN = _UNPROVEN, "no change was detected"
     ONLY_CACHED = _UNPROVEN, "a cache served all responses since the deploy began"
     VERSIONS_STILL_MIXED = _UNPROVEN, "both the old and the new version were still responding when the run ended"
+    ROUTE_NOT_JUDGED = (
+        _UNPROVEN,
+        "{route} is rejected since the change, because of the release, an expired session or a quota: let sessions "
+        "last longer, raise the quota, or leave the route out with --exclude",
+    )
     MOSTLY_NOT_JUDGED = _UNPROVEN, "{count} denied requests were not judged: extend the token lifetime or quota"
 
     NOT_JUDGED = (

@@ -6,6 +6,7 @@ import dataclasses
 import heapq
 from collections.abc import Iterable, Iterator, Sequence
 
+from pytest_swarm.analysis.denials import reports_quota
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
 from pytest_swarm.analysis.kinds import NOT_JUDGED
 from pytest_swarm.analysis.ledger import Ledger
@@ -119,11 +120,16 @@ def blind_spots(ledger: Ledger, expected: Expectations) -> Iterator[RunFinding]:
 
 
 def not_judged(ledger: Ledger) -> Iterator[RunFinding]:
-    """Yield a caveat on the denied requests, and a reason if they are most of the run, or of its last phase."""
+    """Yield a caveat on the denied requests, and a reason if one is unexplained, or most of a run or its end is."""
     if denied := [each.record for each in ledger.entries if each.record.error == NOT_JUDGED]:
         yield Code.NOT_JUDGED(count=len(denied), first=f"{denied[0].method} {denied[0].path}, {denied[0].status}")
         last = [each.record.error == NOT_JUDGED for each in ledger.entries if each.phase is ledger.phases[-1]]
-        if 2 * len(denied) > ledger.sent or 2 * sum(last) > len(last):
+        before = (each.record for each in ledger.entries if each.phase.name == BEFORE)
+        known = {(each.method, each.path, each.status) for each in before if (each.status or 0) >= 400}
+        new = (each for each in denied if (each.method, each.path, each.status) not in known)
+        if first := next((each for each in new if not reports_quota(each)), None):
+            yield Code.ROUTE_NOT_JUDGED(route=f"{first.method} {first.path}")
+        elif 2 * len(denied) > ledger.sent or 2 * sum(last) > len(last):
             yield Code.MOSTLY_NOT_JUDGED(count=len(denied))
 
 

@@ -321,7 +321,7 @@ def classify(
     """
     counted, broken_links = without_broken_links(records if strict_versions else _without_versions(records), began)
     counted = _fail_unversioned(counted) if strict_versions and not rules.status_only else counted
-    counted = without_denials(counted, began, rules.recorded, is_final=True)
+    counted = without_denials(counted, began, rules.recorded, status_only=rules.status_only, is_final=True)
     return Classified(*compare(counted, began, ended, rules.status_only), broken_links)
 
 

@@ -72,7 +72,8 @@ class BudgetMonitor:
         return record.finished < self._began or bool(record.is_baseline)
 
     def _screen(self, records: Sequence[ClientRecord]) -> Sequence[ClientRecord]:
-        counted = without_denials(without_broken_links(records, self._began)[0], self._began, self._rules.recorded)
+        counted, _ = without_broken_links(records, self._began)
+        counted = without_denials(counted, self._began, self._rules.recorded, status_only=self._rules.status_only)
         return counted if self._rules.status_only else with_rejections(counted, self._began)
 
     def _start_over(self) -> None:

@@ -10,7 +10,7 @@ from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.changes import format_paths
-from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
+from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
 from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.config import SAFE_METHODS
@@ -104,6 +104,7 @@ class RouteResult(_Part, frozen=True, kw_only=True):
     cells: Annotated[dict[Combination, Outcome], Meta(description="The outcome in each combination that was run.")]
     change: Annotated[str, Meta(description="How a successful response differs from the control.")] = ""
     skipped: Annotated[str, Meta(description="Why a step was not judged, unless it depends on a failed one.")] = ""
+    is_unproven: Annotated[bool, Meta(description="Whether a rejection may be due to expiry or a quota.")] = False
     is_query: Annotated[bool, Meta(description="Whether the route is a GraphQL query, which is no write.")] = False
 
     @property
@@ -183,6 +184,10 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
         # A failed route is evidence, however little else was covered.
         has_failed = self.failures or self.restart_failure
         return [each for each in found if not (has_failed and each.severity is Severity.UNPROVEN)]
+
+    def doubts(self) -> list[RunFinding]:
+        """Return why a run that would pass is unproven."""
+        return [Code.ROUTE_NOT_JUDGED(route=f"{each.method} {each.route}") for each in self.routes if each.is_unproven]
 
     def failing_rows(self) -> list[RouteFailure]:
         """Return the first failure of each route."""

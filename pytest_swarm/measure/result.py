@@ -179,7 +179,8 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
         # Other reasons, such as a phase without requests, are only consequences of the early end.
         findings = [Code.CUT_SHORT(reason=change.cut_short), *minor]
     elif findings == minor and all(each.is_kept for each in verdicts):
-        findings += [each for each in denials if each not in minor] or observed.findings_if_passing
+        doubts = [*(each for each in denials if each not in minor), *(audits.replay.doubts() if audits.replay else ())]
+        findings += doubts[:1] or observed.findings_if_passing
     return Result(
         config=config,
         settings=observed.settings,

@@ -7,6 +7,7 @@ import re
 from collections.abc import Sequence
 from http import HTTPStatus
 
+from pytest_swarm.analysis.denials import reports_quota
 from pytest_swarm.analysis.differences import Code, ResponseBaseline, difference
 from pytest_swarm.audits.replay import Outcome
 from pytest_swarm.replay.bindings import MARKER
@@ -15,13 +16,10 @@ from pytest_swarm.replay.steps import ASSET_TYPE, Step, has_credentials
 from swarm_loadgen import patterns
 from swarm_loadgen.content import Body
 from swarm_loadgen.masking import Mask
+from swarm_loadgen.page_shape import text_of
 from swarm_loadgen.record import ANSWERED, ERROR_PAGE, HTTP_ERROR, SIGNED_OUT, ClientRecord, Shape
 from swarm_loadgen.shapes import describe
 
-_RATE_LIMIT = re.compile(rb"(?i)too many (?:\w+ ){0,2}(?:attempts|requests|logins|tries)|rate.limit(?:ed| exceeded)")
-"""Login forms report their limit with status 200 or 403. One version may reach it before the other."""
-_QUOTA = re.compile(rb"(?i)quota\b|too many|limit.(?:reached|exceeded)|(?:reached|exceeded)\b.{0,40}(?:limit|maximum)")
-_EXPIRED = re.compile(rb"(?i)expired|unauthenticated|unauthori[sz]ed")
 _MISSING_FIELD = re.compile(
     rb"(?i)(?:is|field) required(?! to| for)|(?:required|missing|unknown) (?:field|param|propert)|is missing|be blank"
 )
@@ -40,6 +38,8 @@ class Judgement:
     message: str = ""
     """The error message in the body of a failed response."""
     is_error_page: bool = False
+    is_unproven: bool = False
+    """Whether a rejection is skipped only because expiry or a quota may explain it."""
 
     def adding(self, outcome: Outcome, remark: str) -> Judgement:
         return dataclasses.replace(self, outcome=outcome, detail=self.detail + remark)
@@ -72,7 +72,8 @@ def judge(
     is_fallback = was_asset and response.status == HTTPStatus.OK and response.media_type == "text/html"
     looks_failed = (found.error or is_fallback) and not status_only
     if looks_failed or _is_rejection(record.status or 0, expected[0].status or 0, is_write=is_write):
-        if response.status < HTTPStatus.INTERNAL_SERVER_ERROR and _RATE_LIMIT.search(response.body):
+        # Login forms report their limit with status 200 or 403. One version may reach it before the other.
+        if response.status < 500 and patterns.RATE_LIMIT.search(response.body.decode("latin-1")):
             return Judgement(Outcome.SKIPPED, "is rate-limited")
         message = record.shape.first_words if record.shape else ""
         return Judgement(Outcome.FAILED, str(found), found.error == SIGNED_OUT, message, found.error == ERROR_PAGE)
@@ -85,17 +86,22 @@ def without_reference(step: Step, response: Response, failed: Judgement, *, has_
     status, body = response.status, response.body
     if status in _NOT_UNDERSTOOD:
         return failed
-    if status == HTTPStatus.PAYMENT_REQUIRED or _QUOTA.search(body):
+    record, is_json = record_of(response, Mask()), response.media_type.endswith("json")
+    # A form shows its message anywhere in the page.
+    lines = () if is_json else text_of(body.decode(errors="replace")).splitlines()
+    if reports_quota(record) or any(patterns.QUOTA in patterns.classify_message(each) for each in lines):
         return failed.adding(Outcome.SKIPPED, ": it reports a quota, which earlier requests may have used up")
-    says_expired = response.media_type.endswith("json") and _EXPIRED.search(body)
-    is_refused = failed.is_signed_out or status == HTTPStatus.FORBIDDEN or redirect_of(response) or says_expired
+    says_expired = is_json and patterns.CREDENTIALS in (record.shape or Shape()).masked_signs
+    is_sent_away = redirect_of(response) and not failed.is_error_page
+    is_refused = failed.is_signed_out or status == HTTPStatus.FORBIDDEN or is_sent_away or says_expired
     if is_refused and not has_own_session and has_credentials(step.request):
         skipped = failed.adding(Outcome.SKIPPED, ": the recorded credentials may have expired")
-        return dataclasses.replace(skipped, is_signed_out=True)
+        return dataclasses.replace(skipped, is_signed_out=True, is_unproven=True)
     # A quota can be worded in any way, so a write fails only if the response shows another cause.
     has_cause = failed.is_signed_out or failed.is_error_page or (status in _INVALID and _MISSING_FIELD.search(body))
     if step.is_write and not step.is_login and not has_cause:
-        return failed.adding(Outcome.SKIPPED, ": earlier writes may have used up a quota")
+        skipped = failed.adding(Outcome.SKIPPED, ": earlier writes may have used up a quota")
+        return dataclasses.replace(skipped, is_unproven=True)
     return failed
 
 

@@ -43,6 +43,7 @@ class Matrix:
         """The values of all requests so far. What one version wrote may appear in an error of the other."""
         self._remember(control.attempts)
         self._signed_out: set[Name] = set()
+        self._unproven: set[Name] = set()
         self.combinations: list[Combination] = []
         self.failures: list[RouteFailure] = []
 
@@ -62,6 +63,7 @@ class Matrix:
             elif judgement.outcome is Outcome.SKIPPED and judgement.detail:
                 self._skips.setdefault(step.name, self._masked(judgement.detail))
                 self._signed_out |= {step.name} if judgement.is_signed_out else set()
+                self._unproven |= {step.name} if judgement.is_unproven else set()
             elif judgement.outcome is Outcome.FAILED and before is not Outcome.FAILED:
                 if version not in logs:
                     logs[version] = version.log(attempt.response.started)
@@ -78,6 +80,7 @@ class Matrix:
                 cells=cells,
                 change=self._changes.get(name, ""),
                 skipped=self._skips.get(name, ""),
+                is_unproven=name in self._unproven,
                 is_query=name in queries,
             )
             for name, cells in self._cells.items()

@@ -33,11 +33,13 @@ class Pages:
     def __init__(self, steps: Sequence[Step], origin: str, scope: Scope) -> None:
         self._steps, self._origin, self._scope = steps, origin, scope
         self._moved: dict[str, str] = {}
-        """The first route that moved permanently to each new place. A second one has not moved, but is gone."""
+        """The first page that moved to each new place. A second one has not moved, but is gone."""
 
-    def follow(self, step: Step, request: Request, response: Response, fetch: Fetch) -> tuple[Outcome, str]:
+    def follow(
+        self, step: Step, request: Request, response: Response, fetch: Fetch, *, status_only: bool
+    ) -> tuple[Outcome, str]:
         """Return the outcome of a read that redirects elsewhere, and a remark. Raises ValueError for an invalid URL."""
-        is_permanent = not redirect_of(step.response)
+        is_alias, is_permanent = bool(redirect_of(step.response)), True  # an alias, such as /latest, may lead anywhere
         old = _place(request.target), _place(self._target(request, step.response))
         for _ in range(_MAX_HOPS):
             request = dataclasses.replace(request, target=self._target(request, response))
@@ -46,13 +48,16 @@ class Pages:
             # Only a trailing slash, a prefix such as a language, or the origin differs. Every path ends like the root.
             is_same = any(new.endswith(each) if each else not new for each in old)
             if not request.target.startswith("/") or is_destructive(request) or not self._scope.allows(request.target):
-                return (Outcome.SKIPPED, ", which is not followed") if is_same else (Outcome.FAILED, "")
+                is_open = is_same or is_alias or status_only
+                return (Outcome.SKIPPED, ", which is not followed") if is_open else (Outcome.FAILED, "")
             response, judgement = fetch(request)
             if judgement.outcome in (Outcome.FAILED, Outcome.SKIPPED):
                 return judgement.outcome, f", which {judgement.detail}"
             if not redirect_of(response):
-                is_renamed = is_permanent and self._moved.setdefault(new, step.route) == step.route
-                if is_same or is_renamed or (is_login(old[1]) and is_login(new)) or self._shows(old[1], response):
+                if status_only or is_same or (is_login(old[1]) and is_login(new)) or self._shows(old[1], response):
+                    return Outcome.CHANGED, ""
+                page = old[1] if is_alias else step.route
+                if (is_alias or is_permanent) and self._moved.setdefault(new, page) == page:
                     return Outcome.CHANGED, ""
                 return Outcome.FAILED, ", which is not the same page"
         return Outcome.FAILED, ", which keeps redirecting"

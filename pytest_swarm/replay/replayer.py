@@ -107,7 +107,8 @@ class Replayer:
         is_changed_page = judgement.outcome is Outcome.CHANGED and request.method in ("GET", "HEAD") and expected[1:]
         if is_changed_page and redirects_elsewhere(response, expected, self.mask):
             try:
-                judgement = judgement.adding(*self._pages.follow(step, request, response, fetch))
+                followed = self._pages.follow(step, request, response, fetch, status_only=self.status_only)
+                judgement = judgement.adding(*followed)
             except ValueError:
                 judgement = judgement.adding(Outcome.FAILED, ", which is not a valid URL")
         return Attempt(step, request, response, judgement)

@@ -27,6 +27,8 @@ _MIN_SECRET_LENGTH = 12  # a shorter value, such as the password "admin", may be
 ASSET_TYPE = re.compile(r"image/|font/|audio/|video/|text/css|text/event-stream|.*(?:javascript|wasm|font|manifest)")
 _ASSET_PATH = re.compile(r"\.(?:m?js|css|map|ico|png|jpe?g|gif|svg|webp|woff2?|ttf|eot|webmanifest)$", re.IGNORECASE)
 _PASSWORD_FIELD = re.compile(r"pass(?:w|phrase|code|$)|pwd", re.IGNORECASE)
+_ANONYMOUS_HEADER = re.compile(r"cookie|[cx]srf|nonce|idempotency|^sec-", re.IGNORECASE)
+"""Visitors send these secrets before they log in, too."""
 
 Exchange = tuple[Request, Response]
 
@@ -77,14 +79,16 @@ def has_password(request: Request) -> bool:
 
 
 def has_credentials(request: Request) -> bool:
-    return bool(request.header("cookie") or request.header("authorization") or _long_secrets([(request, Response(0))]))
+    fields = (each for each in fields_of(request) if not each.is_in_path and len(each.value) >= _MIN_SECRET_LENGTH)
+    return any(map(is_secret_name, [*dict(request.headers), *(each.name for each in fields)]))
 
 
 def is_logged_in(exchanges: Iterable[Exchange]) -> bool:
     """Whether a request with credentials was accepted."""
     good = ((one, reply.body.decode("latin-1")) for one, reply in exchanges if 0 < reply.status < 400)
-    accepted = (one for one, page in good if not has_password_field(page))
-    return any(each.header("authorization") or each.header("x-api-key") or has_password(each) for each in accepted)
+    accepted = [one for one, page in good if not has_password_field(page)]
+    headers = (name for each in accepted for name, _ in each.headers if not _ANONYMOUS_HEADER.search(name))
+    return any(map(is_secret_name, headers)) or any(map(has_password, accepted))
 
 
 def secrets_of(exchanges: Iterable[Exchange]) -> set[str]:

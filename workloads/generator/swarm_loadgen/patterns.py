@@ -1,4 +1,4 @@
-"""Recognises errors and sign-outs in titles, locations and names. Pure.
+"""Recognises errors and sign-outs in titles, locations, messages and names. Pure.
 
 The ledger applies these rules to records. The load generator also applies them before masking, because masking the
 value of `?next=/login` must not hide a sign-out.
@@ -11,7 +11,7 @@ from collections.abc import Callable
 from http import HTTPStatus
 
 LOGIN, ERROR_LOCATION, ERROR_TITLE, SESSION_COOKIE = "login", "error-place", "error-title", "session-cookie"
-NOTICE_TITLE = "notice-title"
+NOTICE_TITLE, QUOTA, CREDENTIALS = "notice-title", "quota", "credentials"
 
 ERROR_MEMBERS = frozenset({"error", "errors", "exception", "errormessage", "error_message"})
 """The lowercase names of JSON members that report an error, unless they are empty."""
@@ -35,21 +35,42 @@ _BALANCER_COOKIE = re.compile(
 )
 """Sticky-session cookies. A client whose task was replaced gets a new value."""
 _ERROR_WORD = re.compile(
-    r"^\W*(?:http\W*)?[45]\d\d\b|\b(?:error|exception|unavailable|not found|maintenance|be (?:right )?back)\b",
+    r"^\W*(?:http\W*)?[45]\d\d\b|\b(?:error|exception|unavailable|not found|maintenance|be (?:right )?back"
+    r"|forbidden|unauthori[sz]ed|bad request|too many requests)\b",
     re.IGNORECASE,
 )
-_REASONS = "|".join(each.phrase for each in HTTPStatus if each >= HTTPStatus.BAD_REQUEST)
-_REASONS += "|(?:server|application|database|fatal) error"
+_REASONS = "|".join(rf"{each}\W+{each.phrase}|{each.phrase}\W+{each}\W?" for each in HTTPStatus if each >= 400)
+"""Everyday phrases, such as "Gone" or "Payment required", count only beside their number."""
 _NOTICE = re.compile(
-    rf"(?:(?:http|error|status|[45]\d\d)\b\W*)*(?:(?:page )?(?:{_REASONS}))?"
-    r"|(?:(?:web)?site |service )?(?:is )?(?:temporarily )?(?:unavailable|(?:under |down for )?maintenance(?: mode)?)"
-    r"|(?:we\W?ll |we will )?be (?:right )?back(?: soon| shortly)?"
+    rf"(?:(?:http|error|status)\b\W*)*(?:{_REASONS}|[45]\d\d(?:\W+error)?|(?:[45]\d\d\W+)?(?:(?:page )?not found"
+    r"|bad gateway|gateway time-?out|(?:(?:internal )?server |application |database |fatal )?error"
+    r"|(?:(?:web)?site |service )?(?:is )?(?:temporarily )?unavailable))|error establishing a \w+ connection"
+    r"|(?:(?:scheduled|planned|(?:web)?site|service|system) )*maintenance(?: mode| page| notice| in progress)?"
+    r"|(?:\S+ |.* (?:is|are) )?(?:\w+ly )?(?:(?:down|closed|offline) for|under|undergoing) (?:\w+ )?maintenance"
+    r"|(?:sorry\W+)?(?:we\W?ll |we will )?be (?:right )?back(?: soon| shortly)?"
     # What a server shows when the index page or its configuration is missing.
     r"|(?:index of|directory listing for) /.*|welcome to nginx.*|caddy works|iis windows.*|apache2? .*default page.*",
     re.IGNORECASE,
 )
-_TITLE_SEPARATOR = re.compile(r"\s[^\w\s&+]\s")
-_ERROR_PATH = re.compile(r"/(?:maintenance|unavailable|error)(?:[-_]?(?:page|mode|\d+))?(?=$|[/.?])", re.IGNORECASE)
+_TITLE_SEPARATOR = re.compile(r"\s[^\w\s&+]\s|[:.!]\s")
+_ERROR_PATH = re.compile(
+    r"/(?:maintenance|unavailable|error)(?:[-_]?(?:page|mode|notice|occurr?ed|\d+)|[-_][a-z]{2}){0,3}(?=$|[/.?])",
+    re.IGNORECASE,
+)
+RATE_LIMIT = re.compile(r"(?i)too many (?:\w+ ){0,2}(?:attempts|requests|logins|tries)|rate.limit(?:ed| exceeded)")
+_QUOTA = re.compile(
+    RATE_LIMIT.pattern + r"|throttled|(?:quota|limit).{0,40}(?:reached|exceeded|exhausted|used up)"
+    r"|\b(?:reached|exceed(?:ed|s)|out of|insufficient).{0,40}(?:limit|maximum|quota)",
+    re.IGNORECASE,
+)
+_CREDENTIALS = re.compile(
+    r"(?i)expired|authenticat|authori[sz]|\b(?:log(?:ged)?|sign(?:ed)?)[- ]?in\b|credentials|\bjwt\b"
+    r"|(?:invalid|bad|missing).{0,20}(?:token|session|api.key)|(?:token|session|api.key).{0,20}(?:invalid|revoked)"
+)
+_SERVER_FAULT = re.compile(
+    r"(?i)\b(?:connections?|pool|memory|disk|recursion|timeout|certificate|column|password auth)"
+)
+"""A server has limits and credentials of its own."""
 _REDIRECT_HEADERS = ("x-inertia-location", "x-inertia-redirect", "hx-redirect", "hx-location", "x-remix-redirect")
 
 
@@ -62,8 +83,14 @@ def classify_title(title: str) -> set[str]:
     """Return ERROR_TITLE if a word suggests an error, and NOTICE_TITLE if the title says nothing else."""
     parts = [each.strip(" .!") for each in _TITLE_SEPARATOR.split(title)]
     # Next to the site's name, a single word such as "Maintenance" may name a section.
-    is_notice = any(each and _NOTICE.fullmatch(each) for each in parts if " " in each or len(parts) == 1)
+    is_notice = any(map(_NOTICE.fullmatch, [title.strip(" .!"), *(each for each in parts if " " in each)]))
     return {ERROR_TITLE, NOTICE_TITLE} if is_notice else {ERROR_TITLE} if _ERROR_WORD.search(title) else set()
+
+
+def classify_message(message: str) -> set[str]:
+    """Return QUOTA if an error message names the client's quota, and CREDENTIALS if it names its login."""
+    signs = {sign for sign, pattern in ((QUOTA, _QUOTA), (CREDENTIALS, _CREDENTIALS)) if pattern.search(message)}
+    return set() if signs and _SERVER_FAULT.search(message) else signs
 
 
 def as_redirect(status: int, header: Callable[[str], str | None]) -> tuple[int, str]:

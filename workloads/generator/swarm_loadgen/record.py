@@ -180,7 +180,7 @@ class Shape:
     signed_out: bool = False  # the page offers to sign in, or the JSON reports that the user is not authenticated
     elements: tuple[str, ...] = ()  # which of a few common HTML elements the page has
     masked_signs: tuple[str, ...] = ()
-    """What `patterns.py` recognised in the title, the location or a cookie name before masking, but not after."""
+    """What `patterns.py` recognised in an error message, or in a title, location or cookie name only before masking."""
 
     @property
     def types_by_key(self) -> Mapping[str, str]:

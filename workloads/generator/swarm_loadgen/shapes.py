@@ -22,6 +22,7 @@ UNDECODABLE = "cannot be decoded with its Content-Encoding"
 _PAGE_SCAN_BYTES = 64 * 1024
 _MAX_LOCATION_LENGTH = 1000
 _MAX_STATUS_TEXT_BYTES = 200
+_MAX_MESSAGE_LENGTH = 2000
 _JSON_COST = 4  # parsing JSON takes about this many times as long as searching a page
 _MAX_COOKIES = 50
 _PHP_FATAL_ERROR = re.compile(r"<b>((?:fatal|parse) error)</b>:", re.IGNORECASE)
@@ -87,10 +88,12 @@ def _describe_body(body: Body, is_good: bool, mask: Mask) -> Description:
     found = _describe_json(body, content, is_good, mask) if is_json else None
     if found is None:
         shape = _page_shape(body, content, mask) if is_page else Shape()
+        text = "" if is_good else _leading_text(body, content, mask)
         shape = dataclasses.replace(
             shape,
             failure=shape.failure or _failure_in_text(content.data),
-            first_words="" if is_good else _error_excerpt(_leading_text(body, content, mask), mask),
+            first_words=_error_excerpt(text, mask),
+            masked_signs=(*shape.masked_signs, *sorted(patterns.classify_message(text_of(text[:_MAX_MESSAGE_LENGTH])))),
         )
         found = Description(shape, reading_limit=content.limit)
     if content.is_corrupt and is_good:
@@ -108,8 +111,12 @@ def _describe_json(body: Body, content: Content, is_good: bool, mask: Mask) -> D
     try:
         document = json.loads(body.text(content.data))
         shape, values = json_shape(document, mask)
-        if not is_good:
-            shape = dataclasses.replace(shape, first_words=safe_text(error_message(document), mask))
+        if not is_good or shape.failure or any(each.lower() in patterns.ERROR_MEMBERS for each in shape.keys or ()):
+            message = error_message(document)
+            signs = tuple(sorted(patterns.classify_message(message[:_MAX_MESSAGE_LENGTH])))
+            shape = dataclasses.replace(
+                shape, first_words="" if is_good else safe_text(message, mask), masked_signs=signs
+            )
     except (ValueError, RecursionError):
         return None
     return Description(shape, values)

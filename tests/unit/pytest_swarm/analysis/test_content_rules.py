@@ -19,6 +19,12 @@ from tests.unit.workloads.generator.swarm_loadgen.deploys import COUNT, Reply, d
 CONTENT = '<script src="/app.js"></script><nav><a href="/tea">Tea</a></nav><form><input><button>Go</button></form>'
 SHOP = page(f"<title>Shop</title>{CONTENT}")
 SUSPICIOUS = ["500 new products", "Error handling guide", "Be back in style", "Maintenance | Acme", "Lost & not found"]
+SUSPICIOUS += ["Car maintenance tips", "Scheduled maintenance for your car", "Issue 7 - Payment required"]
+SUSPICIOUS += ["Status", "HTTP", "Locked", "Conflict", "Gone"]
+NOTICES = ["502 Bad Gateway", "Error 503", "Service Unavailable", "Maintenance", "Acme - Page not found", "Error"]
+NOTICES += ["Acme is down for maintenance", "Scheduled Maintenance", "We're down for maintenance", "Maintenance page"]
+NOTICES += ["Acme: Down for maintenance", "Sorry, we'll be right back", "503 Service Temporarily Unavailable"]
+NOTICES += ["Error establishing a database connection", "410 Gone", "403 - Forbidden", "Bad Request (400)"]
 
 
 @pytest.mark.parametrize("title", SUSPICIOUS)
@@ -33,9 +39,7 @@ def test_it_is_a_loss_if_the_structure_or_the_size_changed_too(body: str) -> Non
     assert deploy(SHOP, page(f"<title>Maintenance | Acme</title>{body}")).kinds == {"http-error-error-page": COUNT}
 
 
-@pytest.mark.parametrize(
-    "title", ["502 Bad Gateway", "Error 503", "Service Unavailable", "Maintenance", "Acme - Page not found", "Error"]
-)
+@pytest.mark.parametrize("title", NOTICES)
 def test_a_title_that_is_only_a_notice_is_a_loss_even_in_the_layout_of_the_site(title: str) -> None:
     assert deploy(SHOP, page(f"<title>{title}</title>{CONTENT}")).lost == COUNT
 
@@ -43,6 +47,11 @@ def test_a_title_that_is_only_a_notice_is_a_loss_even_in_the_layout_of_the_site(
 @pytest.mark.parametrize(("path", "lost"), [("/error-handling", 0), ("/maintenance-plans", 0), ("/error-500", COUNT)])
 def test_a_word_in_a_redirect_counts_only_as_a_whole_segment(path: str, lost: int) -> None:
     assert deploy(SHOP, page("", f"Location: {path}", status=302)).lost == lost
+
+
+@pytest.mark.parametrize("path", ["/maintenance_en.html", "/maintenance-notice", "/error_occurred"])
+def test_a_redirect_to_a_notice_is_a_loss(path: str) -> None:
+    assert deploy(SHOP, page("", f"Location: {path}", status=302)).lost == COUNT
 
 
 @pytest.mark.parametrize("instead", [page("<title>Maintenance</title>"), page("", "Location: /login", status=302)])

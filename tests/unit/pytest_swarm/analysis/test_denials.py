@@ -68,11 +68,39 @@ def test_a_lasting_denial_is_no_loss_and_leaves_the_run_unproven(denial: Reply) 
     assert verdict_lines(result, KEYWORDS)[1].startswith("150 requests were denied")
 
 
-def test_a_run_passes_with_a_caveat_if_most_requests_were_judged() -> None:
-    result, _ = measure(lambda route, due: EXPIRED if route is ACCOUNT and due >= 15 else GOOD, ACCOUNT, HOME, HOME)
+def test_one_denied_route_leaves_the_run_unproven() -> None:
+    result, is_undone = measure(
+        lambda route, due: EXPIRED if route is ACCOUNT and due >= 15 else GOOD, ACCOUNT, HOME, HOME
+    )
 
-    assert result.status is Status.PASSED
-    assert "50 requests were denied" in result.verdict()
+    assert (result.status, result.ledger.lost, is_undone) == (Status.UNPROVEN, 0, False)
+    assert "GET /me is rejected since the change" in result.verdict()
+
+
+@pytest.mark.parametrize(
+    ("message", "status"),
+    [
+        ("API rate limit exceeded", Status.PASSED),
+        ("Invalid token", Status.UNPROVEN),
+        ("sorry, too many clients already", Status.OVER_BUDGET),
+        ("connection limit exceeded", Status.OVER_BUDGET),
+        ("relation orders does not exist", Status.OVER_BUDGET),
+    ],
+)
+def test_the_message_of_a_json_error_decides(message: str, status: Status) -> None:
+    error = document({"data": None, "errors": [{"message": message}]})
+
+    result, is_undone = measure(
+        lambda route, due: error if route is ACCOUNT and due >= 15 else GOOD, ACCOUNT, HOME, HOME
+    )
+
+    assert (result.status, is_undone) == (status, status is Status.OVER_BUDGET)
+
+
+def test_a_403_that_recovers_is_lost() -> None:
+    result, _ = measure(lambda _, due: page("no", status=403) if 12 <= due < 14 else GOOD, ACCOUNT)
+
+    assert (result.status, result.ledger.lost) == (Status.OVER_BUDGET, 20)
 
 
 @pytest.mark.parametrize(("route", "status"), [(HOME, 401), (ACCOUNT, 404), (ACCOUNT, 500)])
@@ -92,6 +120,6 @@ def test_a_denial_is_lost_if_the_same_credentials_succeed_later() -> None:
 
 @pytest.mark.parametrize(("route", "status"), [(HOME, 429), (ACCOUNT, 403)])
 def test_a_quota_that_recovers_is_neither_loss_nor_downtime(route: RouteSettings, status: int) -> None:
-    result, is_undone = measure(lambda _, due: page("no", status=status) if 12 <= due < 18 else GOOD, route)
+    result, is_undone = measure(lambda _, due: page("quota exceeded", status=status) if 12 <= due < 18 else GOOD, route)
 
     assert (result.status, is_undone) == (Status.PASSED, False)

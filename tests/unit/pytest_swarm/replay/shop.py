@@ -104,7 +104,7 @@ class Task:
         elif self.has("required column") and database.is_migrated and self.version == 1:
             return self.crash(f"{NOT_NULL}: ({form['item']}, {session})")
         elif self.has("quota") and database.is_migrated:
-            return 400, PAGE, "too many orders"
+            return 400, PAGE, "order limit reached"
         else:
             database.created += 1
             database.orders[database.created] = {"item": form["item"], "by": str(self.version)}

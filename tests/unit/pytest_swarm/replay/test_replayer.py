@@ -31,7 +31,9 @@ def to(location: str, status: int = 302) -> Response:
     return Response(status, headers=(("Location", location),))
 
 
-def replay(requests: list[Request], old: Site, changes: Site, sent: list[str] | None = None) -> list[Attempt]:
+def replay(
+    requests: list[Request], old: Site, changes: Site, sent: list[str] | None = None, *, status_only: bool = False
+) -> list[Attempt]:
     def new(request: Request) -> Response:
         if sent is not None:
             sent.append(request.target)
@@ -39,6 +41,7 @@ def replay(requests: list[Request], old: Site, changes: Site, sent: list[str] | 
 
     steps, _ = steps_of([(each, old[each.target]) for each in requests])
     replayer = Replayer(steps, Mask(), ORIGIN)
+    replayer.status_only = status_only
     can_log_in = any(each.is_login for each in steps)
     control = establish_control(replayer, steps, lambda each: old[each.target], can_log_in=can_log_in)
     return replayer.replay(control.steps, Routing(new, new, {new: new}))
@@ -55,6 +58,7 @@ def replay(requests: list[Request], old: Site, changes: Site, sent: list[str] | 
         ("POST", reply(405), FAILED),
         ("POST", reply(500, '{"detail": "disk quota"}'), FAILED),
         ("GET", reply(403, '{"detail": "monthly quota exceeded"}'), SKIPPED),
+        ("GET", reply(200, '{"ok": false, "error": "too many clients already"}'), FAILED),
         ("GET", reply(402), SKIPPED),
         ("GET", reply(403), FAILED),
         ("GET", to("/login"), FAILED),
@@ -97,7 +101,8 @@ UPGRADE = {"/upgrade": page("The database needs an update")}
         ({"/team": to("https://www.shop.example/team")}, [SKIPPED]),
         ({"/team": to("/upgrade"), **UPGRADE}, [FAILED]),
         ({"/": to("/upgrade"), **UPGRADE}, [FAILED]),
-        ({"/start": to("/upgrade"), **UPGRADE}, [FAILED]),
+        ({"/start": to("/upgrade"), **UPGRADE}, [CHANGED]),
+        ({"/start": to("/upgrade"), "/team": to("/upgrade", 301), **UPGRADE}, [CHANGED, FAILED]),
         ({"/team": to("/upgrade", 301), "/help": to("/upgrade", 301), **UPGRADE}, [CHANGED, FAILED]),
         ({"/team": to("/", 301)}, [FAILED]),
         ({"/team": to("/team/")}, [FAILED]),
@@ -128,6 +133,21 @@ def test_an_image_can_be_a_step(response: Response, outcome: Outcome) -> None:
     (attempt,) = replay([Request("GET", "/qr")], {"/qr": reply(200, "\x89PNG\x00", "image/png")}, {"/qr": response})
 
     assert attempt.judgement.outcome is outcome
+
+
+def test_with_status_only_the_words_of_pages_are_not_compared() -> None:
+    attempts = replay(READS, OLD, {"/team": to("/upgrade"), **UPGRADE}, status_only=True)
+
+    assert attempts[1].judgement.outcome is CHANGED
+
+
+@pytest.mark.parametrize(("message", "is_unproven"), [("price must be an integer", True), ("quota exceeded", False)])
+def test_a_rejected_write_is_unproven_unless_it_reports_a_quota(message: str, is_unproven: bool) -> None:
+    rejection = reply(422, f'{{"error": "{message}"}}')
+
+    (attempt,) = replay([Request("POST", "/orders")], {"/orders": reply(201)}, {"/orders": rejection})
+
+    assert (attempt.judgement.outcome, attempt.judgement.is_unproven) == (SKIPPED, is_unproven)
 
 
 def test_a_graphql_query_is_no_write() -> None:

@@ -151,6 +151,7 @@ def test_a_quota_is_not_judged_if_no_other_version_can_be_compared(check: Check)
     assert not audit.failures
     reason = "it reports a quota, which earlier requests may have used up"
     assert f"not judged: POST /orders returns 400 instead of 201: {reason}" in audit.lines()
+    assert not audit.doubts()
 
 
 def test_a_route_that_both_versions_reject_is_not_shown_as_passed(check: Check) -> None:

@@ -8,11 +8,18 @@ import string
 import pytest
 
 from pytest_swarm.replay.messages import Request, Response
-from pytest_swarm.replay.steps import MAX_ROUTES, is_asset, steps_of
+from pytest_swarm.replay.steps import MAX_ROUTES, has_credentials, is_asset, is_logged_in, steps_of
 
 
 def routes(*requests: Request) -> list[str]:
     return [each.route for each in steps_of([(each, Response(200)) for each in requests])[0]]
+
+
+@pytest.mark.parametrize(("name", "is_secret"), [("X-Tenant", False), ("X-Auth-Token", True), ("Authorization", True)])
+def test_the_name_of_a_header_decides_whether_it_is_a_credential(name: str, is_secret: bool) -> None:
+    request = Request("GET", "/", headers=((name, "acme-production"),))
+
+    assert has_credentials(request) is is_logged_in([(request, Response(200))]) is is_secret
 
 
 def test_dependencies_bring_back_no_route_beyond_the_limit() -> None:
