@@ -35,6 +35,12 @@ class Routing:
     writes: Send
     reads: Send
     other: Mapping[Send, Send] = dataclasses.field(default_factory=dict)
+    alternates: bool = False
+    """Whether the two take turns instead, beginning with `writes`."""
+
+    def choose(self, step: Step, position: int) -> Send:
+        is_first = position % 2 == 0 if self.alternates else step.is_write
+        return self.writes if is_first else self.reads
 
 
 @dataclasses.dataclass(frozen=True)
@@ -53,6 +59,8 @@ class Attempt:
     request: Request
     response: Response
     judgement: Judgement
+    receiver: Send | None = None
+    """The version that received the request; None if it was not sent."""
 
     @property
     def is_good(self) -> bool:
@@ -84,7 +92,8 @@ class Replayer:
                 attempt = _skipped(step, "")  # the step that it depends on is reported
             else:
                 has_own_session = (is_logged_in or step.is_login) and not self.strategy.keeps_session
-                attempt = self._confirmed(step, bindings, routing, has_own_session=has_own_session)
+                send = routing.choose(step, len(attempts))
+                attempt = self._confirmed(step, bindings, send, routing, has_own_session=has_own_session)
             if step in wanted:
                 self._learn(attempt, bindings)
                 attempts.append(attempt)
@@ -111,14 +120,15 @@ class Replayer:
                 judgement = judgement.adding(*followed)
             except ValueError:
                 judgement = judgement.adding(Outcome.FAILED, ", which is not a valid URL")
-        return Attempt(step, request, response, judgement)
+        return Attempt(step, request, response, judgement, send)
 
-    def _confirmed(self, step: Step, bindings: Bindings, routing: Routing, *, has_own_session: bool) -> Attempt:
+    def _confirmed(
+        self, step: Step, bindings: Bindings, send: Send, routing: Routing, *, has_own_session: bool
+    ) -> Attempt:
         """Send a step. A failure counts only if it recurs, and a rejection only if the other version accepts the step.
 
         Otherwise a locked database, a quota that earlier replays used up, or a slow job would be taken for skew.
         """
-        send = routing.writes if step.is_write else routing.reads
         first = self._attempt(step, bindings, send)
         if first.judgement.outcome is not Outcome.FAILED or not routing.other or not first.response.status:
             return first
