@@ -8,7 +8,7 @@ from __future__ import annotations
 import dataclasses
 import math
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from decimal import ROUND_UP, Context
 from typing import Any, Literal
 
@@ -59,6 +59,8 @@ def _of_streams(unit: Unit, read: Callable[[WebSockets], float]) -> _Metric:
 AUDIT_KEYS = {
     "routes_failed": "no visit was replayed",
     "assets_missing": "no visit was replayed",
+    "tests_failed": "no tests were rerun",
+    "errors_logged": "no version combination was tested",
     "services_failed": "the services of a stack were not watched",
     "schema_changes": "no database schema was compared",
     **{f"writes_{fate}": "no write was read back" for fate in ("lost", "late", "duplicated")},
@@ -82,7 +84,9 @@ _METRICS: Mapping[str, _Metric] = {
     "stream_gap": _of_streams("seconds", lambda streams: streams.longest_gap),
     **{key: _Metric("count", lambda _: None, missing) for key, missing in AUDIT_KEYS.items()},
 }
-_IMPLIED = {"routes_failed": 0, "assets_missing": 0, "services_failed": 0, "writes_lost": 0}
+_IMPLIED = dict.fromkeys(
+    ("routes_failed", "tests_failed", "errors_logged", "assets_missing", "services_failed", "writes_lost"), 0
+)
 """Limits that every budget includes, unless it is empty or names the key. They apply only if the run exceeds them."""
 
 
@@ -137,10 +141,15 @@ class Budget:
         """Merge two budgets. If both have a key, this budget's limit wins."""
         return Budget({**other.limits, **self.limits})
 
-    def judge(self, ledger: Ledger, audited: Mapping[str, float] | None = None) -> list[Verdict]:
-        """Check a run against each limit, in the order of the limits. `audited` has the metrics of its audits."""
+    def judge(
+        self, ledger: Ledger, audited: Mapping[str, float] | None = None, covered: Container[str] = ()
+    ) -> list[Verdict]:
+        """Check a run against each limit, in the order of the limits. `audited` has the metrics of its audits.
+
+        The `covered` keys have no implied limit, because another key counts the same failures.
+        """
         audited = audited or {}
-        exceeded = {key: limit for key, limit in _IMPLIED.items() if audited.get(key, 0) > limit}
+        exceeded = {key: limit for key, limit in _IMPLIED.items() if audited.get(key, 0) > limit and key not in covered}
         limits = {**self.limits, **exceeded, **self.limits} if self.limits else {}
         return [
             Verdict(key, limit, audited.get(key, _metric(key).read(ledger)), _metric(key).missing)

@@ -36,6 +36,9 @@ _FAILURE_WORDS = re.compile(
     re.IGNORECASE,
 )
 _DATABASE_WORDS = re.compile(r"SQLSTATE|\bpq: |\b(?:column|relation|table|constraint)\b", re.IGNORECASE)
+_POSTGRES_ERROR = re.compile(r"\bERROR:  ")
+_NO_ERROR = re.compile(r"\b(?:STATEMENT|DETAIL|HINT|CONTEXT|QUERY|LOG|NOTICE):  |(?i:\b(?:warning|deprecated)\b)")
+"""PostgreSQL repeats the statement of an error, with its values."""
 # The keys of structured logs, in any case and at any depth.
 _ERROR_KEY = re.compile(r"(?:^|[._@])(?:exception|exc_info|err|error|stack|stack_?trace|traceback)(?:[._]?message)?$")
 _MESSAGE_KEY = re.compile(r"^@?(?:message|msg|event|log|text)$")
@@ -63,7 +66,21 @@ def relevant_line(lines: Sequence[str], redact: Callable[[str], str] = str) -> s
     for rank, text in _candidates([part for line in lines for part in line.splitlines()]):
         if rank >= best:
             best, quoted = rank, text
-    quoted = " ".join(redact(quoted[:_MAX_SCANNED]).split())
+    return shortened(quoted, redact)
+
+
+def errors_in(lines: Sequence[str]) -> Iterator[str]:
+    """Yield the exceptions and SQL errors of a log, unmasked. Other lines at error level are too often harmless."""
+    for rank, text in _candidates([part for line in lines for part in line.splitlines()]):
+        if found := _POSTGRES_ERROR.search(text):
+            yield text[found.start() :]
+        elif rank >= _Rank.DATABASE_ERROR and not _NO_ERROR.search(text):
+            yield text
+
+
+def shortened(text: str, redact: Callable[[str], str] = str) -> str:
+    """Return a text as one masked line of bounded length."""
+    quoted = " ".join(redact(text[:_MAX_SCANNED]).split())
     return quoted if len(quoted) <= MAX_LENGTH else quoted[: MAX_LENGTH - 3] + "..."
 
 

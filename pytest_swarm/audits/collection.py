@@ -9,6 +9,7 @@ from pytest_swarm.audits.release import ReleaseAudit
 from pytest_swarm.audits.replay import ReplayAudit
 from pytest_swarm.audits.schema import SchemaAudit
 from pytest_swarm.audits.services import ServicesAudit
+from pytest_swarm.audits.skew import SkewAudit
 from pytest_swarm.audits.writes import WritesAudit
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect, Message
 
@@ -19,6 +20,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     # Each field has a template of the same name in report/page/audits/.
     release: ReleaseAudit | None = None
     replay: ReplayAudit | None = None
+    skew: SkewAudit | None = None
     services: ServicesAudit | None = None
     writes: WritesAudit | None = None
     schema: SchemaAudit | None = None
@@ -32,7 +34,9 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
         both = structs.replace(self, **other.present())
         if both.schema is None or both.replay is None:
             return both
-        return structs.replace(both, schema=both.schema.explaining(each.exception for each in both.replay.failures))
+        lines = [each.exception for each in both.replay.failures]
+        lines += [each.line for problem in (both.skew.problems if both.skew else ()) for each in problem.errors]
+        return structs.replace(both, schema=both.schema.explaining(lines))
 
     def metrics(self) -> dict[str, float]:
         """Return the measured values by budget key."""

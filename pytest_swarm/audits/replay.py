@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from msgspec import Meta, Struct
 
@@ -12,6 +11,8 @@ from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.changes import format_paths
 from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
+from pytest_swarm.audits.combinations import Combination as Combination
+from pytest_swarm.audits.combinations import Outcome as Outcome
 from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.config import SAFE_METHODS
 
@@ -19,47 +20,6 @@ MAX_ASSETS = 300
 """How many scripts and stylesheets a recording holds."""
 _ROWS_SHOWN = 10
 _EXCLUDED_SHOWN = 3
-
-T = TypeVar("T")
-
-
-class Combination(enum.StrEnum):
-    """Which version gets which requests, and when."""
-
-    OLD = "old"
-    NEW = "new"
-    NEW_WRITES = "new-writes"
-    OLD_WRITES = "old-writes"
-    OLD_RESTARTED = "old-restarted"
-    ROLLED_BACK = "rolled-back"
-
-    def choose(self, old: T, new: T) -> tuple[T, T]:
-        """Return the versions that get the writes and the reads."""
-        writes = new if self in (Combination.NEW, Combination.NEW_WRITES) else old
-        return writes, new if self in (Combination.NEW, Combination.OLD_WRITES) else old
-
-    def describe(self, old: str, new: str) -> str:
-        """Return the end of a sentence such as "2 routes fail ..."."""
-        return _DESCRIPTIONS[self].format(old=old, new=new)
-
-
-_DESCRIPTIONS = {
-    Combination.OLD: "on {old} after the migration of {new}",
-    Combination.NEW: "on {new}",
-    Combination.NEW_WRITES: "with writes on {new} and reads on {old}",
-    Combination.OLD_WRITES: "with writes on {old} and reads on {new}",
-    Combination.OLD_RESTARTED: "on a task of {old} that starts after {new}",
-    Combination.ROLLED_BACK: "on {old} after the rollback",
-}
-
-
-class Outcome(enum.StrEnum):
-    """The result of a route in one combination, from the least to the most significant."""
-
-    SKIPPED = "skipped"
-    PASSED = "passed"
-    CHANGED = "changed"
-    FAILED = "failed"
 
 
 class ReplayCode(FindingKind):
@@ -86,7 +46,11 @@ class ReplayCode(FindingKind):
     LOCAL_STATE = (
         Severity.NOTE,
         "{count} routes fail between two tasks of the old version too, as with sessions in memory: they were not split "
-        "between versions",
+        "between versions, such as {routes}",
+    )
+    NOT_ON_COPIES = (
+        Severity.NOTE,
+        "{count} routes fail on a second task of the old version, so only the stack's own tasks got them: {routes}",
     )
     RESTART_UNTESTED = Severity.NOTE, "no task of the old version was started after the migration: {reason}"
     WRITES_NOT_REPLAYED = Severity.NOTE, "{count} recorded writes were not replayed: {use.allow_writes} allows that"
@@ -151,16 +115,16 @@ class Notice(Struct, frozen=True, forbid_unknown_fields=True):
     params: dict[str, str | int]
 
 
-def _cause_of(failing: set[Combination]) -> Cause:
+def _cause_of(failing: set[Combination], ran: Sequence[Combination]) -> Cause:
     if Combination.OLD in failing:
         return Cause.BOTH_VERSIONS_BROKEN if Combination.NEW in failing else Cause.OLD_VERSION_MIGRATED
-    if Combination.NEW in failing:
+    if Combination.UPDATED in failing or (Combination.NEW in failing and Combination.UPDATED not in ran):
         return Cause.NEW_VERSION_BROKEN
     return Cause.NO_WAY_BACK if failing == {Combination.ROLLED_BACK} else Cause.VERSIONS_CLASH
 
 
 class ReplayAudit(Audit, frozen=True, kw_only=True):
-    """A recorded visit, replayed against each combination of the old and the new version."""
+    """The routes of a recorded visit, in each combination of the old and the new version."""
 
     old: str
     new: str
@@ -171,6 +135,7 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
     restart_failure: Annotated[str, Meta(description="Why the old version cannot start after the new one.")] = ""
     missing_assets: list[MissingAsset] = []  # noqa: RUF012 - msgspec copies the default
     is_logged_in: bool = False
+    is_replayed: Annotated[bool, Meta(description="False if only the reruns of the tests requested the routes.")] = True
     notices: list[Notice] = []  # noqa: RUF012 - msgspec copies the default
     recording_seconds: float = 0.0
     seconds: Annotated[float, Meta(description="How long the control and all replays took.")] = 0.0
@@ -201,7 +166,7 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
         failing: dict[tuple[str, str, int | None], set[Combination]] = {}
         for each in self.failures:
             failing.setdefault((each.method, each.route, each.status), set()).add(each.combination)
-        return {key: _cause_of(combinations) for key, combinations in failing.items()}
+        return {key: _cause_of(combinations, self.combinations) for key, combinations in failing.items()}
 
     def by_severity(self) -> list[RouteResult]:
         """Return the routes, the failed and the changed ones first."""
@@ -236,7 +201,8 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
         session = "logged in" if self.is_logged_in else "not logged in"
         result = f"{len(self.failing_rows())} failed" if self.failures else "none failed"
         where = f"in {len(self.combinations)} version combination{'s' * (len(self.combinations) != 1)}"
-        return f"replayed {len(self.routes)} routes ({scope}, {session}) {where}: {result}"
+        verb = "replayed" if self.is_replayed else "the tests requested"
+        return f"{verb} {len(self.routes)} routes ({scope}, {session}) {where}: {result}"
 
     def _failure_lines(self) -> Iterator[str]:
         rows = self.failing_rows()

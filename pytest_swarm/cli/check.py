@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import time
 from collections.abc import Iterator
 
@@ -18,13 +19,15 @@ from pytest_swarm.cli.reporting import FAILED, PASSED, UNPROVEN, Reporter, exit_
 from pytest_swarm.load.generator import InvalidRun, LoadFailed
 from pytest_swarm.load.node_targets import resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
-from pytest_swarm.measure.release_change import NoStages, ReleaseChange, ReleaseStages
+from pytest_swarm.measure.release_change import ReleaseChange, ReleaseSteps
 from pytest_swarm.measure.release_scope import scope_line
 from pytest_swarm.measure.result import Result, Status
 from pytest_swarm.replay.recording import NothingRecorded
-from pytest_swarm.replay.sites import stack_site
-from pytest_swarm.replay.skew_check import SkewCheck
 from pytest_swarm.runtime.errors import message_of
+from pytest_swarm.skew.check import Check
+from pytest_swarm.skew.control import establish, record
+from pytest_swarm.skew.stages import Stages
+from pytest_swarm.skew.swarm_backend import SwarmBackend
 
 
 def check(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
@@ -40,8 +43,8 @@ def check(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
 def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) -> int:
     console, service, began = reporter.console, deployment.service, time.time()
     try:
-        with _stages(deployment, config) as stages:
-            result = deployment.measure(ReleaseChange(deployment.release, config.hold, config.rollback, stages))
+        with _change(deployment, config) as change:
+            result = deployment.measure(change)
     except NothingRecorded as error:
         reporter.session.any_failed = True
         console.result([f"unproven: {message_of(error, config.dialect)}; nothing was updated"])
@@ -60,17 +63,20 @@ def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) ->
 
 
 @contextlib.contextmanager
-def _stages(deployment: Deployment, config: CheckConfig) -> Iterator[ReleaseStages]:
+def _change(deployment: Deployment, config: CheckConfig) -> Iterator[ReleaseChange]:
     """Record a visit, if the configuration has a source for one, and make it the deployment's load."""
+    steps = ReleaseSteps(deployment.release, config.hold)
     if config.sources is None:
-        yield NoStages()
+        yield ReleaseChange(steps, functools.partial(steps.take_all, rollback=config.rollback))
         return
     swarm, workload, entrance = deployment.swarm, deployment.workload, deployment.through or deployment.service
     wait_for_route(swarm, deployment.service, entrance, workload)
-    site = stack_site(deployment.release, entrance, resolve_url(swarm, entrance, workload))
-    with contextlib.closing(SkewCheck(site, swarm.progress, allow_writes=config.sources.allow_writes)) as stages:
-        deployment.workload = stages.prepare(config.sources, workload, config.given_rate)
-        yield stages
+    backend = SwarmBackend(steps, entrance, resolve_url(swarm, entrance, workload))
+    with contextlib.closing(Stages(backend)) as stages:
+        visit = record(stages, config.sources, workload, swarm.progress)
+        control = establish(stages, visit, workload, config.given_rate, config.choices, swarm.progress)
+        deployment.workload, skew = control.workload, Check(stages, control, config.choices, swarm.progress)
+        yield ReleaseChange(steps, skew.run, skew.audits)
 
 
 def verdict_lines(result: Result, config: CheckConfig, engine: str) -> list[str]:

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pytest_swarm.cli.arguments import options_from
-from pytest_swarm.cli.replay_options import sources_from
+from pytest_swarm.cli.replay_options import choices_from, sources_from
 from pytest_swarm.cli.request_options import request_keywords
 from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.load.settings import BadLoad, LoadSettings, parse_settings
@@ -16,6 +16,7 @@ from pytest_swarm.measure.series import require_locustfile
 from pytest_swarm.options import Options
 from pytest_swarm.replay.recording import Sources
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
+from pytest_swarm.skew.plan import Choices
 from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
 from pytest_swarm.stack.translation import BadStack
 
@@ -45,6 +46,7 @@ class CheckConfig:
     dialect: Dialect = KEYWORDS
     sources: Sources | None = None
     """What to record and replay, if anything."""
+    choices: Choices = dataclasses.field(default_factory=Choices)
     given_rate: float | None = None
     start_timeout: float | None = None
 
@@ -83,6 +85,7 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         stack=args.stack,
         dialect=args.dialect,
         sources=None if args.runs else sources_from(args, workload, is_disposable=bool(files)),
+        choices=Choices() if args.runs else choices_from(args, is_disposable=bool(files)),
         given_rate=args.rate,
         start_timeout=args.start_timeout,
     ), options

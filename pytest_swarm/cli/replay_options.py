@@ -13,13 +13,14 @@ if TYPE_CHECKING:
     from pytest_swarm.load.settings import LoadSettings
     from pytest_swarm.replay.explorer import Login
     from pytest_swarm.replay.recording import Sources
+    from pytest_swarm.skew.plan import Choices
 
 LOGIN_VARIABLE = "SWARM_ROLLOUT_LOGIN"
 _EXPLORE_SECONDS = 90.0
 
 
-def add_replay_options(command: argparse.ArgumentParser) -> None:
-    description = "Record a visit to the old version, replay it against both versions, and use it as the load."
+def add_replay_options(command: argparse.ArgumentParser, *, can_rerun: bool = False) -> None:
+    description = "Record a visit to the old version, repeat it against both versions, and use it as the load."
     add = command.add_argument_group("version skew", description).add_argument
     text = "shell command that runs your end-to-end tests against $BASE_URL"
     add("--run", dest="tests", type=not_empty, metavar="COMMAND", help=text)
@@ -43,6 +44,37 @@ def add_replay_options(command: argparse.ArgumentParser) -> None:
         add(name, action="append", default=[], type=_pattern, metavar="PATTERN", help=f"{text}; may be repeated")
     text = "submit forms and replay writes outside a disposable cluster, too"
     add("--allow-writes", action="store_true", help=text)
+    if can_rerun:
+        text = "rerun the tests of --run, or replay their requests (default: rerun those that repeat in time)"
+        add("--skew-method", choices=("rerun", "replay"), help=text)
+        text = "time for all reruns; slower tests are replayed (default: 20m)"
+        add("--rerun-time", type=duration, metavar="TIME", help=text)
+        add("--combinations", metavar="NAME,...", help="version combinations to test, such as old,new (default: all)")
+
+
+def choices_from(args: argparse.Namespace, *, is_disposable: bool) -> Choices:
+    """Raises UsageError."""
+    from pytest_swarm.audits.combinations import OF_A_RELEASE, Combination
+    from pytest_swarm.audits.skew import Method
+    from pytest_swarm.skew.plan import RERUN_SECONDS, Choices
+
+    if not args.tests and (args.skew_method or args.rerun_time):
+        raise UsageError(f"{'--skew-method' if args.skew_method else '--rerun-time'} applies to your tests: add --run")
+    if args.skew_method == Method.RERUN and not is_disposable:
+        raise UsageError("tests are rerun only in a disposable stack: name a Compose file, or remove --skew-method")
+    chosen = OF_A_RELEASE
+    if args.combinations is not None:
+        names = [each.strip().lower() for each in args.combinations.split(",")]
+        if not (args.tests or args.explore or args.visit):
+            raise UsageError("--combinations applies to a recording: add --run or --explore")
+        if unknown := [each for each in names if each not in OF_A_RELEASE]:
+            raise UsageError(f"--combinations has {unknown[0]!r}: choose from {', '.join(OF_A_RELEASE)}")
+        if Combination.ROLLED_BACK in names and not args.rollback:
+            raise UsageError("the combination rolled-back needs --rollback: add it")
+        chosen = tuple(map(Combination, names))
+    return Choices(
+        args.rollback, args.skew_method and Method(args.skew_method), chosen, args.rerun_time or RERUN_SECONDS
+    )
 
 
 def sources_from(args: argparse.Namespace, workload: LoadSettings, *, is_disposable: bool) -> Sources | None:
@@ -64,7 +96,7 @@ def sources_from(args: argparse.Namespace, workload: LoadSettings, *, is_disposa
         "--contains": workload.contains,
         "--until": workload.until,
         "--assets": workload.assets,
-        "--data or --method": workload.method != "GET" and not workload.read_back,
+        "--data or --skew-method": workload.method != "GET" and not workload.read_back,
     }
     if given := [name for name, value in single.items() if value]:
         raise UsageError(f"{given[0]} applies to a single request, not to a recording: use it in a separate run")
@@ -85,6 +117,7 @@ def sources_from(args: argparse.Namespace, workload: LoadSettings, *, is_disposa
         paths=(workload.path, *paths) if workload.method == "GET" and not args.explore else tuple(paths),
         start=workload.path,
         scope=scope,
+        has_visits=bool(paths),
     )
 
 

@@ -35,7 +35,7 @@ def add_stack_commands(commands: Commands) -> None:
     add("--stack", default="", metavar="NAME", help="on an existing swarm, the stack that --image applies to")
     add("--hold", type=duration, default=0.0, metavar="TIME", help="pause the update halfway for this long")
     add("--rollback", action="store_true", help="afterwards, roll back to the old images under the same load")
-    add_replay_options(check)
+    add_replay_options(check, can_rerun=True)
     _add_load_options(check)
     add_report_options(check)
     check.set_defaults(run=_run, runs=0, allow_downtime=False, dialect=FlagDialect(check))

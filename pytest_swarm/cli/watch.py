@@ -8,6 +8,7 @@ import dataclasses
 import functools
 from collections.abc import Callable
 
+from pytest_swarm.audits.collection import Audits
 from pytest_swarm.cli.arguments import options_from
 from pytest_swarm.cli.replay_options import sources_from
 from pytest_swarm.cli.reporting import UNPROVEN, Reporter, exit_status
@@ -28,13 +29,16 @@ from pytest_swarm.measure.url_workload import WatchOptions, address_of, fixed_ra
 from pytest_swarm.replay.comparison import record_of
 from pytest_swarm.replay.messages import Request
 from pytest_swarm.replay.recording import NothingRecorded
-from pytest_swarm.replay.sites import Site, url_site
-from pytest_swarm.replay.skew_check import SkewCheck
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.skew.backend import UrlBackend
+from pytest_swarm.skew.check import Check
+from pytest_swarm.skew.control import establish, record
+from pytest_swarm.skew.plan import Choices
+from pytest_swarm.skew.stages import Stages
 from swarm_loadgen.config import HELD_CLIENTS
 from swarm_loadgen.masking import Mask
 
@@ -67,9 +71,10 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
                 undo_command.require_shell_command(undo)
             change: Callable[[UrlTarget], ChangeOutcome] = deploy
             if sources is not None:
-                _require_own_origin(site := url_site(workload), workload)
-                skew = SkewCheck(site, console.progress, allow_writes=sources.allow_writes)
-                workload = skew.prepare(sources, workload, options.rate)
+                _require_own_origin(stages := Stages(UrlBackend(workload)), workload)
+                visit = record(stages, sources, workload, progress)
+                control = establish(stages, visit, workload, options.rate, Choices(), progress)
+                workload, skew = control.workload, Check(stages, control, Choices(), progress)
                 options = dataclasses.replace(options, rate=workload.rate)
                 change = functools.partial(_deploy_and_replay, deploy, skew)
             target = cleanup.enter_context(contextlib.closing(UrlTarget(options, console)))
@@ -93,11 +98,11 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
         return reporter.write(status)
 
 
-def _require_own_origin(site: Site, workload: LoadSettings) -> None:
+def _require_own_origin(stages: Stages, workload: LoadSettings) -> None:
     """Raise InvalidRun if the URL redirects to another origin: a recording would measure only the redirect."""
     headers, hop = workload.request.with_user_agent("swarm-rollout").headers, workload
     for _ in range(_MAX_REDIRECTS if workload.method == "GET" else 0):
-        response = site.live(site.old).send(Request("GET", hop.path, headers=tuple(headers.items())))
+        response = stages.live().send(Request("GET", hop.path, headers=tuple(headers.items())))
         location = preconditions.redirect_target([record_of(response, Mask.of_request(headers, None, hop.path))], hop)
         if preconditions.leaves_origin(hop, location):
             raise InvalidRun(Message(preconditions.REDIRECTS, url=address_of(workload), location=location))
@@ -106,15 +111,15 @@ def _require_own_origin(site: Site, workload: LoadSettings) -> None:
         hop = dataclasses.replace(hop, path=path)
 
 
-def _deploy_and_replay(deploy: DeployCommand, skew: SkewCheck, target: UrlTarget) -> ChangeOutcome:
+def _deploy_and_replay(deploy: DeployCommand, skew: Check, target: UrlTarget) -> ChangeOutcome:
     """Only the deploy decides which version responds, so the replay runs once, after it."""
     outcome = deploy(target)
     if outcome.was_interrupted or outcome.exit_status:
         return outcome
     with contextlib.suppress(NoSuchHost):
-        if not deploy.run_until_signal(skew.after_rollback if outcome.undo else skew.after_update):
+        if not deploy.run_until_signal(functools.partial(skew.run_once, is_rolled_back=bool(outcome.undo))):
             return dataclasses.replace(outcome, was_interrupted=True)
-    return dataclasses.replace(outcome, audits=skew.audits())
+    return dataclasses.replace(outcome, audits=Audits(replay=skew.audits().replay))
 
 
 def _deploy_command(args: argparse.Namespace) -> list[str]:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import time
-from typing import Protocol
+from collections.abc import Callable
 
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.cluster.conditions import OperationFailed
@@ -15,70 +16,69 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.stack.release import Release
 
 
-class ReleaseStages(Protocol):
-    """Further checks between the steps of a release. The load runs meanwhile, but no operation includes their time."""
-
-    def after_migration(self) -> None:
-        """Called after all migrations succeeded, or if there are none, before any running service changes."""
-
-    def after_update(self) -> None:
-        """Called when all services run the new version."""
-
-    def after_rollback(self) -> None:
-        """Called when all services run the old version again."""
-
-    def audits(self) -> Audits:
-        """Return the results so far. Called once at the end, also if a step failed."""
-
-
-class NoStages:
-    """No further checks."""
-
-    def after_migration(self) -> None:
-        pass
-
-    def after_update(self) -> None:
-        pass
-
-    def after_rollback(self) -> None:
-        pass
-
-    def audits(self) -> Audits:
-        return Audits()
-
-
-@dataclasses.dataclass(frozen=True)
-class ReleaseChange:
-    """Migrates, updates, and with `rollback` rolls back."""
+@dataclasses.dataclass
+class ReleaseSteps:
+    """The steps of a release. Under a load, each version serves alone for a while, to show its own failures."""
 
     release: Release
     hold: float = 0.0
     """How many seconds both versions serve side by side."""
-    rollback: bool = False
-    stages: ReleaseStages = dataclasses.field(default_factory=NoStages)
+    target: ServiceTarget | None = None
+    """Set when a load has started."""
+    _settled: float = 0.0
 
-    def __call__(self, _: ServiceTarget) -> ChangeOutcome:
+    def migrate(self) -> None:
+        if self.release.migrate():
+            self._settled = time.monotonic() + AFTER_SECONDS
+
+    def update(self) -> None:
+        self.settle()
+        self.release.update(self.hold)
+        self._settled = time.monotonic() + AFTER_SECONDS
+
+    def rollback(self) -> None:
+        self.settle()
+        self.release.rollback()
+
+    def settle(self) -> None:
+        """Wait until the load has run long enough since the last step."""
+        if self.target is not None:
+            time.sleep(max(0.0, self._settled - time.monotonic()))
+
+    def counting_table_use(self) -> contextlib.AbstractContextManager[None]:
+        schemas = self.target.stack.schemas if self.target else None
+        return schemas.counting_table_use() if schemas else contextlib.nullcontext()
+
+    def take_all(self, *, rollback: bool) -> None:
+        self.migrate()
+        if self.release.migrations:
+            with self.counting_table_use():
+                self.settle()
+        self.update()
+        if rollback:
+            self.rollback()
+
+
+@dataclasses.dataclass(frozen=True)
+class ReleaseChange:
+    """`conduct` takes the steps, and may check more between them. `audits` returns the results of that so far."""
+
+    steps: ReleaseSteps
+    conduct: Callable[[], None]
+    audits: Callable[[], Audits] = Audits
+
+    def __call__(self, target: ServiceTarget) -> ChangeOutcome:
         try:
-            return self.apply()
+            return self.apply(target)
         except (OperationFailed, DeadlineExceeded) as error:
             # The load continues: the losses so far count, and are reported.
             return self._outcome(str(error))
 
-    def _outcome(self, failure: str) -> ChangeOutcome:
-        return ChangeOutcome(failure, audits=Audits(release=self.release.audit()).merged(self.stages.audits()))
-
-    def apply(self) -> ChangeOutcome:
+    def apply(self, target: ServiceTarget) -> ChangeOutcome:
         """Raises OperationFailed and DeadlineExceeded."""
-        release, stages = self.release, self.stages
-        if release.migrate():
-            # The old version has to serve alone on the migrated data for a while, to show its own failures.
-            time.sleep(AFTER_SECONDS)
-        stages.after_migration()
-        release.update(self.hold)
-        stages.after_update()
-        if self.rollback:
-            # So does the new version.
-            time.sleep(AFTER_SECONDS)
-            release.rollback()
-            stages.after_rollback()
+        self.steps.target = target
+        self.conduct()
         return self._outcome("")
+
+    def _outcome(self, failure: str) -> ChangeOutcome:
+        return ChangeOutcome(failure, audits=Audits(release=self.steps.release.audit()).merged(self.audits()))

@@ -124,7 +124,7 @@ class Result:
     address: str = ""
     """The URL of a watched deploy, without its query."""
     audits: Audits = dataclasses.field(default_factory=Audits)
-    """The checks beyond the requests: `release`, `replay`, `services`, `writes` and `schema`; None if not run."""
+    """The further checks: `release`, `replay`, `skew`, `services`, `writes` and `schema`; None if not run."""
 
     @property
     def status(self) -> Status:
@@ -173,13 +173,14 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
     findings += [each for audit in audits.present().values() for each in audit.findings()]
     if audits.release is not None:
         findings = [audits.release.explaining(each) for each in findings]
-    verdicts = tuple(config.budget.judge(ledger, audits.metrics()))
+    verdicts = tuple(config.budget.judge(ledger, audits.metrics(), audits.skew.covered() if audits.skew else ()))
     minor = [each for each in findings if each.severity not in (Severity.INVALID, Severity.UNPROVEN)]
     if change.cut_short:
         # Other reasons, such as a phase without requests, are only consequences of the early end.
         findings = [Code.CUT_SHORT(reason=change.cut_short), *minor]
     elif findings == minor and all(each.is_kept for each in verdicts):
-        doubts = [*(each for each in denials if each not in minor), *(audits.replay.doubts() if audits.replay else ())]
+        doubts = [each for each in denials if each not in minor]
+        doubts += [each for audit in (audits.replay, audits.skew) if audit for each in audit.doubts()]
         findings += doubts[:1] or observed.findings_if_passing
     return Result(
         config=config,

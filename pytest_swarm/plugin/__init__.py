@@ -18,6 +18,7 @@ from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.options import Options
 from pytest_swarm.plugin import errors, failures, fixtures, locust_plugin, markers, options, workers
 from pytest_swarm.plugin.stash import SESSION_KEY, session_of
+from pytest_swarm.runtime import case_times
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session, has_regressed, load_baseline
 
@@ -155,7 +156,11 @@ def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     errors.shorten(item, call)
+    if os.environ.get(case_times.VARIABLE):
+        item.user_properties += [(case_times.PROPERTY, call.start), (case_times.PROPERTY, call.stop)]
     report = yield
+    if report.failed and call.when == "call" and markers.LAST_REQUESTS_KEY in item.stash:
+        report.sections.append(("last requests", "\n".join(item.stash[markers.LAST_REQUESTS_KEY]())))
     if report.failed:
         failures.record_failure(session_of(item.config), item, report)
     return report

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 import pytest
@@ -15,7 +16,10 @@ if TYPE_CHECKING:
 LOSS_BUDGET = "loss_budget"
 VERSION_SKEW = "version_skew"
 CONTROL = "control"
-COMBINATIONS = (CONTROL, "old", "new", "new-writes", "old-writes", "old-restarted", "rolled-back")
+COMBINATIONS = (
+    *(CONTROL, "old", "new", "new-web", "new-writes", "old-writes", "alternating-old", "alternating-new"),
+    *("old-restarted", "updated", "old-web", "rolled-back"),
+)
 """In the order of a release. Spelled out, because importing the audits would slow down every start of pytest."""
 MARKERS = (
     "cluster: the test boots a cluster, so it needs a Docker Engine; deselect with -m 'not cluster'",
@@ -24,6 +28,8 @@ MARKERS = (
     f"{VERSION_SKEW}: run the test against each combination of the old and the new version, through base_url",
 )
 HAS_PASSED_KEY: pytest.StashKey[bool] = pytest.StashKey()
+LAST_REQUESTS_KEY: pytest.StashKey[Callable[[], list[str]]] = pytest.StashKey()
+"""Returns the last requests of a test that is marked `version_skew`."""
 LOADS_KEY: pytest.StashKey[list[Load | Watch]] = pytest.StashKey()
 """The `load` and `watch` fixtures that a test uses."""
 

@@ -144,8 +144,8 @@ class Run:
         return self.result.explain()
 
 
-def apply_change(run: Run, change: Callable[[], ChangeOutcome]) -> None:
+def apply_change(run: Run, change: Callable[[Any], ChangeOutcome]) -> None:
     """As `with run: change()`, for a change that adds audits. A method would become part of the public interface."""
     __tracebackhide__ = True
     with run:
-        run._outcome = change()
+        run._outcome = change(run._measurement.target)

@@ -3,26 +3,32 @@
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import Iterator
 from types import TracebackType
 from typing import Self, Unpack
 
 import pytest
 
-from pytest_swarm.audits.replay import Combination
+from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.load.node_targets import published_port, resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.load.settings import LoadOptions, LoadSettings, parse_settings
-from pytest_swarm.measure.release_change import ReleaseChange
+from pytest_swarm.measure.release_change import ReleaseChange, ReleaseSteps
 from pytest_swarm.plugin.load import Load, LoadRun, prepare_run
-from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, VERSION_SKEW
+from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LAST_REQUESTS_KEY, VERSION_SKEW
 from pytest_swarm.plugin.run import apply_change
 from pytest_swarm.providers.local import Cluster
-from pytest_swarm.replay.sites import Site, stack_site
-from pytest_swarm.replay.skew_check import SkewCheck
-from pytest_swarm.replay.switch import Switch
+from pytest_swarm.replay.explorer import Scope
+from pytest_swarm.replay.recording import Recorder
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.skew.check import Check
+from pytest_swarm.skew.control import Visit, establish, recording
+from pytest_swarm.skew.plan import Choices
+from pytest_swarm.skew.stages import Stages
+from pytest_swarm.skew.swarm_backend import SwarmBackend
+from pytest_swarm.skew.switch import Switch
 from pytest_swarm.stack.release import Release
 
 __tracebackhide__ = is_expected
@@ -40,34 +46,40 @@ class Recording:
         self._through = through
         self._rate = settings.get("rate")
         self._workload = parse_settings({"targets": "all-nodes", **settings, "rate": self._rate or _DEFAULT_RATE})
-        site = _site_of(release, through, self._workload)
-        allow_writes = allow_writes or isinstance(release.swarm, Cluster)
-        self._check = SkewCheck(site, release.swarm.progress, allow_writes=allow_writes)
+        self._steps = ReleaseSteps(release)
+        self._stages = Stages(_backend_of(self._steps, through, self._workload))
+        self._recorder = Recorder(Scope(allow_writes or isinstance(release.swarm, Cluster)))
         self._proxy = contextlib.ExitStack()
+        self._seconds = 0.0
         self.base_url: str = ""
         """The address of the recording proxy, such as http://127.0.0.1:40123."""
 
     def __enter__(self) -> Self:
-        self.base_url = self._proxy.enter_context(self._check.recording(self._workload))
+        self._seconds -= time.monotonic()
+        self.base_url = self._proxy.enter_context(recording(self._stages, self._workload, self._recorder))
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, trace: TracebackType | None) -> None:
         self._proxy.close()
+        self._seconds += time.monotonic()
 
     def replay(self, *, hold: float = 0.0, rollback: bool = False) -> LoadRun:
         """Apply the release with the recording as its load, and replay it against each combination of versions.
 
         `run.result.audits.replay` has the matrix. Raises NothingRecorded, and the errors of `load` and the release.
         """
-        with contextlib.closing(self._check) as check:
-            workload = check.establish(self._workload, self._rate)
-            run = prepare_run(self._load, self._release.services[self._release.main], workload, self._through)
-            apply_change(run, ReleaseChange(self._release, hold, rollback, check).apply)
+        release, choices, self._steps.hold = self._release, Choices(rollback), hold
+        with contextlib.closing(self._stages) as stages:
+            visit, progress = Visit(self._recorder, self._seconds), release.swarm.progress
+            control = establish(stages, visit, self._workload, self._rate, choices, progress)
+            check = Check(stages, control, choices, progress)
+            run = prepare_run(self._load, release.services[release.main], control.workload, self._through)
+            apply_change(run, ReleaseChange(self._steps, check.run, check.audits).apply)
         return run
 
     def close(self) -> None:
         """Remove the copies of the services. The fixture does this at the end of the test."""
-        self._check.close()
+        self._stages.close()
 
 
 class Record:
@@ -100,7 +112,7 @@ class VersionSwitch:
     def serve(self, release: Release, *, through: Service | None = None, **settings: Unpack[LoadOptions]) -> str:
         """Return the base URL for a prepared release. `url`, `port`, `scheme` and `headers` work as in `load`."""
         workload = parse_settings(settings)
-        switch = Switch(release, _site_of(release, through, workload), tuple(workload.headers.items()))
+        switch = Switch(_backend_of(ReleaseSteps(release), through, workload), tuple(workload.headers.items()))
         self._switch = self._cleanup.enter_context(contextlib.closing(switch))
         return switch.base_url
 
@@ -112,22 +124,25 @@ class VersionSwitch:
             pytest.fail(f"the marker {VERSION_SKEW} needs a base_url that returns version_switch.serve(release)", False)
         if combination is None and switch.is_migrated:
             pytest.skip("the control must run before the migration: keep pytest's order of tests")
+        if combination is not None and not switch.occurs(combination):
+            pytest.skip("the release changes no worker or back end that this combination would mix")
         switch.select(combination)
         item.add_report_section("setup", "versions", f"This test ran {switch.describe(combination)}.")
-        before = switch.requests
+        item.stash[LAST_REQUESTS_KEY] = switch.last_requests
         try:
             yield
         finally:
+            requests = switch.requests
             switch.select(None)
-        if switch.requests == before and item.stash.get(HAS_PASSED_KEY, False):
+        if not requests and item.stash.get(HAS_PASSED_KEY, False):
             pytest.fail("the test sent no request to base_url, so it tested no version", False)
 
 
-def _site_of(release: Release, through: Service | None, workload: LoadSettings) -> Site:
+def _backend_of(steps: ReleaseSteps, through: Service | None, workload: LoadSettings) -> SwarmBackend:
     """Raises BadLoad if the service that receives the requests publishes no such port."""
-    swarm, measured = release.swarm, release.services[release.main]
+    swarm, measured = steps.release.swarm, steps.release.services[steps.release.main]
     entrance = through or measured
     workload = resolve_url(swarm, entrance, workload)
     published_port(entrance, workload.port)
     wait_for_route(swarm, measured, entrance, workload)
-    return stack_site(release, entrance, workload)
+    return SwarmBackend(steps, entrance, workload)

@@ -2,28 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
-from pytest_swarm.analysis.exceptions import relevant_line
-from pytest_swarm.audits.replay import (
-    Combination,
-    ExcludedRoute,
-    Notice,
-    Outcome,
-    ReplayCode,
-    RouteFailure,
-    RouteResult,
-)
+from pytest_swarm.audits.combinations import Combination, Outcome, worst
+from pytest_swarm.audits.replay import ExcludedRoute, Notice, ReplayCode, RouteResult
 from pytest_swarm.replay.comparison import asks_for_login, is_login, record_of
 from pytest_swarm.replay.control import Control
 from pytest_swarm.replay.messages import Response
-from pytest_swarm.replay.replayer import Attempt
+from pytest_swarm.replay.replayer import Attempt, Send
 from pytest_swarm.replay.steps import Step, secrets_of
-from pytest_swarm.replay.versions import LogLine, Version
 from swarm_loadgen.masking import Mask, request_values
-
-_RANK = {outcome: rank for rank, outcome in enumerate(Outcome)}
-_LOG_SLACK_SECONDS = 0.15
 
 Name = tuple[str, str]
 
@@ -41,35 +29,25 @@ class Matrix:
         self._skips: dict[Name, str] = {}
         self._sent: set[str] = set()
         """The values of all requests so far. What one version wrote may appear in an error of the other."""
-        self._remember(control.attempts)
+        self.remember(control.attempts)
         self._signed_out: set[Name] = set()
         self._unproven: set[Name] = set()
         self.combinations: list[Combination] = []
-        self.failures: list[RouteFailure] = []
 
-    def add(self, combination: Combination, attempts: Sequence[Attempt], writes: Version, reads: Version) -> None:
-        """Add one pass. The logs are read only if it has a failure."""
+    def add(self, combination: Combination, attempts: Sequence[Attempt], names: Mapping[Send, str]) -> None:
+        """Add one pass. `names` are those of the versions."""
         self.combinations.append(combination)
-        self._remember(attempts)
-        logs: dict[Version, Sequence[LogLine]] = {}
-        last_write = ""
+        self.remember(attempts)
         for attempt in attempts:
             step, judgement = attempt.step, attempt.judgement
-            cells, version = self._cells[step.name], writes if step.is_write else reads
-            before = cells.get(combination, Outcome.SKIPPED)
-            cells[combination] = max(before, judgement.outcome, key=_RANK.__getitem__)
-            if judgement.outcome is Outcome.CHANGED:
-                self._changes.setdefault(step.name, f"{self._masked(judgement.detail)} on {version.name}")
+            cells = self._cells[step.name]
+            cells[combination] = worst(cells.get(combination, Outcome.SKIPPED), judgement.outcome)
+            if judgement.outcome is Outcome.CHANGED and attempt.receiver:
+                self._changes.setdefault(step.name, f"{self.masked(judgement.detail)} on {names[attempt.receiver]}")
             elif judgement.outcome is Outcome.SKIPPED and judgement.detail:
-                self._skips.setdefault(step.name, self._masked(judgement.detail))
+                self._skips.setdefault(step.name, self.masked(judgement.detail))
                 self._signed_out |= {step.name} if judgement.is_signed_out else set()
                 self._unproven |= {step.name} if judgement.is_unproven else set()
-            elif judgement.outcome is Outcome.FAILED and before is not Outcome.FAILED:
-                if version not in logs:
-                    logs[version] = version.log(attempt.response.started)
-                after = last_write if version is not writes else ""
-                self.failures.append(self._failure(combination, attempt, version.name, logs[version], after))
-            last_write = " ".join(step.name) if step.is_write else last_write
 
     def routes(self) -> list[RouteResult]:
         queries = {each.name for each in self._control.steps if each.request.graphql()[0] == "query"}
@@ -108,36 +86,14 @@ class Matrix:
                 yield notice(code, count=len(skipped), total=len(sent), combination=combination.value)
                 return
 
-    def _remember(self, attempts: Sequence[Attempt]) -> None:
+    def remember(self, attempts: Sequence[Attempt]) -> None:
         for request in (one for each in attempts for one in (each.request, each.step.request)):
             self._sent |= {*secrets_of([(request, Response(0))]), *request_values({}, request.body, request.target)}
-        self._masked = Mask.of(self._sent.difference(*{each.step.public for each in attempts}))
+        self.masked = Mask.of(self._sent.difference(*{each.step.public for each in attempts}))
 
-    def _failure(
-        self, combination: Combination, attempt: Attempt, version: str, log: Sequence[LogLine], after: str
-    ) -> RouteFailure:
-        request, response, judgement = attempt.request, attempt.response, attempt.judgement
-        lines = [each for each in log if response.started <= each.time <= response.finished + _LOG_SLACK_SECONDS]
-        filters: list[Callable[[str], str]] = [self._masked, self._mask, *{each.redact for each in lines}]
-
-        def redact(text: str) -> str:
-            for apply in filters:
-                text = apply(text)
-            return text
-
-        # What was logged before the response ended comes first: later lines may belong to the next request.
-        early = [each.text for each in lines if each.time <= response.finished]
-        exception = relevant_line(early, redact) or relevant_line([each.text for each in lines], redact)
-        return RouteFailure(
-            method=request.method,
-            route=attempt.step.route,
-            combination=combination,
-            version=version,
-            status=response.status,
-            detail=self._masked(judgement.detail),
-            exception=exception or redact(judgement.message),
-            after=after,
-        )
+    def redact(self, text: str) -> str:
+        """Mask the values of all requests, and the recording's secrets."""
+        return self._mask(self.masked(text))
 
 
 def control_problem(control: Control, mask: Mask) -> Notice | None:

@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
-import os
-import re
 import string
 import threading
 import time
 from collections import Counter
 from collections.abc import Callable
-from pathlib import Path
 from urllib.parse import quote, urljoin, urlsplit
 
 from pytest_swarm.audits.replay import MAX_ASSETS
-from pytest_swarm.measure.process import RunningCommand
 from pytest_swarm.replay import explorer
 from pytest_swarm.replay.destructive import is_destructive
 from pytest_swarm.replay.explorer.gate import PHASE_HEADER, Gate
@@ -24,6 +19,7 @@ from pytest_swarm.replay.explorer.model import Skip
 from pytest_swarm.replay.explorer.routes import is_same_origin, target_of
 from pytest_swarm.replay.messages import MAX_BODY_BYTES, Request, Response
 from pytest_swarm.replay.steps import Exchange, is_asset, is_code, secrets_of
+from pytest_swarm.replay.suite import MAX_SECONDS, SuiteRun, run_suite
 from pytest_swarm.replay.transport import Upstream, send
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.messages import Message
@@ -32,14 +28,8 @@ from swarm_loadgen.masking import Mask
 from swarm_loadgen.placeholders import location_without_secrets
 
 MAX_EXCHANGES = 5000
-MAX_COMMAND_SECONDS = 900.0
 _MAX_RECORDED_BYTES = 200 * 1024 * 1024
 _MAX_REDIRECTS = 5
-_ADDOPTS = re.compile(r"^addopts\b.*(?:\n[ \t].*)*", re.MULTILINE)
-_URL_VARIABLES = (
-    *("BASE_URL", "PYTEST_BASE_URL", "PLAYWRIGHT_TEST_BASE_URL", "CYPRESS_BASE_URL"),
-    *("HURL_VARIABLE_BASE_URL", "HURL_BASE_URL"),
-)
 
 
 class NothingRecorded(ExpectedError):
@@ -57,6 +47,8 @@ class Sources:
     paths: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     start: str = dataclasses.field(default="/", repr=False)
     scope: explorer.Scope = explorer.Scope()
+    has_visits: bool = False
+    """Whether the user has named any of the `paths`."""
 
     @property
     def allow_writes(self) -> bool:
@@ -107,17 +99,19 @@ class Recorder:
             self.limits[f"only the first {MAX_ASSETS} scripts and stylesheets were recorded"] = None
 
 
-def visit(sources: Sources, base_url: str, recorder: Recorder, progress: Progress) -> None:
-    """Let each source send its requests to the proxy at `base_url`. Raises NothingRecorded."""
+def visit(sources: Sources, base_url: str, recorder: Recorder, progress: Progress) -> SuiteRun | None:
+    """Let each source send its requests to the proxy, and return the results of the tests. Raises NothingRecorded."""
     recorder.scope, recorder.is_explicit = sources.scope, True
     for path in sources.paths:
         _get(base_url, path, recorder)
     recorder.is_explicit = False
+    run = None
     if sources.command:
         progress.clear()
-        _run_tests(sources.command, base_url, recorder)
+        run = _run_tests(sources.command, base_url, recorder)
     if sources.explore_seconds:
         _explore(sources, base_url, recorder, progress.update)
+    return run
 
 
 def _get(base_url: str, path: str, recorder: Recorder) -> None:
@@ -138,35 +132,18 @@ def _get(base_url: str, path: str, recorder: Recorder) -> None:
     recorder.limits[f"the redirect from {location_without_secrets(path)} was not followed to its end"] = None
 
 
-def _run_tests(command: str, base_url: str, recorder: Recorder) -> None:
-    variables = [f"{name}={base_url}" for name in _URL_VARIABLES]
-    variables += [f"{name}=127.0.0.1,{os.environ.get(name, '')}".rstrip(",") for name in ("no_proxy", "NO_PROXY")]
-    if _has_base_url_option():  # it wins over PYTEST_BASE_URL, and would send the tests to another site
-        variables.append(f"PYTEST_ADDOPTS={os.environ.get('PYTEST_ADDOPTS', '')} --base-url={base_url}")
-    before = len(recorder.exchanges)
-    # Standard output is reserved for the verdict.
-    running = RunningCommand(["env", *variables, "sh", "-c", f"exec >&2\n{command}"])
-    try:
-        has_ended = running.wait(MAX_COMMAND_SECONDS)
-        status = running.status
-    finally:
-        running.end()
+def _run_tests(command: str, base_url: str, recorder: Recorder) -> SuiteRun:
+    before, run = len(recorder.exchanges), run_suite(command, base_url)
     if len(recorder.exchanges) == before:
         template = "the command of {name.tests} sent no request, and exited with {status}: make it use $BASE_URL"
-        raise NothingRecorded(Message(template, status=status))
-    if not has_ended:
-        recorder.limits[f"the tests were ended after {MAX_COMMAND_SECONDS:g} s"] = None
-    elif status:
-        recorder.limits[f"the tests failed on the old version (exit status {status}), so routes may be missing"] = None
-
-
-def _has_base_url_option() -> bool:
-    """Whether pytest's configuration has the option. Without its plugin, passing it would be an error."""
-    texts = [os.environ.get("PYTEST_ADDOPTS", "")]
-    for name in ("pytest.ini", "pytest.toml", "pyproject.toml", "tox.ini", "setup.cfg"):
-        with contextlib.suppress(OSError):
-            texts += _ADDOPTS.findall(Path(name).read_text(errors="replace"))
-    return any("--base-url" in each for each in texts)
+        raise NothingRecorded(Message(template, status=run.status))
+    if run.status is None:
+        recorder.limits[f"the tests were ended after {MAX_SECONDS:g} s"] = None
+    elif run.status:
+        recorder.limits[f"the tests failed on the old version (exit status {run.status}), so routes may be missing"] = (
+            None
+        )
+    return run
 
 
 def _explore(sources: Sources, base_url: str, recorder: Recorder, progress: Callable[[str], None]) -> None:

@@ -81,7 +81,8 @@ class Replayer:
 
     def replay(self, steps: Sequence[Step], routing: Routing) -> list[Attempt]:
         """Send these steps of the recording, in their recorded order."""
-        bindings, attempts, deadline = Bindings(), [], time.monotonic() + MAX_PASS_SECONDS
+        attempts: list[Attempt] = []
+        bindings, deadline = Bindings(), time.monotonic() + MAX_PASS_SECONDS
         wanted, is_logged_in = set(steps), False
         for step in self.expected:
             if step not in wanted:

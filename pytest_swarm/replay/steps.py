@@ -141,13 +141,13 @@ def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
         new = tuple(sorted(markers)) if request.is_write else ()
         seen.update(new)
         # Different routes that look the same once they are masked and shortened get a number.
-        shown = printable(_route_of(request, mask))[:_MAX_ROUTE_LENGTH]
+        shown = printable(route_of(request, mask))[:_MAX_ROUTE_LENGTH]
         numbers = namesakes.setdefault(shown, {})
-        number = numbers.setdefault(_route_of(request, Mask()), len(numbers) + 1)
+        number = numbers.setdefault(route_of(request, Mask()), len(numbers) + 1)
         yield Step(request, response, shown if number == 1 else f"{shown} ({number})", new, public)
 
 
-def _route_of(request: Request, mask: Mask) -> str:
+def route_of(request: Request, mask: Mask) -> str:
     segments = ("*" if MARKER.search(each) else each for each in mask(request.path).split("/"))
     route = "?".join(filter(None, [location_without_secrets("/".join(segments)), mask(route_query(request.target))]))
     return f"{route} {request.graphql()[1]}".strip()

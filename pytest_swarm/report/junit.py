@@ -17,6 +17,7 @@ from swarm_loadgen.masking import printable
 
 if TYPE_CHECKING:
     from pytest_swarm.audits.replay import ReplayAudit
+    from pytest_swarm.audits.skew import SkewAudit
     from pytest_swarm.measure.result import Result
 
 _PREFIX = "swarm"
@@ -37,7 +38,7 @@ def properties_of(results: Iterable[Result]) -> Iterator[tuple[str, object]]:
 
 
 def write_junit(path: Path, command: str, name: str, run: Result, failure: str) -> None:
-    """Write a file in pytest's layout, with a test for the run and each replayed route. An empty `failure` passes."""
+    """Write a file in pytest's layout, with a test for the run, each route and each test. An empty `failure` passes."""
     duration = f"{run.operations[0].seconds if run.operations else 0:.3f}"
     suite = ElementTree.Element("testsuite", {"name": "swarm-rollout", "time": duration})
     test = ElementTree.SubElement(suite, "testcase", {"classname": command, "name": name, "time": duration})
@@ -48,6 +49,8 @@ def write_junit(path: Path, command: str, name: str, run: Result, failure: str) 
         ElementTree.SubElement(test, "failure", {"message": failure.partition("\n")[0]}).text = failure
     if run.audits.replay is not None:
         _add_routes(suite, f"{command}.routes", run.audits.replay, {each.key for each in run.broken})
+    if run.audits.skew is not None:
+        _add_tests(suite, f"{command}.tests", run.audits.skew, has_failed=bool(run.broken))
     _write(path, suite)
 
 
@@ -89,6 +92,20 @@ def _add_routes(suite: ElementTree.Element, classname: str, replay: ReplayAudit,
     for each in replay.excluded:
         message = f"excluded: on the old version, it {each.reason}"
         ElementTree.SubElement(case(each.method, each.route), "skipped", {"message": message})
+
+
+def _add_tests(suite: ElementTree.Element, classname: str, skew: SkewAudit, *, has_failed: bool) -> None:
+    for row in skew.tests:
+        test = ElementTree.SubElement(suite, "testcase", {"classname": classname, "name": row.name})
+        failures = [each for each in skew.test_failures if each.name == row.name]
+        if lines := [
+            "\n    ".join([f"fails {skew.where(each.combination)}: {each.message}", *each.requests])
+            for each in failures
+        ]:
+            tag, message = "failure" if has_failed else "skipped", lines[0].partition("\n")[0]
+            ElementTree.SubElement(test, tag, {"message": message}).text = "\n".join(lines)
+        elif row.not_judged:
+            ElementTree.SubElement(test, "skipped", {"message": row.not_judged})
 
 
 def has_load(properties: Iterable[tuple[str, object]]) -> bool:

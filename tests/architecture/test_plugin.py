@@ -22,6 +22,7 @@ PLUGIN_LAYERS = (
     ("observers",),
     ("measure",),
     ("replay",),
+    ("skew",),
     ("report",),
     ("session",),
     ("cli", "plugin"),

@@ -18,7 +18,11 @@ def swarm():
 class Switch:
     is_migrated, requests = False, 0
     def select(self, combination):
-        self.selected = combination
+        self.selected, self.requests = combination, 0
+    def occurs(self, combination):
+        return combination != "old-web"
+    def last_requests(self):
+        return ["old POST /orders 500"]
     def describe(self, combination):
         return f"in {combination}"
 
@@ -51,7 +55,8 @@ def test_all_tests_run_in_one_combination_before_the_next(
 
     started = [line.partition("[")[2].partition("]")[0] for line in result.outlines if line.startswith("test_it.py::")]
     assert started == sorted(started, key=COMBINATIONS.index)
-    result.assert_outcomes(passed=3 * len(COMBINATIONS) - 1, failed=1, errors=len(COMBINATIONS))
+    result.assert_outcomes(passed=3 * len(COMBINATIONS) - 4, failed=1, errors=len(COMBINATIONS) - 1, skipped=3)
     result.stdout.fnmatch_lines(
         ["*the test sent no request to base_url*", "*test_fails_on_old?old?*", "This test ran in old."]
     )
+    result.stdout.fnmatch_lines(["*last requests*", "old POST /orders 500"])

@@ -6,12 +6,12 @@ import signal
 from pathlib import Path
 
 import pytest
+from pytest_swarm.replay.skew_check import SkewCheck
 
 from pytest_swarm.cli.main import main
 from pytest_swarm.load.generator_config import build_config, builtin_workload
 from pytest_swarm.load.settings import parse_settings
 from pytest_swarm.replay import as_load
-from pytest_swarm.replay.skew_check import SkewCheck
 from swarm_loadgen.config import Config
 from swarm_loadgen.routes import Routes
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server

@@ -33,13 +33,15 @@ class Database:
     created: int = 0
     writes: int = 0
     builder: Task | None = None
+    first: Task | None = None
+    log: list[LogLine] = dataclasses.field(default_factory=list)
 
 
 class Task:
     def __init__(self, database: Database, version: int) -> None:
         self.database, self.version = database, version
+        database.first = database.first or self
         self.sessions = {} if "sessions in memory" in database.faults else database.sessions
-        self.log: list[LogLine] = []
 
     def has(self, fault: str) -> bool:
         return fault in self.database.faults
@@ -81,6 +83,8 @@ class Task:
         order = self.database.orders.get(int(path.rpartition("/")[2]))
         if order is None:
             return 404, JSON, "{}"
+        if self.has("second task") and self.database.first is not self:
+            return self.crash("OperationalError: database is locked")
         if self.has("new format") and self.version < int(order["by"]):
             return self.crash(f"ValueError: unknown format of {order['item']}")
         is_renamed = self.has("renamed member") and self.version == 2
@@ -112,7 +116,7 @@ class Task:
         return 302, {"Location": "/orders"}, ""
 
     def crash(self, line: str) -> Reply:
-        self.log.append(LogLine(time.time(), line, str))
+        self.database.log.append(LogLine(time.time(), line, str, "web", self.version == 2))
         return 500, PAGE, "<h1>Server Error</h1>"
 
 
@@ -120,7 +124,7 @@ class Task:
 def running(database: Database, number: int) -> Iterator[Version]:
     task = Task(database, number)
     with function_server(task) as port:
-        yield Version(f"shop:{number}", Upstream("127.0.0.1", port), lambda _: task.log)
+        yield Version(f"shop:{number}", Upstream("127.0.0.1", port))
 
 
 def visit(base_url: str, *, logs_in: bool = True) -> None:

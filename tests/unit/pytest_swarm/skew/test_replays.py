@@ -12,55 +12,43 @@ import pytest
 
 from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.findings import Severity
-from pytest_swarm.audits.replay import Combination, Outcome, ReplayAudit
-from pytest_swarm.load.settings import LoadSettings, parse_settings
+from pytest_swarm.audits.combinations import OF_A_RELEASE, Combination, Outcome
+from pytest_swarm.audits.replay import ReplayAudit
+from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.plugin.markers import COMBINATIONS, CONTROL
-from pytest_swarm.replay import skew_check
-from pytest_swarm.replay.copies import CopyFailed
-from pytest_swarm.replay.recording import NothingRecorded
-from pytest_swarm.replay.sites import Site
-from pytest_swarm.replay.skew_check import SkewCheck
+from pytest_swarm.replay.explorer import Scope
+from pytest_swarm.replay.recording import NothingRecorded, Recorder
 from pytest_swarm.replay.versions import Version
-from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.skew.backend import CopyFailed
+from pytest_swarm.skew.control import Visit, recording
+from pytest_swarm.skew.plan import Choices, Layout
+from pytest_swarm.skew.stages import Stages
 from tests.unit.pytest_swarm.replay.shop import NOT_NULL, PASSWORD, Database, running, visit
+from tests.unit.pytest_swarm.skew.loopback import WORKLOAD, Loopback, check_release
 
 Check = Callable[..., tuple[ReplayAudit, LoadSettings, Database]]
+WITHOUT_OTHER_SERVICES = [each for each in OF_A_RELEASE if each not in ("new-web", "updated", "old-web")]
 
 
 @pytest.fixture
-def check(monkeypatch: pytest.MonkeyPatch) -> Check:
-    def run(*faults: str, allow_writes: bool = True, logs_in: bool = True) -> Any:
+def check() -> Check:
+    def run(*faults: str, allow_writes: bool = True, logs_in: bool = True, has_overlap: bool = True) -> Any:
         database = Database(set(faults))
 
-        class Copy:
-            def __init__(self, path: object, name: str, *, is_new: bool) -> None:
-                self.is_late = database.is_migrated and not is_new
-                self.version = servers.enter_context(running(database, 1 + is_new))
+        def start(version: int, is_copy: bool) -> Version:
+            if is_copy and (
+                "exclusive lock" in faults or ("no restart" in faults and database.is_migrated and version == 1)
+            ):
+                raise CopyFailed("unknown revision", has_exited=True)
+            return servers.enter_context(running(database, version))
 
-            def ready(self, *_: object, **__: object) -> Version:
-                if "exclusive lock" in faults or (self.is_late and "no restart" in faults):
-                    raise CopyFailed("unknown revision", has_exited=True)
-                return self.version
-
-            def was_reached(self) -> bool:
-                return True
-
-            start = close = was_reached
-
-        monkeypatch.setattr(skew_check, "Copy", Copy)
         with contextlib.ExitStack() as servers:
-            live = {f"shop:{each}": servers.enter_context(running(database, each)) for each in (1, 2)}
-            site = Site("shop:1", "shop:2", "https://shop.example", live.__getitem__, find_path=object)
-            stages, workload = SkewCheck(site, Progress(None), allow_writes=allow_writes), parse_settings({"rate": 20})
-            with stages.recording(workload) as base_url:
+            layout = Layout("shop:1", "shop:2", has_migration=True, has_overlap=has_overlap, is_disposable=True)
+            stages = Stages(Loopback(layout, start, database.log, lambda _: setattr(database, "is_migrated", True)))
+            with recording(stages, WORKLOAD, recorder := Recorder(Scope(allow_writes))) as base_url:
                 visit(base_url, logs_in=logs_in)
-            database.writes = 0
-            workload = stages.establish(workload, None)
-            database.is_migrated = True
-            stages.after_migration()
-            stages.after_update()
-            stages.after_rollback()
-        return stages.audits().replay, workload, database
+            audits, workload = check_release(stages, Visit(recorder, 0.0), Choices(rollback=True))
+        return audits.replay, workload, database
 
     return run
 
@@ -76,7 +64,7 @@ def codes(audit: ReplayAudit) -> list[str]:
 def test_a_safe_release_passes_on_all_routes_that_repeat(check: Check) -> None:
     audit, workload, _ = check()
 
-    assert audit.combinations == list(Combination)
+    assert audit.combinations == WITHOUT_OTHER_SERVICES
     assert (audit.headline(), codes(audit), audit.is_logged_in) == ("", [], True)
     assert audit.metrics() == {"routes_failed": 0, "assets_missing": 0}
     assert {outcome for row in audit.routes for outcome in row.cells.values()} == {Outcome.PASSED}
@@ -93,7 +81,10 @@ def test_a_safe_release_passes_on_all_routes_that_repeat(check: Check) -> None:
 def test_a_write_that_the_old_version_cannot_make_is_named_with_its_exception(check: Check) -> None:
     audit, workload, database = check("required column")
 
-    assert failures(audit) == {("POST /orders", each) for each in ("old", "old-writes", "old-restarted", "rolled-back")}
+    alternating = {each for each in failures(audit) if each[1].startswith("alternating")}
+    assert len(alternating) == 1
+    on_old = ("old", "old-writes", "old-restarted", "rolled-back")
+    assert failures(audit) - alternating == {("POST /orders", each) for each in on_old}
     where = "on shop:1 after the migration of shop:2"
     assert audit.headline() == f"1 of 9 routes fails {where}: POST /orders, 500, `{NOT_NULL}: (*, *)`"
     assert audit.causes() == {("POST", "/orders", 500): Cause.OLD_VERSION_MIGRATED}
@@ -106,9 +97,24 @@ def test_a_write_that_the_old_version_cannot_make_is_named_with_its_exception(ch
 def test_the_old_version_reads_what_the_new_one_wrote(check: Check) -> None:
     audit, *_ = check("new format")
 
-    assert failures(audit) == {("GET /orders/*", "new-writes")}
+    assert {each for each in failures(audit) if "alternating" not in each[1]} == {("GET /orders/*", "new-writes")}
     assert audit.failures[0].exception == "ValueError: unknown format of *"
     assert (audit.failures[0].version, audit.failures[0].after) == ("shop:1", "POST /orders")
+
+
+def test_a_route_that_fails_beside_a_second_task_is_a_failure(check: Check) -> None:
+    audit, *_ = check("second task")
+
+    where = "1 of 9 routes fails on a second task of shop:1"
+    assert audit.headline() == f"{where}: GET /orders/*, 500, `OperationalError: database is locked`"
+
+
+def test_a_route_that_no_copy_can_serve_is_named_and_sent_to_the_updated_stack(check: Check) -> None:
+    audit, *_ = check("second task", has_overlap=False)
+
+    assert "not-on-copies" in codes(audit)
+    assert ("GET /orders/*", "updated") in failures(audit)
+    assert Combination.SECOND_TASK not in audit.combinations
 
 
 def test_an_old_version_that_cannot_start_again_fails_all_routes(check: Check) -> None:
@@ -178,4 +184,4 @@ def test_without_writes_a_session_that_was_ended_is_reported(check: Check) -> No
 
 
 def test_the_marker_has_every_combination() -> None:
-    assert (CONTROL, *Combination) == COMBINATIONS
+    assert (CONTROL, *OF_A_RELEASE) == COMBINATIONS

@@ -10,37 +10,30 @@ import contextlib
 import dataclasses
 import itertools
 import secrets
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.analysis.exceptions import relevant_line
 from pytest_swarm.cluster.conditions import is_live, is_running
+from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.leftovers import STACK_LABELS
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Spec
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.observers.task_output import read_lines
 from pytest_swarm.providers.local import Cluster
-from pytest_swarm.replay import copy_specs
-from pytest_swarm.replay.messages import Request
-from pytest_swarm.replay.versions import Version, read_logs, upstream_at, wait_until_serving
-from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.replay.versions import Probe, Version, upstream_at, wait_until_serving
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.skew import copy_specs
+from pytest_swarm.skew.backend import CopyFailed
 
-START_SECONDS = 120.0
 _FIRST_PORT, _PORTS = 20000, 9000  # below the ports that swarms and kernels assign
-_POLL_SECONDS = 0.25
+_POLL_SECONDS = 0.1
+_LOG_LINES, _LOG_SECONDS = 500, 10.0
 _MAX_PROBED_PORTS = 4
-
-
-class CopyFailed(ExpectedError):
-    """A copy did not start. `has_exited` means that the application ended by itself, and the message quotes its log."""
-
-    def __init__(self, message: str, *, has_exited: bool = False) -> None:
-        super().__init__(message)
-        self.has_exited = has_exited
 
 
 @dataclasses.dataclass(frozen=True)
@@ -80,6 +73,12 @@ class RequestPath:
     """By service name; only the services that the release changes."""
     workload: LoadSettings
 
+    def without(self, names: Collection[str]) -> RequestPath:
+        """Return the path whose copies call the stack's own tasks of these services."""
+        new_specs = {name: spec for name, spec in self.new_specs.items() if name not in names}
+        services = [each for each in self.services if each.name not in names]
+        return dataclasses.replace(self, services=services, new_specs=new_specs)
+
 
 def find_request_path(
     cluster: Cluster,
@@ -108,7 +107,7 @@ def find_request_path(
     return RequestPath(cluster, services, specs, changed, workload)
 
 
-class Copy:
+class SwarmCopy:
     """Starts a copy of the request path with the old or the new specifications. The caller closes it."""
 
     def __init__(self, path: RequestPath, name: str, *, is_new: bool) -> None:
@@ -116,42 +115,42 @@ class Copy:
         self._name = name
         self._specs = {**path.old_specs, **(path.new_specs if is_new else {})}
         self._port = _FIRST_PORT + secrets.randbelow(_PORTS)
-        self._ids: dict[str, str] = {}
+        self.is_new = is_new
+        self.ids: dict[str, str] = {}
+        """The IDs of the copies, by the name of their service."""
         self._containers: dict[str, _Container] = {}
         self._redirected: dict[str, dict[str, str]] = {}
 
     def start(self) -> None:
-        """Create the services that do not exist yet, without waiting for them. Raises CopyFailed."""
+        """Create the services, without waiting for them. Raises CopyFailed."""
         cluster, entrance = self._path.cluster, self._path.services[0]
         target = entrance.deployment.publish[self._path.workload.port or entrance.published_ports[0]]
         try:
-            for service in (each for each in self._path.services if each.name not in self._ids):
+            for service in self._path.services:
                 tasks = sorted(service.tasks(), key=is_running)
                 ports = {self._port: target} if service is entrance else {}
                 node_id = next(each["NodeID"] for each in reversed(tasks) if each.get("NodeID"))
                 spec = copy_specs.copy_spec(
                     self._specs[service.name], f"copy{self._port}", node_id, STACK_LABELS, ports
                 )
-                self._ids[service.name] = cluster.create_service(spec)
+                self.ids[service.name] = cluster.create_service(spec)
         except api_errors(StopIteration, DeadlineExceeded) as error:
             raise CopyFailed(f"a copy of {self._name} cannot be created: {one_line(error)}") from None
 
-    def ready(self, probe: Request, status: int, timeout: float = START_SECONDS) -> Version:
-        """Wait until the copy responds to `probe`, for which the old version returns `status`. Raises CopyFailed."""
-        cluster, ids = self._path.cluster, list(self._ids.values())
+    def ready(self, probe: Probe, timeout: float) -> Version:
         try:
             wait_until(self._listen, what=f"the start of {self._name}", timeout=timeout, interval=_POLL_SECONDS)
-            self.steer()
+            self._steer()
             address = self._containers[self._path.services[0].name].node.address
             upstream = upstream_at(address, self._port, self._path.workload)
-            version = Version(self._name, upstream, lambda since: read_logs(cluster, ids, since))
-            wait_until_serving(version, probe, status, self._tasks)
+            version = Version(self._name, upstream)
+            wait_until_serving(version, probe, self._tasks)
         except api_errors(RuntimeError, DeadlineExceeded) as error:
             raise CopyFailed(one_line(error)) from None
         return version
 
-    def steer(self) -> None:
-        """Redirect the copies' connections from the real services to each other. Repeat this after tasks change."""
+    def _steer(self) -> None:
+        """Redirect the copies' connections from the real services to each other."""
         for service in self._path.services[1:]:
             tasks = [each for each in service.tasks() if is_live(each)]
             copy_task = self._containers[service.name].task
@@ -162,7 +161,6 @@ class Copy:
                 container.node.run_command(container.in_network("nft", copy_specs.nft_script(others)))
 
     def was_reached(self) -> bool:
-        """Whether requests to the copy's port have arrived at a service that the release changes."""
         entrance = self._path.services[0].name
         if entrance in self._path.new_specs:
             return True
@@ -175,9 +173,9 @@ class Copy:
 
     def close(self) -> None:
         """Remove the services. One that remains has the stack's label, and is removed with the stack."""
-        while self._ids:
+        while self.ids:
             with contextlib.suppress(*api_errors()):
-                self._path.cluster.api.remove_service(self._ids.popitem()[1])
+                self._path.cluster.api.remove_service(self.ids.popitem()[1])
 
     def _listen(self) -> Done[None] | NotYet:
         cluster = self._path.cluster
@@ -193,12 +191,12 @@ class Copy:
     def _tasks(self) -> dict[str, Mapping[str, Any] | None]:
         """Return the task of each copy. Raises CopyFailed if one has ended."""
         found: dict[str, Mapping[str, Any] | None] = {}
-        for name, service_id in self._ids.items():
+        for name, service_id in self.ids.items():
             task = found[name] = next(iter(self._path.cluster.api.tasks(filters={"service": service_id})), None)
             if task is not None and not is_live(task):
-                log = read_logs(self._path.cluster, [service_id], 1)
-                reason = str(task["Status"].get("Err") or f"{name} exited")
-                if log:
-                    reason = relevant_line([each.text for each in log], log[0].redact) or reason
+                cluster = self._path.cluster
+                log = read_lines(cluster.api, f"services/{service_id}", _LOG_LINES, _LOG_SECONDS)
+                line = relevant_line([each.text for each in log], OutputFilter(self._specs[name], cluster.confidential))
+                reason = line or str(task["Status"].get("Err") or f"{name} exited")
                 raise CopyFailed(reason, has_exited=task["Status"]["State"] != "rejected")
         return found

@@ -1,0 +1,180 @@
+"""How a release was checked for version skew, the results of the team's tests, and the causes of failures. Pure."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Annotated, Literal
+
+from msgspec import Meta, Struct
+
+from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
+from pytest_swarm.audits.base import Audit
+from pytest_swarm.audits.combinations import Combination, Outcome
+
+_SHOWN = 3
+
+CauseCode = Literal["second-task", "migration", "restart", "new-data", "old-data", "services", "address", "new-version"]
+
+
+class Method(enum.StrEnum):
+    RERUN = "rerun"
+    REPLAY = "replay"
+
+
+class SkewCode(FindingKind):
+    NOT_TESTED_ON_NEW = (
+        Severity.UNPROVEN,
+        "{test} stopped passing on the old version, too, before it had passed on the new one: make it repeatable, "
+        "raise rate limits and quotas, or pass --skew-method replay",
+    )
+
+
+class _Part(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+    pass
+
+
+class TestResult(_Part, frozen=True, kw_only=True):
+    """One test of the team's suite. Without JUnit XML, the whole command is one test."""
+
+    __test__ = False
+    name: str
+    cells: Annotated[dict[Combination, Outcome], Meta(description="The outcome in each combination that was run.")]
+    not_judged: Annotated[str, Meta(description="Why it does not count, in some or all combinations.")] = ""
+    is_flaky: Annotated[bool, Meta(description="Whether a failure of it did not recur.")] = False
+    is_unproven: Annotated[bool, Meta(description="Whether it stopped repeating before the new version.")] = False
+
+    @property
+    def has_failed(self) -> bool:
+        return Outcome.FAILED in self.cells.values()
+
+
+class TestFailure(_Part, frozen=True, kw_only=True):
+    """A failure of a test in one combination."""
+
+    __test__ = False
+    name: str
+    combination: Combination
+    message: str
+    requests: Annotated[tuple[str, ...], Meta(description="The last ones before it, each with its version.")] = ()
+
+
+class LoggedError(_Part, frozen=True, kw_only=True):
+    """An exception or SQL error that the control did not have."""
+
+    service: str
+    version: Annotated[str, Meta(description="`old` or `new`; empty for a service that the release keeps.")]
+    line: Annotated[str, Meta(description="With secrets masked.")]
+    combinations: tuple[Combination, ...]
+
+    def __str__(self) -> str:
+        return f"{' '.join(filter(None, [self.version, self.service]))} logged: {self.line}"
+
+
+class Problem(_Part, frozen=True, kw_only=True):
+    """The failed tests, failed routes and logged errors that have one cause."""
+
+    cause: CauseCode
+    message: str
+    fix: str
+    combinations: tuple[Combination, ...]
+    tests: Annotated[tuple[TestFailure, ...], Meta(description="The first failure of each.")] = ()
+    routes: tuple[str, ...] = ()
+    errors: tuple[LoggedError, ...] = ()
+
+
+class SkewAudit(Audit, frozen=True, kw_only=True):
+    """How a release was checked for version skew, the results of the team's tests, and the causes of failures."""
+
+    old: str
+    new: str
+    methods: tuple[Method, ...]
+    replay_reason: Annotated[str, Meta(description="Why the tests' requests were replayed.")] = ""
+    combinations: tuple[Combination, ...] = ()
+    untested: Annotated[dict[Combination, str], Meta(description="Why a combination was not run.")] = {}  # noqa: RUF012
+    problems: tuple[Problem, ...] = ()
+    tests: tuple[TestResult, ...] = ()
+    test_failures: tuple[TestFailure, ...] = ()
+    other_errors: Annotated[
+        tuple[LoggedError, ...], Meta(description="Those that did not recur, or that the new version logs alone.")
+    ] = ()
+    test_runs: int = 0
+    test_seconds: Annotated[float, Meta(description="How long all runs of the test command took.")] = 0.0
+    seconds: Annotated[float, Meta(description="How long the check took, without the steps of the release.")] = 0.0
+
+    def metrics(self) -> Mapping[str, float]:
+        errors = {"errors_logged": sum(len(each.errors) for each in self.problems)}
+        return errors | ({"tests_failed": sum(each.has_failed for each in self.tests)} if self.tests else {})
+
+    def covered(self) -> set[str]:
+        """Return the keys whose failures another key counts: a failed route also fails its test, and logs an error."""
+        with_tests = all(each.routes for each in self.problems if each.tests)
+        with_errors = all(each.routes or each.tests for each in self.problems if each.errors)
+        return {
+            key for key, is_covered in {"tests_failed": with_tests, "errors_logged": with_errors}.items() if is_covered
+        }
+
+    def doubts(self) -> list[RunFinding]:
+        """Return why a run that would pass is unproven."""
+        return [SkewCode.NOT_TESTED_ON_NEW(test=each.name) for each in self.tests if each.is_unproven]
+
+    def where(self, combination: Combination) -> str:
+        return combination.describe(self.old, self.new)
+
+    def headline(self) -> str:
+        """The audit `replay` has the headline of a failed route."""
+        if any(each.routes for each in self.problems):
+            return ""
+        for first in self.test_failures[:1]:
+            count = sum(each.combination is first.combination for each in self.test_failures)
+            what = f"{count} of {len(self.tests)} tests {'fails' if count == 1 else 'fail'}"
+            return f"{what} {self.where(first.combination)}: {first.name}"
+        errors = (each for problem in self.problems for each in problem.errors)
+        return next((f"{each.service} logs errors {self.where(each.combinations[0])}" for each in errors), "")
+
+    def lines(self) -> Sequence[str]:
+        problems = [line for each in self.problems for line in _problem_lines(each)]
+        return [*self._method_lines(), *problems, *self._limit_lines()] if self.combinations else ()
+
+    def _method_lines(self) -> Iterator[str]:
+        if Method.RERUN in self.methods:
+            failed = sum(each.has_failed for each in self.tests)
+            what = f"{len(self.tests)} test{'s' * (len(self.tests) != 1)}"
+            where = f"{len(self.combinations)} version combination{'s' * (len(self.combinations) != 1)}"
+            yield f"reran {what} in {where}: {failed or 'none'} failed"
+        if self.replay_reason:
+            yield f"the tests' requests were replayed, because {self.replay_reason}"
+
+    def _limit_lines(self) -> Iterator[str]:
+        if flaky := [each.name for each in self.tests if each.is_flaky]:
+            yield f"flaky, so a failure that did not recur was ignored: {_some(flaky)}"
+        unjudged = {each.name: each.not_judged for each in self.tests if each.not_judged and not each.is_flaky}
+        for reason, names in _by_value(unjudged).items():
+            yield f"not judged, because it {reason}: {_some(names)}"
+        for reason, names in _by_value({str(each): why for each, why in self.untested.items()}).items():
+            yield f"not tested, because {reason}: {', '.join(names)}"
+        for first in self.other_errors[: not self.problems]:
+            more = f" (and {len(self.other_errors) - 1} more)" * (len(self.other_errors) > 1)
+            yield f"not counted, because it did not recur or needs no old version: {first}{more}"
+
+
+def _problem_lines(problem: Problem) -> Iterator[str]:
+    yield f"cause: {problem.message} ({', '.join(problem.combinations)})"
+    for test in problem.tests[:_SHOWN]:
+        yield f"    {test.name}: {test.message}"
+        if test.requests:
+            yield f"        after {'; '.join(test.requests)}"
+    if len(problem.tests) > _SHOWN:
+        yield f"    and {len(problem.tests) - _SHOWN} more tests: see report.html"
+    if problem.routes and not problem.tests:
+        yield f"    {_some(problem.routes)}"
+    yield from (f"    {each}" for each in problem.errors[:_SHOWN])
+    yield f"    fix: {problem.fix}"
+
+
+def _by_value(reasons: Mapping[str, str]) -> dict[str, list[str]]:
+    return {reason: [name for name in reasons if reasons[name] == reason] for reason in reasons.values()}
+
+
+def _some(names: Sequence[str]) -> str:
+    return ", ".join(names[:_SHOWN]) + f" and {len(names) - _SHOWN} more" * (len(names) > _SHOWN)

@@ -1,0 +1,61 @@
+"""Reads the results of a test runner from JUnit XML. Pure."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import math
+from collections import Counter
+from collections.abc import Iterator
+from xml.etree import ElementTree
+
+from pytest_swarm.audits.combinations import Outcome
+from pytest_swarm.runtime.case_times import PROPERTY
+
+_SLACK_SECONDS = 0.3
+
+
+@dataclasses.dataclass(frozen=True)
+class Case:
+    """One test. `started` and `finished` are Unix times that enclose its requests."""
+
+    name: str
+    outcome: Outcome
+    message: str = dataclasses.field(default="", repr=False)
+    started: float = 0.0
+    finished: float = math.inf
+
+
+def cases_in(document: bytes, written: float) -> list[Case]:
+    """Return the tests of a file that was written at a Unix time; none if it is not JUnit XML."""
+    try:
+        elements = list(ElementTree.fromstring(document).iter("testcase"))
+    except (ElementTree.ParseError, ValueError, LookupError):
+        return []
+    seen: Counter[str] = Counter()
+    cases = []
+    for element, (started, finished) in zip(elements, _times(elements, written), strict=True):
+        name = "::".join(filter(None, [element.get("classname"), element.get("name")]))
+        seen[name] += 1  # Playwright repeats a name for each browser
+        failure = next((each for each in element if each.tag in ("failure", "error")), None)
+        message = "" if failure is None else failure.get("message") or failure.text or ""
+        outcome = Outcome.PASSED if element.find("skipped") is None else Outcome.SKIPPED
+        name += f" ({seen[name]})" * (seen[name] > 1)
+        cases.append(Case(name, outcome if failure is None else Outcome.FAILED, message, started, finished))
+    return cases
+
+
+def _times(elements: list[ElementTree.Element], written: float) -> Iterator[tuple[float, float]]:
+    """JUnit has only durations, so the times are estimated from the end, unless our pytest plugin has added them."""
+    durations = [_number(each.get("time")) for each in elements]
+    started = written - sum(durations)
+    for element, seconds in zip(elements, durations, strict=True):
+        exact = [_number(each.get("value")) for each in element.iter("property") if each.get("name") == PROPERTY]
+        yield (min(exact), max(exact)) if exact else (started - _SLACK_SECONDS, started + seconds)
+        started += seconds
+
+
+def _number(text: str | None) -> float:
+    with contextlib.suppress(ValueError):
+        return number if math.isfinite(number := float(text or 0)) else 0.0
+    return 0.0

@@ -1,0 +1,58 @@
+"""What can go wrong in one run against a combination of versions, and what shows why. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from pytest_swarm.audits.combinations import Combination
+
+
+class Age(enum.StrEnum):
+    OLD = "old"
+    NEW = "new"
+
+    @property
+    def other(self) -> Age:
+        return Age.NEW if self is Age.OLD else Age.OLD
+
+
+class Kind(enum.Enum):
+    TEST = enum.auto()
+    ROUTE = enum.auto()
+    LOG = enum.auto()
+
+
+class Symptom(NamedTuple):
+    """A failed test, a failed route or a logged error. Its name is the same in every run."""
+
+    kind: Kind
+    name: str
+
+
+@dataclasses.dataclass(frozen=True)
+class Evidence:
+    """One occurrence of a symptom. All texts are masked."""
+
+    message: str = ""
+    requests: tuple[str, ...] = ()
+    """The last requests before the failure, each with its version."""
+    age: Age | None = None
+    """The version that returned or logged the error, if that is known."""
+    status: int | None = None
+    exception: str = ""
+    after: str = ""
+    """The preceding write, if it went to the other version."""
+    service: str = ""
+    is_unknown_address: bool = False
+    """Whether the version has never served the route that it rejected."""
+    is_signed_out: bool = False
+    is_certain: bool = False
+    """Whether chance cannot explain it, so that it counts without recurring."""
+
+
+Symptoms = Mapping[Symptom, Evidence]
+Failures = Mapping[Symptom, Mapping[Combination, Evidence]]
+"""The symptoms that count, with the combinations in which they occurred."""
