@@ -22,6 +22,7 @@ MAX_SECONDS = 900.0
 WHOLE = "the test command"
 """The name of the test that stands for the command's exit status."""
 _MAX_REPORT_BYTES = 50 * 1024 * 1024
+_CLOCK_TICK_SECONDS = 0.02  # a file's time comes from a coarser clock
 _OUTPUT_BYTES = 64 * 1024
 _ADDOPTS = re.compile(r"^addopts\b.*(?:\n[ \t].*)*", re.MULTILINE)
 _OWN_REPORT = re.compile(r"--junit-?xml[= ]['\"]?([^\s'\";&|]+)")
@@ -86,7 +87,7 @@ def _read_cases(reports: list[Path], started: float) -> list[Case]:
     """Read the first report that this run has written."""
     for report in reports:
         with contextlib.suppress(OSError):
-            if (found := report.stat()).st_mtime >= started and found.st_size <= _MAX_REPORT_BYTES:
+            if (found := report.stat()).st_mtime >= started - _CLOCK_TICK_SECONDS and found.st_size <= _MAX_REPORT_BYTES:
                 return cases_in(report.read_bytes(), found.st_mtime)
     return []
 

@@ -74,6 +74,7 @@ def fields_of(run: Mapping[str, Any]) -> dict[str, Any]:
         "verdict": run["verdict"],
         "lost": run["lost"],
         "causes": tuple(cause["code"] for cause in run.get("causes", ())),
+        "problems": tuple(each["cause"] for each in (audits.get("skew") or {}).get("problems", ())),
         "routes": len(replay.get("routes", ())),
         "replay_seconds": round(replay.get("seconds", 0), 1),
         "recording_seconds": round(replay.get("recording_seconds", 0), 1),

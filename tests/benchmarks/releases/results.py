@@ -45,6 +45,8 @@ class Check(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     schema_warnings: int = 0
     failed_services: int = 0
     causes: tuple[str, ...] = ()
+    problems: tuple[str, ...] = ()
+    """The causes that the version combinations showed."""
 
 
 class Measured(msgspec.Struct):

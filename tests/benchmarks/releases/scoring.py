@@ -36,7 +36,8 @@ def score(truth: Sequence[Break], check: Check) -> Score:
         return Score.NO_RESULT
     if truth:
         return Score.OTHER_FAILURE
-    blames_release = check.failures or check.failed_services or _CAUSES_IN_THE_RELEASE.intersection(check.causes)
+    has_finding = check.failures or check.problems or check.failed_services
+    blames_release = has_finding or _CAUSES_IN_THE_RELEASE.intersection(check.causes)
     return Score.FALSE_ALARM if blames_release or check.status == "change-failed" else Score.LOST_REQUESTS
 
 
