@@ -1,7 +1,8 @@
 """Decides what the explorer does next. Pure.
 
-Pages are opened breadth first, new routes before further examples of known ones. Pages and actions share the time, so
-that a large site still gets writes. When nothing is left, pages that a write may have changed are opened again.
+The forms of resources that have not been written yet come first, and so do the links and buttons that lead to them.
+Other pages are opened breadth first, new routes before further examples of known ones, and share the time with other
+actions. When nothing is left, pages that a write may have changed are opened again.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import msgspec
 
 from pytest_swarm.replay.destructive import phrases, words
 from pytest_swarm.replay.explorer.danger import is_dangerous_control, is_dangerous_link
+from pytest_swarm.replay.explorer.forms import QUOTAS, Lead, family_of, lead_of_control, lead_of_link, resource_of
 from pytest_swarm.replay.explorer.model import Control, Link, Scope, Skip, Survey
 from pytest_swarm.replay.explorer.routes import (
     is_plain,
@@ -80,6 +82,10 @@ class Frontier:
         self.skipped: dict[object, Skip] = {}
         self._pages: list[tuple[_Rank, Step]] = []
         self._actions: list[tuple[_Rank, Step]] = []
+        self._leads: list[tuple[Lead, int, int, Step]] = []
+        """The steps towards a form, each with the rank that it gets if it is no longer preferred."""
+        self._families: Counter[tuple[Lead, str]] = Counter()
+        self._written: set[str] = set()
         self._order = itertools.count()
         self._page_seconds = self._action_seconds = 0.0
         self._urls: set[str] = set()
@@ -100,7 +106,7 @@ class Frontier:
 
     @property
     def is_empty(self) -> bool:
-        return not self._pages and not self._actions
+        return not self._pages and not self._actions and not self._leads
 
     def add(self, link: Link, *, is_start: bool = False) -> bool:
         """Queue a link if it is worth opening, and return whether its route is new."""
@@ -125,7 +131,7 @@ class Frontier:
         examples[query] += 1
         self._examples[route] = examples
         self._urls.add(url)
-        self._push(rank, Step(url))
+        self._push(rank, Step(url), lead_of_link(link) if is_new and self._scope.allow_writes else None)
         return is_new
 
     def see(self, survey: Survey, step: Step, before: Survey | None = None) -> bool:
@@ -154,7 +160,9 @@ class Frontier:
             elif name not in present and key not in self._controls and not _dismisses(control):
                 self._controls.add(key)
                 is_new |= not self._tries[name]
-                self._push(self._rank(control, bool(step.clicks)), Step(step.url, (*step.clicks, control)))
+                rank = self._rank(control, bool(step.clicks))
+                lead = lead_of_control(control, url) if rank and not self._tries[name] else None
+                self._push(rank, Step(step.url, (*step.clicks, control)), lead)
                 self._tries[name] += 1
         return is_new
 
@@ -172,6 +180,7 @@ class Frontier:
     def wrote(self, step: Step, start: str) -> None:
         """Note an accepted write, and open the lists again that are most likely to show what it created."""
         self._writes += 1
+        self._written.add(resource_of(_destination(step)))
         queued = {each.url for _, each in self._pages}
         route = route_of(step.url)
         parents = (parent_of(route), f"{parent_of(route)}/")
@@ -195,10 +204,23 @@ class Frontier:
         while self._steps < MAX_STEPS:
             if self.is_empty and not self._sweep():
                 return None
-            _, step = heapq.heappop(self._queue())
+            step = self._next_lead() or heapq.heappop(self._queue())[1]
             if all(self._fruitless[kind] < FRUITLESS_CLICKS for kind in _kinds(step)):
                 self._steps += 1
                 return step
+        return None
+
+    def _next_lead(self) -> Step | None:
+        """Return the most direct step towards a new write, unless an open dialog or a rejected form is waiting."""
+        while self._leads and not (self._actions and self._actions[0][0][0] == 0):
+            lead, _, rank, step = heapq.heappop(self._leads)
+            url = _destination(step)
+            # A page may have dialogs for several resources.
+            is_written = lead is not Lead.REVEALS and resource_of(url) in self._written
+            if not is_written and self._families[family := family_of(lead, url)] < QUOTAS[lead]:
+                self._families[family] += 1
+                return step
+            self._push(rank, step)
         return None
 
     def _queue(self) -> list[tuple[_Rank, Step]]:
@@ -210,8 +232,11 @@ class Frontier:
         is_pages_turn = self._page_seconds * (1 + page_rank) <= self._action_seconds * (1 + action_rank)
         return self._pages if is_pages_turn else self._actions
 
-    def _push(self, rank: int, step: Step) -> None:
-        heapq.heappush(self._actions if step.clicks else self._pages, ((rank, next(self._order)), step))
+    def _push(self, rank: int, step: Step, lead: Lead | None = None) -> None:
+        if lead is None:
+            heapq.heappush(self._actions if step.clicks else self._pages, ((rank, next(self._order)), step))
+        else:
+            heapq.heappush(self._leads, (lead, next(self._order), rank, step))
 
     def _rank(self, control: Control, is_revealed: bool) -> int:
         """Rank 0 is a form in a dialog that has just opened. Buttons that every page has come last."""
@@ -226,6 +251,10 @@ class Frontier:
                 if writes < self._writes and self._siblings[parent_of(route)] < 2 * SIBLINGS:
                     self._push(1, Step(url))
         return not self.is_empty
+
+
+def _destination(step: Step) -> str:
+    return step.clicks[-1].target or step.url if step.clicks else step.url
 
 
 def _dismisses(control: Control) -> bool:

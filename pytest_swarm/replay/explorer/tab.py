@@ -27,6 +27,8 @@ START_SECONDS = 25.0
 """The limit while a page is blank, as while a single-page application starts."""
 BLANK_SECONDS = 2.0
 """How long a blank page may be idle. The first page gets longer, because all else depends on it."""
+UPLOAD_SECONDS = 1.5
+"""How long a script may prepare a chosen file, such as its preview, before it sends it."""
 LOAD_SECONDS = 30.0
 CALL_SECONDS = 15.0
 QUIET_MILLISECONDS = 600
@@ -62,7 +64,7 @@ class Tab:
         self._started = self._pages = 0
         self._has_shown = False
         self.exchanges: list[Exchange] = []
-        """The responses to the latest `open` or `click`."""
+        """The responses to the latest `open`, `fill` or `click`."""
         self.survey = Survey()
 
     async def _begin(self, phase: Phase) -> None:
@@ -90,8 +92,12 @@ class Tab:
             return self.survey
         return await self.settle()
 
-    async def fill(self, entries: dict[int, str]) -> Survey:
+    async def fill(self, entries: dict[int, str], *, may_upload: bool = False) -> Survey:
+        self.exchanges, started = [], self._started
         await self._call("fill", list(entries.items()))
+        deadline = time.monotonic() + UPLOAD_SECONDS
+        while may_upload and started == self._started and time.monotonic() < deadline:
+            await asyncio.sleep(0.02)
         return await self.settle()
 
     async def click(self, control: Control, phase: Phase = Phase.BROWSING) -> Survey:

@@ -101,9 +101,13 @@ class Walk:
         before, user = self._tab.survey, self._job.login.user if self._job.login else ""
         values = entries(control.fields, new_marker(), date.today(), user, only_required=step.only_required)
         has_optional = any(field.index in values and not field.is_required for field in control.fields)
-        if values and (control := _find(await self._tab.fill(values), control)) is None:
-            return False
-        after = await self._tab.click(control)
+        # An uploader sends a file as soon as it is chosen. Its button would then submit an empty form.
+        may_upload = [field.type for field in control.fields if field.index in values] == ["file"]
+        after = await self._tab.fill(values, may_upload=may_upload) if values else before
+        if not (may_upload and any(each.is_write for each in self._tab.exchanges)):
+            if (control := _find(after, control)) is None:
+                return False
+            after = await self._tab.click(control)
         self._actions += 1
         writes = [each for each in self._tab.exchanges if each.is_write]
         has_loaded = any(each.is_page for each in self._tab.exchanges)

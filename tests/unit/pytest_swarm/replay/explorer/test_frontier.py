@@ -3,7 +3,7 @@
 from collections import Counter
 
 from pytest_swarm.replay.explorer.frontier import FRUITLESS_CLICKS, Frontier, Step
-from pytest_swarm.replay.explorer.model import Control, Link, Scope, Skip, Survey
+from pytest_swarm.replay.explorer.model import Control, Field, Link, Scope, Skip, Survey
 
 SITE = "http://127.0.0.1:8000"
 FORM = Control(label="Save", method="POST", target=f"{SITE}/notes")
@@ -92,3 +92,35 @@ def test_a_page_that_fails_is_opened_once_more() -> None:
         frontier.fail(step)
 
     assert opened == ["http://127.0.0.1:1/admin/"] * 2
+
+
+def form_for(path: str) -> Control:
+    return Control(label=f"Save {path}", method="POST", target=SITE + path, fields=(Field(name="title"),))
+
+
+def test_forms_come_before_further_lists_unless_nothing_may_be_written() -> None:
+    paths = ("/reports", "/users", "/notes/7/edit", "/images/multiple/add/", "/post-new.php")
+    assert drain(seen(*paths)) == [paths[3], paths[4], paths[2], *paths[:2]]
+    assert drain(seen(*paths, allow_writes=False)) == list(paths)
+
+
+def test_a_link_or_a_button_may_name_a_form_only_in_its_label() -> None:
+    frontier = seen("/news", controls=(Control(label="More"), Control(label="Add a bill")))
+    frontier.add(Link(f"{SITE}/editor", "New story"))
+    assert drain(frontier)[:3] == ["Add a bill", "/editor", "/news"]
+
+
+def test_a_form_is_submitted_at_once_and_then_its_resource_waits() -> None:
+    frontier, form = seen("/about", "/notes/new", "/notes/7/edit", "/tags/7/edit"), form_for("/notes")
+    opening = Step(f"{SITE}/notes/new")
+    assert frontier.next() == opening
+    frontier.see(Survey(opening.url, controls=(form,)), opening)
+    assert frontier.next() == Step(opening.url, (form,))
+    frontier.wrote(Step(opening.url, (form,)), f"{SITE}/")
+    assert drain(frontier)[:3] == ["/tags/7/edit", "/about", "/notes/7/edit"]
+
+
+def test_the_edit_links_of_many_articles_do_not_delay_other_routes() -> None:
+    links = [f"/docs/{first}{second}/edit" for first in "ghijk" for second in "ghijk"]
+    done = drain(seen("/settings", *links))
+    assert (done.index("/settings"), len(done)) == (3, 26)

@@ -175,3 +175,15 @@ def test_nothing_is_left_after_the_caller_is_ended(folder: Path, number: signal.
             started = psutil.Process(caller.pid).children(recursive=True)
             caller.send_signal(number)
         wait_until(lambda: not os.listdir(folder) and not any(map(process._is_running, started)))
+
+
+@in_browser
+@pytest.mark.parametrize(
+    "script", ["", "setTimeout(() => fetch('/up', {method: 'POST', body: new FormData(form)}), 600)"]
+)
+def test_a_file_is_sent_once_by_its_form_or_by_an_uploader(script: str) -> None:
+    page = f"""<form method=post action=/up enctype=multipart/form-data>
+        <input type=file name=photo onchange="{script}"><button>Choose</button></form>"""
+    with serving(lambda each: page if each.line == "GET /" else "Done") as site:
+        run(site, None)
+    assert ["image/png" in each.body for each in site.requests if each.line == "POST /up"] == [True]
