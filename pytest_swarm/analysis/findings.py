@@ -96,6 +96,16 @@ class Code(FindingKind):
     SAME_VERSION = _CAVEAT, "all responses still name version {version}"
     ONLY_BODIES_CHANGED = _CAVEAT, "the only detected change is in the response bodies"
     ONLY_RECONNECTED = _CAVEAT, "the only detected change is that all connections were replaced"
+    RATE_LOWERED = (
+        _CAVEAT,
+        "the rate was lowered from {first:g} to {rate:g} per second, because the load overloaded the application "
+        "before the release ({symptom})",
+    )
+    STALLED_DURING_MIGRATION = (
+        _CAVEAT,
+        "{route} took {seconds:.1f} s instead of the usual {usual} while the migration ran{others}: check whether it "
+        "locks a table (the budget key `slowest` fails such a run)",
+    )
 
     ALL_FAILED = _NOTE, "no request succeeded: {reason}"
     LOCUSTFILE_ERROR = _NOTE, "a task of the locustfile failed, so its later requests were not sent: {error}"

@@ -118,7 +118,9 @@ def _workload(args: argparse.Namespace) -> LoadSettings:
         require_locustfile(workload)
     except BadLoad as error:
         raise UsageError(*error.args) from None
-    return workload
+    if args.runs:  # `advise` compares its runs, so they need the same load
+        return workload
+    return dataclasses.replace(workload, on_overload="lower" if args.rate is None else "stop")
 
 
 def _through(args: argparse.Namespace) -> str:

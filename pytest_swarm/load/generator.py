@@ -19,6 +19,7 @@ from pytest_swarm.load.generator_config import END_FILE, STOP_FILE, build_config
 from pytest_swarm.load.launcher import CONFIG_FILE, Launcher, copy_generator
 from pytest_swarm.load.locust_output import exit_reason, user_errors
 from pytest_swarm.load.node_targets import NodeTargets
+from pytest_swarm.load.overload import DECISION_SECONDS, Capacity, Overload, assess
 from pytest_swarm.load.read_back import trial_failure
 from pytest_swarm.load.record_reader import RecordReader
 from pytest_swarm.load.settings import LoadSettings
@@ -49,6 +50,10 @@ _MAX_ERRORS = 5
 
 class InvalidRun(SwarmError):
     """The run proves nothing, whatever it counted; the message lists the reasons."""
+
+
+class Overloaded(InvalidRun):
+    """The load overloads the application before the change, which therefore did not begin."""
 
 
 class LoadFailed(ExpectedError):
@@ -132,6 +137,28 @@ class LoadGenerator:
             raise failure
         if self._settings.read_back is not None and has_success(self.reader.records()):
             self._require_read_back(self._settings.read_back)
+
+    def overload(self) -> Overload | None:
+        """After `start`, return the signs of an overload. This waits only while there is doubt. Raises LoadFailed."""
+        deadline = time.monotonic() + DECISION_SECONDS
+
+        def decided() -> Done[Overload | None] | NotYet:
+            is_over = time.monotonic() >= deadline or self.has_output
+            found = assess(self.reader.records(), self._settings, time.time(), must_decide=is_over)
+            if found is not Capacity.UNKNOWN:
+                return Done(found if isinstance(found, Overload) else None)
+            if failure := self._early_exit():
+                raise failure
+            return NotYet("the latency has not settled")
+
+        return wait_until(decided, what="a steady latency", timeout=DECISION_SECONDS + _END_MARGIN_SECONDS)
+
+    def drain(self) -> None:
+        """Stop sending, and wait for the in-flight requests, so that the service has no backlog left."""
+        self.stop_sending()
+        wait_until(
+            self._ended, what="the end of the load", timeout=self._settings.longest_request + _END_MARGIN_SECONDS
+        )
 
     def has_ended(self) -> bool:
         return self.has_output or not self._launcher.is_running()

@@ -29,6 +29,8 @@ class RouteSettings:
     """Whether the request has credentials, which may expire, or is a write, which may use up a quota."""
     public: tuple[str, ...] = dataclasses.field(default=(), repr=False, compare=False)
     """The values in the query and the body that are not masked."""
+    seconds: float | None = dataclasses.field(default=None, compare=False)
+    """The latency of this request without any load, if it is known."""
 
     def as_route(self, common: Request) -> Route:
         """Return the route for the load generator. `common` has the scheme, the TLS settings and default headers."""

@@ -169,6 +169,8 @@ class LoadSettings:
     """Requests that are sent in turn instead of the single one. Not a keyword of `load()`."""
     masked: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     """Secrets to mask although no route has them, such as the password of a recorded login. Not a keyword either."""
+    on_overload: Literal["continue", "lower", "stop"] = dataclasses.field(default="continue", repr=False)
+    """What an open-ended load does if its rate overloads a service before the change. Not a keyword either."""
 
     def __post_init__(self) -> None:
         check_routes(self.routes)

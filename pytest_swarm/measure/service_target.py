@@ -11,24 +11,26 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 from pytest_swarm.analysis.causes import Finding, find_causes
 from pytest_swarm.analysis.entry import ServerEvent
-from pytest_swarm.analysis.findings import Code
+from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.guards import Expectations, LoadOutput
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
 from pytest_swarm.analysis.proxies import recognise, version_of
 from pytest_swarm.analysis.reachability import Route, route_findings
+from pytest_swarm.analysis.stalls import migration_stalls
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.audits.replay import ReplayAudit
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import update_policy
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.first_responses import diagnose
-from pytest_swarm.load.generator import AFTER_SECONDS, LoadGenerator, user_folder
+from pytest_swarm.load.generator import AFTER_SECONDS, LoadGenerator, Overloaded, user_folder
 from pytest_swarm.load.launcher import Launcher, files_of, has_local_network, launcher_for
 from pytest_swarm.load.node_targets import NodeTargets
 from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.live_status import LiveStatus
+from pytest_swarm.measure.measurement import clear_results
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, ServiceInfo
 from pytest_swarm.measure.stack_watch import StackWatch
 from pytest_swarm.observers.connections import ConnectionFollower
@@ -39,6 +41,7 @@ from swarm_loadgen.record import ANSWERED
 
 _MIN_COOLDOWN_SECONDS = 1.0
 _MAX_SERVER_HEADERS = 10
+_MAX_RESTARTS = 3
 
 
 def cooldown_after(operations: Sequence[Operation], task_changes: Sequence[float], now: float) -> float:
@@ -71,6 +74,7 @@ class ServiceTarget:
         self._during_change = contextlib.ExitStack()
         self._observers = contextlib.ExitStack()
         self._stopping: Future[None] | None = None
+        self._lowered: list[RunFinding] = []
 
     @property
     def operations(self) -> list[Operation]:
@@ -81,7 +85,7 @@ class ServiceTarget:
         __tracebackhide__ = True
         swarm, service, progress = self.swarm, self.service, self.swarm.progress
         self._workload = workload
-        self._generator = self._new_generator(config)
+        self._new_generator(config, self.run_id)
         spec = service.inspect()["Spec"]
         self.policy = update_policy(spec)
         self._facts = facts_from_spec(spec, swarm.engine, is_proxied=self._is_proxied)
@@ -90,9 +94,6 @@ class ServiceTarget:
         # Behind a proxy, the client's connections end at the proxy.
         ports = [] if self._is_proxied else service.published_ports
         self._connections = ConnectionFollower(swarm, service, workload.port or ports[0]) if ports else None
-        self._status = LiveStatus(
-            self._generator.reader, lambda: service.transitions, lambda line: progress.update(f"{self._name}: {line}")
-        )
         self._began = time.time()
         try:
             with self._timed("warm-up"):
@@ -101,6 +102,8 @@ class ServiceTarget:
                 self._start_observers()
                 self.stack.before_change()
                 self._generator.start()
+                if workload.on_overload != "continue" and workload.rate is not None and workload.is_open_ended:
+                    self._avoid_overload(config)
         except BaseException:
             self._discard()
             raise
@@ -136,12 +139,36 @@ class ServiceTarget:
     def _timed(self, step: str) -> contextlib.AbstractContextManager[None]:
         return self.swarm.progress.durations.of(f"{self._name}: {step}")
 
-    def _new_generator(self, config: MeasureConfig) -> LoadGenerator:
-        settings, files = self._workload, files_of(self.swarm, self._name)
-        targets = NodeTargets(self.swarm, self.entrance, settings.targets, settings.port)
-        launcher = self._prepared or launcher_for(self.swarm, self._name, files, config.results, user_folder(settings))
-        is_prepared = self._prepared is not None
-        return LoadGenerator(targets, launcher, files, settings, self.run_id, config.results, is_prepared=is_prepared)
+    def _new_generator(self, config: MeasureConfig, run_id: str) -> None:
+        swarm, name, settings, files = self.swarm, self._name, self._workload, files_of(self.swarm, self._name)
+        targets = NodeTargets(swarm, self.entrance, settings.targets, settings.port)
+        prepared, self._prepared = self._prepared, None
+        launcher = prepared or launcher_for(swarm, name, files, config.results, user_folder(settings))
+        self._generator = LoadGenerator(
+            targets, launcher, files, settings, run_id, config.results, is_prepared=prepared is not None
+        )
+        self._status = LiveStatus(
+            self._generator.reader,
+            lambda: self.service.transitions,
+            lambda line: swarm.progress.update(f"{name}: {line}"),
+        )
+
+    def _avoid_overload(self, config: MeasureConfig) -> None:
+        """Restart the load at lower rates until the service sustains it, if that is allowed. Raises Overloaded."""
+        first, restarts = None, 0
+        while overload := self._generator.overload():
+            if self._workload.on_overload == "stop" or not overload.can_lower or restarts == _MAX_RESTARTS:
+                raise Overloaded(overload.message)
+            first, restarts, rate = first or overload, restarts + 1, overload.sustainable
+            self.swarm.progress(f"the load overloads the application: lowering its rate to {rate:g} per second")
+            self._lowered = [Code.RATE_LOWERED(first=first.rate, rate=rate, symptom=first.symptom)]
+            # The requests so far are discarded: their losses say nothing about the change.
+            self._generator.drain()
+            self._generator.stop()
+            clear_results(config.results)
+            self._workload = dataclasses.replace(self._workload, rate=rate)
+            self._new_generator(config, f"{self.run_id}-{restarts}")
+            self._generator.start()
 
     def _start_observers(self) -> None:
         self._observers.enter_context(self.stack.watching())
@@ -213,7 +240,7 @@ class ServiceTarget:
         # The wait for the first response is latency, not downtime, unless a fault was already active.
         untouched_until = min([self._warmed_up, *(each.started for each in operations)])
         ledger = dataclasses.replace(ledger, untouched_until=untouched_until)
-        findings = list(route_findings(ledger, operations, route))
+        findings = [*route_findings(ledger, operations, route), *migration_stalls(ledger), *self._lowered]
         if ledger.lost == ledger.sent > 0:
             reason = diagnose([each.record for each in ledger.entries], has_locustfile=workload.locustfile is not None)
             findings.insert(0, Code.ALL_FAILED(reason=reason))

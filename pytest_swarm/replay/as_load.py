@@ -67,7 +67,7 @@ def with_routes(
     workload: LoadSettings, attempts: Sequence[Attempt], rate: float | None, secrets: Sequence[str] = ()
 ) -> LoadSettings:
     """Return the workload with these routes, masking `secrets`. Without a `rate`, slow routes lower its own."""
-    workload = dataclasses.replace(workload, masked=tuple(secrets))
+    workload = dataclasses.replace(workload, masked=tuple(secrets), on_overload="stop" if rate else "lower")
     reads = [each for each in attempts if not each.step.is_write]
     if not reads or workload.rate is None:
         return workload
@@ -102,4 +102,5 @@ def _route(attempt: Attempt) -> RouteSettings:
         name=attempt.step.route,
         is_stateful=attempt.step.is_write or has_credentials(request),
         public=tuple(attempt.step.public.intersection(request_values({}, request.body, request.target))),
+        seconds=attempt.response.finished - attempt.response.started,
     )

@@ -7,7 +7,8 @@ STABLE = {
     "control-unused control-failed log-incomplete log-unreadable rate-missed-phase load-missed-phase",
     "unproven": "no-task-replaced service-not-reached stale-upstreams no-ipvs lost-only-before lost-before cut-before "
     "no-change-seen only-cached versions-still-mixed",
-    "caveat": "reach-unknown upstreams-unknown same-version only-bodies-changed only-reconnected",
+    "caveat": "reach-unknown upstreams-unknown same-version only-bodies-changed only-reconnected rate-lowered "
+    "stalled-during-migration",
     "note": "all-failed locustfile-error client-retries client-never-times-out client-unknown no-request-ids "
     "errors-accepted no-request-log no-version-header broken-assets not-checked",
 }

@@ -40,7 +40,7 @@ def command(**keywords: Any) -> list[str]:
 def test_an_editor_knows_every_keyword() -> None:
     settings = {field.name: get_type_hints(LoadSettings)[field.name] for field in dataclasses.fields(LoadSettings)}
 
-    del settings["routes"], settings["masked"]
+    del settings["routes"], settings["masked"], settings["on_overload"]
     # Its path may be said as a text.
     assert get_type_hints(LoadOptions) == {**settings, "locustfile": str | Path | None}
 

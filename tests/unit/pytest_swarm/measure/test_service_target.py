@@ -185,7 +185,8 @@ def test_a_load_through_a_proxy_is_sent_to_the_proxy_and_counted_by_the_service(
     run = behind_a_proxy(stage)
 
     run._target._workload = run.settings
-    targets = run._target._new_generator(run._measurement.config)._targets
+    run._target._new_generator(run._measurement.config, run.run_id)
+    targets = run._target._generator._targets
     targets.start(tmp_path)
     assert targets.current == ["10.0.0.1:80"]
     assert run.service is stage.run.service

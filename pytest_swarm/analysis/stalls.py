@@ -1,0 +1,60 @@
+"""Finds requests that succeeded, but waited for a migration. Pure.
+
+One request is enough evidence: a recorded load sends each write only about every ten seconds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from statistics import median
+
+from pytest_swarm.analysis.changes import Endpoint
+from pytest_swarm.analysis.findings import Code, RunFinding
+from pytest_swarm.analysis.ledger import Ledger, nearest_rank
+from pytest_swarm.analysis.phases import MIGRATION, Operation, is_named
+from swarm_loadgen.record import ANSWERED, ClientRecord
+
+_SLOWDOWN = 5.0
+_STALL_SECONDS = 2.0
+"""A busy machine causes shorter delays as it starts the migration's container."""
+
+
+def migration_stalls(ledger: Ledger) -> Iterator[RunFinding]:
+    """Yield one finding that names the longest stall, if any request stalled."""
+    migrations = [*{each for phase in ledger.phases for each in phase.operations if is_named(each, MIGRATION)}]
+    if not migrations:
+        return
+    began = min(each.started for each in migrations)
+    records = [each.record for each in ledger.entries if each.request_class == ANSWERED and each.record.timed]
+    routes: dict[Endpoint, list[ClientRecord]] = {}
+    for each in records:
+        routes.setdefault((each.method, each.path), []).append(each)
+    stalls = []
+    for route, own in routes.items():
+        waiting = [each for each in own if _overlap(each, migrations) >= _STALL_SECONDS / 2]
+        # A locustfile may send a route for the first time during the migration.
+        earlier = [each for each in own if each.finished <= began]
+        usual = [each.seconds for each in earlier or (each for each in own if not _overlap(each, migrations))]
+        if waiting and usual:
+            longest, typical = max(waiting, key=lambda each: each.seconds), median(usual)
+            limit = max(_SLOWDOWN * typical, (nearest_rank(usual, 90) or 0.0) + _STALL_SECONDS)
+            if longest.seconds - _own_pauses(longest, records) >= limit:
+                stalls.append((longest.seconds, " ".join(route), typical))
+    if stalls:
+        (seconds, name, typical), more = max(stalls), len(stalls) - 1
+        yield Code.STALLED_DURING_MIGRATION(
+            route=name,
+            seconds=seconds,
+            usual=f"{typical:.1f} s" if typical >= 1 else f"{max(1000 * typical, 1):.0f} ms",
+            others=f", and {more} more route{'s' * (more > 1)} stalled" if more else "",
+        )
+
+
+def _overlap(record: ClientRecord, migrations: Sequence[Operation]) -> float:
+    return sum(max(min(record.finished, each.finished) - max(record.scheduled, each.started), 0) for each in migrations)
+
+
+def _own_pauses(record: ClientRecord, records: Sequence[ClientRecord]) -> float:
+    """Return how long the load generator itself was blocked during a request."""
+    before = max((each.end.stalled for each in records if each.finished <= record.scheduled), default=0.0)
+    return record.end.stalled - before
