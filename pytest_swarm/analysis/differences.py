@@ -7,6 +7,7 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from enum import Enum
+from http import HTTPStatus
 from typing import NamedTuple
 
 from swarm_loadgen import patterns
@@ -98,6 +99,9 @@ def difference(record: ClientRecord, baseline: ResponseBaseline) -> Difference |
     shape, status = record.shape, record.status or 0
     assert shape is not None
     is_out = not baseline.was_signed_out and (status in _SIGNED_OUT_STATUSES or patterns.LOGIN in _signs_of(shape))
+    is_partial = status == HTTPStatus.MULTI_STATUS and status not in baseline.statuses  # as tRPC reports a failed call
+    if is_partial and (errors := _error_keys(shape.keys or ()) - baseline.error_keys):
+        return Difference(Code.ERROR_KEYS, (_outermost(errors),), ERROR_PAGE)
     if is_out or status not in baseline.statuses or baseline.location not in (None, shape.location):
         now, before = _format_status([status], shape.location), _format_status(baseline.statuses, baseline.location)
         is_error = record.request_class == ANSWERED and patterns.ERROR_LOCATION in _signs_of(shape)

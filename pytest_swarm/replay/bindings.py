@@ -7,18 +7,31 @@ import functools
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 from urllib.parse import quote, unquote
 
+from pytest_swarm.replay.destructive import words
 from pytest_swarm.replay.fields import Field, rewrite_fields
-from pytest_swarm.replay.issued import MIN_DISTINCT_LENGTH, Issued, resource_name
+from pytest_swarm.replay.issued import MIN_DISTINCT_LENGTH, Issued, procedure_of, resource_name
 from pytest_swarm.replay.messages import Request
 from swarm_loadgen.browser_rules import parse_cookies
+from swarm_loadgen.patterns import is_session_cookie
 
 Key = tuple[str, str]
 """A resource and a recorded value. The resource is ANYWHERE or WHOLE_FIELD for values that are not short ids."""
-ANYWHERE, WHOLE_FIELD = "", "="
+ANYWHERE, WHOLE_FIELD, IDEMPOTENCY = "", "=", "#"
 MARKER = re.compile(r"zqx[a-z]{6}")
 """Only lowercase letters, so that a marker is valid in names, slugs, e-mail addresses and URLs."""
+UUID = re.compile(r"(?i:[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12})|0[0-9A-HJKMNP-TV-Z]{25}")
+"""A UUID or a ULID."""
+IDEMPOTENCY_NAME = re.compile(r"idempoten|-request-?id$", re.IGNORECASE)
+_ARGUMENT = re.compile(r"params|input|json|\d+")
+"""What holds the unnamed argument of a remote procedure."""
+
+
+def key_of_name(value: str) -> Key:
+    """Return the key of a value that the client made up."""
+    return ANYWHERE if UUID.fullmatch(value) else WHOLE_FIELD, value
 
 
 def key_of(issued: Issued) -> Key:
@@ -35,6 +48,10 @@ class Bindings:
         self._missing: set[Key] = set()
         self._kept: dict[str, str] = {}
         """Cookies of this replay, by the recorded values that steps which were left out had replaced them with."""
+        self._renewed: dict[str, str] = {}
+        """The recorded values of the names that this replay made up."""
+        self._renamed: dict[str, str] = {}
+        """The session cookies that this replay received instead of a recorded one, by its name and value."""
 
     def bind(self, key: Key, value: str) -> None:
         self._values[key] = value
@@ -42,6 +59,19 @@ class Bindings:
         scope, old = key
         if scope == ANYWHERE:
             self._encoded[old] = dict(_encodings(old, value)) if old != value else {}
+
+    def renew(self, key: Key, value: str) -> None:
+        """Bind a value that the replay has made up."""
+        self.bind(key, value)
+        self._renewed[value] = key[1]
+
+    def restore(self, text: str) -> str:
+        """Put the recorded names in place of those that the replay has made up."""
+        return _substitution([self._renewed], text)(text)
+
+    def own_ids(self, keys: Iterable[Key]) -> set[str]:
+        """Return the values of those keys that differ from the recording."""
+        return {value for key in keys if (value := self._values.get(key, key[1])) != key[1]}
 
     def learn(self, recorded: Sequence[Issued], replayed: Sequence[Issued]) -> None:
         """Pair the values that two responses to the same step issued in the same place.
@@ -55,6 +85,9 @@ class Bindings:
         for each in recorded:
             if values := by_place[each.place]:
                 self.bind(key_of(each), _take(values))
+        before, now = _session_cookies(recorded), _session_cookies(replayed)
+        if added := "; ".join(cookie for name, cookie in now.items() if name not in before):
+            self._renamed |= {cookie: added for name, cookie in before.items() if name not in now}
         tokens = [each for each in recorded if any(each.form)]
         targets = "\n".join(each.form[1] for each in tokens)
         substitute = _substitution(self._encoded.values() if tokens else (), targets)
@@ -95,17 +128,29 @@ class Bindings:
         return dataclasses.replace(
             request,
             target=substitute(request.target),
-            headers=tuple((name, substitute(value)) for name, value in request.headers),
+            headers=tuple((name, substitute(self._header(name, value))) for name, value in request.headers),
             body=substitute(request.body.decode("latin-1")).encode("latin-1"),
         )
 
+    def _header(self, name: str, value: str) -> str:
+        if name.lower() == "cookie" and self._renamed:
+            cookies = (self._renamed.get(each.strip().replace('"', ""), each.strip()) for each in value.split(";"))
+            return "; ".join(dict.fromkeys(cookies))
+        return self._values.get((IDEMPOTENCY, value), value) if IDEMPOTENCY_NAME.search(name) else value
+
     def _with_fields(self, request: Request) -> Request:
         """Replace the values that are whole fields, such as short ids."""
+        subjects = _subjects_of(request)
 
         def replace(field: Field) -> str:
-            return next((self._values[key] for key in _keys_of(field, request) if key in self._values), field.value)
+            return next((self._values[key] for key in _keys_of(field, subjects) if key in self._values), field.value)
 
         return rewrite_fields(request, replace)
+
+
+def _session_cookies(issued: Iterable[Issued]) -> dict[str, str]:
+    cookies = ((each.place[1], each.value) for each in issued if each.place[:1] == ("cookie",))
+    return {name: f"{name}={value}" for name, value in cookies if is_session_cookie(name)}
 
 
 def _take(values: list[str]) -> str:
@@ -138,23 +183,42 @@ def _text_of(request: Request) -> str:
     return "\n".join([request.target, *headers, request.body.decode("latin-1")])
 
 
-def _keys_of(field: Field, request: Request) -> Iterator[Key]:
+class _Subjects(NamedTuple):
+    """The resources that a plain `id` may refer to."""
+
+    names: list[str]
+    is_call: bool
+
+
+def _subjects_of(request: Request) -> _Subjects:
+    """These are in the path, or in the name of a procedure and the fields of GraphQL that take arguments."""
+    procedure, names = procedure_of(request), request.path.split("/")
+    if procedure:
+        fields = re.findall(r"\b(\w+)\s*\(", unquote(request.target) + request.body.decode("latin-1"))
+        names = [word for each in (*fields, procedure) for word in reversed(words(each).split())] + names
+    return _Subjects([*dict.fromkeys(filter(None, map(resource_name, names)))], bool(procedure))
+
+
+def _keys_of(field: Field, subjects: _Subjects) -> Iterator[Key]:
     """Yield the keys under which a field's value may be bound."""
+    if IDEMPOTENCY_NAME.search(field.name):
+        yield IDEMPOTENCY, field.value
     yield WHOLE_FIELD, field.value
-    if resource := resource_name(field.name):
+    is_argument = subjects.is_call and _ARGUMENT.fullmatch(field.name)
+    if not is_argument and (resource := resource_name(field.name)):
         yield resource, field.value
     elif field.is_in_path:
         yield "/", field.value
-    else:  # a plain `id` refers to a resource in the path
-        yield from ((name, field.value) for each in request.path.split("/") if (name := resource_name(each)))
+    else:
+        yield from ((name, field.value) for name in subjects.names)
 
 
 def keys_in(request: Request, keys: Iterable[Key]) -> Iterator[Key]:
     """Yield those keys whose values the request uses."""
-    text, candidates = _text_of(request), set[Key]()
+    text, subjects, candidates = _text_of(request), _subjects_of(request), set[Key]()
 
     def collect(field: Field) -> str:
-        candidates.update(_keys_of(field, request))
+        candidates.update(_keys_of(field, subjects))
         return field.value
 
     rewrite_fields(request, collect)

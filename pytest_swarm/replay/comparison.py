@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import json
 import re
 from collections.abc import Sequence
 from http import HTTPStatus
@@ -12,6 +13,7 @@ from pytest_swarm.analysis.differences import Code, ResponseBaseline, difference
 from pytest_swarm.audits.replay import Outcome
 from pytest_swarm.replay.bindings import MARKER
 from pytest_swarm.replay.messages import Response
+from pytest_swarm.replay.operations import failed_calls
 from pytest_swarm.replay.steps import ASSET_TYPE, Step, has_credentials
 from swarm_loadgen import patterns
 from swarm_loadgen.content import Body
@@ -40,6 +42,12 @@ class Judgement:
     is_error_page: bool = False
     is_unproven: bool = False
     """Whether a rejection is skipped only because expiry or a quota may explain it."""
+    has_no_effect: bool = False
+    """Whether a write was not refused, but no longer does what it did in the recording."""
+    is_wrong_value: bool = False
+    """Whether a resource that the replay itself wrote has a wrong value."""
+    is_unknown_address: bool = False
+    """Whether the failure is at an address that the other version issued."""
 
     def adding(self, outcome: Outcome, remark: str) -> Judgement:
         return dataclasses.replace(self, outcome=outcome, detail=self.detail + remark)
@@ -51,6 +59,13 @@ def record_of(response: Response, mask: Mask) -> ClientRecord:
     is_good = 0 < status < HTTPStatus.BAD_REQUEST
     body = Body(response.body, response.header("content-type"), response.header("content-encoding"))
     shape = describe(body, MARKER.sub("*", location), is_good=is_good, mask=mask).shape
+    if is_good and isinstance(response.document, list) and (errors := [*failed_calls(response.document)]):
+        first = Body(json.dumps({"error": errors[0]}).encode(), "application/json", "")
+        error = describe(first, "", is_good=False, mask=mask).shape
+        failure = f"an error for {len(errors)} of its calls"
+        shape = dataclasses.replace(
+            shape, failure=failure, first_words=error.first_words, masked_signs=error.masked_signs
+        )
     request_class = ANSWERED if is_good else HTTP_ERROR
     size = len(body.raw)
     return ClientRecord("", "", 0.0, 0.0, request_class=request_class, status=status, body_bytes=size, shape=shape)
@@ -86,7 +101,7 @@ def without_reference(step: Step, response: Response, failed: Judgement, *, has_
     status, body = response.status, response.body
     if status in _NOT_UNDERSTOOD:
         return failed
-    record, is_json = record_of(response, Mask()), response.media_type.endswith("json")
+    record, is_json = record_of(response, Mask()), "json" in response.media_type
     # A form shows its message anywhere in the page.
     lines = () if is_json else text_of(body.decode(errors="replace")).splitlines()
     if reports_quota(record) or any(patterns.QUOTA in patterns.classify_message(each) for each in lines):

@@ -9,11 +9,14 @@ from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 from urllib.parse import quote, quote_plus, unquote, unquote_plus
 
-from pytest_swarm.replay.messages import Request
+from pytest_swarm.replay.messages import Request, parse_json
+from pytest_swarm.replay.operations import graphql_operation
 
 _FORM = "application/x-www-form-urlencoded"
 _PART = re.compile(rb'(form-data; name="([^"\r\n]*)"\r\n\r\n)([^\r\n]+)(?=\r\n--)')
 """A multipart field with one line of text."""
+_ARGUMENT = re.compile(r"""(?<![\w$])((\w+)\s*:\s*)(?:"([^"\\\n]+)"|(\d+)(?![\w.]))""")
+"""A literal in a GraphQL document."""
 _MAX_DEPTH = 20
 
 
@@ -72,18 +75,36 @@ def _form(form: str, rewrite: Rewrite) -> str:
     for part in form.split("&"):
         name, _, encoded = part.partition("=")
         value = unquote_plus(encoded)
-        new = rewrite(Field(unquote_plus(name), value)) if value else value
+        new = _text(unquote_plus(name), value, rewrite) if value else value
         parts.append(part if new == value else f"{name}={quote_plus(new)}")
     return "&".join(parts)
 
 
+def _text(name: str, value: str, rewrite: Rewrite) -> str:
+    """A value may be a document itself, as tRPC's `input` and GraphQL's `variables` and `query` are."""
+    if value.startswith(("{", "[")) and (document := parse_json(value)) is not None:
+        changed = _json(document, name, rewrite, _MAX_DEPTH)
+        return value if changed == document else json.dumps(changed, separators=(",", ":"))
+    return _string(name, value, rewrite)
+
+
+def _string(name: str, value: str, rewrite: Rewrite) -> str:
+    def argument(found: re.Match[str]) -> str:
+        new = rewrite(Field(found[2], found[3] or found[4]))
+        return found[1] + (new if found[4] and new.isdecimal() else f'"{new}"')
+
+    is_graphql = name == "query" and graphql_operation({name: value})[0]
+    return _ARGUMENT.sub(argument, value) if is_graphql else rewrite(Field(name, value))
+
+
 def _json(value: Any, name: str, rewrite: Rewrite, depth: int) -> Any:
     if isinstance(value, dict) and depth:
-        return {key: _json(each, key, rewrite, depth - 1) for key, each in value.items()}
+        call = {"id": value["id"]} if "jsonrpc" in value and "id" in value else {}  # numbers the call, not a resource
+        return {key: each if key in call else _json(each, key, rewrite, depth - 1) for key, each in value.items()}
     if isinstance(value, list) and depth:
         return [_json(each, name, rewrite, depth - 1) for each in value]
     if isinstance(value, str) and value:
-        return rewrite(Field(name, value))
+        return _string(name, value, rewrite)
     if type(value) is int:
         new = rewrite(Field(name, str(value)))
         return int(new) if new.isdecimal() else value

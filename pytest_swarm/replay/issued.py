@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, unquote, urljoin, urlsplit
 
+from pytest_swarm.replay.destructive import words
+from pytest_swarm.replay.fields import fields_of
 from pytest_swarm.replay.messages import Request, Response
 from swarm_loadgen.browser_rules import parse_cookies
 from swarm_loadgen.ids import is_id
@@ -22,6 +24,10 @@ _TOKEN_NAME = re.compile(
 _ID_NAME = re.compile(r"(?:^|_)(?:id|pk|uuid|guid|key|code|slug|number|version)$|[a-z](?:Id|ID)$|^$")
 _ID_SUFFIX = re.compile(r"[_-]?(?:ids?|pk|uuid)$")
 _VERBS = frozenset({"add", "create", "new"})
+_NOT_NOUNS = _VERBS | {"insert", "upsert", "update", "save", "one", "mutation", "payload"}
+_ENVELOPES = ("data", "result", "json")
+_PROCEDURE = re.compile(r"(?<=[/,])(?:[A-Za-z]+\.)+(?!(?:json|php|html?|aspx?|xml|jsp|do)$)[A-Za-z]+$|(?<=/trpc/).+")
+_SLUG_SOURCE = re.compile(r"name|title|slug", re.IGNORECASE)
 _SCRIPT_TOKEN = re.compile(r"""([cx]srf[\w-]{0,20}|token)["']?\s*[:=]\s*["']([^"'\s]{8,2000})["']""", re.IGNORECASE)
 
 
@@ -39,8 +45,10 @@ class Issued(NamedTuple):
 def issued_by(request: Request, response: Response) -> list[Issued]:
     """Return the issued values. Only a write issues ids: those in a list depend on the data of the moment."""
     found = [*_in_headers(request, response)]
-    if response.media_type.endswith("json"):
-        found += _in_json(response.json(), (), _resource_of(request.path) if request.is_write else "")
+    if (document := response.document) is not None:
+        procedure = procedure_of(request)
+        resource = (_noun(procedure) if procedure else _resource_of(request.path)) if request.is_write else ""
+        found += _in_json(document, (), resource, is_call=bool(procedure))
     elif "html" in response.media_type:
         found += _in_page(response.body.decode(errors="replace"), request.target)
     usable = (each for each in found if len(each.value) >= (1 if each.resource else MIN_DISTINCT_LENGTH))
@@ -51,6 +59,17 @@ def resource_name(name: str) -> str:
     """Reduce `orders`, `order_id` and `orderIds` to `order`."""
     word = _ID_SUFFIX.sub("", name.lower()).replace("-", "_")
     return re.sub(r"(?:ies|e?s|e|y)$", "", word)
+
+
+def procedure_of(request: Request) -> str:
+    """Return the name of the remote procedure that a request calls, such as `createOrder` or `order.create`."""
+    return request.operation or next(iter(_PROCEDURE.findall(request.path)), "")
+
+
+def _noun(procedure: str) -> str:
+    """Reduce `placeOrder`, `insert_orders_one` and `order.place` to `order`."""
+    names = [each for each in words(procedure.rpartition(".")[0] or procedure).split() if each not in _NOT_NOUNS]
+    return (resource_name(names[-1]) if names else "") or "/"
 
 
 def _resource_of(path: str) -> str:
@@ -67,38 +86,53 @@ def _in_headers(request: Request, response: Response) -> Iterator[Issued]:
         elif name in ("etag", "authorization") or _TOKEN_NAME.search(name):
             yield Issued(("header", name), value.removeprefix("Bearer "))
         elif name == "location":
-            yield from _in_location(value, is_write=request.is_write)
+            yield from _in_location(value, request)
 
 
-def _in_location(location: str, *, is_write: bool) -> Iterator[Issued]:
+def _in_location(location: str, request: Request) -> Iterator[Issued]:
     try:
         parts = urlsplit(location)
     except ValueError:
         return
     yield from (Issued(("query", name), value) for name, value in parse_qsl(parts.query) if "/" not in value)
-    segments = [unquote(each) for each in parts.path.split("/")] if is_write else []
+    segments = [unquote(each) for each in parts.path.split("/")] if request.is_write else []
+    slugs = {words(each.value) for each in fields_of(request) if not each.is_in_path and _SLUG_SOURCE.search(each.name)}
+    kind = ""  # unlike its position, the name before an id survives a new prefix
     for index, segment in enumerate(segments):
-        if any(map(is_id, (segment, *re.split("[-_.A-Z]", segment)))):  # an id may be a part: `17-green-tea`, `B17`
-            yield Issued(
-                ("location", str(len(segments)), str(index)), segment, _resource_of("/".join(segments[:index]))
-            )
+        # An id may be a part: `17-green-tea`, `B17`.
+        if any(map(is_id, (segment, *re.split("[-_.A-Z]", segment)))) or words(segment) in slugs - {""}:
+            yield Issued(("location", kind), segment, _resource_of("/".join(segments[:index])))
+        else:
+            kind = segment
 
 
-def _in_json(value: Any, place: tuple[str, ...], resource: str) -> Iterator[Issued]:
+def _in_json(value: Any, place: tuple[str, ...], resource: str, *, is_call: bool) -> Iterator[Issued]:
     """`resource` is empty if only tokens count."""
     name = place[-1] if place else ""
     if isinstance(value, dict) and len(place) < _MAX_DEPTH:
         for key, each in value.items():
-            yield from _in_json(each, (*place, key), resource)
-    elif isinstance(value, list) and len(value) == 1 and resource and len(place) < _MAX_DEPTH:
-        yield from _in_json(value[0], place, resource)
+            if key != "id" or "jsonrpc" not in value:
+                yield from _in_json(each, (*place, key), resource, is_call=is_call)
+    elif isinstance(value, list) and resource and len(place) < _MAX_DEPTH:
+        is_batch = is_call and set(place) <= {"json"}
+        for each in _flat(value, _MAX_DEPTH) if is_batch else value if len(value) == 1 else ():
+            yield from _in_json(each, place, resource, is_call=is_call)
     elif isinstance(value, str) and _TOKEN_NAME.search(name):
         yield Issued(("json", *place), value)
     elif resource and type(value) in (str, int) and _ID_NAME.search(name):
         # `order_id` names its resource; a plain `id` belongs to the object around it, or else to the request's path.
-        owners = [each for each in place[-2:-1] if each not in ("data", "result")]
+        owners = [(_noun if is_call else resource_name)(each) for each in place[-2:-1] if each not in _ENVELOPES]
         named = resource_name(name) if _ID_SUFFIX.search(name.lower()) else ""
-        yield Issued(("json", *place), str(value), named or (owners and resource_name(owners[0])) or resource)
+        yield Issued(("json", *place), str(value), named or (owners and owners[0]) or resource)
+
+
+def _flat(batch: list[Any], depth: int) -> Iterator[dict[str, Any]]:
+    """Yield the objects in nested lists, as tRPC streams them."""
+    for each in batch:
+        if isinstance(each, dict):
+            yield each
+        elif isinstance(each, list) and depth:
+            yield from _flat(each, depth - 1)
 
 
 def _in_page(page: str, address: str) -> Iterator[Issued]:

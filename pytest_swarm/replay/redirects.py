@@ -1,15 +1,17 @@
-"""Decides whether a page that now redirects elsewhere has only moved."""
+"""Decides whether a page that now redirects elsewhere has only moved, and finds its new address."""
 
 from __future__ import annotations
 
 import dataclasses
 import functools
+import itertools
 import re
 from collections.abc import Callable, Sequence
 from http import HTTPStatus
 from urllib.parse import urljoin, urlsplit
 
 from pytest_swarm.audits.replay import Outcome
+from pytest_swarm.replay.addresses import LOCATION, Label, Source, addresses_in, place_of, sources_of
 from pytest_swarm.replay.comparison import Judgement, is_login, redirect_of
 from pytest_swarm.replay.destructive import is_destructive
 from pytest_swarm.replay.explorer import Scope
@@ -62,6 +64,27 @@ class Pages:
                 return Outcome.FAILED, ", which is not the same page"
         return Outcome.FAILED, ", which keeps redirecting"
 
+    def source_of(self, step: Step) -> Source | None:
+        """Return the response in which the recorded client found the step's address."""
+        return self._sources.get(step)
+
+    def new_address(self, request: Request, source: Request, response: Response, label: Label = LOCATION) -> str:
+        """Return the address that a response has in place of the request's; "" if it is the same or not harmless."""
+        found = addresses_in(source, response, self._origin)
+        if not found.get(label) or place_of(request.target) in map(place_of, found[label]):
+            return ""
+        target = found[label][0]
+        return target if self._scope.allows(target) and not is_destructive(Request("GET", target)) else ""
+
+    def before(self, step: Step) -> list[str]:
+        """Return the places of the pages that the recording read before a step, in their order."""
+        earlier = itertools.takewhile(lambda each: each is not step, self._steps)
+        return [place_of(each.request.target) for each in earlier if _is_page(each)]
+
+    @functools.cached_property
+    def _sources(self) -> dict[Step, Source]:
+        return sources_of(self._steps, self._origin)
+
     def _target(self, request: Request, response: Response) -> str:
         """Return where a response redirects to: a request target, or the URL of another origin."""
         url = urljoin(self._origin + request.target, redirect_of(response)).partition("#")[0]
@@ -76,8 +99,11 @@ class Pages:
 
     @functools.cached_property
     def _words(self) -> dict[str, set[str]]:
-        pages = (each for each in self._steps if each.request.method == "GET" and each.response.status == HTTPStatus.OK)
-        return {_place(each.request.target): _words_of(each.response) for each in pages}
+        return {_place(each.request.target): _words_of(each.response) for each in self._steps if _is_page(each)}
+
+
+def _is_page(step: Step) -> bool:
+    return step.request.method == "GET" and step.response.status == HTTPStatus.OK
 
 
 def _place(target: str) -> str:

@@ -8,12 +8,14 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
-from pytest_swarm.replay.bindings import MARKER, Bindings, Key, key_of
+from pytest_swarm.replay.bindings import IDEMPOTENCY_NAME, MARKER, Bindings, Key, key_of, key_of_name, keys_in
+from pytest_swarm.replay.client_values import made_up
 from pytest_swarm.replay.fields import fields_of
 from pytest_swarm.replay.issued import Issued, issued_by
 from pytest_swarm.replay.messages import Request, Response
-from pytest_swarm.replay.selectors import route_query
+from pytest_swarm.replay.selectors import route_operation, route_query
 from pytest_swarm.replay.site_values import site_values
+from swarm_loadgen.ids import is_token
 from swarm_loadgen.masking import Mask, is_secret_name, printable, request_values
 from swarm_loadgen.page_shape import has_password_field
 from swarm_loadgen.placeholders import location_without_secrets
@@ -44,6 +46,8 @@ class Step:
     """The markers that this request is the first to send."""
     public: frozenset[str] = frozenset()
     """The values that the recording only sent back to the site, which need no masking."""
+    idempotency_keys: tuple[str, ...] = ()
+    """Those that this write is the first to send."""
 
     @property
     def name(self) -> tuple[str, str]:
@@ -60,6 +64,13 @@ class Step:
     @functools.cached_property
     def issued(self) -> list[Issued]:
         return issued_by(self.request, self.response)
+
+    @functools.cached_property
+    def created(self) -> list[Issued]:
+        """The issued ids. A write that only echoes an id, such as an update, has not created it."""
+        ids = [each for each in self.issued if each.resource]
+        echoed = set(keys_in(self.request, map(key_of, ids)))
+        return [each for each in ids if key_of(each) not in echoed]
 
 
 def is_asset(request: Request, response: Response) -> bool:
@@ -114,8 +125,13 @@ def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[Step], int]:
 
 def around_writes(steps: Sequence[Step]) -> list[Step]:
     """Return the writes, the step after each, the reads of what they created, and all that these depend on."""
-    created, kept = Bindings(), set()
+    created, named, kept, names = Bindings(), Bindings(), set(), made_up(steps)
     for previous, step in zip([None, *steps], steps, strict=False):
+        for each in names.get(step, ()):
+            named.bind(key_of_name(each.value), each.value)
+        if named.used_by(step.request):  # this includes whatever a new user does in its session
+            kept.add(step)
+            named.learn(step.issued, step.issued)
         if step.is_write or (previous and previous.is_write) or created.used_by(step.request):
             kept.add(step)
         ids = [*(each for each in step.issued if each.resource), *(Issued((), each) for each in step.markers)]
@@ -139,29 +155,39 @@ def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
         markers = set(MARKER.findall(request.target + request.body.decode("latin-1"))) - seen
         # A search for a marker creates nothing.
         new = tuple(sorted(markers)) if request.is_write else ()
-        seen.update(new)
+        named = (*request.headers, *(each[:2] for each in fields_of(request))) if request.is_write else ()
+        keys = {value for name, value in named if value and IDEMPOTENCY_NAME.search(name)} - seen
+        seen.update(new, keys)
         # Different routes that look the same once they are masked and shortened get a number.
-        shown = printable(_route_of(request, mask))[:_MAX_ROUTE_LENGTH]
+        operation = route_operation(request)
+        label = "*" if is_token(operation) and not request.graphql()[0] else mask(operation)  # a persisted query's hash
+        shown = printable(f"{_route_of(request, mask)} {label}".strip())[:_MAX_ROUTE_LENGTH]
         numbers = namesakes.setdefault(shown, {})
-        number = numbers.setdefault(_route_of(request, Mask()), len(numbers) + 1)
-        yield Step(request, response, shown if number == 1 else f"{shown} ({number})", new, public)
+        number = numbers.setdefault(f"{_route_of(request, Mask())} {operation}", len(numbers) + 1)
+        yield Step(request, response, shown if number == 1 else f"{shown} ({number})", new, public, tuple(keys))
 
 
 def _route_of(request: Request, mask: Mask) -> str:
     segments = ("*" if MARKER.search(each) else each for each in mask(request.path).split("/"))
-    route = "?".join(filter(None, [location_without_secrets("/".join(segments)), mask(route_query(request.target))]))
-    return f"{route} {request.graphql()[1]}".strip()
+    return "?".join(filter(None, [location_without_secrets("/".join(segments)), mask(route_query(request.target))]))
 
 
 def _first_of_each(steps: Sequence[Step], routes: int) -> set[Step]:
-    """Keep as many repetitions of each route and status as fit the limit; at least one."""
+    """Keep as many repetitions of each route and status as fit the limit; at least one.
+
+    Those with other fields come first: they may be operations that are not recognised as routes.
+    """
     seen: Counter[tuple[str, str, int]] = Counter()
-    ranks = {}
+    variants, ranks = set(), {}
     for step in steps:
         seen[*step.name, step.response.status] += 1
-        ranks[step] = seen[*step.name, step.response.status]
+        names = frozenset(each.name for each in fields_of(step.request) if not each.is_in_path)
+        variant = (step.name, step.response.status, names)
+        rank = seen[*step.name, step.response.status]
+        ranks[step] = (variant in variants, rank, not step.is_write)
+        variants.add(variant)
     limit = max(_MIN_STEPS, round(_STEPS_PER_ROUTE * routes), len(seen))
-    return set(sorted(steps, key=lambda each: (ranks[each], not each.is_write))[:limit])
+    return set(sorted(steps, key=ranks.__getitem__)[:limit])
 
 
 def _with_dependencies(steps: Sequence[Step], kept: set[Step]) -> list[Step]:
