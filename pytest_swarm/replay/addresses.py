@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 from urllib.parse import urljoin, urlsplit
@@ -14,7 +15,7 @@ from pytest_swarm.replay.values import members_of
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.markup import tags_of
 
-LOCATION = ("location",)
+LOCATION: tuple[str, ...] = ("location",)
 _MAX_ADDRESSES = 1000
 
 Label = tuple[str, ...]
@@ -29,7 +30,7 @@ class Source(NamedTuple):
 def addresses_in(request: Request, response: Response, origin: str) -> dict[Label, list[str]]:
     """Return the addresses within the origin, as request targets."""
     found: dict[Label, list[str]] = {}
-    for _, (label, address) in zip(range(_MAX_ADDRESSES), _addresses(response), strict=False):
+    for label, address in itertools.islice(_addresses(response), _MAX_ADDRESSES):
         with contextlib.suppress(ValueError):
             url = urljoin(origin + request.target, address.strip()).partition("#")[0]
             if url.startswith(f"{origin}/") and url.isascii() and url.isprintable() and " " not in url:

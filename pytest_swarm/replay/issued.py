@@ -97,10 +97,11 @@ def _in_location(location: str, request: Request) -> Iterator[Issued]:
     yield from (Issued(("query", name), value) for name, value in parse_qsl(parts.query) if "/" not in value)
     segments = [unquote(each) for each in parts.path.split("/")] if request.is_write else []
     slugs = {words(each.value) for each in fields_of(request) if not each.is_in_path and _SLUG_SOURCE.search(each.name)}
+    slugs -= {"", *map(words, request.path.split("/"))}
     kind = ""  # unlike its position, the name before an id survives a new prefix
     for index, segment in enumerate(segments):
         # An id may be a part: `17-green-tea`, `B17`.
-        if any(map(is_id, (segment, *re.split("[-_.A-Z]", segment)))) or words(segment) in slugs - {""}:
+        if any(map(is_id, (segment, *re.split("[-_.A-Z]", segment)))) or words(segment) in slugs:
             yield Issued(("location", kind), segment, _resource_of("/".join(segments[:index])))
         else:
             kind = segment

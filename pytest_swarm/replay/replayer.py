@@ -13,7 +13,7 @@ from urllib.parse import unquote
 
 from pytest_swarm.audits.replay import Outcome
 from pytest_swarm.replay.addresses import LOCATION
-from pytest_swarm.replay.bindings import ANYWHERE, IDEMPOTENCY, Bindings, Key, key_of, key_of_name
+from pytest_swarm.replay.bindings import ANYWHERE, IDEMPOTENCY, Bindings, Key, key_of, key_of_name, keys_in
 from pytest_swarm.replay.comparison import Judgement, judge, record_of, redirects_elsewhere, without_reference
 from pytest_swarm.replay.effects import judge_effect, judge_redirect
 from pytest_swarm.replay.explorer import Scope
@@ -107,12 +107,7 @@ class Replayer:
         wrong = self._wrong_values(attempts)
         for _ in range(_VALUE_CONFIRMATIONS):
             wrong = wrong and wrong & self._wrong_values(self._in_live_session(steps, routing))
-        return [
-            dataclasses.replace(each, judgement=each.judgement.adding(Outcome.FAILED, ""))
-            if each.step in wrong
-            else each
-            for each in attempts
-        ]
+        return [_failed(each) if each.step in wrong else each for each in attempts]
 
     def _wrong_values(self, attempts: Sequence[Attempt]) -> set[Step]:
         """Return the steps with a wrong value, up to the first missing write, which may explain any later one."""
@@ -140,7 +135,7 @@ class Replayer:
 
     def _pass(self, steps: Sequence[Step], routing: Routing, *, keeps_session: bool = False) -> list[Attempt]:
         bindings, attempts, deadline = Bindings(), dict[Step, Attempt](), time.monotonic() + MAX_PASS_SECONDS
-        wanted, is_logged_in = set(steps), False
+        wanted, is_logged_in, tokens = set(steps), False, set[Key]()
         for step in self.expected:
             if step not in wanted:
                 attempt = _skipped(step, "")
@@ -149,7 +144,9 @@ class Replayer:
             elif not bindings.can_render(step.request):
                 attempt = _skipped(step, "")  # the step that it depends on is reported
             else:
-                has_own_session = (is_logged_in or step.is_login) and not keeps_session
+                # A recording may also use a session that none of its logins has started.
+                uses_login = is_logged_in and (not tokens or any(keys_in(step.request, tokens)))
+                has_own_session = (uses_login or step.is_login) and not keeps_session
                 send = routing.choose(step, len(attempts))
                 attempt = self._confirmed(step, bindings, send, routing, has_own_session=has_own_session)
             if step in wanted:
@@ -160,6 +157,8 @@ class Replayer:
                 is_logged_in = attempt.is_good or (is_logged_in and step not in wanted)
             elif is_logged_in and not attempt.is_good:
                 bindings.keep_cookies(step.request, step.issued)
+            if is_logged_in:
+                tokens.update(key_of(each) for each in step.issued if not each.resource)
         return list(attempts.values())
 
     def judged(self, step: Step, request: Request, send: Send) -> Attempt:
@@ -289,6 +288,10 @@ def in_time(items: Iterable[T]) -> Iterator[T]:
     """Yield the items until the time for one pass is up."""
     deadline = time.monotonic() + MAX_PASS_SECONDS
     return itertools.takewhile(lambda _: time.monotonic() < deadline, items)
+
+
+def _failed(attempt: Attempt) -> Attempt:
+    return dataclasses.replace(attempt, judgement=attempt.judgement.adding(Outcome.FAILED, ""))
 
 
 def _skipped(step: Step, reason: str) -> Attempt:

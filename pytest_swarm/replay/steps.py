@@ -15,7 +15,6 @@ from pytest_swarm.replay.issued import Issued, issued_by
 from pytest_swarm.replay.messages import Request, Response
 from pytest_swarm.replay.selectors import route_operation, route_query
 from pytest_swarm.replay.site_values import site_values
-from swarm_loadgen.ids import is_token
 from swarm_loadgen.masking import Mask, is_secret_name, printable, request_values
 from swarm_loadgen.page_shape import has_password_field
 from swarm_loadgen.placeholders import location_without_secrets
@@ -28,6 +27,8 @@ _MAX_ROUTE_LENGTH = 120
 _MIN_SECRET_LENGTH = 12  # a shorter value, such as the password "admin", may be an ordinary part of a path
 ASSET_TYPE = re.compile(r"image/|font/|audio/|video/|text/css|text/event-stream|.*(?:javascript|wasm|font|manifest)")
 _ASSET_PATH = re.compile(r"\.(?:m?js|css|map|ico|png|jpe?g|gif|svg|webp|woff2?|ttf|eot|webmanifest)$", re.IGNORECASE)
+_HASH = re.compile(r"[0-9a-f]{32,}")
+"""Names a persisted query."""
 _PASSWORD_FIELD = re.compile(r"pass(?:w|phrase|code|$)|pwd", re.IGNORECASE)
 _ANONYMOUS_HEADER = re.compile(r"cookie|[cx]srf|nonce|idempotency|^sec-", re.IGNORECASE)
 """Visitors send these secrets before they log in, too."""
@@ -160,7 +161,7 @@ def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
         seen.update(new, keys)
         # Different routes that look the same once they are masked and shortened get a number.
         operation = route_operation(request)
-        label = "*" if is_token(operation) and not request.graphql()[0] else mask(operation)  # a persisted query's hash
+        label = _HASH.sub("*", mask(operation))
         shown = printable(f"{_route_of(request, mask)} {label}".strip())[:_MAX_ROUTE_LENGTH]
         numbers = namesakes.setdefault(shown, {})
         number = numbers.setdefault(f"{_route_of(request, Mask())} {operation}", len(numbers) + 1)

@@ -44,7 +44,7 @@ def persisted(letter: str) -> dict[str, Any]:
         ({"query": "query A { a } mutation B { b }"}, "/api", True),
         ([{"query": "{ a }"}, {"query": "{ b }"}], "/api a,b", False),
         ([{"query": "{ a }"}, {"query": "mutation { b }"}], "/api a,b", True),
-        ([{"query": "{ a }"}, persisted("a")], "/api *", True),
+        ([{"query": "{ a }"}, persisted("a")], "/api a,*", True),
         ({"operationName": "Cart", **persisted("a")}, "/api Cart", True),
         ({"jsonrpc": "2.0", "id": 1, "method": "cart.get"}, "/api cart.get", True),
         ({"action": "archive", "text": "private"}, "/api action=archive", True),

@@ -8,6 +8,7 @@ import pytest
 
 from pytest_swarm.audits.replay import Outcome
 from pytest_swarm.replay.messages import Request, Response
+from pytest_swarm.replay.replayer import Routing
 from tests.unit.pytest_swarm.replay.visits import Client, Visit, page, reply, to
 
 
@@ -41,6 +42,22 @@ def test_the_replay_continues_with_its_own_session(versions: tuple[int, int]) ->
 
     assert visit.replayer.strategy.keeps_session
     assert visit.findings(*versions) == visit.findings(1, 1) == expected
+
+
+def test_a_session_from_before_the_recording_is_not_taken_for_the_replays_own() -> None:
+    def application(version: int, request: Request) -> Response:
+        if request.path == "/login":
+            return reply({}, cookie=f"sid={secrets.token_hex()}")
+        return page() if version == 1 else to("/login")
+
+    visit = Visit(
+        application, lambda client: (client("/login", {"password": "otter"}), client("/", Cookie="sid=stored"))
+    )
+    new = visit.versions[2]
+
+    _, read = visit.replayer.replay(visit.control.steps, Routing(new, new, {new: new}))
+
+    assert (read.judgement.outcome, read.judgement.is_unproven) == (Outcome.SKIPPED, True)
 
 
 def test_a_version_that_refuses_its_own_session_fails() -> None:
