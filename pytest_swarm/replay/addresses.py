@@ -1,4 +1,4 @@
-"""Finds the addresses that a response gives to its client, and which of them the recording followed. Pure."""
+"""Finds the addresses that a response gives to its client, and which of them the recording followed."""
 
 from __future__ import annotations
 

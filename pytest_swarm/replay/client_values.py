@@ -5,16 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from http import HTTPStatus
-from typing import TYPE_CHECKING
+from typing import Protocol, TypeVar
 
 from pytest_swarm.replay.bindings import MARKER, UUID
 from pytest_swarm.replay.destructive import words
 from pytest_swarm.replay.fields import Field, fields_of
+from pytest_swarm.replay.messages import Request, Response
 from swarm_loadgen import patterns
 from swarm_loadgen.masking import is_secret_name
-
-if TYPE_CHECKING:
-    from pytest_swarm.replay.steps import Step
 
 _UNIQUE_FIELD = re.compile(r"name|title|slug|e-?mail|login|label|sku|^(?:id|uuid|key|code|user|tag)$", re.IGNORECASE)
 _NAME_FIELD = re.compile(r"name|title|slug|e-?mail|login|^user$", re.IGNORECASE)
@@ -26,20 +24,30 @@ _CREATION = re.compile(r"\b(?:create|add|new)\b|(?<!ing)(?<!s)s$")
 _SESSION = re.compile(r"\b(?:sessions?|tokens?)\b")
 
 
-def names_in(step: Step) -> Iterator[str]:
+class _Exchange(Protocol):
+    @property
+    def request(self) -> Request: ...
+    @property
+    def response(self) -> Response: ...
+
+
+S = TypeVar("S", bound=_Exchange)
+
+
+def names_in(step: _Exchange) -> Iterator[str]:
     """Yield the values that may have to be unique."""
     return (each.value for each in fields_of(step.request) if _is_text(each) and _UNIQUE_FIELD.search(each.name))
 
 
-def made_up(steps: Sequence[Step]) -> dict[Step, list[Field]]:
+def made_up(steps: Sequence[S]) -> dict[S, list[Field]]:
     """Return the values that an accepted write was the first to know, and that seem to name what it created."""
-    found: dict[Step, list[Field]] = {}
+    found: dict[S, list[Field]] = {}
     earlier: list[str] = []
     for step in steps:
         request, response = step.request, step.response
         if response.status >= HTTPStatus.BAD_REQUEST:
             continue
-        if step.is_write:
+        if request.is_write:
             creates = _creates(step)
             fields = [each for each in fields_of(request) if _may_be_made_up(each, creates=creates)]
             if new := [each for each in fields if not any(each.value in text for text in earlier)]:
@@ -74,7 +82,7 @@ def _may_be_made_up(field: Field, *, creates: bool) -> bool:
     return creates and bool(_NAME_FIELD.search(field.name))
 
 
-def _creates(step: Step) -> bool:
+def _creates(step: _Exchange) -> bool:
     """An update must keep its names: they may be those of the account that the tests log in with."""
     request = step.request
     operation = words(request.path, request.operation)

@@ -1,4 +1,4 @@
-"""Compares the JSON values that were the same in the recording and in all replays of the control. Pure."""
+"""Compares the JSON values that were the same in the recording and in all replays of the control."""
 
 from __future__ import annotations
 
