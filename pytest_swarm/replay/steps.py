@@ -160,17 +160,16 @@ def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
         keys = {value for name, value in named if value and IDEMPOTENCY_NAME.search(name)} - seen
         seen.update(new, keys)
         # Different routes that look the same once they are masked and shortened get a number.
-        operation = route_operation(request)
-        label = _HASH.sub("*", mask(operation))
-        shown = printable(f"{_route_of(request, mask)} {label}".strip())[:_MAX_ROUTE_LENGTH]
+        shown = printable(route_of(request, mask))[:_MAX_ROUTE_LENGTH]
         numbers = namesakes.setdefault(shown, {})
-        number = numbers.setdefault(f"{_route_of(request, Mask())} {operation}", len(numbers) + 1)
+        number = numbers.setdefault(f"{route_of(request, Mask())} {request.operation}", len(numbers) + 1)
         yield Step(request, response, shown if number == 1 else f"{shown} ({number})", new, public, tuple(keys))
 
 
-def _route_of(request: Request, mask: Mask) -> str:
+def route_of(request: Request, mask: Mask) -> str:
     segments = ("*" if MARKER.search(each) else each for each in mask(request.path).split("/"))
-    return "?".join(filter(None, [location_without_secrets("/".join(segments)), mask(route_query(request.target))]))
+    route = "?".join(filter(None, [location_without_secrets("/".join(segments)), mask(route_query(request.target))]))
+    return f"{route} {_HASH.sub('*', mask(route_operation(request)))}".strip()
 
 
 def _first_of_each(steps: Sequence[Step], routes: int) -> set[Step]:
