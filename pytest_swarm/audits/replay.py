@@ -239,3 +239,5 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
             names = ", ".join(f"{each.method} {each.route}" for each in self.excluded[:_EXCLUDED_SHOWN])
             more = f" and {len(self.excluded) - _EXCLUDED_SHOWN} more" if len(self.excluded) > _EXCLUDED_SHOWN else ""
             yield f"excluded, because they are slow or do not repeat on the old version: {names}{more}"
+            first = self.excluded[0]
+            yield f"    {first.method} {first.route} {first.reason}"

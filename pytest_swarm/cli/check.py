@@ -7,7 +7,7 @@ import functools
 import time
 from collections.abc import Iterator
 
-from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.analysis.findings import Code, FindingKind, Severity
 from pytest_swarm.analysis.resolution import resolution_line
 from pytest_swarm.audits.release import ReleaseCode
 from pytest_swarm.audits.schema import SchemaFinding
@@ -16,7 +16,7 @@ from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.check_headline import headline
 from pytest_swarm.cli.deployment import Deploying, Deployment
 from pytest_swarm.cli.reporting import FAILED, PASSED, UNPROVEN, Reporter, exit_status
-from pytest_swarm.load.generator import InvalidRun, LoadFailed
+from pytest_swarm.load.generator import InvalidRun, LoadFailed, Overloaded
 from pytest_swarm.load.node_targets import resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.measure.release_change import ReleaseChange, ReleaseSteps
@@ -45,7 +45,7 @@ def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) ->
     try:
         with _change(deployment, config) as change:
             result = deployment.measure(change)
-    except NothingRecorded as error:
+    except (NothingRecorded, Overloaded) as error:
         reporter.session.any_failed = True
         console.result([f"unproven: {message_of(error, config.dialect)}; nothing was updated"])
         return UNPROVEN
@@ -96,5 +96,7 @@ def verdict_lines(result: Result, config: CheckConfig, engine: str) -> list[str]
 
 
 def _warnings(result: Result, config: CheckConfig) -> list[str]:
-    shown = (ReleaseCode.OLD_IMAGE_KEPT, *SchemaFinding, *ServicesFinding)
+    shown: list[FindingKind] = [ReleaseCode.OLD_IMAGE_KEPT, *SchemaFinding, *ServicesFinding]
+    if result.change.failure or result.messages(Severity.UNPROVEN):  # otherwise, the headline has the caveats
+        shown += [Code.RATE_LOWERED, Code.STALLED_DURING_MIGRATION]
     return [each.message.render(config.dialect) for each in result.findings if each.kind in shown]

@@ -87,7 +87,9 @@ def _read_cases(reports: list[Path], started: float) -> list[Case]:
     """Read the first report that this run has written."""
     for report in reports:
         with contextlib.suppress(OSError):
-            if (found := report.stat()).st_mtime >= started - _CLOCK_TICK_SECONDS and found.st_size <= _MAX_REPORT_BYTES:
+            if (
+                found := report.stat()
+            ).st_mtime >= started - _CLOCK_TICK_SECONDS and found.st_size <= _MAX_REPORT_BYTES:
                 return cases_in(report.read_bytes(), found.st_mtime)
     return []
 

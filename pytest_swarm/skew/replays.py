@@ -13,7 +13,7 @@ from pytest_swarm.replay.control import establish_control
 from pytest_swarm.replay.matrix import Matrix, control_problem, notice
 from pytest_swarm.replay.recording import NothingRecorded
 from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, Send, in_time
-from pytest_swarm.replay.steps import around_writes, route_of
+from pytest_swarm.replay.steps import around_writes
 from pytest_swarm.replay.versions import LOG_DELAY_SECONDS, LogLine, Version
 from pytest_swarm.skew.backend import CopyFailed
 from pytest_swarm.skew.evidence import Age, Evidence, Kind, Symptom, Symptoms
@@ -22,7 +22,6 @@ from pytest_swarm.skew.plan import needs_copy
 from pytest_swarm.skew.stages import Pair, Stages
 from pytest_swarm.skew.tally import Tally
 from pytest_swarm.skew.traffic import UNKNOWN_ADDRESS
-from swarm_loadgen.masking import Mask
 
 _NAMES_SHOWN = 3
 
@@ -123,14 +122,15 @@ class Replays:
             time.sleep(LOG_DELAY_SECONDS)
             logs = self._stages.backend.logs(started)
         receivers = combination.choose(pair.old.send, pair.new.send)
-        ages: dict[Send, Age] = dict(zip(receivers, combination.choose(Age.OLD, Age.NEW), strict=True))
+        ages: dict[Send, Age] = {pair.old.send: Age.OLD, pair.new.send: Age.NEW}
+        ages.update(zip(receivers, combination.choose(Age.OLD, Age.NEW), strict=True))
         found = dict(logged_errors(logs, redact)) if is_judged else {}
         last_write: Attempt | None = None
         for each in attempts:
             symptom, response = Symptom(Kind.ROUTE, " ".join(each.step.name)), each.response
             if each.judgement.outcome is Outcome.FAILED and each.receiver and symptom not in found:
                 is_other = last_write is not None and last_write.receiver != each.receiver
-                is_elsewhere = route_of(each.request, Mask()) != route_of(each.step.request, Mask())
+                is_gone = response.status in UNKNOWN_ADDRESS and combination is Combination.NEW
                 found[symptom] = Evidence(
                     message=self.matrix.masked(each.judgement.detail),
                     age=ages[each.receiver],
@@ -138,8 +138,7 @@ class Replays:
                     exception=logged_during(logs, response, ages[each.receiver], redact)
                     or redact(each.judgement.message),
                     after=" ".join(last_write.step.name) if last_write and is_other else "",
-                    is_unknown_address=response.status in UNKNOWN_ADDRESS
-                    and (is_elsewhere or combination is Combination.NEW),
+                    is_unknown_address=each.judgement.is_unknown_address or is_gone,
                     is_signed_out=each.judgement.is_signed_out,
                     is_certain=True,
                 )
