@@ -12,6 +12,8 @@ _STRINGS = ("character varying", "varchar", "character", "char", "citext", "tiny
 _BYTES = ("varbinary", "binary", "bytea", "tinyblob", "blob", "mediumblob", "longblob")
 _LONG = 2**24 - 2  # stands for a plain `text`: above every length that can be declared, and below `mediumtext`
 _LENGTHS = {"tiny": 2**8 - 1, "medi": 2**24 - 1, "long": 2**32 - 1}
+# MySQL's character sets by size. Any other has the letters of some languages only.
+_REPERTOIRES = {"ascii": 0, "utf8": 2, "utf8mb3": 2, "ucs2": 2, "utf8mb4": 3, "utf16": 3, "utf16le": 3, "utf32": 3}
 _ARGUMENTS = re.compile(r"\((.*)\)")
 _LABEL = re.compile(r"'((?:[^']|'')*)'")
 
@@ -37,6 +39,12 @@ def type_change(old: str, new: str) -> Literal["type-narrowed", "type-changed"] 
         return "type-changed"
     is_wider = before.labels <= after.labels and all(a <= b for a, b in zip(before.limits, after.limits, strict=True))
     return None if is_wider else "type-narrowed"
+
+
+def loses_characters(old: str, new: str) -> bool:
+    """Whether the new character set lacks characters of the old one. A type that is not text has none."""
+    before, after = _REPERTOIRES.get(old, 1), _REPERTOIRES.get(new, 1)
+    return bool(old and new) and old != new and (after < before or after == before == 1)
 
 
 def _range_of(declared: str) -> _Range:

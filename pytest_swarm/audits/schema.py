@@ -34,6 +34,18 @@ _MESSAGES: Mapping[Kind, str] = {
     "type-changed": "column {table}.{column} changed its type {detail}",
     "constraint-added": "table {table} has the new constraint {constraint}: {detail}",
 }
+_USES: Mapping[tuple[bool | None, bool | None], str] = {
+    (True, True): "the old version read it and wrote to it",
+    (True, False): "the old version read it, but did not write to it",
+    (False, True): "the old version wrote to it, but did not read it",
+    (False, False): "not tested: the old version did not use this table",
+    (True, None): "the old version read it; whether it wrote to it is unknown: {}",
+    (None, True): "the old version wrote to it; whether it read it is unknown: {}",
+    (False, None): "the old version did not read it; whether it wrote to it is unknown: {}",
+    (None, False): "the old version did not write to it; whether it read it is unknown: {}",
+    (None, None): "whether the old version used this table is unknown: {}",
+}
+_FAILURES_UNCOUNTED = "the statistics omit statements that fail"
 _CHANGES_SHOWN = 8
 _MENTIONS_COLUMN = re.compile(r"\b(?:column|field)\b", re.IGNORECASE)
 
@@ -42,21 +54,45 @@ class SchemaFinding(FindingKind):
     SCHEMA_NOT_COMPARED = Severity.NOTE, "the schema of {service} was not compared: {reason}"
 
 
+class TableUse(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+    """What the old version did with a table after the migration, according to the database's statistics."""
+
+    read: Annotated[bool | None, Meta(description="Absent if unknown.")] = None
+    written: Annotated[bool | None, Meta(description="Absent if unknown.")] = None
+    reason: Annotated[str, Meta(description="Why `read` or `written` is unknown.")] = ""
+
+    def __str__(self) -> str:
+        return _USES[self.read, self.written].format(self.reason)
+
+    def despite_failures(self) -> TableUse:
+        """Withdraw the claims that the table was not used."""
+        if False not in (self.read, self.written):
+            return self
+        return TableUse(read=self.read or None, written=self.written or None, reason=_FAILURES_UNCOUNTED)
+
+
 class SchemaChange(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
     """A change of a schema that can break code that was written for the earlier one."""
 
     kind: Kind
-    service: Annotated[str, Meta(description="The service that runs the database server.")]
-    database: str
+    service: Annotated[str, Meta(description="The service that runs the database server, or mounts the SQLite file.")]
+    database: Annotated[str, Meta(description="Its name, or the path of the SQLite file.")]
     table: Annotated[str, Meta(description="Prefixed with its PostgreSQL schema, unless that is `public`.")]
     column: str = ""
     constraint: str = ""
     detail: Annotated[str, Meta(description="The new name, both types, or the constraint's definition.")] = ""
     is_in_exception: Annotated[bool, Meta(description="Whether a logged exception names it.")] = False
+    use: Annotated[TableUse | None, Meta(description="Absent unless the old version ran alone after a migration.")] = (
+        None
+    )
 
     def __str__(self) -> str:
         fields = {"table": self.table, "column": self.column, "constraint": self.constraint, "detail": self.detail}
         return _MESSAGES[self.kind].format_map(fields)
+
+    def with_use(self) -> str:
+        """Describe the change and its table's use. An exception that names the change already proves the use."""
+        return f"{self}; {self.use}" if self.use and not self.is_in_exception else str(self)
 
 
 class SchemaAudit(Audit, frozen=True, kw_only=True):
@@ -75,22 +111,25 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         return [SchemaFinding.SCHEMA_NOT_COMPARED(service=name, reason=why) for name, why in self.not_compared.items()]
 
     def lines(self) -> Sequence[str]:
-        lines = [f"{self.label(each)}: {each}" for each in self.changes[:_CHANGES_SHOWN]]
+        lines = [f"{self.label(each)}: {each.with_use()}" for each in self.changes[:_CHANGES_SHOWN]]
         rest = len(self.changes) - _CHANGES_SHOWN
         return [*lines, f"... and {rest} more schema changes"] if rest > 0 else lines
 
     def explaining(self, lines: Iterable[str]) -> SchemaAudit:
         """Mark the changes that these exceptions name, and put them first."""
         named = {each for line in lines for each in changes_named_in(self.changes, line)}
-        changes = [
-            structs.replace(each, is_in_exception=each.is_in_exception or each in named) for each in self.changes
-        ]
+        failing = {(each.service, each.database, each.table) for each in named}
+        changes = []
+        for each in self.changes:
+            has_failed = (each.service, each.database, each.table) in failing
+            use = each.use.despite_failures() if each.use and has_failed else each.use
+            changes.append(structs.replace(each, is_in_exception=each.is_in_exception or each in named, use=use))
         return structs.replace(self, changes=tuple(sorted(changes, key=lambda each: not each.is_in_exception)))
 
     def label(self, change: SchemaChange) -> str:
         """Return the words that introduce a change. They name its database if several have changed."""
         is_ambiguous = len({(each.service, each.database) for each in self.changes}) > 1
-        where = f" in {change.service}/{change.database}" if is_ambiguous else ""
+        where = f" in {change.service}/{change.database.lstrip('/')}" if is_ambiguous else ""
         if change.is_in_exception:
             return f"the schema change{where} behind the exception"
         return f"warning: a schema change{where} can break the old version"

@@ -7,7 +7,8 @@ import functools
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 
-from pytest_swarm.audits.column_types import type_change
+from pytest_swarm.audits.check_constraints import is_implied
+from pytest_swarm.audits.column_types import loses_characters, type_change
 from pytest_swarm.audits.schema import SchemaChange
 
 UNIQUE, CHECK = "unique", "check"
@@ -21,6 +22,7 @@ class Column:
     has_default: bool
     """Whether the server supplies a value: a default, a sequence or an expression."""
     position: int
+    character_set: str = ""
 
     @property
     def is_required(self) -> bool:
@@ -75,6 +77,9 @@ def _table_changes(old: Table, new: Table, change: _Change) -> Iterator[SchemaCh
         if (now := new.columns.get(name)) is not None:
             if kind := type_change(column.type, now.type):
                 yield change(kind=kind, column=name, detail=f"from {column.type} to {now.type}")
+            elif loses_characters(column.character_set, now.character_set):
+                detail = f"from {column.character_set} to {now.character_set}"
+                yield change(kind="type-narrowed", column=name, detail=detail)
             # A default does not help code that writes NULL explicitly, as object-relational mappers do.
             is_stricter = column.is_nullable > now.is_nullable or column.is_required < now.is_required
             if is_stricter and not (old.is_view or new.is_view):
@@ -96,6 +101,9 @@ def _table_changes(old: Table, new: Table, change: _Change) -> Iterator[SchemaCh
 
 def _restricts_old_writes(constraint: Constraint, earlier: Collection[Constraint], added: Mapping[str, Column]) -> bool:
     if constraint in earlier:
+        return False
+    checks = [each.definition for each in earlier if each.kind == CHECK == constraint.kind]
+    if any(is_implied(constraint.definition, each) for each in checks):
         return False
     new_columns = [added[name] for name in constraint.columns if name in added]
     # The old version leaves such a column NULL, which satisfies most keys; a required one is reported by itself.

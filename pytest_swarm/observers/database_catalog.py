@@ -51,6 +51,16 @@ SELECT json_build_array('constraint', current_database(), t.name, c.relname,
     AND pg_index_column_has_property(c.oid, array_position(i.indkey::int2[], attnum) + 1, 'orderable')),
   regexp_replace(pg_get_indexdef(i.indexrelid), '^.* USING \\w+', 'UNIQUE'))
 FROM tables t JOIN pg_index i ON i.indrelid = t.oid JOIN pg_class c ON c.oid = i.indexrelid WHERE i.indisunique
+UNION ALL
+SELECT json_build_array('constraint', current_database(), t.name, c.conname, 'check', ARRAY[a.attname],
+  regexp_replace(replace(pg_get_constraintdef(c.oid), ' NOT VALID', ''), '\\mVALUE\\M', quote_ident(a.attname), 'g'))
+FROM tables t JOIN pg_attribute a ON a.attrelid = t.oid JOIN pg_constraint c ON c.contypid = a.atttypid
+WHERE NOT a.attisdropped
+UNION ALL
+SELECT json_build_array('constraint', current_database(), t.name, a.attname, 'generated', ARRAY[a.attname],
+  'GENERATED ALWAYS')
+FROM tables t JOIN pg_attribute a ON a.attrelid = t.oid
+WHERE a.attnum > 0 AND NOT a.attisdropped AND (a.attidentity = 'a' OR to_jsonb(a) ->> 'attgenerated' <> '')
 """
 _OWN = "NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')"
 # Only MariaDB runs the first comment, and only MySQL the second.
@@ -59,7 +69,8 @@ SELECT JSON_ARRAY('column', c.table_schema, c.table_name, c.column_name, CAST(c.
   c.is_nullable = 'YES',
   COALESCE(c.column_default, 'NULL') <> 'NULL' OR c.extra LIKE '%auto_increment%' OR c.extra LIKE '%GENERATED%'
     OR (c.data_type = 'enum' AND c.is_nullable = 'NO'), c.ordinal_position,
-  (c.table_schema, c.table_name) IN (SELECT table_schema, table_name FROM information_schema.views))
+  (c.table_schema, c.table_name) IN (SELECT table_schema, table_name FROM information_schema.views),
+  c.character_set_name)
 FROM information_schema.columns c WHERE c.table_schema {_OWN};
 SELECT JSON_ARRAY('constraint', table_schema, table_name, index_name, 'unique', NULL,
   CONCAT('UNIQUE (`', GROUP_CONCAT(COALESCE(column_name, '?') ORDER BY seq_in_index SEPARATOR '`, `'), '`)'))
@@ -115,17 +126,22 @@ def snapshot_of(rows: Iterable[Sequence[Any]]) -> Snapshot:
     """Build the tables from the rows of the catalog queries."""
     databases: dict[str, dict[str, Table]] = defaultdict(dict)
     for kind, database, table_name, name, *fields in rows:
-        table = databases[_text(database)].setdefault(_text(table_name), Table())
+        table = databases[name_of(database)].setdefault(name_of(table_name), Table())
         if kind == "column":
-            declared, is_nullable, has_default, position, is_view = fields
-            table.columns[_text(name)] = Column(_text(declared), bool(is_nullable), bool(has_default), int(position))
+            declared, is_nullable, has_default, position, is_view, *rest = fields
+            character_set = name_of(rest[0]) if rest and rest[0] else ""
+            column = Column(name_of(declared), bool(is_nullable), bool(has_default), int(position), character_set)
+            table.columns[name_of(name)] = column
             table.is_view = bool(is_view)
         else:
             group, columns, definition = fields
             columns = re.findall(r"`([^`]+)`", definition) if columns is None else columns
-            table.constraints.append(Constraint(_text(name), group, frozenset(map(_text, columns)), _text(definition)))
+            table.constraints.append(
+                Constraint(name_of(name), group, frozenset(map(name_of, columns)), name_of(definition))
+            )
     return dict(databases)
 
 
-def _text(value: object) -> str:
+def name_of(value: object) -> str:
+    """Return a name or a definition as one printable line."""
     return " ".join(printable(str(value)).split())

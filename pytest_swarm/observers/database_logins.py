@@ -19,6 +19,9 @@ _ROOT_PASSWORDS = {
 # PostgreSQL shows each client's user and database in the title of a process, and healthchecks name a user.
 _SESSION_TITLE = re.compile(r"postgres: (?:\S+: )?(\S+) (\S+) (?:\[local\]|\S+\(\d+\))")
 _USER_OPTION = re.compile(r"(?:\s-U ?|--username[= ])[\"']?(\w[\w.-]*)")
+_PORT_OPTION = re.compile(r"(?:\s-[pP] ?|\bport[= ])(\d{2,5})\b")
+_PORT_VARIABLE = re.compile(r".*(?:POSTGRES|PG|MYSQL|MARIADB|DB|DATABASE).*PORT(?:_NUMBER)?")
+_DEFAULT_PORTS = {POSTGRES: 5432, MYSQL: 3306}
 
 Environment = Mapping[str, str]
 
@@ -43,6 +46,16 @@ def logins_for(dialect: str, own: Environment, others: Iterable[Environment], hi
         found += [Login(user, password, database) for user, database in _SESSION_TITLE.findall(hints)]
         found += [Login(user, password) for user in _USER_OPTION.findall(hints)]
     return list(dict.fromkeys(found))[:_MAX_LOGINS]
+
+
+def declared_ports(dialect: str, own: Environment, others: Iterable[Environment], hints: str = "") -> list[int]:
+    """Return the ports on which the server may listen, the most likely first."""
+    url = re.compile(rf"\b(?:{_SCHEMES[dialect]})(?:\+\w+)?://(?:\S*@)?[^\s/@:]+:(\d+)(?![^\s/?])")
+    found = _PORT_OPTION.findall(hints)
+    for environment in (own, *others):
+        for name, value in environment.items():
+            found += [value] if _PORT_VARIABLE.fullmatch(name) and value.isdecimal() else url.findall(value)
+    return list(dict.fromkeys([*map(int, found), _DEFAULT_PORTS[dialect]]))
 
 
 def _in_urls(dialect: str, environment: Environment) -> Iterator[Login]:

@@ -5,17 +5,16 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 
 from pytest_swarm import Load
 from pytest_swarm.audits.schema import SchemaAudit
 from pytest_swarm.cluster.conditions import is_running
-from pytest_swarm.images.debian_base import stream_root_file_system
-from pytest_swarm.images.services import has_image
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.stack.stack import Stack
+from tests.cluster.database_images import MARIADB, PASSWORD, POSTGRES, Database, built
 from tests.cluster.small_stacks import WEB, deploy_services
 
 if TYPE_CHECKING:
@@ -23,7 +22,6 @@ if TYPE_CHECKING:
 
 pytestmark = [pytest.mark.cluster, pytest.mark.soak, pytest.mark.timeout(900)]
 
-PASSWORD = "p@ss/w0rd"
 TABLES = """
 CREATE TABLE posts (id int PRIMARY KEY, title varchar(200), body text, views bigint, slug varchar(50), author int,
   state int NOT NULL DEFAULT 0, legacy date, price decimal(8, 2), CONSTRAINT one_slug UNIQUE (slug));
@@ -61,66 +59,9 @@ EXPECTED = {
 }
 
 
-@dataclasses.dataclass(frozen=True)
-class Database:
-    image: str
-    packages: tuple[str, ...]
-    service: dict[str, Any]
-    client: tuple[str, ...]
-    widening: str
-    narrowing: str
-    url: str = ""
-
-
-POSTGRES = Database(
-    "swarm-rollout-test-store-p:1",
-    ("postgresql",),
-    {
-        "user": "postgres",
-        "environment": {"POSTGRES_USER": "ann", "POSTGRES_PASSWORD_FILE": "/run/secrets/password"},
-        "secrets": ["password"],
-        "command": [
-            "sh",
-            "-ec",
-            "PATH=$PATH:$(echo /usr/lib/postgresql/*/bin); export PGDATA=/tmp/data\n"
-            "initdb -U ann -A scram-sha-256 --pwfile /run/secrets/password --no-sync\n"
-            "echo 'CREATE DATABASE shop' | postgres --single postgres\n"
-            "exec postgres -p 6543 -k /tmp -c listen_addresses='*' -c fsync=off",
-        ],
-    },
-    ("env", f"PGPASSWORD={PASSWORD}", "psql", "-h", "/tmp", "-p", "6543", "-U", "ann", "shop", "-c"),
-    "ALTER TABLE authors ALTER name TYPE text, ALTER name DROP NOT NULL; ALTER TABLE posts ALTER price TYPE numeric",
-    "ALTER TABLE posts ALTER views TYPE int, ALTER slug SET NOT NULL",
-)
-MARIADB = Database(
-    "swarm-rollout-test-store-m:1",
-    ("mariadb-server-core", "mariadb-client-core"),
-    {
-        "user": "nobody",
-        "command": [
-            "sh",
-            "-ec",
-            "mariadb-install-db --no-defaults --datadir=/tmp/data --skip-test-db\n"
-            "echo 'CREATE DATABASE shop;' >/tmp/init.sql\n"
-            f"echo \"GRANT ALL ON shop.* TO ann IDENTIFIED BY '{PASSWORD}';\" >>/tmp/init.sql\n"
-            "/usr/sbin/mariadbd --no-defaults --datadir=/tmp/data --socket=/tmp/s --init-file=/tmp/init.sql & wait",
-        ],
-    },
-    ("mariadb", "--socket=/tmp/s", "--user=ann", f"--password={PASSWORD}", "shop", "-e"),
-    "ALTER TABLE authors MODIFY name text; ALTER TABLE posts MODIFY price decimal(12, 3)",
-    "ALTER TABLE posts MODIFY views int, MODIFY slug varchar(50) NOT NULL",
-    "mysql+pymysql://ann:p%40ss%2Fw0rd@db/shop",
-)
-
-
 @pytest.fixture(params=[POSTGRES, MARIADB], ids=["postgresql", "mariadb"])
 def database(request: pytest.FixtureRequest, swarm_host: docker.DockerClient) -> Database:
-    chosen: Database = request.param
-    if not has_image(swarm_host, chosen.image):
-        repository, _, tag = chosen.image.partition(":")
-        archive = stream_root_file_system(chosen.packages, print)
-        swarm_host.api.import_image_from_data(archive, repository=repository, tag=tag)
-    return chosen
+    return built(request.param, swarm_host)
 
 
 def start(swarm: Cluster, folder: Path, database: Database) -> tuple[Stack, Callable[[str], None]]:

@@ -5,9 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from msgspec import structs
 
-from pytest_swarm.audits.column_types import type_change
-from pytest_swarm.audits.schema import SchemaAudit, SchemaChange, changes_named_in
+from pytest_swarm.audits.check_constraints import is_implied
+from pytest_swarm.audits.column_types import loses_characters, type_change
+from pytest_swarm.audits.schema import SchemaAudit, SchemaChange, TableUse, changes_named_in
 from pytest_swarm.audits.schema_comparison import breaking_changes
 from pytest_swarm.observers.database_catalog import rows_of, snapshot_of
 
@@ -125,3 +127,39 @@ def test_a_change_is_a_warning_unless_it_explains_an_exception() -> None:
 def test_incomplete_output_is_not_taken_for_dropped_tables() -> None:
     assert rows_of('["a"]\n["end"]\n') == [["a"]]
     assert rows_of('["a"]\n') is rows_of("") is None
+
+
+def test_a_line_says_how_the_table_was_used_unless_an_exception_contradicts_the_statistics() -> None:
+    unused = [structs.replace(each, use=TableUse(read=False, written=False)) for each in CHANGES[:3]]
+
+    lines = SchemaAudit(changes=tuple(unused)).explaining(["column notes.value does not exist"]).lines()
+
+    assert [line.partition("; ")[2] for line in lines] == [
+        "",
+        "not tested: the old version did not use this table",
+        "whether the old version used this table is unknown: the statistics omit statements that fail",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("strict", "loose"),
+    [
+        ("CHECK (`a` in (_utf8mb4\\'x\\'))", "CHECK (`a` in (_utf8mb4\\'y\\',_utf8mb4\\'x\\'))"),
+        ("CHECK ((a = 'x'::text))", "CHECK (((a)::text = ANY ((ARRAY['x'::character varying, 'y'])::text[])))"),
+        ("CHECK ((price > 0))", "CHECK ((price >= 0))"),
+        ("CHECK ((length(a) <= 10))", "CHECK ((length((a)::text) < 20))"),
+    ],
+)
+def test_a_check_may_be_loosened_but_not_tightened(strict: str, loose: str) -> None:
+    assert (is_implied(loose, strict), is_implied(strict, loose)) == (True, False)
+
+
+def test_a_check_of_something_else_is_not_implied() -> None:
+    assert not is_implied("CHECK (b > 0)", "CHECK (a > 1)")
+    assert not is_implied("CHECK (a < 5)", "CHECK (a > 1)")
+    assert not is_implied("CHECK (a in (1, 2) and b > 0)", "CHECK (a in (1))")
+
+
+@pytest.mark.parametrize(("small", "large"), [("ascii", "latin1"), ("latin1", "utf8mb3"), ("utf8", "utf8mb4")])
+def test_a_character_set_may_grow_but_not_shrink(small: str, large: str) -> None:
+    assert (loses_characters(small, large), loses_characters(large, small)) == (False, True)

@@ -1,7 +1,7 @@
 """The accounts that a stack declares for its database."""
 
 from pytest_swarm.observers.database_catalog import client_command
-from pytest_swarm.observers.database_logins import MYSQL, POSTGRES, Login, logins_for
+from pytest_swarm.observers.database_logins import MYSQL, POSTGRES, Login, declared_ports, logins_for
 
 
 def test_the_administrator_comes_first_and_the_application_s_accounts_follow() -> None:
@@ -28,3 +28,9 @@ def test_a_password_is_never_an_argument() -> None:
         arguments, environment = client_command(dialect, "client", Login("ann", "hunter2"), 1234, "SELECT 1")
         assert "hunter2" not in " ".join(arguments)
         assert "hunter2" in environment.values()
+
+
+def test_the_declared_ports_come_before_the_default() -> None:
+    application = {"DATABASE_URL": "postgres://ann:1234@db:6001/shop", "PORT": "8080", "CACHE": "redis://cache:6379"}
+
+    assert declared_ports(POSTGRES, {"PGPORT": "6000"}, [application], "postgres -p 6543") == [6543, 6000, 6001, 5432]

@@ -1,0 +1,122 @@
+"""Looks into a running container through the Engine API alone: the engine may be remote, and the image has no shell."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import dataclasses
+import functools
+import json
+import struct
+import tarfile
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from typing import IO, TYPE_CHECKING, Any, NamedTuple
+
+from pytest_swarm.host.engine_client import engine_errors
+from pytest_swarm.runtime.errors import SwarmError
+
+if TYPE_CHECKING:
+    import docker
+
+_MAX_OUTPUT_BYTES = 64 << 20
+_MAX_TEXT_BYTES = 4096
+_RUN_SECONDS = 30.0
+_NOT_FOUND = 404
+_FRAME = struct.Struct(">BxxxL")
+_STDOUT = 1
+
+
+class Unreadable(SwarmError):
+    """A database could not be read."""
+
+
+def read_errors() -> tuple[type[Exception], ...]:
+    """Return what reading from a container may raise."""
+    return (*engine_errors(), Unreadable, tarfile.TarError, RuntimeError, LookupError, TypeError)
+
+
+class Output(NamedTuple):
+    status: int | None
+    """None if the command was still running."""
+    text: str
+    errors: str
+
+
+@dataclasses.dataclass(frozen=True)
+class Container:
+    """A running container of a service, and the client of the engine that runs it."""
+
+    service: str
+    api: docker.APIClient
+    id: str
+
+    @functools.cached_property
+    def details(self) -> Mapping[str, Any]:
+        return dict(self.api.inspect_container(self.id))
+
+    @property
+    def variables(self) -> dict[str, str]:
+        return dict(each.partition("=")[::2] for each in self.details["Config"].get("Env") or ())
+
+    def processes(self) -> list[tuple[str, str]]:
+        """Return the name and the command line of each process."""
+        # The engine runs its own host's `ps`, which may be BusyBox's.
+        rows = self.api.top(self.id, "-e -o pid,comm,args")["Processes"] or ()
+        return [(row[1], row[-1]) for row in rows]
+
+    def run(
+        self, command: Sequence[str], environment: Mapping[str, str] | None = None, seconds: float = _RUN_SECONDS
+    ) -> Output:
+        """Run a program. Its output is cut off if it is too long, or still arrives after `seconds`."""
+        run = self.api.exec_create(self.id, list(command), environment=environment)["Id"]
+        text, errors, deadline = bytearray(), bytearray(), time.monotonic() + seconds
+        # docker-py reads the bare socket, and so loses output that arrives together with the headers.
+        url, body = self._url(f"exec/{run}/start"), {"Detach": False, "Tty": False}
+        with self.api.post(url, json=body, stream=True, timeout=_RUN_SECONDS) as response:
+            response.raise_for_status()
+            while header := response.raw.read(_FRAME.size):
+                stream, size = _FRAME.unpack(header)
+                (text if stream == _STDOUT else errors).extend(response.raw.read(size))
+                if len(text) + len(errors) > _MAX_OUTPUT_BYTES or time.monotonic() > deadline:
+                    break
+        status = self.api.exec_inspect(run)["ExitCode"]
+        return Output(status, text.decode(errors="replace"), errors.decode(errors="replace"))
+
+    def stat(self, path: str) -> Mapping[str, Any] | None:
+        """Return a file's `size`, `mtime`, `mode` and `linkTarget`, or None if it does not exist."""
+        response = self.api.head(self._archive_url, params={"path": path}, timeout=_RUN_SECONDS)
+        header = response.headers.get("X-Docker-Container-Path-Stat")
+        return dict(json.loads(base64.b64decode(header))) if header else None
+
+    @contextlib.contextmanager
+    def archive(self, path: str) -> Iterator[Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]]]:
+        """Stream the entries at and below `path`, if it exists. Leaving the block ends the download."""
+        # Compressing would take the engine longer than sending.
+        options = {"params": {"path": path}, "headers": {"Accept-Encoding": "identity"}, "timeout": _RUN_SECONDS}
+        with self.api.get(self._archive_url, stream=True, **options) as response:
+            if response.status_code == _NOT_FOUND:
+                yield iter(())
+                return
+            response.raise_for_status()
+            with tarfile.open(fileobj=response.raw, mode="r|", bufsize=1 << 16) as entries:
+                yield ((each, entries.extractfile(each) if each.isfile() else None) for each in entries)
+
+    def read_text(self, path: str) -> str:
+        """Return the beginning of a file, or "" if it cannot be read."""
+        with contextlib.suppress(*read_errors()), self.archive(path) as entries:
+            _, file = next(entries, (None, None))
+            if file and (content := file.read(_MAX_TEXT_BYTES)):
+                return content.decode(errors="replace")
+        # An archive does not follow a link, and lacks what is in memory, such as the secrets of Docker's swarm mode.
+        with contextlib.suppress(*read_errors()):
+            output = self.run(["head", "-c", str(_MAX_TEXT_BYTES), path])
+            return "" if output.status else output.text
+        return ""
+
+    def _url(self, path: str) -> str:
+        return f"{self.api.base_url}/v{self.api.api_version}/{path}"
+
+    @property
+    def _archive_url(self) -> str:
+        return self._url(f"containers/{self.id}/archive")
