@@ -96,7 +96,7 @@ class Sample:
 
 def sample_of(output: str, database: str) -> Sample:
     """Parse the output of a sample's query."""
-    (_, time, is_counting, has_idle_timer), *rows = rows_of(output) or ()
+    (_, time, is_counting, has_idle_timer), *rows = rows_of(output) or []
     connections = {row[1]: Connection(*row[2:]) for row in rows if row[0] == "connection"}
     own = [row for row in rows if row[0] == "table" and name_of(row[1]) == database]
     tables = {name_of(row[2]): Counts(*map(int, row[3:])) for row in own}
