@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.cluster.conditions import OperationFailed
@@ -45,15 +45,18 @@ class ReleaseSteps:
         if self.target is not None:
             time.sleep(max(0.0, self._settled - time.monotonic()))
 
-    def counting_table_use(self) -> contextlib.AbstractContextManager[None]:
+    @contextlib.contextmanager
+    def counting_table_use(self) -> Iterator[None]:
         schemas = self.target.stack.schemas if self.target else None
-        return schemas.counting_table_use() if schemas else contextlib.nullcontext()
+        with schemas.counting_table_use() if schemas else contextlib.nullcontext():
+            yield
+            self.settle()
 
     def take_all(self, *, rollback: bool) -> None:
         self.migrate()
         if self.release.migrations:
             with self.counting_table_use():
-                self.settle()
+                pass  # only the load uses the old version
         self.update()
         if rollback:
             self.rollback()
