@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from pytest_swarm.load.generator import LoadFailed as LoadFailed
     from pytest_swarm.load.settings import BadLoad as BadLoad
     from pytest_swarm.measure.result import Result as Result
+    from pytest_swarm.plugin.compose_switch import ComposeSwitch as ComposeSwitch
     from pytest_swarm.plugin.load import Load as Load
     from pytest_swarm.plugin.load import LoadRun as LoadRun
     from pytest_swarm.plugin.run import BudgetBroken as BudgetBroken
@@ -72,6 +73,7 @@ _HOMES = {
     "measure.result": ("Result",),
     "plugin.load": ("Load", "LoadRun"),
     "plugin.run": ("BudgetBroken", "Run"),
+    "plugin.compose_switch": ("ComposeSwitch",),
     "plugin.version_skew": ("Record", "Recording", "VersionSwitch"),
     "plugin.watch": ("Watch",),
     "providers.existing": ("ExistingSwarm", "Refused"),

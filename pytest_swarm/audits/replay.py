@@ -53,6 +53,10 @@ class ReplayCode(FindingKind):
         "{count} routes fail on a second task of the old version, so only the stack's own tasks got them: {routes}",
     )
     RESTART_UNTESTED = Severity.NOTE, "no task of the old version was started after the migration: {reason}"
+    NEW_TESTS_FAILED = (
+        Severity.NOTE,
+        "{count} of the new version's own tests failed on it, so its new features may not have written their data",
+    )
     WRITES_NOT_REPLAYED = Severity.NOTE, "{count} recorded writes were not replayed: {use.allow_writes} allows that"
     RECORDING_LIMITED = Severity.NOTE, "{limit}"
 

@@ -53,7 +53,7 @@ def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) ->
         reporter.session.any_failed = True
         console.result([message_of(error, config.dialect), *getattr(error, "__notes__", ())])
         return FAILED
-    console.notes(service.kept_connections(began), *_warnings(result, config))
+    console.notes(service.kept_connections(began), *warnings_of(result, config))
     lines = verdict_lines(result, config, service.cluster.engine.title_on(service.cluster.docker_version))
     status = reporter.record(result, exit_status(result, if_invalid=FAILED), lines)
     console.result(lines)
@@ -95,7 +95,7 @@ def verdict_lines(result: Result, config: CheckConfig, engine: str) -> list[str]
     return [*lines, *result.audits.lines(config.dialect), *result.ledger.change_lines(), *scope]
 
 
-def _warnings(result: Result, config: CheckConfig) -> list[str]:
+def warnings_of(result: Result, config: CheckConfig) -> list[str]:
     shown: list[FindingKind] = [ReleaseCode.OLD_IMAGE_KEPT, *SchemaFinding, *ServicesFinding]
     if result.change.failure or result.messages(Severity.UNPROVEN):  # otherwise, the headline has the caveats
         shown += [Code.RATE_LOWERED, Code.STALLED_DURING_MIGRATION]

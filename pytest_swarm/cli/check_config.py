@@ -47,6 +47,8 @@ class CheckConfig:
     sources: Sources | None = None
     """What to record and replay, if anything."""
     choices: Choices = dataclasses.field(default_factory=Choices)
+    from_ref: str = ""
+    """The git ref of the old version; `files` are then those of the new one."""
     given_rate: float | None = None
     start_timeout: float | None = None
 
@@ -65,8 +67,9 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         raise UsageError(f"{given} applies to a new cluster, but an existing swarm is named, too: remove one of them")
     if not files and not options.is_existing:
         raise UsageError("name a Compose file, or an existing swarm with --context NAME or --swarm-host URL")
-    if options.is_existing and args.to:
-        raise UsageError("--to applies to a new cluster: on an existing swarm, use --image or --update")
+    if options.is_existing and (args.to or args.from_ref):
+        name = "--to" if args.to else "--from"
+        raise UsageError(f"{name} applies to a new cluster: on an existing swarm, use --image or --update")
     if args.stack and not options.is_existing:
         raise UsageError("--stack applies to an existing swarm: remove it, or name one with --context NAME")
     release, workload = _release(args), _workload(args)
@@ -86,9 +89,33 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         dialect=args.dialect,
         sources=None if args.runs else sources_from(args, workload, is_disposable=bool(files)),
         choices=Choices() if args.runs else choices_from(args, is_disposable=bool(files)),
+        from_ref=args.from_ref or "",
         given_rate=args.rate,
         start_timeout=args.start_timeout,
     ), options
+
+
+def skew_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
+    """Return the configuration of `skew`, which sends no load of its own choosing. Raises UsageError."""
+    release = _release(args)
+    try:
+        workload = parse_settings({"rate": _DEFAULT_RATE, **request_keywords(args)})
+    except BadLoad as error:
+        raise UsageError(*error.args) from None
+    if (sources := sources_from(args, workload, is_disposable=True)) is None:
+        raise UsageError("name what to test with: --run 'pytest tests/e2e', --explore or --visit PATH")
+    config = CheckConfig(
+        release=release,
+        workload=workload,
+        files=tuple(args.files),
+        through=args.through,
+        dialect=args.dialect,
+        sources=sources,
+        choices=choices_from(args, is_disposable=True),
+        from_ref=args.from_ref or "",
+        start_timeout=args.start_timeout,
+    )
+    return config, options_from(args, engines=())
 
 
 def _release(args: argparse.Namespace) -> ReleaseRequest:
@@ -98,8 +125,12 @@ def _release(args: argparse.Namespace) -> ReleaseRequest:
             raise UsageError(f"--update gives {service} both {other} and {image}: remove one of them")
     if args.runs and len(updates) > 1:
         raise UsageError("advise finds the update policy of one service: give --update once")
-    if not (updates or args.image or args.to):
-        raise UsageError("name the new version with --image IMAGE, --update SERVICE=IMAGE or --to FILE")
+    if not (updates or args.image or args.to or args.from_ref):
+        raise UsageError(
+            "name the new version with --image IMAGE, --update SERVICE=IMAGE or --to FILE, or use --from REF"
+        )
+    if args.to and args.from_ref:
+        raise UsageError("with --from, the new version is the working tree: remove --to or --from")
     try:
         command = parse_command(args.migrate or ())
     except BadStack as error:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cli.stack_plans import plan_versions
-from pytest_swarm.cluster.conditions import OperationFailed, has_run_once
+from pytest_swarm.cluster.conditions import has_run_once
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.preflight import usable_node_image
 from pytest_swarm.cluster.service import Service
@@ -25,8 +25,6 @@ from pytest_swarm.measure.series import Series
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.options import Options
 from pytest_swarm.providers.local import Cluster
-from pytest_swarm.runtime.errors import ExpectedError
-from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.session.clusters import session_cluster
 from pytest_swarm.session.outcome import noting_kept_clusters
 from pytest_swarm.stack.compose_files import find_file
@@ -34,12 +32,8 @@ from pytest_swarm.stack.plan import StackPlan
 from pytest_swarm.stack.preparation import prepare
 from pytest_swarm.stack.provisioning import image_sources
 from pytest_swarm.stack.release import MIGRATION_SECONDS, Release
-from pytest_swarm.stack.stack import caveats_of, deploy
+from pytest_swarm.stack.stack import caveats_of, deploy, starting
 from pytest_swarm.stack.translation import BadStack
-
-
-class NotStarted(ExpectedError):
-    """The old version did not start, which says nothing about the release."""
 
 
 @dataclasses.dataclass
@@ -94,7 +88,7 @@ def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployme
             series.prepare()
         _require_free_names(cluster, plan)
         progress(f"deploying the stack {plan.name}")
-        with _starting():
+        with starting():
             stack = deploy(cluster, plan, config.start_timeout, MIGRATION_SECONDS, notes)
         if has_run_once(stack[main].inspect(), stack[main].tasks()) and not config.release.service:
             main = entrance  # the file did not declare it as one-shot
@@ -110,19 +104,10 @@ def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployme
         notes(note)
         hint = _reuse_hint(options, plan.name, cluster.boot_times.total)
         request = dataclasses.replace(plans.request, service=main)
-        with _starting():  # this waits for one-shot services that the file does not declare
+        with starting():  # this waits for one-shot services that the file does not declare
             release = prepare(cluster, dict(stack), request, plan, plans.new)
         notes(*caveats_of(stack))
         yield Deployment(series, cluster, release, main, service, through, workload, hint)
-
-
-@contextlib.contextmanager
-def _starting() -> Iterator[None]:
-    try:
-        yield
-    except (OperationFailed, DeadlineExceeded) as error:
-        advice = " in time (--start-timeout raises the limit)" if isinstance(error, DeadlineExceeded) else ""
-        raise NotStarted(f"the old version did not start{advice}, so nothing was updated: {error}") from None
 
 
 def _reuse_hint(options: Options, name: str, boot_seconds: float) -> str:

@@ -19,8 +19,10 @@ LOGIN_VARIABLE = "SWARM_ROLLOUT_LOGIN"
 _EXPLORE_SECONDS = 90.0
 
 
-def add_replay_options(command: argparse.ArgumentParser, *, can_rerun: bool = False) -> None:
-    description = "Record a visit to the old version, repeat it against both versions, and use it as the load."
+def add_replay_options(
+    command: argparse.ArgumentParser, *, can_rerun: bool = False, is_disposable: bool = False
+) -> None:
+    description = "Record a visit to the old version, and repeat it against both versions."
     add = command.add_argument_group("version skew", description).add_argument
     text = "shell command that runs your end-to-end tests against $BASE_URL"
     add("--run", dest="tests", type=not_empty, metavar="COMMAND", help=text)
@@ -42,8 +44,9 @@ def add_replay_options(command: argparse.ArgumentParser, *, can_rerun: bool = Fa
         ("--exclude", "paths, such as '/admin/*', that are neither explored nor replayed"),
     ):
         add(name, action="append", default=[], type=_pattern, metavar="PATTERN", help=f"{text}; may be repeated")
-    text = "submit forms and replay writes outside a disposable cluster, too"
-    add("--allow-writes", action="store_true", help=text)
+    if not is_disposable:
+        text = "submit forms and replay writes outside a disposable cluster, too"
+        add("--allow-writes", action="store_true", help=text)
     if can_rerun:
         text = "rerun the tests of --run, or replay their requests (default: rerun those that repeat in time)"
         add("--skew-method", choices=("rerun", "replay"), help=text)

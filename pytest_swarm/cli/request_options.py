@@ -23,13 +23,14 @@ _LONGEST_UPLOAD_SECONDS = 30.0
 """Uploads are limited because the change cannot begin until the first ones have finished."""
 
 
-def add_request_options(command: argparse.ArgumentParser, *, has_url: bool = False) -> None:
-    """Declare the options. `has_url`: the command has `url` as a positional argument."""
+def add_request_options(command: argparse.ArgumentParser, *, has_url: bool = False, only: Sequence[str] = ()) -> None:
+    """Declare the options, or `only` some. `has_url`: the command has `url` as a positional argument."""
     group = command.add_argument_group("request")
     keywords = ["url"] if has_url else []
 
     def add(*names: str, **settings: Any) -> None:
-        keywords.append(group.add_argument(*names, **settings).dest)
+        if not only or settings.get("dest", names[-1][2:].replace("-", "_")) in only:
+            keywords.append(group.add_argument(*names, **settings).dest)
 
     if not has_url:
         add("--url", metavar="URL", help="URL as your users request it, such as https://shop.example/orders")

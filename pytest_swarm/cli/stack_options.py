@@ -1,37 +1,32 @@
-"""The command lines of `swarm-rollout check` and `advise`."""
+"""The command lines of `swarm-rollout check`, `skew` and `advise`."""
 
 from __future__ import annotations
 
 import argparse
+from collections.abc import Callable
 from pathlib import Path
 
-from pytest_swarm.cli.arguments import Commands, add_options, add_report_options, count, duration
+from pytest_swarm.cli.arguments import Commands, add_options, add_report_options, count, duration, not_empty
 from pytest_swarm.cli.dialects import FlagDialect
 from pytest_swarm.cli.replay_options import add_replay_options
 from pytest_swarm.cli.request_options import add_request_options
 from pytest_swarm.options import ENGINES
 from pytest_swarm.runtime.progress import Progress
 
+_DURATIONS = "print the duration of each step at the end"
+
 
 def add_stack_commands(commands: Commands) -> None:
     check = commands.add_parser(
         "check",
         help="measure a rolling update of a Compose stack",
-        usage="%(prog)s [options] FILE... (--image IMAGE | --update SERVICE=IMAGE | --to FILE)",
+        usage="%(prog)s [options] FILE... (--image IMAGE | --update SERVICE=IMAGE | --to FILE | --from REF)",
         description="Deploy a Compose file on a disposable cluster, apply a release under load, and report the lost "
         "requests with their causes. Exit status: 0 if the update stayed within its budget, 1 if not or if the run is "
         "invalid (the measurement failed), 6 if the run is unproven (it did not test the update).",
     )
     add = _add_stack_options(check).add_argument
-    text = "new image for every service that runs its repository; may be repeated"
-    add("--image", action="append", default=[], type=_image, metavar="IMAGE", help=text)
-    text = "service to update, and its new image; may be repeated"
-    add("--update", action="append", default=[], type=_update, metavar="SERVICE=IMAGE", help=text)
-    text = "Compose file of the new version; several files are merged"
-    add("--to", action="append", default=[], type=Path, metavar="FILE", help=text)
-    add("--migrate", metavar="COMMAND", help="command to run in the new image before the update")
-    text = "service to measure, and to run --migrate in (default: the changed one that receives the requests)"
-    add("--service", default="", metavar="SERVICE", help=text)
+    _add_release_options(add)
     add("--stack", default="", metavar="NAME", help="on an existing swarm, the stack that --image applies to")
     add("--hold", type=duration, default=0.0, metavar="TIME", help="pause the update halfway for this long")
     add("--rollback", action="store_true", help="afterwards, roll back to the old images under the same load")
@@ -39,6 +34,8 @@ def add_stack_commands(commands: Commands) -> None:
     _add_load_options(check)
     add_report_options(check)
     check.set_defaults(run=_run, runs=0, allow_downtime=False, dialect=FlagDialect(check))
+
+    _add_skew_command(commands)
 
     advise = commands.add_parser(
         "advise",
@@ -50,13 +47,48 @@ def add_stack_commands(commands: Commands) -> None:
     add = _add_stack_options(advise).add_argument
     text = "service to update, and its new image"
     add("--update", action="append", required=True, type=_update, metavar="SERVICE=IMAGE", help=text)
-    advise.set_defaults(image=[], to=[], migrate=None, service="", stack="")
+    advise.set_defaults(image=[], to=[], from_ref=None, migrate=None, service="", stack="")
     add("--runs", type=count, default=3, metavar="N", help="number of runs that the best policy must pass (default: 3)")
     add("--allow-downtime", action="store_true", help="on an existing swarm, also try stopping all tasks at once")
     _add_load_options(advise)
     add_options(advise.add_argument_group("budget and reports"), "report")
     # Without `restore`, the service would keep the image that was tried last.
     advise.set_defaults(run=_run, restore=True, hold=0.0, rollback=False, junitxml=None, dialect=FlagDialect(advise))
+
+
+def _add_skew_command(commands: Commands) -> None:
+    skew = commands.add_parser(
+        "skew",
+        help="check a release for version skew, on any Docker engine",
+        usage="%(prog)s [options] FILE... (--from REF | --image IMAGE | --to FILE) (--run COMMAND | --explore)",
+        description="Run the old and the new version of a Compose file side by side in an isolated project, and test "
+        "each combination of them, with the migration and the rollback. Exit status: 0 if none fails, 1 if one does, "
+        "6 if the run is unproven (it did not test the release).",
+    )
+    skew.add_argument("files", nargs="+", metavar="FILE", type=Path, help="Compose file; several files are merged")
+    add = skew.add_argument_group("stack and release").add_argument
+    _add_release_options(add)
+    text = "service that receives the requests, and its port (default: the one that publishes a port)"
+    add("--through", metavar="SERVICE[:PORT]", default="", help=text)
+    add("--start-timeout", type=duration, metavar="TIME", help="time limit for each service to start (default: 2m)")
+    add_replay_options(skew, can_rerun=True, is_disposable=True)
+    add_request_options(skew, only=("url", "path", "headers", "status_only", "insecure", "cacert"))
+    add_report_options(skew).add_argument("--durations", action="store_true", help=_DURATIONS)
+    skew.set_defaults(run=_run_skew, runs=0, rollback=True, allow_writes=False, dialect=FlagDialect(skew))
+
+
+def _add_release_options(add: Callable[..., object]) -> None:
+    text = "git ref of the old version, with its Compose file, builds and tests; the working tree is the new one"
+    add("--from", dest="from_ref", type=not_empty, metavar="REF", help=text)
+    text = "new image for every service that runs its repository; may be repeated"
+    add("--image", action="append", default=[], type=_image, metavar="IMAGE", help=text)
+    text = "service to update, and its new image; may be repeated"
+    add("--update", action="append", default=[], type=_update, metavar="SERVICE=IMAGE", help=text)
+    text = "Compose file of the new version; several files are merged"
+    add("--to", action="append", default=[], type=Path, metavar="FILE", help=text)
+    add("--migrate", metavar="COMMAND", help="command to run in the new image before the update")
+    text = "service to measure, and to run --migrate in (default: the changed one that receives the requests)"
+    add("--service", default="", metavar="SERVICE", help=text)
 
 
 def _add_stack_options(command: argparse.ArgumentParser) -> argparse._ArgumentGroup:
@@ -95,7 +127,7 @@ def _add_load_options(command: argparse.ArgumentParser) -> None:
     add("--start-timeout", type=duration, metavar="TIME", help=text)
     add("--swarm-host", metavar="URL", help="manager of an existing swarm to test: a unix, tcp or ssh URL")
     add("--restore", action="store_true", help="on an existing swarm, restore the services' images afterwards")
-    add("--durations", action="store_true", help="print the duration of each step at the end")
+    add("--durations", action="store_true", help=_DURATIONS)
 
 
 def _run(args: argparse.Namespace, progress: Progress) -> int:
@@ -103,19 +135,37 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.cli.advise import advise
     from pytest_swarm.cli.check import check
     from pytest_swarm.cli.check_config import check_config
-    from pytest_swarm.cli.deployment import NotStarted, on_new_cluster
+    from pytest_swarm.cli.deployment import on_new_cluster
     from pytest_swarm.cli.existing_service import on_existing_swarm
+    from pytest_swarm.cli.from_ref import with_local_versions
     from pytest_swarm.cli.reporting import UNPROVEN, Reporter
     from pytest_swarm.runtime.console import Console
+    from pytest_swarm.stack.stack import NotStarted
 
     config, options = check_config(args)
     reporter = Reporter("check", options, Console(progress), args.junitxml)
-    deploying = (on_existing_swarm if options.is_existing else on_new_cluster)(config, reporter)
     try:
-        return (advise if config.runs else check)(deploying, config, reporter)
+        with with_local_versions(config, progress) as config:
+            deploying = (on_existing_swarm if options.is_existing else on_new_cluster)(config, reporter)
+            return (advise if config.runs else check)(deploying, config, reporter)
     except NotStarted as error:
         reporter.console.result(f"unproven: {error}".splitlines())
         return reporter.write(UNPROVEN)
+    finally:
+        if args.durations:
+            reporter.console.result(map(str, progress.durations.steps))
+
+
+def _run_skew(args: argparse.Namespace, progress: Progress) -> int:
+    from pytest_swarm.cli.check_config import skew_config
+    from pytest_swarm.cli.reporting import Reporter
+    from pytest_swarm.cli.skew import skew
+    from pytest_swarm.runtime.console import Console
+
+    config, options = skew_config(args)
+    reporter = Reporter("skew", options, Console(progress), args.junitxml)
+    try:
+        return skew(config, reporter)
     finally:
         if args.durations:
             reporter.console.result(map(str, progress.durations.steps))

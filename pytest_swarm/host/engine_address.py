@@ -53,7 +53,7 @@ def engine_address(environment: Mapping[str, str] = os.environ) -> EngineAddress
     host = environment.get("DOCKER_HOST", "")
     if host and not is_node(host):
         return EngineAddress(host)
-    context = environment.get("DOCKER_CONTEXT") or _current_context(environment)
+    context = environment.get("DOCKER_CONTEXT") or current_context(environment)
     if context == _DEFAULT:
         return EngineAddress(f"{_UNIX}{_default_socket(environment)}")
     url = read_context(context, environment).url
@@ -93,7 +93,7 @@ def is_node(host: str) -> bool:
     return folder.parent == Path(tempfile.gettempdir()) and folder.name.startswith(PREFIX)
 
 
-def _current_context(environment: Mapping[str, str]) -> str:
+def current_context(environment: Mapping[str, str]) -> str:
     try:
         settings = json.loads((configuration_folder(environment) / "config.json").read_bytes())
         return str(settings.get("currentContext") or _DEFAULT)

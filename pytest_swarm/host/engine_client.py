@@ -57,7 +57,7 @@ def connect_host() -> docker.DockerClient:
         if url.startswith(_UNIX_SCHEME):
             _probe(url.removeprefix(_UNIX_SCHEME))
         client = docker.from_env(timeout=API_TIMEOUT_SECONDS, environment=engine_environment())
-        _allow_slow_transfers(client.api)
+        allow_slow_transfers(client.api)
         version = client.version()
     except (DockerException, OSError) as error:
         raise DockerUnavailable(_explain(url.removeprefix("http+"), address, error)) from None
@@ -87,11 +87,11 @@ def connect_node(path: Path) -> docker.DockerClient:
     client.api.trust_env = False
     client.api.get_adapter(client.api.base_url).close()
     client.api.mount(client.api.base_url, ClosingAdapter(f"{_UNIX_SCHEME}{path}", timeout=API_TIMEOUT_SECONDS))
-    _allow_slow_transfers(client.api)
+    allow_slow_transfers(client.api)
     return client
 
 
-def _allow_slow_transfers(api: Any) -> None:
+def allow_slow_transfers(api: Any) -> None:
     """Give transfers a longer timeout. docker-py has one for all requests, and few of its methods can override it."""
     request = api.request
 

@@ -56,21 +56,30 @@ class _NoBuildKit(Exception):
     """BuildKit is unavailable. The message gives the cause and the fix."""
 
 
-def build_image(name: str, build: Build, host: docker.DockerClient, progress: Callable[[str], None]) -> Image:
-    """Build an untagged image, which `docker image prune` may remove later. Raises BuildFailed."""
+def build_image(
+    name: str,
+    build: Build,
+    host: docker.DockerClient,
+    progress: Callable[[str], None],
+    environment: Mapping[str, str] | None = None,
+) -> Image:
+    """Build an untagged image, which `docker image prune` may remove later. Raises BuildFailed.
+
+    `environment` points the Docker CLI to `host`, if that is not the engine of the clusters.
+    """
     if not build.file.is_file():
         raise BuildFailed(f"there is no {build.dockerfile} in {build.folder.absolute()}")
     progress(f"building {name} from {build.file}")
     try:
-        return host.images.get(_with_buildkit(build))
+        return host.images.get(_with_buildkit(build, environment or engine_environment()))
     except _NoBuildKit as missing:
         progress(f"building {name} with the legacy builder instead of BuildKit, because {missing}")
         return _with_legacy_builder(build, host, str(missing))
 
 
-def _with_buildkit(build: Build) -> str:
+def _with_buildkit(build: Build, variables: Mapping[str, str]) -> str:
     """Return the image ID. Uses the Docker CLI, because docker-py has no BuildKit client."""
-    environment = engine_environment() | {"DOCKER_BUILDKIT": "1"}
+    environment = {**variables, "DOCKER_BUILDKIT": "1"}
     # Any builder but the engine's default would neither see local images nor store the result in the engine.
     environment.pop("BUILDX_BUILDER", None)
     with tempfile.TemporaryDirectory() as directory:

@@ -86,7 +86,8 @@ class Observation:
     settings: LoadSettings
     ledger: Ledger
     operations: Sequence[Operation]
-    expected: Expectations
+    expected: Expectations | None
+    """None if no update was measured."""
     findings: Sequence[RunFinding] = ()
     findings_if_passing: Sequence[RunFinding] = ()
     """Doubts that anything was deployed. They apply only to a run that passes: a failure itself shows a change."""
@@ -125,6 +126,8 @@ class Result:
     """The URL of a watched deploy, without its query."""
     audits: Audits = dataclasses.field(default_factory=Audits)
     """The further checks: `release`, `replay`, `skew`, `services`, `writes` and `schema`; None if not run."""
+    measures_update: bool = True
+    """False for `swarm-rollout skew`, whose ledger has only the requests during the migration."""
 
     @property
     def status(self) -> Status:
@@ -147,7 +150,16 @@ class Result:
 
     def verdict(self, dialect: Dialect = KEYWORDS) -> str:
         """Return one line with what the run proves, or why it proves nothing."""
-        return "; ".join([verdict(self.ledger, self.findings).render(dialect), *self.audits.headlines()])
+        headlines = self.audits.headlines()
+        if self.measures_update:
+            return "; ".join([verdict(self.ledger, self.findings).render(dialect), *headlines])
+        lost = [f"{self.ledger.lost} of {self.ledger.sent} lost during the migration"] * bool(self.ledger.lost)
+        doubts, caveats = (
+            [each.message.render(dialect) for each in self.findings if each.severity is severity]
+            for severity in (Severity.UNPROVEN, Severity.CAVEAT)
+        )
+        found = [*filter(None, [self.change.failure]), *(f"unproven: {each}" for each in doubts), *headlines, *lost]
+        return "; ".join([*(found or ["no version skew found"]), *caveats])
 
     def explain(self, dialect: Dialect = KEYWORDS) -> str:
         """Return the verdict, the counts, the notes, the causes and the lost requests."""
@@ -164,7 +176,8 @@ class Result:
 def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome) -> Result:
     """Check an observation against the guards and the budget."""
     ledger, expected = observed.ledger, observed.expected
-    findings = [*violations(ledger, expected), *blind_spots(ledger, expected), *observed.findings]
+    findings = [*violations(ledger, expected), *blind_spots(ledger, expected)] if expected else []
+    findings += observed.findings
     findings += [Code.BROKEN_ASSETS(assets=each) for each in ledger.broken_links]
     findings += [Code.NOT_CHECKED(limit=each) for each in ledger.caveats]
     denials = list(not_judged(ledger))
@@ -187,7 +200,8 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
         settings=observed.settings,
         ledger=ledger,
         operations=tuple(observed.operations),
-        control=expected.output.control,
+        control=expected.output.control if expected else Control(0, 0, 0.0),
+        measures_update=expected is not None,
         verdicts=verdicts,
         findings=tuple(findings),
         causes=observed.causes,

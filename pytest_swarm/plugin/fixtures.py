@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from pytest_swarm.cluster.swarm import Swarm
     from pytest_swarm.measure.result import MeasureConfig
+    from pytest_swarm.plugin.compose_switch import ComposeSwitch
     from pytest_swarm.plugin.load import Load
     from pytest_swarm.plugin.version_skew import Record, VersionSwitch
     from pytest_swarm.plugin.watch import Watch
@@ -200,6 +201,15 @@ def version_switch(swarm: Swarm) -> Iterator[VersionSwitch]:
 
 
 @pytest.fixture(scope="session")
+def compose_switch(request: pytest.FixtureRequest) -> Iterator[ComposeSwitch]:
+    """As `version_switch`, on any Docker Engine and without a cluster: `compose_switch.serve(file, image)`."""
+    from pytest_swarm.plugin.compose_switch import ComposeSwitch
+
+    with sigterm_as_interrupt(), contextlib.ExitStack() as cleanup:
+        yield ComposeSwitch(cleanup, session_of(request.config))
+
+
+@pytest.fixture(scope="session")
 def version_combination(request: pytest.FixtureRequest) -> str:
     """The combination of versions that a test marked `version_skew` runs against, such as `new-writes`."""
     return str(getattr(request, "param", CONTROL))
@@ -211,10 +221,13 @@ def _swarm_version_routing(request: pytest.FixtureRequest) -> Iterator[None]:
     if request.node.get_closest_marker(VERSION_SKEW) is None:
         yield
         return
+    from pytest_swarm.plugin.version_skew import selected
+
     request.getfixturevalue("base_url")
-    switch: VersionSwitch = request.getfixturevalue("version_switch")
+    name = "compose_switch" if "compose_switch" in request.fixturenames else "version_switch"
+    switch: ComposeSwitch | VersionSwitch = request.getfixturevalue(name)
     combination = request.node.callspec.params["version_combination"]
-    with as_failure(session_of(request.config)), switch._selected(combination, request.node):
+    with as_failure(session_of(request.config)), selected(switch._switch, combination, request.node):
         yield
 
 

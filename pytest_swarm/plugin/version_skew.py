@@ -116,26 +116,30 @@ class VersionSwitch:
         self._switch = self._cleanup.enter_context(contextlib.closing(switch))
         return switch.base_url
 
-    @contextlib.contextmanager
-    def _selected(self, name: str, item: pytest.Item) -> Iterator[None]:
-        """Route the requests of one test. Tests without the marker get the stack's own tasks."""
-        switch, combination = self._switch, None if name == CONTROL else Combination(name)
-        if switch is None:
-            pytest.fail(f"the marker {VERSION_SKEW} needs a base_url that returns version_switch.serve(release)", False)
-        if combination is None and switch.is_migrated:
-            pytest.skip("the control must run before the migration: keep pytest's order of tests")
-        if combination is not None and not switch.occurs(combination):
-            pytest.skip("the release changes no worker or back end that this combination would mix")
-        switch.select(combination)
-        item.add_report_section("setup", "versions", f"This test ran {switch.describe(combination)}.")
-        item.stash[LAST_REQUESTS_KEY] = switch.last_requests
-        try:
-            yield
-        finally:
-            requests = switch.requests
-            switch.select(None)
-        if not requests and item.stash.get(HAS_PASSED_KEY, False):
-            pytest.fail("the test sent no request to base_url, so it tested no version", False)
+
+@contextlib.contextmanager
+def selected(switch: Switch | None, name: str, item: pytest.Item) -> Iterator[None]:
+    """Route the requests of one test. Tests without the marker get the stack's own tasks."""
+    combination = None if name == CONTROL else Combination(name)
+    if switch is None:
+        pytest.fail(
+            f"the marker {VERSION_SKEW} needs a base_url that returns the URL from compose_switch or version_switch",
+            False,
+        )
+    if combination is None and switch.is_migrated:
+        pytest.skip("the control must run before the migration: keep pytest's order of tests")
+    if combination is not None and not switch.occurs(combination):
+        pytest.skip("the release changes no worker or back end that this combination would mix")
+    switch.select(combination)
+    item.add_report_section("setup", "versions", f"This test ran {switch.describe(combination)}.")
+    item.stash[LAST_REQUESTS_KEY] = switch.last_requests
+    try:
+        yield
+    finally:
+        requests = switch.requests
+        switch.select(None)
+    if not requests and item.stash.get(HAS_PASSED_KEY, False):
+        pytest.fail("the test sent no request to base_url, so it tested no version", False)
 
 
 def _backend_of(steps: ReleaseSteps, through: Service | None, workload: LoadSettings) -> SwarmBackend:

@@ -8,6 +8,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
+from pathlib import Path
 from urllib.parse import quote, urljoin, urlsplit
 
 from pytest_swarm.audits.replay import MAX_ASSETS
@@ -47,6 +48,8 @@ class Sources:
     paths: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     start: str = dataclasses.field(default="/", repr=False)
     scope: explorer.Scope = explorer.Scope()
+    old_folder: Path | None = None
+    """Where the old version's tests are, if the current folder has those of the new one."""
     has_visits: bool = False
     """Whether the user has named any of the `paths`."""
 
@@ -108,7 +111,7 @@ def visit(sources: Sources, base_url: str, recorder: Recorder, progress: Progres
     run = None
     if sources.command:
         progress.clear()
-        run = _run_tests(sources.command, base_url, recorder)
+        run = _run_tests(sources, base_url, recorder)
     if sources.explore_seconds:
         _explore(sources, base_url, recorder, progress.update)
     return run
@@ -132,8 +135,8 @@ def _get(base_url: str, path: str, recorder: Recorder) -> None:
     recorder.limits[f"the redirect from {location_without_secrets(path)} was not followed to its end"] = None
 
 
-def _run_tests(command: str, base_url: str, recorder: Recorder) -> SuiteRun:
-    before, run = len(recorder.exchanges), run_suite(command, base_url)
+def _run_tests(sources: Sources, base_url: str, recorder: Recorder) -> SuiteRun:
+    before, run = len(recorder.exchanges), run_suite(sources.command, base_url, folder=sources.old_folder)
     if len(recorder.exchanges) == before:
         template = "the command of {name.tests} sent no request, and exited with {status}: make it use $BASE_URL"
         raise NothingRecorded(Message(template, status=run.status))

@@ -42,13 +42,18 @@ class SuiteRun:
     seconds: float
 
 
-def run_suite(command: str, base_url: str, timeout: float = MAX_SECONDS, *, is_quiet: bool = False) -> SuiteRun:
+def run_suite(
+    command: str, base_url: str, timeout: float = MAX_SECONDS, *, folder: Path | None = None, is_quiet: bool = False
+) -> SuiteRun:
     """Run a shell command. Its output goes to standard error, since standard output is reserved for the verdict."""
-    with tempfile.TemporaryDirectory(prefix="swarm-rollout-tests-") as folder:
-        report, output, started = Path(folder, "junit.xml"), Path(folder, "output"), time.time()
+    with tempfile.TemporaryDirectory(prefix="swarm-rollout-tests-") as own:
+        report, output, started = Path(own, "junit.xml"), Path(own, "output"), time.time()
+        folder = folder or Path.cwd()
         redirection = f"exec >{shlex.quote(str(output))} 2>&1" if is_quiet else "exec >&2"
-        variables = _variables(command, base_url, report)
-        running = RunningCommand(["env", *variables, "sh", "-c", f"{redirection}\n{command}"])
+        variables = _variables(command, base_url, report, folder)
+        running = RunningCommand(
+            ["env", *variables, "sh", "-c", f"{redirection}; cd {shlex.quote(str(folder))} || exit\n{command}"]
+        )
         try:
             status = running.status if running.wait(timeout) else None
             if status is None:
@@ -57,18 +62,18 @@ def run_suite(command: str, base_url: str, timeout: float = MAX_SECONDS, *, is_q
         finally:
             running.end()
         seconds = time.time() - started
-        cases = _read_cases([report, *map(Path, _OWN_REPORT.findall(command))], started)
+        cases = _read_cases([report, *map(folder.joinpath, _OWN_REPORT.findall(command))], started)
         if not cases or (status != 0 and all(each.outcome is not Outcome.FAILED for each in cases)):
             cases.append(_whole(status, timeout, output))
     return SuiteRun(cases, status, seconds)
 
 
-def _variables(command: str, base_url: str, report: Path) -> Iterator[str]:
+def _variables(command: str, base_url: str, report: Path, folder: Path) -> Iterator[str]:
     yield from (f"{name}={base_url}" for name in _URL_VARIABLES)
     yield from (f"{name}={report}" for name in _REPORT_VARIABLES)
     yield from (f"{name}=127.0.0.1,{os.environ.get(name, '')}".rstrip(",") for name in ("no_proxy", "NO_PROXY"))
     yield f"{case_times.VARIABLE}=1"
-    configured = " ".join(_pytest_options())
+    configured = " ".join(_pytest_options(folder))
     # Without their plugins, these options would be errors.
     options = [] if "no:junitxml" in configured + command else [f"--junitxml={report}"]
     if "--base-url" in configured:  # it wins over PYTEST_BASE_URL, and would send the tests to another site
@@ -76,11 +81,11 @@ def _variables(command: str, base_url: str, report: Path) -> Iterator[str]:
     yield f"PYTEST_ADDOPTS={os.environ.get('PYTEST_ADDOPTS', '')} {shlex.join(options)}"
 
 
-def _pytest_options() -> Iterator[str]:
+def _pytest_options(folder: Path) -> Iterator[str]:
     yield os.environ.get("PYTEST_ADDOPTS", "")
     for name in ("pytest.ini", "pytest.toml", "pyproject.toml", "tox.ini", "setup.cfg"):
         with contextlib.suppress(OSError):
-            yield from _ADDOPTS.findall(Path(name).read_text(errors="replace"))
+            yield from _ADDOPTS.findall((folder / name).read_text(errors="replace"))
 
 
 def _read_cases(reports: list[Path], started: float) -> list[Case]:

@@ -49,8 +49,8 @@ class Probe:
     status: int = HTTPStatus.NOT_FOUND
 
     @classmethod
-    def of_origin(cls, origin: str) -> Probe:
-        return cls(Request("GET", "/", headers=(("Host", origin.partition("://")[2]),)))
+    def of_origin(cls, origin: str, path: str = "/") -> Probe:
+        return cls(Request("GET", path, headers=(("Host", origin.partition("://")[2]),)))
 
 
 def wait_until_serving(version: Version, probe: Probe, check: Callable[[], object] = lambda: None) -> None:

@@ -35,6 +35,7 @@ def step_summary(runs: Sequence[RunSummary], comparison: Comparison | None, base
     for run in filter(_problems, runs):
         groups = [f"{format_times(group.count)} {group.what}" for group in run.loss_groups or ()]
         details = [*_problems(run), *cause_lines(run), *groups[:_GROUPS_MAX]]
+        details += run.audits.lines() if run.audits else ()
         lines += [f"<details open><summary>{_escaped(run.scenario)}</summary>", ""]
         lines += ["<pre>", *map(_escaped, details), "</pre>", "</details>", ""]
     if comparison is not None:

@@ -9,6 +9,9 @@ import time
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import OF_A_RELEASE, Combination
 from pytest_swarm.replay import asset_check
+from pytest_swarm.replay.proxy import serving
+from pytest_swarm.replay.suite import run_suite
+from pytest_swarm.replay.versions import Version
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.backend import CopyFailed
 from pytest_swarm.skew.control import Control
@@ -114,6 +117,17 @@ class Check:
                 missing = asset_check.missing(control.assets, pair.new.send, old, control.mask)
                 self._coverage.missing_assets = list(dict.fromkeys(missing))
         self._coverage.ran.append(name)
+        sources = control.visit.sources
+        if name is Combination.NEW and sources.command and sources.old_folder and layout.is_disposable:
+            self._run_new_tests(sources.command, pair.new)
+
+    def _run_new_tests(self, command: str, new: Version) -> None:
+        """New features write data that the old version must survive. These tests have no control, so none is judged."""
+        self._progress("running the new version's own tests on it")
+        headers = tuple(self._control.workload.headers.items())
+        with serving(lambda _: new.upstream, self._stages.backend.origin, headers) as base_url:
+            run = run_suite(command, base_url, is_quiet=True)
+        self._coverage.new_tests = run
 
     def _is_late(self) -> bool:
         reruns = self._control.reruns

@@ -108,9 +108,7 @@ def establish(
     combinations = plan(backend.layout, choices, has_writes=any(each.is_write for each in steps))
     reruns, reason = None, _why_not_rerun(visited, stages, choices, combinations, progress)
     if visited.tests is not None and reason is None:
-        trials = Trials(
-            visited.sources.command, backend, tuple(workload.headers.items()), visited.tests, steps[0].public
-        )
+        trials = Trials(visited.sources, backend, tuple(workload.headers.items()), visited.tests, steps[0].public)
         reruns = Reruns(trials, recorded_trial(visited.tests, visited.recorder.exchanges), old, tally, replayer.mask)
         reason = _why_also_replay(reruns, choices)
         reruns = reruns if reruns.counted else None

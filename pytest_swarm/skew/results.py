@@ -20,6 +20,7 @@ from pytest_swarm.audits.replay import (
 )
 from pytest_swarm.audits.skew import Method, SkewAudit
 from pytest_swarm.replay.matrix import notice
+from pytest_swarm.replay.suite import SuiteRun
 from pytest_swarm.skew.backend import CopyFailed
 from pytest_swarm.skew.control import Control
 from pytest_swarm.skew.diagnosis import SkewCause, failures_of_test, logged_error, problem_of, problems_of
@@ -38,6 +39,8 @@ class Coverage:
     restart_failure: str = ""
     restart_untested: str = ""
     missing_assets: list[MissingAsset] = dataclasses.field(default_factory=list)
+    new_tests: SuiteRun | None = None
+    """The run of the new version's own tests, if it has any."""
     seconds: float = 0.0
 
     def note_failed_copy(self, combination: Combination, error: CopyFailed, layout: Layout) -> None:
@@ -76,7 +79,9 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
         test_failures=tuple(sorted(tests, key=lambda each: combinations.index(each.combination))),
         other_errors=tuple(logged_error(tally.ignored[each]) for each in ignored),
         test_runs=len(reruns.trials.durations) if reruns else 0,
-        test_seconds=round(sum(reruns.trials.durations), 3) if reruns else 0.0,
+        test_seconds=round(sum(reruns.trials.durations) + (coverage.new_tests.seconds if coverage.new_tests else 0), 3)
+        if reruns
+        else 0.0,
         seconds=round(control.visit.seconds + control.seconds + coverage.seconds, 3),
     )
     routes = sorted(_route_failures(failures, layout), key=lambda each: combinations.index(each.combination))
@@ -152,6 +157,8 @@ def _notices(control: Control, coverage: Coverage, layout: Layout) -> Iterator[N
         yield notice(ReplayCode.NOT_REPLAYED)
     if coverage.alone and layout.is_disposable:
         yield notice(ReplayCode.NOT_SIDE_BY_SIDE, reason=control.mask(coverage.alone))
+    if (run := coverage.new_tests) is not None and run.status != 0:
+        yield notice(ReplayCode.NEW_TESTS_FAILED, count=sum(each.outcome is Outcome.FAILED for each in run.cases))
     if coverage.restart_untested:
         yield notice(ReplayCode.RESTART_UNTESTED, reason=control.mask(coverage.restart_untested))
     yield from control.notices

@@ -12,6 +12,7 @@ from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.replay.junit_results import Case
 from pytest_swarm.replay.messages import Headers, Request, Response
 from pytest_swarm.replay.proxy import serving
+from pytest_swarm.replay.recording import Sources
 from pytest_swarm.replay.steps import secrets_of
 from pytest_swarm.replay.suite import MAX_SECONDS, WHOLE, SuiteRun, run_suite
 from pytest_swarm.replay.versions import LOG_DELAY_SECONDS, LogLine
@@ -43,8 +44,8 @@ class Trial:
 class Trials:
     """`first` is the run that was recorded. `public` are the values in its requests that need no masking."""
 
-    def __init__(self, command: str, backend: Backend, headers: Headers, first: SuiteRun, public: Collection[str]):
-        self._command = command
+    def __init__(self, sources: Sources, backend: Backend, headers: Headers, first: SuiteRun, public: Collection[str]):
+        self._sources = sources
         self._backend = backend
         self._headers = headers
         self._public = public
@@ -55,7 +56,9 @@ class Trials:
     def run(self, combination: Combination, pair: Pair, *, with_logs: bool = False) -> Trial:
         router, started = Router(combination, pair), time.time()
         with serving(router.choose, self._backend.origin, self._headers, router.observe) as base_url:
-            suite = run_suite(self._command, base_url, self._timeout, is_quiet=True)
+            suite = run_suite(
+                self._sources.command, base_url, self._timeout, folder=self._sources.old_folder, is_quiet=True
+            )
         self.durations.append(suite.seconds)
         served = sorted(router.served, key=lambda each: each.response.started)
         self._served += served

@@ -52,6 +52,8 @@ class Merged:
     awaited: frozenset[str] = frozenset()
     """The services whose completion another service waits for."""
     folder: Path = Path()  # of the first file, where relative paths begin
+    model: Mapping[str, Any] = dataclasses.field(default_factory=dict, repr=False)
+    """The merged files in Compose's own format."""
 
 
 def find_file(path: Path) -> Path:
@@ -107,7 +109,7 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:
     depends_on = {name: body.get("depends_on") or {} for name, body in (model.get("services") or {}).items()}
     all_notes = tuple(filter(None, [*notes, hint, *hook_notes, *ignored]))
     awaited, folder = awaited_services(model), files[0].parent
-    return Merged(configuration, str(model["name"]), all_notes, hint, confidential, depends_on, awaited, folder)
+    return Merged(configuration, str(model["name"]), all_notes, hint, confidential, depends_on, awaited, folder, model)
 
 
 def _confidential_environment(model: Body, declared: Body) -> Iterator[str]:

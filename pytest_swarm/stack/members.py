@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.cluster.conditions import ApiObject, has_run_once, may_exit
@@ -14,21 +14,25 @@ from pytest_swarm.stack.translation import lookup
 
 def planned_members(plan: StackPlan) -> dict[str, Member]:
     """Return the services of a plan. One that exits without being declared as one-shot shows only when it runs."""
+    return {
+        name: member_of(body, name in plan.one_shots, plan.depends_on.get(name, ()), plan.builds.get(body["image"]))
+        for name, body in plan.configuration["services"].items()
+    }
 
-    def member(name: str, body: Mapping[str, Any]) -> Member:
-        is_global, replicas = lookup(body, "deploy.mode") == "global", lookup(body, "deploy.replicas")
-        return Member(
-            image=body["image"],
-            is_one_shot=name in plan.one_shots,
-            may_exit=lookup(body, "deploy.restart_policy.condition") in ("none", "on-failure"),
-            publishes=bool(body.get("ports")),
-            has_healthcheck=bool(lookup(body, "healthcheck.test")),
-            replicas=None if is_global else int(1 if replicas is None else replicas),
-            depends_on=tuple(plan.depends_on.get(name, ())),
-            build=plan.builds.get(body["image"]),
-        )
 
-    return {name: member(name, body) for name, body in plan.configuration["services"].items()}
+def member_of(body: Mapping[str, Any], is_one_shot: bool, depends_on: Iterable[str], build: object = None) -> Member:
+    """Describe a service in the format of `docker stack deploy`."""
+    is_global, replicas = lookup(body, "deploy.mode") == "global", lookup(body, "deploy.replicas")
+    return Member(
+        image=body["image"],
+        is_one_shot=is_one_shot,
+        may_exit=lookup(body, "deploy.restart_policy.condition") in ("none", "on-failure"),
+        publishes=bool(body.get("ports")),
+        has_healthcheck=bool(lookup(body, "healthcheck.test")),
+        replicas=None if is_global else int(1 if replicas is None else replicas),
+        depends_on=tuple(depends_on),
+        build=build,
+    )
 
 
 def running_member(service: ApiObject, tasks: Sequence[ApiObject], planned: Member | None = None) -> Member:

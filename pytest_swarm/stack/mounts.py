@@ -30,7 +30,7 @@ _NODE_FILES = word_set(
     "/etc/os-release /etc/passwd /etc/resolv.conf /etc/shadow /etc/timezone"
 )
 _NODE_DEVICES = word_set("fd full mqueue null ptmx pts random shm stderr stdin stdout tty urandom zero")
-_DATA_SUFFIXES = word_set(".db .lock .log .pid .sock .sqlite .sqlite3")
+DATA_SUFFIXES = word_set(".db .lock .log .pid .sock .sqlite .sqlite3")
 _FILE_SUFFIXES = word_set(
     ".acl .bat .cer .cert .cfg .cnf .conf .config .crt .css .csv .env .hcl .htm .html .htpasswd .inc .ini .jar .jks "
     ".js .json .key .lua .p12 .passwd .pem .php .properties .pub .py .rb .rules .sh .sql .tmpl .toml .ts .txt .vcl "
@@ -75,7 +75,7 @@ def find_mount(source: str, target: str = "") -> Mount:
     suffixes = {PurePosixPath(each).suffix.lower() for each in (source, target)}
     looks_like_file = bool(suffixes & _FILE_SUFFIXES)
     # Traefik stores its certificates in acme.json.
-    is_data_file = bool(suffixes & _DATA_SUFFIXES) or any(each.endswith("/acme.json") for each in (source, target))
+    is_data_file = bool(suffixes & DATA_SUFFIXES) or any(each.endswith("/acme.json") for each in (source, target))
     if text in _NODE_FOLDERS | _NODE_FILES or any(map(path.is_relative_to, _NODE_TREES)):
         return Mount(path, Origin.NODE, is_file=text in _NODE_FILES or looks_like_file or is_data_file)
     try:

@@ -88,7 +88,7 @@ def plan_stack(
         names = [f"{each}{mark}{owner_of(service)}" for each in projects for mark in "-_"]
         image = body.get("image") or names[0]
         tag = name_in_nodes(image, {**(previous.images if previous else {}), **images})
-        known = None if build is None else _build(build)
+        known = None if build is None else build_of(build)
         if previous and known and previous.builds.get(tag, known) != known:
             tag = image = f"{tag}-new"  # one name, built from other sources
         body["image"], images[tag] = tag, image
@@ -122,13 +122,13 @@ def plan_stack(
         machines,
         merged.confidential,
         merged.depends_on,
-        frozenset(service for service, body in services.items() if _is_one_shot(body, service in merged.awaited)),
+        frozenset(service for service, body in services.items() if is_one_shot(body, service in merged.awaited)),
         updated,
         merged.folder,
     )
 
 
-def _is_one_shot(body: Mapping[str, Any], is_awaited: bool) -> bool:
+def is_one_shot(body: Mapping[str, Any], is_awaited: bool) -> bool:
     return lookup(body, "deploy.replicas") != 0 and (is_awaited or str(lookup(body, "deploy.mode")).endswith("-job"))
 
 
@@ -167,7 +167,7 @@ def name_in_nodes(image: str, taken: Mapping[str, str]) -> str:
     return f"{name}-{digest.rpartition(':')[2][:12] or 'unpinned'}"
 
 
-def _build(settings: Mapping[str, Any]) -> Build | None:
+def build_of(settings: Mapping[str, Any]) -> Build | None:
     """Return None for a build that needs more than a plain engine; the user must build that image first."""
     context = str(settings["context"])
     if set(settings) - _BUILD_KEYS or "://" in context or context.startswith("git@"):

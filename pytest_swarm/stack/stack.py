@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -15,7 +16,7 @@ from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.images.services import has_image
-from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.errors import ExpectedError, is_expected
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.compose_files import find_file, resolve
@@ -29,6 +30,19 @@ from pytest_swarm.stack.translation import BadStack, lookup
 
 __tracebackhide__ = is_expected
 _NOT_STARTED = LIVE_STATES - {"starting", "running"}
+
+
+class NotStarted(ExpectedError):
+    """The old version did not start, which says nothing about the release."""
+
+
+@contextlib.contextmanager
+def starting() -> Iterator[None]:
+    try:
+        yield
+    except (OperationFailed, DeadlineExceeded) as error:
+        advice = " in time (--start-timeout raises the limit)" if isinstance(error, DeadlineExceeded) else ""
+        raise NotStarted(f"the old version did not start{advice}, so nothing was updated: {error}") from None
 
 
 class Stack(Mapping[str, Service]):

@@ -23,6 +23,7 @@ PLUGIN_LAYERS = (
     ("measure",),
     ("replay",),
     ("skew",),
+    ("compose",),
     ("report",),
     ("session",),
     ("cli", "plugin"),

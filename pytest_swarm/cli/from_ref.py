@@ -1,0 +1,46 @@
+"""`--from REF`: the old version is a git ref, and the new one is the working tree."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pytest_swarm.cli.check_config import CheckConfig
+from pytest_swarm.host.engine_client import connect_host
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.stack.git_ref import versions_from
+from pytest_swarm.stack.translation import BadStack
+
+if TYPE_CHECKING:
+    import docker
+
+
+@contextlib.contextmanager
+def with_versions(
+    config: CheckConfig, client: docker.DockerClient, environment: Mapping[str, str] | None, progress: Progress
+) -> Iterator[CheckConfig]:
+    """Yield the configuration with the Compose files and the tests of both versions. Raises BadStack."""
+    if not config.from_ref:
+        yield config
+        return
+    with versions_from(config.from_ref, config.files, client, environment, progress) as (checkout, old, new):
+        sources, folder = config.sources, checkout.path_of(Path.cwd() / "-").parent
+        if sources is not None and folder != Path.cwd():
+            if sources.command and not folder.is_dir():
+                raise BadStack(f"{config.from_ref} lacks the current folder: run the command from one that it has")
+            sources = dataclasses.replace(sources, old_folder=folder)
+        release = dataclasses.replace(config.release, to=tuple(new))
+        yield dataclasses.replace(config, files=tuple(old), release=release, sources=sources)
+
+
+@contextlib.contextmanager
+def with_local_versions(config: CheckConfig, progress: Progress) -> Iterator[CheckConfig]:
+    """As `with_versions`, with builds on the engine that hosts the clusters."""
+    with contextlib.ExitStack() as resources:
+        if config.from_ref:
+            host = resources.enter_context(contextlib.closing(connect_host()))
+            config = resources.enter_context(with_versions(config, host, None, progress))
+        yield config

@@ -1,0 +1,88 @@
+"""`swarm-rollout skew`: checks a release for version skew on a plain Docker Engine."""
+
+from __future__ import annotations
+
+import contextlib
+
+from pytest_swarm.analysis.advice import VERSION_SKEW_CAUSES
+from pytest_swarm.analysis.stalls import migration_stalls
+from pytest_swarm.cli.check import warnings_of
+from pytest_swarm.cli.check_config import CheckConfig
+from pytest_swarm.cli.from_ref import with_versions
+from pytest_swarm.cli.reporting import FAILED, UNPROVEN, Reporter, exit_status
+from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.compose.backend import ComposeBackend
+from pytest_swarm.compose.deployment import ComposeConfig, deployed
+from pytest_swarm.compose.engine import connected
+from pytest_swarm.compose.migration_load import MigrationLoad, causes_of
+from pytest_swarm.measure.result import ChangeOutcome, Observation, Result, evaluate
+from pytest_swarm.replay.recording import NothingRecorded
+from pytest_swarm.runtime.errors import message_of
+from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.skew.check import Check
+from pytest_swarm.skew.control import establish, record
+from pytest_swarm.skew.stages import Stages
+from pytest_swarm.stack.stack import NotStarted
+
+SCOPE = "not measured: requests lost in a rolling update; `swarm-rollout check` and `watch` measure those"
+
+
+def skew(config: CheckConfig, reporter: Reporter) -> int:
+    """Check the release, report, and return the exit status."""
+    console, progress = reporter.console, reporter.session.progress
+    # The verdict comes before the teardown.
+    with connected() as engine, contextlib.ExitStack() as resources:
+        config = resources.enter_context(with_versions(config, engine.client, engine.environment, progress))
+        compose = ComposeConfig(config.files, config.release, config.workload, config.through, config.start_timeout)
+        try:
+            result = _check(
+                resources.enter_context(deployed(engine, compose, progress, console.notes)), config, reporter
+            )
+        except (NotStarted, NothingRecorded) as error:
+            console.result(f"unproven: {message_of(error, config.dialect)}".splitlines())
+            return reporter.write(UNPROVEN)
+        console.notes(*warnings_of(result, config))
+        lines = _verdict_lines(result, config)
+        status = reporter.record(result, exit_status(result, if_invalid=FAILED), lines)
+        console.result(lines)
+        return reporter.write(status)
+
+
+def _check(backend: ComposeBackend, config: CheckConfig, reporter: Reporter) -> Result:
+    assert config.sources is not None
+    progress, stages, failure = reporter.session.progress, Stages(backend), ""
+    visit = record(stages, config.sources, config.workload, progress)
+    control = establish(stages, visit, config.workload, None, config.choices, progress)
+    check, load = (
+        Check(stages, control, config.choices, progress),
+        MigrationLoad(stages.live(), control.workload.routes),
+    )
+    backend.during_migration = load.running
+    try:
+        check.run()
+    except (OperationFailed, DeadlineExceeded) as error:
+        failure = str(error)
+    audits, ledger = check.audits(), load.ledger(backend.operations)
+    observed = Observation(
+        config.workload,
+        ledger,
+        backend.operations,
+        expected=None,
+        findings=list(migration_stalls(ledger)),
+        causes=causes_of(ledger, audits.replay.causes() if audits.replay else {}),
+        address=backend.origin,
+        audits=backend.audits(),
+    )
+    return evaluate(
+        observed, reporter.configure(f"{config.files[0].name}::skew"), ChangeOutcome(failure, audits=audits)
+    )
+
+
+def _verdict_lines(result: Result, config: CheckConfig) -> list[str]:
+    skew = result.audits.skew
+    assert skew is not None
+    lines = [f"{skew.old} to {skew.new}: {result.verdict(config.dialect)}"]
+    lines += [str(limit) for limit in result.broken if limit.key != "lost"]
+    # A route that fails in a combination has its cause there.
+    lines += [str(each) for each in result.causes if each.cause not in VERSION_SKEW_CAUSES]
+    return [*lines, *result.audits.lines(config.dialect), SCOPE]

@@ -1,0 +1,57 @@
+"""The fixture `compose_switch`: the marker `version_skew` on a plain Docker Engine."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from pytest_swarm.compose.deployment import ComposeConfig, deployed
+from pytest_swarm.compose.engine import connected
+from pytest_swarm.load.settings import parse_settings
+from pytest_swarm.plugin.errors import as_failure
+from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.session.session import Session
+from pytest_swarm.skew.switch import Switch
+from pytest_swarm.stack.git_ref import versions_from
+from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
+from pytest_swarm.stack.translation import BadStack
+
+__tracebackhide__ = is_expected
+
+
+class ComposeSwitch:
+    """The `compose_switch` fixture: runs both versions of a Compose file for the tests marked `version_skew`."""
+
+    def __init__(self, cleanup: contextlib.ExitStack, session: Session) -> None:
+        self._cleanup = cleanup
+        self._session = session
+        self._switch: Switch | None = None
+
+    def serve(
+        self,
+        files: str | Path | Sequence[str | Path],
+        *images: str,
+        to: str | Path | Sequence[str | Path] = (),
+        from_ref: str = "",
+        migrate: str | Sequence[str] = (),
+        through: str = "",
+        url: str | None = None,
+        headers: Mapping[str, str] | None = None,
+    ) -> str:
+        """Start the old version, and return the base URL. The arguments are those of `swarm-rollout skew`."""
+        progress, enter = self._session.progress, self._cleanup.enter_context
+        old, new = ([Path(each) for each in ([one] if isinstance(one, str | Path) else one)] for one in (files, to))
+        with as_failure(self._session):
+            if not (images or new or from_ref) or (new and from_ref):
+                raise BadStack("serve() needs a new image, or either to= or from_ref=")
+            workload = parse_settings({"headers": dict(headers or {}), **({"url": url} if url else {})})
+            engine = enter(connected())
+            if from_ref:
+                _, old, new = enter(versions_from(from_ref, old, engine.client, engine.environment, progress))
+            release = ReleaseRequest(images, to=tuple(new), migrate=parse_command(migrate))
+            config = ComposeConfig(old, release, workload, through)
+            backend = enter(deployed(engine, config, progress, lambda *notes: [progress(each) for each in notes]))
+            self._switch = enter(contextlib.closing(Switch(backend, tuple(workload.headers.items()))))
+        progress.clear()
+        return self._switch.base_url
