@@ -110,7 +110,10 @@ def find_causes(
             cause, facts, max_latency, max(_since_last_stop(each, lives) for each in entries)
         )
         requests = tuple(entry.record.request_id for entry in entries[:_EXAMPLES])
-        first = describe_first_failure(entries, changes) if Trait.QUOTES_RESPONSE in cause.traits else ""
+        # The copies of a check start after the migration, so the time of their first clash would point to it.
+        is_of_copies = cause is Cause.VERSIONS_CLASH and cause in (replayed or {}).values()
+        is_quoted = Trait.QUOTES_RESPONSE in cause.traits and not is_of_copies
+        first = describe_first_failure(entries, changes) if is_quoted else ""
         findings.append(Finding(cause, len(entries), requests, advice, lines, first))
     return tuple(findings)
 

@@ -73,7 +73,7 @@ class SkewCause(_Text, enum.Enum):
     )
     SERVICES = (
         "services",
-        "a job or a call between services fails when they run different versions",
+        "services of different versions are incompatible: a job or a call between them fails",
         "let the receiver accept both forms first, and change the sender one release later",
     )
     ADDRESS = (
