@@ -14,6 +14,7 @@ import tempfile
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
+from tests.benchmarks.releases import debian
 from tests.benchmarks.releases.pairs import FOLDER, Application, Pair
 from tests.benchmarks.releases.programs import run
 
@@ -21,8 +22,15 @@ CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "swar
 LABEL = "org.pytest-swarm-rollout.releases"
 BASE = "releases-base:1"
 PYTHON = "releases-python:3.11"
+PHP = "releases-php:8.2"
+MARIADB = "releases-mariadb:10.11"
 DEBIAN_PACKAGES = ("libc6", "libgcc-s1", "libstdc++6", "zlib1g", "busybox")
 PYTHON_PACKAGES = ("python=3.11.17", "pip")
+PHP_PACKAGES = (
+    *("apache2-bin", "libapache2-mod-php8.2"),
+    *(f"php8.2-{name}" for name in ("cli", "apcu", "gmp", "intl", "mbstring", "mysql", "xml")),
+)
+MARIADB_PACKAGES = ("mariadb-server-core", "mariadb-client-core")
 SERVERS = {"releases-postgres:18": ("postgresql=18.6",), "releases-nginx:1.30": ("nginx=1.30.0",)}
 _UNUSED_BY_SERVERS = (
     *("include", "conda-meta", "man", "lib/*.a", "lib/terminfo", "lib/*tcl*", "lib/*tk*", "lib/perl5", "bin/perl*"),
@@ -40,6 +48,13 @@ _UNUSED_IN_PACKAGES = (
     "**/locale/[!e]*/LC_MESSAGES",
     "**/*.map",
 )
+_UNUSED_IN_DEBIAN = (
+    *(f"usr/share/{name}" for name in ("doc", "man", "locale", "perl*")),
+    *(f"usr/lib/*/{name}" for name in ("gconv", "perl*", "libperl*")),
+    *(f"usr/bin/{name}" for name in ("perl*", "innochecksum", "resolveip", "mariadb-check", "mariadb-upgrade")),
+    *("var/lib/mediawiki/extensions/*", "usr/share/mediawiki/extensions-core", "usr/share/mediawiki/vendor/endroid"),
+    *(f"usr/share/mediawiki/**/i18n/**/{language}.json" for language in ("[!e]*", "e[!n]*")),
+)
 
 
 def prepare(pair: Pair) -> Path:
@@ -51,6 +66,8 @@ def prepare(pair: Pair) -> Path:
     base = _build(BASE, FOLDER / "bases/base", DEBIAN_PACKAGES, _add_debian)
     for image in filter(compose.__contains__, SERVERS):
         _build_server(image, FOLDER / "bases" / image.partition(":")[0].partition("-")[2], SERVERS[image], base)
+    if MARIADB in compose:
+        _build_debian(MARIADB, FOLDER / "bases/mariadb", MARIADB_PACKAGES, base, dependencies=True)
     for version in (pair.old, pair.new):
         _build_release(application, version, base)
     for file in (*application.folder.glob("*.conf"), *application.folder.glob("end_to_end.py")):
@@ -63,6 +80,11 @@ def _build_release(application: Application, version: str, base: str) -> None:
     image, source = application.image(version), application.folder / "image"
     if application.conda_packages:
         _build_server(image, source, [name.format(version=version) for name in application.conda_packages], base)
+        return
+    if application.debian_packages:
+        php = _build_debian(PHP, FOLDER / "bases/php", PHP_PACKAGES, base, dependencies=True)
+        packages = [name.format(version=version) for name in application.debian_packages]
+        _build_debian(image, source, packages, php, dependencies=False)
         return
     python = _build_server(PYTHON, FOLDER / "bases/python", PYTHON_PACKAGES, base, _UNUSED_BY_PYTHON)
     common = _build_packages(application, "common", FOLDER / "bases/packages", python)
@@ -85,6 +107,14 @@ def _build_server(image: str, source: Path, packages: Sequence[str], base: str, 
     return _build(image, source, [base, *packages], add_environment)
 
 
+def _build_debian(image: str, source: Path, packages: Sequence[str], base: str, dependencies: bool) -> str:
+    def add_packages(context: Path) -> None:
+        _link(_cached(packages, lambda folder: debian.unpack(packages, folder, dependencies)), context / "root")
+        _remove(context / "root", _UNUSED_IN_DEBIAN)
+
+    return _build(image, source, [base, *packages, *_UNUSED_IN_DEBIAN], add_packages)
+
+
 def _build(image: str, source: Path, inputs: Sequence[str], fill: Callable[[Path], None]) -> str:
     """Build the Dockerfile in `source` with what `fill` adds, unless the image is current. Return its fingerprint."""
     fingerprint = _fingerprint([*inputs, *(file.read_text() for file in sorted(source.iterdir()) if file.is_file())])
@@ -99,14 +129,9 @@ def _build(image: str, source: Path, inputs: Sequence[str], fill: Callable[[Path
 
 
 def _add_debian(context: Path) -> None:
-    root = context / "root"
-    for name in ("bin", "lib", "lib64"):
-        (root / "usr" / name).mkdir(parents=True)
-        (root / name).symlink_to(f"usr/{name}")
     run("apt-get", "download", *DEBIAN_PACKAGES, folder=context)
-    for package in context.glob("*.deb"):
-        run("sh", "-c", 'dpkg-deb --fsys-tarfile "$0" | tar -x --keep-directory-symlink', package, folder=root)
-    _remove(root, ("usr/share", "usr/lib/*/gconv"))
+    debian.extract(context, context / "root")
+    _remove(context / "root", ("usr/share", "usr/lib/*/gconv"))
 
 
 def _environment(packages: Sequence[str]) -> Path:

@@ -22,7 +22,9 @@ class Application:
     entry: str = "/"
     """The page at which a user who logs in starts."""
     conda_packages: tuple[str, ...] = ()
-    """Empty for a Python application, which has `requirements/` instead. `{version}` is the release."""
+    """`{version}` is the release. A Python application has `requirements/` instead."""
+    debian_packages: tuple[str, ...] = ()
+    """The same for a PHP application, without its server. Dependencies are not added."""
 
     @property
     def folder(self) -> Path:
@@ -80,6 +82,24 @@ GITEA = Application(
     login="ann:correct-horse",
     conda_packages=("gitea={version}", "git=2.49.0"),
 )
+WORDPRESS = Application(
+    "wordpress",
+    "WordPress",
+    "PHP on Apache; MariaDB, one-shot migration",
+    login="ann:correct-horse",
+    entry="/wp-admin/",
+    debian_packages=(
+        *("wordpress={version}+*", "wordpress-theme-twentytwentythree={version}+*"),
+        *("libjs-cropper", "libjs-lodash", "libjs-underscore", "php-getid3"),
+    ),
+)
+MEDIAWIKI = Application(
+    "mediawiki",
+    "MediaWiki",
+    "PHP on Apache; MariaDB, one-shot migration",
+    login="Ann:correct-horse",
+    debian_packages=("mediawiki=1:{version}*", "mediawiki-classes=1:{version}*"),
+)
 
 PAIRS = {
     pair.name: pair
@@ -96,5 +116,8 @@ PAIRS = {
         Pair(KINTO, "24.1.1", "25.0.3", "replaces the trigger that sets timestamps"),
         Pair(MLFLOW, "2.17.2", "2.18.0", "changes a foreign key, and rebuilds the front end"),
         Pair(GITEA, "1.25.4", "1.25.5", "has no migration, and rebuilds the front end"),
+        Pair(WORDPRESS, "6.1.9", "6.1.17", "has security fixes, and no migration"),
+        Pair(WORDPRESS, "6.1.17", "6.8.13", "raises the database's version, and changes the password hash"),
+        Pair(MEDIAWIKI, "1.39.17", "1.43.14", "drops a table that links revisions to their comments"),
     )
 }

@@ -16,7 +16,11 @@ from tests.benchmarks.releases.images import LABEL
 from tests.benchmarks.releases.programs import ProgramError, run
 
 START_SECONDS = 300
-_EXCEPTION = re.compile(r"^(?:[\w.]+(?:Error|Exception|Violation|Column)\b|ERROR \[flask_migrate\] Error): .*", re.M)
+_EXCEPTION = re.compile(
+    r"(?:^[\w.]+(?:Error|Exception|Violation|Column)\b|^ERROR \[flask_migrate\] Error"
+    r"|\b(?:\w+\\)+\w+(?:Error|Exception)): .*",  # PHP's class names have backslashes, and follow a prefix
+    re.M,
+)
 
 
 class PlainStack:

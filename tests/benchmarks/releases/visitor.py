@@ -34,13 +34,17 @@ class Server:
         return self.send("POST", path, expect, **options)
 
     def send(self, method: str, path: str, expect: int = 200, **options: Any) -> requests.Response:
-        """Send a request, and raise UnexpectedResponseError unless its status is `expect`."""
+        """Send a request, and raise UnexpectedResponseError unless the response is complete and has this status."""
         with requests.Session() as session:
             session.trust_env = False
             options |= {"cookies": self.cookies, "allow_redirects": False, "timeout": REQUEST_SECONDS}
-            response = session.request(method, self.url + path, **options)
+            response = session.request(method, self.url + path, stream=True, **options)
+            try:
+                complete = response.content is not None
+            except requests.exceptions.ChunkedEncodingError:
+                complete = False
         self.cookies.update(response.cookies.get_dict())
-        if response.status_code != expect:
+        if response.status_code != expect or not complete:
             raise UnexpectedResponseError(self, f"{method} {path.partition('?')[0]}", response.status_code)
         return response
 
@@ -60,5 +64,5 @@ Flow = Callable[[Server, Server], None]
 
 def load_assets(page: str, first: Server, second: Server) -> None:
     """Request a page from one server, and its scripts and styles from the other."""
-    for asset in _ASSET.findall(first.get(page).text):
+    for asset in _ASSET.findall(first.get(page).text.replace(first.url, "")):
         second.get("/" + asset.removeprefix(".").removeprefix("/"))

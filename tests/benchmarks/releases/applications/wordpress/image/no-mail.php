@@ -1,0 +1,3 @@
+<?php
+// There is no mail server.
+add_filter('pre_wp_mail', '__return_true');
