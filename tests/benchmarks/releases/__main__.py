@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 from tests.benchmarks.releases import results
-from tests.benchmarks.releases.checks import arguments_of, run_check
+from tests.benchmarks.releases.checks import COMPOSE, arguments_of, run_check
 from tests.benchmarks.releases.images import prepare
 from tests.benchmarks.releases.page import ENGINES, page_of
 from tests.benchmarks.releases.pairs import FOLDER, PAIRS, Pair
@@ -27,8 +27,8 @@ def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.releases", description=__doc__)
     parser.add_argument("pairs", nargs="*", help=f"prefixes or patterns of: {', '.join(PAIRS)} (default: all)")
     parser.add_argument("--mode", action="append", choices=MODES, help="what to do; may be repeated (default: all)")
-    parser.add_argument("--engine", choices=ENGINES, default="orchestrator")
-    parser.add_argument("--times", type=int, default=10, help="runs of each safe pair with a recording (default: 10)")
+    parser.add_argument("--engine", choices=ENGINES, default=COMPOSE, help="compose runs skew, and the others check")
+    parser.add_argument("--times", type=int, default=5, help="runs of each safe pair with a recording (default: 5)")
     parser.add_argument("--root-times", type=int, default=1, help="runs of each safe pair on / (default: 1)")
     parser.add_argument("--add", action="store_true", help="keep the earlier runs of the same pair, mode and engine")
     parser.add_argument("--reuse", metavar="NAME", help="passed to check; the cluster stays until `make clean`")
@@ -55,7 +55,8 @@ def measure(pair: Pair, options: argparse.Namespace) -> None:
         with results.changing(pair.name) as measured:
             measured.truth = truth
         say(f"{pair.name}: {'breaks ' + ', '.join(each.what for each in truth) if truth else 'safe'}")
-    for mode, times in {"root": options.root_times, "recorded": options.times}.items():
+    on_root = {} if options.engine == COMPOSE else {"root": options.root_times}
+    for mode, times in {**on_root, "recorded": options.times}.items():
         for index in range(0 if mode not in modes else 1 if truth else times):
             check = check_once(pair, compose, mode, index, options)
             say(f"{pair.name}, {mode}: {score(truth, check)} in {check.seconds:.0f} s: {check.verdict}")
@@ -64,12 +65,7 @@ def measure(pair: Pair, options: argparse.Namespace) -> None:
 def check_once(pair: Pair, compose: Path, mode: str, index: int, options: argparse.Namespace) -> results.Check:
     """Run a check and store it at once, so that an interrupted benchmark keeps its results."""
     engine, recorded = options.engine, mode == "recorded"
-    arguments = [
-        *arguments_of(pair, recorded),
-        "--engine",
-        engine,
-        *(["--reuse", options.reuse] if options.reuse else []),
-    ]
+    arguments = [*arguments_of(pair, recorded, engine), *(["--reuse", options.reuse] if options.reuse else [])]
     report = options.report_dir.absolute() / f"{pair.name}-{engine}-{mode}-{index + 1}"
     check = results.Check(
         engine=engine,

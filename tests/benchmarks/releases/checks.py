@@ -1,4 +1,4 @@
-"""Runs `swarm-rollout check` on a pair, as a user who knows nothing of its faults would."""
+"""Runs `swarm-rollout skew` or `check` on a pair, as a user who knows nothing of its faults would."""
 
 from __future__ import annotations
 
@@ -15,15 +15,21 @@ from typing import Any
 from tests.benchmarks.releases.pairs import END_TO_END, Pair
 from tests.benchmarks.releases.results import Break
 
+COMPOSE = "compose"
+"""In place of an engine: `swarm-rollout skew`, without a cluster."""
 CHECK_SECONDS = 1500
 CLEANUP_SECONDS = 120
 OUTPUT_CHARACTERS = 6000
 
 
-def arguments_of(pair: Pair, recorded: bool) -> list[str]:
+def arguments_of(pair: Pair, recorded: bool, engine: str = "orchestrator") -> list[str]:
     """Return the arguments of `swarm-rollout`, to be run in the folder of the compose file. Pure."""
     application = pair.application
     arguments = ["check", "compose.yml", "--image", pair.new_image, "--rollback", "--nodes", "2"]
+    if engine == COMPOSE:
+        arguments = ["skew", *arguments[1:4]]
+    elif engine != "orchestrator":
+        arguments += ["--engine", engine]
     if not recorded:
         return arguments
     if application.has_tests:

@@ -13,7 +13,11 @@ from tests.benchmarks.releases.results import Break, Check, Measured
 from tests.benchmarks.releases.scoring import Score, score
 from tests.benchmarks.results import spread
 
-ENGINES = {"orchestrator": "This project's orchestrator", "docker": "Docker's swarm mode"}
+ENGINES = {
+    "compose": "`skew`",
+    "orchestrator": "`check`, on this project's orchestrator",
+    "docker": "`check`, on Docker's swarm mode",
+}
 _MODES = {False: "on `/`", True: "with a recording"}
 _BREAKS_SHOWN = 5
 _EXCEPTION_CHARACTERS = 130
