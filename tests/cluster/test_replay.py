@@ -61,7 +61,7 @@ def test_a_recording_finds_the_write_that_the_migration_breaks(swarm: Cluster, r
 
     replay = run.result.audits.replay
     assert replay.headline() == HEADLINE, run.explain()
-    assert [each.combination for each in replay.failures] == ["old", "old-writes", "old-restarted"]
+    assert [each.combination for each in replay.failures] == ["old", "old-writes", "alternating-new", "old-restarted"]
     explained = sum(each.count for each in run.causes if each.code == "old-version-failed-after-migration")
     assert explained == sum(each.record.status == 500 for each in run.ledger.entries)
     assert {each.record.path for each in run.ledger.entries} == {"/", "/orders", "/orders/*"}
@@ -80,13 +80,17 @@ def test_the_version_is_chosen_behind_the_stacks_own_proxy(tmp_path: Path, swarm
     result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=CHECK_SECONDS, check=False)
 
     assert HEADLINE in result.stdout, result.stdout + result.stderr
-    assert "POST /orders returns 500 instead of 201: old, old-writes, old-restarted, rolled-back\n" in result.stdout
+    assert (
+        "POST /orders returns 500 instead of 201: old, old-writes, alternating-new, old-restarted, rolled"
+        in result.stdout
+    )
     assert result.returncode == 1 or (swarm_engine == "docker" and result.returncode == 6)  # if IPVS is missing
 
 
 def test_the_example_runs_a_test_against_each_combination(tmp_path: Path, swarm_engine: str) -> None:
     page = CHECKOUT / "docs/version-skew.md"
-    (example,) = [each.source for each in examples("python") if each.path == page and "version_switch" in each.source]
+    sources = [each.source for each in examples("python") if each.path == page]
+    example = "\n".join(each for each in sources if "_switch" in each)  # the last base_url wins
     source = example.replace('"compose.yml"', repr(str(COMPOSE))).replace("shop:2", "stack-shop:2")
     (tmp_path / "test_shop.py").write_text(source.replace(', json={"item": "tea"}', ""))
     command = [sys.executable, "-m", "pytest", "--swarm-nodes=2", f"--swarm-engine={swarm_engine}", "-rfEp"]
@@ -95,6 +99,7 @@ def test_the_example_runs_a_test_against_each_combination(tmp_path: Path, swarm_
 
     lines = [line.split() for line in result.stdout.splitlines() if "test_shop.py::test_order[" in line]
     outcomes = {words[1].partition("[")[2].rstrip("]"): words[0] for words in lines}
-    failed, passed = ("old", "old-writes", "old-restarted", "rolled-back"), ("control", "new", "new-writes")
+    failed = ("old", "old-writes", "alternating-old", "old-restarted", "rolled-back")
+    passed = ("control", "new", "new-writes", "alternating-new")
     assert outcomes == dict.fromkeys(failed, "FAILED") | dict.fromkeys(passed, "PASSED"), result.stdout
     assert "This test ran on stack-shop:1 after the migration of stack-shop:2." in result.stdout

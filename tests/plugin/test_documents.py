@@ -222,7 +222,10 @@ def test_an_ini_file_is_taken(example: Example, pytester: pytest.Pytester) -> No
 def test_a_workflow_gives_what_is_taken(example: Example) -> None:
     """It calls the gate in a job of its own, or the action as a step."""
     source = yaml.safe_load(example.source)
-    (call,) = source if isinstance(source, list) else source["jobs"].values()
+    if "script" in (job := next(iter(source.values())) if isinstance(source, dict) else {}):  # GitLab
+        assert status_of_help(command_line.main, shlex.split(job["script"][-1])[1:]) == 0
+        return
+    *_, call = source if isinstance(source, list) else source["jobs"].values()
     used = CHECKOUT / call["uses"].partition("@")[0].removeprefix("OWNER/REPOSITORY/")
     if used.is_dir():
         inputs = yaml.safe_load((used / "action.yml").read_text())["inputs"]
@@ -266,6 +269,7 @@ def test_every_option_is_documented() -> None:
     [
         ("watch", ["watch", "version-skew"]),
         ("check", ["stacks", "watch", "version-skew"]),
+        ("skew", ["stacks", "watch", "version-skew"]),
         ("advise", ["stacks", "watch"]),
         ("cluster create", ["engines"]),
         ("cluster load", ["engines"]),

@@ -1,0 +1,216 @@
+"""`swarm-rollout skew` and the fixture `compose_switch`, on the machine's own engine."""
+
+from __future__ import annotations
+
+import concurrent.futures
+import contextlib
+import json
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import docker
+import pytest
+import yaml
+
+from pytest_swarm.compose.engine import PROJECT_LABEL
+from pytest_swarm.compose.relay_image import relay_image
+from pytest_swarm.compose.tunnel import Tunnel
+from pytest_swarm.host.ownership import LABEL, Owner
+from pytest_swarm.host.short_lived import short_lived_container
+from pytest_swarm.stack.compose_program import compose_command
+from tests.cluster.test_replay import HEADLINE, TESTS
+from tests.cluster.test_stacks import CHECK_SECONDS, STACKS, local_images  # noqa: F401 - a fixture
+from tests.documents import CHECKOUT, examples
+from tests.unit.pytest_swarm.stack.test_git_ref import git
+
+pytestmark = pytest.mark.cluster
+
+SKEW = [sys.executable, "-m", "pytest_swarm", "skew", "compose.yml"]
+RUN = ["--run", f"{sys.executable} tests.py"]
+QUICK_TESTS = """
+import json, os, urllib.request as web
+web.install_opener(web.build_opener(web.ProxyHandler({})))
+url = os.environ["BASE_URL"]
+web.urlopen(f"{url}/orders/{json.load(web.urlopen(f'{url}/orders', b''))['id']}")
+"""
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Path:
+    shutil.copytree(STACKS / "skewed", folder := tmp_path / "shop")
+    (folder / "tests.py").write_text(QUICK_TESTS)
+    return folder
+
+
+def skew(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    command = [*SKEW, *arguments]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=CHECK_SECONDS, check=False)
+
+
+def edit(file: Path, services: dict, **sections: object) -> None:
+    model = yaml.safe_load(file.read_text()) | sections
+    for name, body in services.items():
+        model["services"][name] = model["services"].get(name, {}) | body
+    file.write_text(json.dumps(model))
+
+
+def remains(client: docker.DockerClient, process_id: int) -> list[str]:
+    filters = {"label": PROJECT_LABEL}
+    found = [*client.api.containers(all=True, filters=filters), *client.api.networks(filters=filters)]
+    found += client.api.volumes(filters=filters)["Volumes"] or []
+    return [each.get("Name") or each["Id"] for each in found if f"/{process_id}/" in each["Labels"][LABEL]]
+
+
+@pytest.mark.gate
+def test_a_break_is_found_beside_the_users_own_project(shop: Path, swarm_host: docker.DockerClient) -> None:
+    name = Owner.current().name
+    volumes = {"volumes": ["./data:/data", "kept:/kept"]}
+    services = {"migrate": volumes, "web": {**volumes, "container_name": f"{name}-web"}}
+    sections = {"volumes": {"kept": {"name": f"{name}-kept"}}, "networks": {"default": {"internal": True}}}
+    edit(shop / "compose.yml", services, name=name, **sections)
+    (shop / "data").mkdir()
+    compose = [*compose_command(print), "--file", str(shop / "compose.yml")]
+
+    def state() -> object:
+        web = swarm_host.containers.get(f"{name}-web")
+        listing = web.exec_run(["python3", "-c", "import os; print(os.listdir('/data'), os.listdir('/kept'))"])
+        return web.id, web.attrs["State"]["StartedAt"], web.logs(), listing, sorted(os.listdir(shop / "data"))
+
+    try:
+        subprocess.run([*compose, "up", "--detach"], check=True, capture_output=True, timeout=CHECK_SECONDS)
+        before = state()
+        writes = "python3 -c \"open('/kept/new', 'w')\""
+        edit(shop / "compose.yml", {"seed": {"image": "stack-shop:1", "entrypoint": writes, **volumes}})
+
+        result = skew(shop, "--image", "stack-shop:2", *RUN, "--junitxml", "junit.xml")
+
+        assert state() == before
+        assert before[-1] == ["schema-1"]
+    finally:
+        subprocess.run([*compose, "down", "--volumes", "--timeout=0"], check=True, capture_output=True, timeout=120)
+    assert (result.returncode, HEADLINE in result.stdout) == (1, True), result.stdout + result.stderr
+    assert "cause: the migration breaks the old version (old, old-writes" in result.stdout
+    (run,) = json.loads((shop / "swarm-report/summary.json").read_text())["runs"]
+    assert (run["status"], [each["cause"] for each in run["audits"]["skew"]["problems"]]) == (
+        "over-budget",
+        ["migration"],
+    )
+    assert "null value in column &#34;badge" in (shop / "swarm-report/report.html").read_text()
+    assert 'name="the test command"><failure' in (shop / "junit.xml").read_text()
+
+
+@pytest.mark.gate
+def test_the_tunnel_carries_any_bytes_side_by_side(swarm_host: docker.DockerClient) -> None:
+    echo = ["sh", "-c", "nc -ll -p 7 -e /bin/sh -c 'dd bs=300000 count=1 iflag=fullblock 2>/dev/null'"]
+    with short_lived_container(swarm_host, relay_image(swarm_host, print), echo) as relay:
+        relay.start()
+        with contextlib.closing(Tunnel(swarm_host.api, relay.id)) as tunnel:
+
+            def exchange(data: bytes, port: int = 7) -> bytes:
+                with socket.create_connection(("127.0.0.1", ports[port]), 60) as connection:
+                    connection.sendall(data)
+                    return b"".join(iter(lambda: connection.recv(65536), b""))
+
+            ports = {each: tunnel.forward("127.0.0.1", each) for each in (7, 9)}
+            assert exchange(b"", 9) == b""  # refused
+            payloads = [os.urandom(299_999) + b"\1" for _ in range(9)]
+            with concurrent.futures.ThreadPoolExecutor(3) as threads:
+                assert list(threads.map(exchange, payloads)) == payloads
+
+
+def test_the_version_is_chosen_behind_the_stacks_own_proxy(shop: Path) -> None:
+    edge = {"image": "edge:1", "command": "/edge", "ports": ["80:80"], "environment": {"UPSTREAM": "web"}}
+    edit(shop / "compose.yml", {"web": {"ports": []}, "edge": edge | {"depends_on": ["web"]}})
+    (shop / "tests.py").write_text(TESTS)
+
+    result = skew(shop, "--image", "stack-shop:2", *RUN)
+
+    assert HEADLINE in result.stdout, result.stdout + result.stderr
+    assert "POST /orders returns 500 instead of 201: old, old-writes, alternating-new, old-restarted" in result.stdout
+
+
+def test_the_action_checks_a_branch_against_its_base(shop: Path, tmp_path: Path) -> None:
+    """Only the new version's tests write what the old version cannot read, and the clone lacks the base commit."""
+    source = (shop / "shop.py").read_text()
+    poisoned = '    if VERSION == "1" and os.path.exists("/data/coupon"):\n        return 500, "{}"\n'
+    coupon = '    if path == "/coupon":\n        open("/data/coupon", "w").close()\n        return 201, "{}"\n'
+    (shop / "Dockerfile").write_text("FROM stack-shop:1\nCOPY shop.py version /\n")
+    web = {"build": ".", "entrypoint": ["python3", "/shop.py"], "ports": ["8080:8080"], "volumes": ["./data:/data"]}
+    (shop / "compose.yml").write_text(json.dumps({"services": {"web": web}}))
+    git(shop, "init", "-q", "-b", "main")
+    for version, lines, test in (("1", poisoned, ""), ("2", coupon, "web.urlopen(f'{url}/coupon', b'')\n")):
+        (shop / "version").write_text(version)
+        (shop / "shop.py").write_text(
+            source.replace("path):\n", f"path):\n{lines}").replace("f\"/data/{path.rpartition('/')[2]}\"", '"/"')
+        )
+        (shop / "tests.py").write_text(QUICK_TESTS + test)
+        git(shop, "add", ".")
+        git(shop, "commit", "-qm", f"Release {version}")
+        git(shop, "checkout", "-qB", "feature")
+    git(tmp_path, "clone", "-q", "--depth=1", shop.as_uri(), "clone")
+    (tmp_path / "swarm-rollout").symlink_to(sys.prefix)
+    step = yaml.safe_load((CHECKOUT / ".github/actions/skew/action.yml").read_text())["runs"]["steps"][1]
+    given = {"SKEW_FILES": "compose.yml\n", "SKEW_RUN": RUN[1], "SKEW_FROM": git(shop, "rev-parse", "main").strip()}
+    given |= {"SKEW_OPTIONS": "", "SKEW_REPORT_DIR": str(tmp_path / "report")}
+    environment = os.environ | given | {"RUNNER_TEMP": str(tmp_path), "GITHUB_STEP_SUMMARY": str(tmp_path / "step.md")}
+
+    result = subprocess.run(
+        ["bash", "-eo", "pipefail", "-c", step["run"]],
+        cwd=tmp_path / "clone",
+        env=environment,
+        capture_output=True,
+        text=True,
+        timeout=CHECK_SECONDS,
+        check=False,
+    )
+
+    assert (set(step["env"]), result.returncode) == (set(given), 1), result.stdout + result.stderr
+    assert "cause: the old version cannot use data" in (tmp_path / "step.md").read_text()
+    assert git(tmp_path / "clone", "status", "--porcelain") == ""
+
+
+@contextlib.contextmanager
+def during_the_tests(shop: Path) -> Iterator[subprocess.Popen[str]]:
+    command = [*SKEW, "--image", "stack-shop:2", "--run", "echo testing; exec sleep 60"]
+    with subprocess.Popen(command, cwd=shop, stderr=subprocess.PIPE, text=True) as process:
+        assert "testing\n" in process.stderr
+        yield process
+        process.wait(CHECK_SECONDS)
+
+
+def test_an_interrupt_removes_everything_and_the_next_run_what_a_kill_left(
+    shop: Path, swarm_host: docker.DockerClient
+) -> None:
+    with during_the_tests(shop) as killed:
+        killed.kill()
+    assert remains(swarm_host, killed.pid)
+
+    with during_the_tests(shop) as interrupted:
+        interrupted.send_signal(signal.SIGINT)
+
+    assert (interrupted.returncode, remains(swarm_host, killed.pid), remains(swarm_host, interrupted.pid)) == (
+        130,
+        [],
+        [],
+    )
+
+
+def test_the_example_runs_a_test_against_each_combination(shop: Path) -> None:
+    (example,) = [each.source for each in examples("python") if "compose_switch" in each.source]
+    source = example.replace("shop:2", "stack-shop:2").replace(', json={"item": "tea"}', "")
+    (shop / "test_shop.py").write_text(source)
+    command = [sys.executable, "-m", "pytest", "-rfEp", "test_shop.py"]
+
+    result = subprocess.run(command, cwd=shop, capture_output=True, text=True, timeout=CHECK_SECONDS, check=False)
+
+    lines = [line.split() for line in result.stdout.splitlines() if "test_shop.py::test_order[" in line]
+    failed = {words[1].partition("[")[2].rstrip("]") for words in lines if words[0] != "PASSED"}
+    assert failed == {"old", "old-writes", "alternating-old", "old-restarted", "rolled-back"}, result.stdout
+    assert "5 failed, 4 passed, 3 skipped" in result.stdout
+    assert "old POST /orders 500" in result.stdout

@@ -1,0 +1,73 @@
+"""The old version comes from a git ref."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from pytest_swarm.stack.git_ref import checked_out
+from pytest_swarm.stack.translation import BadStack
+
+
+def git(folder: Path, *arguments: str) -> str:
+    identity = ["-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false"]
+    return subprocess.check_output(["git", "-C", folder, *identity, *arguments], text=True, timeout=60)
+
+
+@pytest.fixture
+def repository(tmp_path: Path) -> Path:
+    (folder := tmp_path / "shop").mkdir()
+    files = {"compose.yml": "old", ".gitignore": ".env\n*.db\nnode_modules/\n", ".gitattributes": "* export-ignore"}
+    for name, text in files.items():
+        (folder / name).write_text(text)
+    git(folder, "init", "-q", "-b", "main")
+    git(folder, "add", ".")
+    git(folder, "commit", "-qm", "Add the shop")
+    (folder / "node_modules").mkdir()
+    for name in ("compose.yml", ".env", "dev.db", "ci.yml"):
+        (folder / name).write_text("new")
+    return folder
+
+
+def test_the_ref_gets_the_settings_but_not_the_data_of_the_working_tree(repository: Path) -> None:
+    before = git(repository, "status", "--porcelain"), (repository / ".git/index").read_bytes()
+
+    with checked_out("main", repository) as checkout:
+        first, second = checkout.compose_files([repository / "compose.yml", repository / "ci.yml"])
+        assert (first.read_text(), first.parent.name, second) == ("old", "shop", repository / "ci.yml")
+        assert {each.name for each in checkout.root.iterdir()} == {
+            "compose.yml",
+            ".gitignore",
+            ".gitattributes",
+            ".env",
+        }
+        checkout.link_environments()
+        assert (checkout.root / "node_modules").resolve() == repository / "node_modules"
+
+    assert not checkout.root.exists()
+    assert (repository / "node_modules").is_dir()
+    assert ((repository / ".git/index").read_bytes(), git(repository, "status", "--porcelain")) == before[::-1]
+
+
+def test_a_shallow_clone_gets_the_command_that_fetches_the_ref(repository: Path, tmp_path: Path) -> None:
+    git(repository, "checkout", "-qb", "feature")
+    git(repository, "commit", "-qam", "Change the shop")
+    git(tmp_path, "clone", "-q", "--depth=1", repository.as_uri(), "clone")
+
+    with (
+        pytest.raises(BadStack, match="shallow clone lacks origin/main") as raised,
+        checked_out("origin/main", tmp_path / "clone"),
+    ):
+        pass
+
+    git(tmp_path / "clone", *str(raised.value).split("`")[1].split()[1:], "-q")
+    with checked_out("origin/main", tmp_path / "clone") as checkout:
+        assert (checkout.root / "compose.yml").read_text() == "old"
+
+
+@pytest.mark.parametrize(("ref", "message"), [("mian", "git knows no mian"), ("--all", "git knows no --all")])
+def test_an_unknown_ref_is_named(repository: Path, ref: str, message: str) -> None:
+    with pytest.raises(BadStack, match=message), checked_out(ref, repository):
+        pass
