@@ -133,7 +133,9 @@ class SkewAudit(Audit, frozen=True, kw_only=True):
         return next((f"{each.service} logs errors {self.where(each.combinations[0])}" for each in errors), "")
 
     def lines(self) -> Sequence[str]:
-        problems = [line for each in self.problems for line in _problem_lines(each)]
+        # The audit `replay` lists the missing assets, with their fix.
+        shown = [each for each in self.problems if each.tests or each.routes or each.errors or each.cause != "address"]
+        problems = [line for each in shown for line in _problem_lines(each)]
         return [*self._method_lines(), *problems, *self._limit_lines()] if self.combinations else ()
 
     def _method_lines(self) -> Iterator[str]:

@@ -81,6 +81,11 @@ class SkewCause(_Text, enum.Enum):
         "a client is sent to an address that only one version has",
         "serve both addresses for one release, and link or redirect to the new one only after that",
     )
+    ASSETS = (
+        "address",
+        "pages of the old version load scripts or stylesheets that the new version lacks",
+        "keep the previous release's assets beside the new ones",
+    )
     NEW_VERSION = (
         "new-version",
         "the new version fails by itself, on the data that the old version and the migration have left",

@@ -44,14 +44,13 @@ class Coverage:
     seconds: float = 0.0
 
     def note_failed_copy(self, combination: Combination, error: CopyFailed, layout: Layout) -> None:
-        self.untested[combination] = "its copy did not start"
         if combination is Combination.OLD_RESTARTED:
             self.restart_failure, self.restart_untested = (str(error), "") if error.has_exited else ("", str(error))
         elif combination is Combination.NEW or combination.is_split:
             self.alone = f"{layout.new} did not start beside the old version: {error}"
             self.untested[combination] = "the versions did not run side by side"
         else:
-            self.untested[combination] += f": {error}"
+            self.untested[combination] = f"its copy did not start: {error}"
 
 
 def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
@@ -65,6 +64,7 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
     combinations = [Combination.SECOND_TASK] * has_failed_twin + coverage.ran
     problems = problems_of(failures, coverage.ran, layout)
     problems += [problem_of(SkewCause.RESTART, {}, Combination.OLD_RESTARTED)] * bool(coverage.restart_failure)
+    problems += [problem_of(SkewCause.ASSETS, {}, Combination.NEW)] * bool(coverage.missing_assets)
     tests = [one for each in failures if each.kind is Kind.TEST for one in failures_of_test(each.name, failures[each])]
     ignored = [each for each in tally.ignored if each.kind is Kind.LOG and each not in failures]
     skew = SkewAudit(

@@ -175,6 +175,23 @@ def test_the_action_checks_a_branch_against_its_base(shop: Path, tmp_path: Path)
     assert git(tmp_path / "clone", "status", "--porcelain") == ""
 
 
+@pytest.mark.soak
+@pytest.mark.parametrize("run", range(10))
+def test_a_test_that_fails_one_time_in_five_raises_no_alarm(shop: Path, run: int) -> None:
+    flaky = (
+        "def test_flaky():\n    if random.random() < 0.2:\n        open('failed', 'w').close()\n        assert False\n"
+    )
+    (shop / "test_shop.py").write_text(f"import random\n{flaky}def test_order():\n    import tests\n")
+    command = f"{sys.executable} -m pytest --disable-plugin-autoload test_shop.py"
+
+    edit(shop / "compose.yml", {"migrate": {"entrypoint": ["python3", "-c", ""]}})
+
+    result = skew(shop, "--image", "stack-shop:2", "--run", command)
+
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert ("was ignored: test_shop::test_flaky" in result.stdout) is (shop / "failed").exists(), result.stdout
+
+
 @contextlib.contextmanager
 def during_the_tests(shop: Path) -> Iterator[subprocess.Popen[str]]:
     command = [*SKEW, "--image", "stack-shop:2", "--run", "echo testing; exec sleep 60"]

@@ -27,7 +27,8 @@ def parse_options() -> argparse.Namespace:
         help="images only builds, truth confirms the cases in plain containers, and the others check that release; "
         "may be repeated (default: faulty and fixed)",
     )
-    parser.add_argument("--reuse", metavar="NAME", help="cluster that the checks share")
+    parser.add_argument("--command", choices=("skew", "check"), default="skew", help="default: %(default)s")
+    parser.add_argument("--reuse", metavar="NAME", help="cluster that the runs of check share")
     parser.add_argument("--report-dir", type=Path, default=Path("bench-report/incidents"), help="default: %(default)s")
     options = parser.parse_args()
     if unknown := [name for name in options.cases if name not in CASES]:
@@ -47,6 +48,7 @@ def measure(options: argparse.Namespace) -> bool:
     stacks = {CASES[name]: images.write_stack(CASES[name]) for name in options.cases or CASES}
     folder = options.report_dir.absolute() / time.strftime("%Y%m%d-%H%M%S")  # a later run keeps the first verdicts
     reuse = ["--reuse", options.reuse] if options.reuse else []
+    command = ["skew"] if options.command == "skew" else ["check", "--rollback", "--nodes", "2", *reuse]
     right = True
     for mode in dict.fromkeys(options.mode or NEW_IMAGES):
         if mode == "images":
@@ -56,7 +58,7 @@ def measure(options: argparse.Namespace) -> bool:
         folder.mkdir(parents=True, exist_ok=True)
         for case, compose in stacks.items():
             report = folder / f"{case.name}-{mode}"
-            row = confirm(case, compose) if mode == "truth" else checks.check(case, mode, compose, report, reuse)
+            row = confirm(case, compose) if mode == "truth" else checks.check(case, mode, compose, report, command)
             rows.append(row)
             right &= row["result"] == "right"
             table.write_text(tabulate(rows, headers="keys", tablefmt="github") + "\n")

@@ -7,7 +7,16 @@ from dataclasses import dataclass
 from pathlib import Path
 
 FOLDER = Path(__file__).parent
-END_TO_END = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "end_to_end.py")
+END_TO_END = (
+    sys.executable,
+    "-m",
+    "pytest",
+    "-q",
+    "--disable-plugin-autoload",
+    "-p",
+    "no:cacheprovider",
+    "end_to_end.py",
+)
 OLD_IMAGE = "incidents:1"
 NEW_IMAGES = {"faulty": "incidents:2", "fixed": "incidents:3"}
 

@@ -1,4 +1,4 @@
-"""Runs `swarm-rollout check` on a case, and scores its verdict."""
+"""Runs `swarm-rollout skew` or `check` on a case, and scores its verdict."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ CHECK_SECONDS = 900
 CLEANUP_SECONDS = 120
 
 
-def check(case: Case, mode: str, compose: Path, report: Path, options: Sequence[str]) -> dict[str, object]:
+def check(case: Case, mode: str, compose: Path, report: Path, arguments: Sequence[str]) -> dict[str, object]:
     """Run the check and return its row of the table. Its output stays in the folder `report`."""
     report.mkdir(parents=True)
-    command = [sys.executable, "-m", "pytest_swarm", "check", compose.name, "--image", NEW_IMAGES[mode], "--rollback"]
-    command += ["--nodes", "2", "--run", shlex.join(END_TO_END), "--report-dir", str(report / "report"), *options]
+    command = [sys.executable, "-m", "pytest_swarm", *arguments, compose.name, "--image", NEW_IMAGES[mode]]
+    command += ["--run", shlex.join(END_TO_END), "--report-dir", str(report / "report")]
     started = time.monotonic()
     status = _run(command, compose.parent, report)
     summary = report / "report/summary.json"

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 FOLDER = Path(__file__).parent
-END_TO_END = (sys.executable, "-m", "pytest", "-q", "end_to_end.py")
+END_TO_END = (sys.executable, "-m", "pytest", "-q", "--disable-plugin-autoload", "end_to_end.py")
 """Runs an API's tests, in the folder of its compose file."""
 
 
