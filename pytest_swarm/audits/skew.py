@@ -12,6 +12,7 @@ from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
 from pytest_swarm.audits.combinations import Combination, Outcome
 
+SKIPS_ITSELF = "is skipped on the old version"
 _SHOWN = 3
 
 CauseCode = Literal["second-task", "migration", "restart", "new-data", "old-data", "services", "address", "new-version"]
@@ -23,10 +24,15 @@ class Method(enum.StrEnum):
 
 
 class SkewCode(FindingKind):
-    NOT_TESTED_ON_NEW = (
+    TEST_STOPPED_PASSING = (
         Severity.UNPROVEN,
-        "{test} stopped passing on the old version, too, before it had passed on the new one: make it repeatable, "
-        "raise rate limits and quotas, or pass --skew-method replay",
+        "{test} has stopped passing on both versions, because of the release or of its own earlier runs: let it pass "
+        "20 times in a row on one database, or pass --skew-method replay",
+    )
+    TESTS_NOT_JUDGED = (
+        Severity.UNPROVEN,
+        "only {count} of {total} tests were judged: let the others pass repeatedly on the old version, or pass "
+        "--skew-method replay",
     )
 
 
@@ -42,7 +48,7 @@ class TestResult(_Part, frozen=True, kw_only=True):
     cells: Annotated[dict[Combination, Outcome], Meta(description="The outcome in each combination that was run.")]
     not_judged: Annotated[str, Meta(description="Why it does not count, in some or all combinations.")] = ""
     is_flaky: Annotated[bool, Meta(description="Whether a failure of it did not recur.")] = False
-    is_unproven: Annotated[bool, Meta(description="Whether it stopped repeating before the new version.")] = False
+    is_unproven: Annotated[bool, Meta(description="Whether the release may be why it stopped passing.")] = False
 
     @property
     def has_failed(self) -> bool:
@@ -116,7 +122,12 @@ class SkewAudit(Audit, frozen=True, kw_only=True):
 
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""
-        return [SkewCode.NOT_TESTED_ON_NEW(test=each.name) for each in self.tests if each.is_unproven]
+        found = [SkewCode.TEST_STOPPED_PASSING(test=each.name) for each in self.tests if each.is_unproven]
+        total = sum(each.not_judged != SKIPS_ITSELF for each in self.tests)
+        count = sum(Outcome.PASSED in each.cells.values() for each in self.tests)
+        if self.methods == (Method.RERUN,) and (not count or 2 * count < total):
+            found.append(SkewCode.TESTS_NOT_JUDGED(count=count, total=total))
+        return found
 
     def where(self, combination: Combination) -> str:
         return combination.describe(self.old, self.new)

@@ -99,7 +99,7 @@ def sources_from(args: argparse.Namespace, workload: LoadSettings, *, is_disposa
         "--contains": workload.contains,
         "--until": workload.until,
         "--assets": workload.assets,
-        "--data or --skew-method": workload.method != "GET" and not workload.read_back,
+        "--data or --method": workload.method != "GET" and not workload.read_back,
     }
     if given := [name for name, value in single.items() if value]:
         raise UsageError(f"{given[0]} applies to a single request, not to a recording: use it in a separate run")

@@ -37,7 +37,7 @@ class ComposeConfig:
 
 @contextlib.contextmanager
 def deployed(
-    engine: Engine, config: ComposeConfig, progress: Progress, notes: Callable[..., object]
+    engine: Engine, config: ComposeConfig, progress: Progress, notes: Callable[..., None]
 ) -> Iterator[ComposeBackend]:
     """Raises BadStack, and NotStarted if the old version does not serve."""
     with contextlib.ExitStack() as resources:
@@ -52,7 +52,7 @@ def deployed(
         with progress.durations.of("starting the old version"), starting():
             stack.up()
             entrance = _first_to_respond(stack, entrances, config.workload)
-        if len(entrances) > 1:
+        if len(entrances) > 1 or not (entrance.service in project.new or config.through):
             notes(f"requests go to port {entrance.published} of {entrance.service}: change that with --through")
         with progress.durations.of("planning the release"):
             backend = ComposeBackend(stack, plan_release(stack, config.release, entrance), config.workload)

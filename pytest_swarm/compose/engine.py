@@ -54,7 +54,7 @@ class Engine:
         options = ["--env-file", os.devnull, "--project-name", self.owner.name, "--file", "-", "--progress", "plain"]
         command = [*compose_command(progress), *options, "create", "--no-build"]
         environment = {name: value for name, value in self.environment.items() if not name.startswith("COMPOSE_")}
-        text = json.dumps(model).replace("$", "$$").encode()
+        text = json.dumps(model, ensure_ascii=False).replace("$", "$$").encode()
         try:
             # An interrupted Compose may create containers after the cleanup.
             with defer_interrupts():

@@ -37,6 +37,8 @@ class Files:
     def __init__(self, old_folder: Path) -> None:
         self._old_folder = old_folder
         self._volumes: dict[Path, tuple[str, Mount]] = {}
+        self.separate: dict[str, list[str]] = {}
+        """The writable folders of which each version has its own copy, by service."""
         self._notes: dict[str, dict[str, None]] = {}
 
     @property
@@ -59,8 +61,16 @@ class Files:
                 if mount.is_file:  # a volume is a folder
                     files.append(File(target, link=f"{SHARED_FOLDER}/{volume}/{mount.path.name}"))
                 target = f"{SHARED_FOLDER}/{volume}" if mount.is_file else target
-                volumes.append(_volume(volume, target) | {"read_only": not is_writable})
+                volumes.append(_volume(volume, target))  # never read-only, because a file may be mounted inside
         return volumes, files
+
+    def source_at(self, volumes: Iterable[Body], target: str) -> Path | None:
+        """Return the folder of this machine that a service has at `target`."""
+        names = {each.get("source") for each in volumes if each["target"].rstrip("/") == target.rstrip("/")}
+        return next(
+            (path for path, (name, mount) in self._volumes.items() if name in names and mount.origin is Origin.COPY),
+            None,
+        )
 
     def volumes(self) -> list[Body]:
         """Return the mounts of the container that fills the volumes."""
@@ -93,13 +103,22 @@ class Files:
             # A data folder is empty in one of two checkouts.
             is_data = old in self._volumes and not entry.get("read_only") and adds_nothing(old, path)
             path = old if is_used and (is_data or adds_nothing(path, old)) else path
+            if path != old and old in self._volumes and not entry.get("read_only"):
+                self.separate.setdefault(service, []).append(entry["target"])
+                self._notes.setdefault("changed, so the versions do not share what they write to: {}", {})[
+                    entry["target"]
+                ] = None
         mount = find_mount(str(path), entry["target"])
-        is_socket = path.suffix == ".sock" or str(path) in _SOCKET_FOLDERS
+        is_socket = (
+            path.suffix == ".sock" or (os.path.exists(path) and path.is_socket()) or str(path) in _SOCKET_FOLDERS
+        )
         if mount.origin in (Origin.NODE, Origin.NO_DEVICE) or is_socket:
             if is_socket:
                 raise BadStack(f"service {service} mounts {path}, which gives access to this machine: {OVERRIDE}")
             self._notes.setdefault("these paths of the machine are not mounted: {}", {})[str(path)] = None
             return None
+        if mount.origin is Origin.EMPTY_FOLDER:
+            self._notes.setdefault("these mounts start empty: {}", {})[entry["target"]] = None
         if mount.origin is Origin.MISSING and (entry.get("read_only") or not os.path.isdir(path)):
             raise BadStack(f"a volume of service {service}: {mount.problem}")
         if mount.origin is Origin.MISSING:

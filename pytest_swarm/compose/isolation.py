@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.stack.translation import BadStack, Body, lookup, note, word_set
@@ -11,7 +11,7 @@ _NAMESPACES = word_set("cgroup ipc network_mode pid userns_mode uts")
 _PRIVILEGES = word_set("device_cgroup_rules devices gpus privileged provider use_api_socket volumes_from")
 _DROPPED = word_set(
     "build configs container_name depends_on deploy develop external_links label_file labels links logging mac_address "
-    "models network_mode ports post_start pre_stop profiles pull_policy read_only restart scale secrets volumes"
+    "models network_mode ports post_start pre_stop profiles pull_policy restart scale secrets volumes"
 )
 """The check supplies these itself, or they would collide with the user's project."""
 OVERRIDE = "change or leave out the service in a second Compose file, or use `swarm-rollout check`"
@@ -41,9 +41,17 @@ def aliases_of(name: str, services: Mapping[str, Body]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(filter(None, [name, f"tasks.{name}", body.get("container_name"), *declared, *linked])))
 
 
-def isolated(body: Mapping[str, Any], volumes: list[Body], labels: Mapping[str, str]) -> Body:
-    """Return a service that publishes nothing, and has only these volumes."""
+def isolated(
+    body: Mapping[str, Any], volumes: list[Body], labels: Mapping[str, str], files: Sequence[str] = ()
+) -> Body:
+    """Return a service that publishes nothing, and has only these volumes. `files` will be copied into it."""
     kept = {key: value for key, value in body.items() if key not in _DROPPED and not key.startswith("x-")}
+    if files:
+        kept.pop("read_only", None)
+        mounts = [kept["tmpfs"]] if isinstance(kept.get("tmpfs"), str) else kept.get("tmpfs") or ()
+        kept["tmpfs"] = [
+            each for each in mounts if not any(file.startswith(f"{each.partition(':')[0]}/") for file in files)
+        ]
     limits = lookup(body, "deploy.resources.limits")
     return {
         **kept,

@@ -22,7 +22,7 @@ from pytest_swarm.stack.compose_files import Merged, find_file, resolve
 from pytest_swarm.stack.members import member_of
 from pytest_swarm.stack.plan import is_one_shot
 from pytest_swarm.stack.release_plan import Member, ReleaseRequest, new_images
-from pytest_swarm.stack.translation import BadStack, Body
+from pytest_swarm.stack.translation import BadStack, Body, note
 
 RELAY = "swarm-rollout-relay"
 _NEW = "--new"
@@ -42,6 +42,8 @@ class Project:
     """The ID of its container, which has not started."""
     confidential: set[str] = dataclasses.field(repr=False)
     notes: Sequence[str] = ()
+    separate: Mapping[str, Sequence[str]] = dataclasses.field(default_factory=dict)
+    """The writable folders of which each version has its own copy, by service."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -64,7 +66,11 @@ def create_project(engine: Engine, paths: Sequence[Path], request: ReleaseReques
     _pull_missing(engine, [*old_images.values(), *images.values()], before.hint or after.hint, progress)
     files = Files(before.folder)
     old, new = (dict(_services(*each, files, engine)) for each in ((before, old_images), (after, images)))
+    removed = note(
+        "the new file lacks {}, which keeps running, as after `docker compose up`", [*old.keys() - new.keys()]
+    )
     new = {name: each for name, each in new.items() if each != old.get(name)}
+    covered = [line for name in new if name in old for line in _covered_code(name, old[name], new[name], files, engine)]
     if not new and not request.migrate:
         raise BadStack("the release changes no service: name another image, Compose file or git ref")
     bodies = {name: each.body for name, each in old.items()} | {name + _NEW: each.body for name, each in new.items()}
@@ -87,9 +93,18 @@ def create_project(engine: Engine, paths: Sequence[Path], request: ReleaseReques
         before=before,
         after=after,
         relay=containers[RELAY],
+        separate=files.separate,
         confidential={value for merged in (before, after) for value in _confidential(merged)},
         notes=[
-            *dict.fromkeys([*isolation.differences(before.model), *isolation.differences(after.model), *files.notes])
+            *dict.fromkeys(
+                [
+                    *isolation.differences(before.model),
+                    *isolation.differences(after.model),
+                    *files.notes,
+                    *removed,
+                    *covered,
+                ]
+            )
         ],
     )
 
@@ -133,8 +148,25 @@ def _services(
     declared = _declared(merged)
     for name, body in declared.items():
         volumes, own = files.of_service(name, body, merged)
-        isolated = isolation.isolated({**body, "image": images[name]}, volumes, engine.labels)
+        isolated = isolation.isolated(
+            {**body, "image": images[name]}, volumes, engine.labels, [each.path for each in own]
+        )
         yield name, _Service(isolated, own, isolation.aliases_of(name, declared))
+
+
+def _covered_code(name: str, old: _Service, new: _Service, files: Files, engine: Engine) -> Iterator[str]:
+    """Yield a note if a mount may hide the code of both images. Raises BadStack if it certainly does."""
+    if old.body["image"] == new.body["image"]:
+        return
+    folder = new.body.get("working_dir") or engine.client.api.inspect_image(new.body["image"])["Config"].get(
+        "WorkingDir"
+    )
+    source = files.source_at(new.body["volumes"], folder) if folder else None
+    if source is not None and source == files.source_at(old.body["volumes"], folder):
+        if any(source.glob("*compose*.y*ml")) or (source / "Dockerfile").exists():
+            problem = f"service {name} mounts {source} over {folder}, so both images would run the same code"
+            raise BadStack(f"{problem}: remove the mount in a second Compose file, or use --from")
+        yield f"{name} mounts {source} over {folder}: if that is its code, both versions run the same"
 
 
 def _confidential(merged: Merged) -> Iterator[str]:

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 from pytest_swarm.compose.containers import Template
 from pytest_swarm.compose.project import Project
 from pytest_swarm.compose.stack import Stack
 from pytest_swarm.load.port_discovery import find_entrance
 from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.observers.container_access import read_errors
+from pytest_swarm.observers.sqlite_files import find_files
 from pytest_swarm.skew.backend import UNNAMED
 from pytest_swarm.skew.plan import Layout
 from pytest_swarm.stack.release_plan import (
@@ -58,20 +62,39 @@ class Release:
 
 def entrances_of(project: Project, request: ReleaseRequest, through: str, workload: LoadSettings) -> list[Entrance]:
     """Return the ports that may receive the requests, all of one service. Raises BadStack."""
-    services = project.before.configuration["services"]
+    services = {name: {"ports": _ports(body)} for name, body in project.before.configuration["services"].items()}
     name, _, number = through.partition(":")
-    published = [each for each in (services.get(name) or {}).get("ports") or () if str(each.get("published")) == number]
-    if name in services and number.isdecimal() and not published:  # nothing is published anyway
-        return [Entrance(name, int(number), int(number))]
+    if name in services and not services[name]["ports"]:
+        exposed = [str(each).partition("/")[0] for each in project.before.model["services"][name].get("expose") or ()]
+        services[name]["ports"] = [
+            {"target": int(each), "published": int(each)} for each in exposed if each.isdecimal()
+        ]
+    if (
+        name in services
+        and number.isdecimal()
+        and int(number) not in [each["published"] for each in services[name]["ports"]]
+    ):
+        return [Entrance(name, int(number), int(number))]  # nothing is published anyway
     main = main_service(request, {each: project.members[each] for each in project.old}, project.new, name)
     name, port = find_entrance(services, main, through, workload.destination)
-    ports = [each for each in services[name]["ports"] if each.get("published") and each.get("protocol", "tcp") == "tcp"]
+    ports = services[name]["ports"]
     return [Entrance(name, each["target"], each["published"]) for each in ports if port in (None, each["published"])]
+
+
+def _ports(body: Mapping[str, Any]) -> list[dict[str, int]]:
+    tcp = (each for each in body.get("ports") or () if each.get("protocol", "tcp") == "tcp")
+    return [{"target": each["target"], "published": each.get("published") or each["target"]} for each in tcp]
 
 
 def plan_release(stack: Stack, request: ReleaseRequest, entrance: Entrance) -> Release:
     """Call this when the old version serves. Raises BadStack."""
     project = stack.project
+    for name, folders in project.separate.items():
+        found = []
+        with contextlib.suppress(*read_errors()):  # the service may have exited
+            found = find_files(stack.live[name].container, list(folders))
+        if found:
+            raise BadStack(f"each version has its own copy of the database {found[0]} of {name}: move it to a volume")
     exited = {name for name, task in stack.live.items() if task.exit_code() == 0}
     members = {
         name: dataclasses.replace(each, is_one_shot=each.is_one_shot or name in exited)

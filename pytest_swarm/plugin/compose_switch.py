@@ -51,7 +51,11 @@ class ComposeSwitch:
                 _, old, new = enter(versions_from(from_ref, old, engine.client, engine.environment, progress))
             release = ReleaseRequest(images, to=tuple(new), migrate=parse_command(migrate))
             config = ComposeConfig(old, release, workload, through)
-            backend = enter(deployed(engine, config, progress, lambda *notes: [progress(each) for each in notes]))
+            backend = enter(deployed(engine, config, progress, self._notes))
             self._switch = enter(contextlib.closing(Switch(backend, tuple(workload.headers.items()))))
         progress.clear()
         return self._switch.base_url
+
+    def _notes(self, *notes: str) -> None:
+        for each in notes:
+            self._session.progress(each)

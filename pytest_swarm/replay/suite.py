@@ -73,6 +73,9 @@ def _variables(command: str, base_url: str, report: Path, folder: Path) -> Itera
     yield from (f"{name}={report}" for name in _REPORT_VARIABLES)
     yield from (f"{name}=127.0.0.1,{os.environ.get(name, '')}".rstrip(",") for name in ("no_proxy", "NO_PROXY"))
     yield f"{case_times.VARIABLE}=1"
+    if folder != Path.cwd():  # an export of the old version, which borrows the working tree's environment
+        yield "UV_NO_SYNC=1"
+        yield f"PYTHONPATH={os.pathsep.join(filter(None, [str(folder / 'src'), os.environ.get('PYTHONPATH')]))}"
     configured = " ".join(_pytest_options(folder))
     # Without their plugins, these options would be errors.
     options = [] if "no:junitxml" in configured + command else [f"--junitxml={report}"]

@@ -49,6 +49,7 @@ class Check:
         if stages.backend.layout.is_disposable:
             control.tally.excused |= logged_errors(stages.backend.logs(started - control.seconds)).keys()
         self._coverage.seconds += time.time() - started
+        stages.advance(Stage.MIGRATED)
         for combination in OF_A_RELEASE:
             self._visit(combination)
             for later in filter(self._is_due, () if self._coverage.alone else _STARTED_AFTER.get(combination, ())):
@@ -78,6 +79,8 @@ class Check:
         if not self._is_due(name):
             if name in self._control.combinations:
                 coverage.untested[name] = "--combinations leaves it out"
+            elif name in self._choices.combinations != OF_A_RELEASE:
+                coverage.untested[name] = "the release has no such services, or the recording no write"
             return
         self._stages.advance(stage_of(combination))
         started = time.monotonic()
@@ -91,7 +94,7 @@ class Check:
     def _select(self, combination: Combination) -> Pair | None:
         """Return the versions, or note why the combination is not tested."""
         coverage = self._coverage
-        if self._is_late() and self._control.tally.failures:
+        if self._is_late() and self._control.tally.has_failed:
             coverage.untested[combination] = "the release had failed, and --rerun-time was used up"
         elif coverage.alone and needs_copy(combination):
             coverage.untested[combination] = "the versions did not run side by side"

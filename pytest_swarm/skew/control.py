@@ -127,16 +127,16 @@ def establish(
         if not stages.alone:
             twin = _compare_tasks(stages, [each for each in (reruns, replays) if each], tally)
             assets = asset_check.served(assets, twin.send)
-            if not stages.remove_twin():
-                stages.alone = "no request reached a copy of a service that the release changes"
     except CopyFailed as error:
         stages.alone = f"a second task of the old version did not start: {error}"
+    if backend.layout.is_disposable:  # while the second task still has its log
+        tally.excused |= logged_errors(backend.logs(started - visited.seconds)).keys()
+    if not stages.alone and not stages.remove_twin():
+        stages.alone = "no request reached a copy of a service that the release changes"
     if stages.alone and replays and any(each.is_login for each in steps):
         replayer.replay(around_writes(replays.control.steps), Routing(old.send, old.send))
     # Verified after other logins, which may end the session of the load.
     routes = as_load.verified(replayer, captured, old.send)
-    if backend.layout.is_disposable:
-        tally.excused |= logged_errors(backend.logs(started - visited.seconds)).keys()
     return Control(
         visit=visited,
         workload=as_load.with_routes(workload, routes, rate, replayer.mask.values),

@@ -106,7 +106,8 @@ def diagnose(failing: Occurrences, ran: Collection[Combination], layout: Layout)
             return SkewCause.STARTUP
         is_web = first.service not in layout.workers
         return SkewCause.MIGRATION_OF_BOTH if Combination.NEW in failing and is_web else SkewCause.MIGRATION
-    if Combination.NEW in failing and Combination.UPDATED in passing:
+    is_of_kept_service = first.service and first.age is None and not first.is_sql
+    if Combination.NEW in failing and (Combination.UPDATED in passing or is_of_kept_service):
         return SkewCause.SERVICES
     # The load keeps the old version busy while the tests run on the new one.
     is_new_alone = Combination.NEW in failing and failing[Combination.NEW].age is not Age.OLD

@@ -49,6 +49,7 @@ class Evidence:
     is_unknown_address: bool = False
     """Whether the version has never served the route that it rejected."""
     is_signed_out: bool = False
+    is_sql: bool = False
     is_certain: bool = False
     """Whether chance cannot explain it, so that it counts without recurring."""
 

@@ -7,12 +7,15 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from pytest_swarm.analysis.exceptions import errors_in, relevant_line, shortened
+from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.replay.messages import Response
 from pytest_swarm.replay.versions import LOG_DELAY_SECONDS, LogLine
 from pytest_swarm.skew.evidence import Age, Evidence, Kind, Symptom, Symptoms
+from pytest_swarm.skew.plan import Layout
 from swarm_loadgen.ids import without_ids
 
 _MAX_ERRORS = 200
+_JOB_SECONDS = 2.0
 _VARYING = re.compile(r"[\w-]*\d[\w-]*|\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)\b|\W+")
 _SCHEMA_MISMATCH = re.compile(
     r"(?:column|relation|table|function)\b.* (?:does not|doesn't) exist|unknown column|no such (?:column|table)"
@@ -22,6 +25,12 @@ _SCHEMA_MISMATCH = re.compile(
 """A statement that does not fit the schema. Unlike a deadlock or a duplicate key, that never happens by chance."""
 
 Redact = Callable[[str], str]
+
+
+def log_delay(combination: Combination, layout: Layout) -> float:
+    """Return how long after the last request the logs are read."""
+    has_jobs = layout.workers and combination in (Combination.NEW, Combination.OLD_WEB)
+    return _JOB_SECONDS if has_jobs else LOG_DELAY_SECONDS
 
 
 def logged_errors(lines: Iterable[LogLine], redact: Redact = str) -> Symptoms:
@@ -38,6 +47,7 @@ def logged_errors(lines: Iterable[LogLine], redact: Redact = str) -> Symptoms:
                     exception=shortened(text, _redacting(log, redact)),
                     age=_age_of(source),
                     service=source.service,
+                    is_sql=text.startswith("ERROR:"),
                     is_certain=bool(_SCHEMA_MISMATCH.search(text)),
                 )
     return found

@@ -14,10 +14,10 @@ from pytest_swarm.replay.matrix import Matrix, control_problem, notice
 from pytest_swarm.replay.recording import NothingRecorded
 from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, Send, in_time
 from pytest_swarm.replay.steps import around_writes
-from pytest_swarm.replay.versions import LOG_DELAY_SECONDS, LogLine, Version
+from pytest_swarm.replay.versions import LogLine, Version
 from pytest_swarm.skew.backend import CopyFailed
 from pytest_swarm.skew.evidence import Age, Evidence, Kind, Symptom, Symptoms
-from pytest_swarm.skew.logged_errors import logged_during, logged_errors
+from pytest_swarm.skew.logged_errors import log_delay, logged_during, logged_errors
 from pytest_swarm.skew.plan import needs_copy
 from pytest_swarm.skew.stages import Pair, Stages
 from pytest_swarm.skew.tally import Tally
@@ -119,7 +119,7 @@ class Replays:
         is_judged, redact = self._stages.backend.layout.is_disposable, self.matrix.redact
         logs: Sequence[LogLine] = ()
         if is_judged or any(each.judgement.outcome is Outcome.FAILED for each in attempts):
-            time.sleep(LOG_DELAY_SECONDS)
+            time.sleep(log_delay(combination, self._stages.backend.layout))
             logs = self._stages.backend.logs(started)
         receivers = combination.choose(pair.old.send, pair.new.send)
         ages: dict[Send, Age] = {pair.old.send: Age.OLD, pair.new.send: Age.NEW}

@@ -6,8 +6,8 @@ import dataclasses
 from collections.abc import Iterator
 from http import HTTPStatus
 
-from pytest_swarm.audits.combinations import Combination, Outcome, worst
-from pytest_swarm.audits.skew import TestResult
+from pytest_swarm.audits.combinations import Combination, Outcome
+from pytest_swarm.audits.skew import SKIPS_ITSELF, TestResult
 from pytest_swarm.replay.versions import Version
 from pytest_swarm.skew.evidence import Evidence, Kind, Symptom, Symptoms
 from pytest_swarm.skew.plan import needs_copy
@@ -31,6 +31,8 @@ class _Unjudged:
     between_tasks: set[Symptom] = dataclasses.field(default_factory=set)
     on_second_task: set[Symptom] = dataclasses.field(default_factory=set)
     stopped: set[Symptom] = dataclasses.field(default_factory=set)
+
+    unexplained: set[Symptom] = dataclasses.field(default_factory=set)
 
     def of(self, combination: Combination) -> set[Symptom]:
         split = self.between_tasks if combination.is_split else set()
@@ -82,6 +84,10 @@ class Reruns:
         for combination in (Combination.NEW_WRITES, Combination.ALTERNATING_OLD):
             between.update(self._recurring(tally, combination, pair, between, TOGETHER_TIMES, is_control=True)[1])
         alone = self._recurring(tally, Combination.NEW, pair, set(), is_control=True)[1] if between else {}
+        if alone:  # what now fails on the first task, too, has only stopped repeating
+            stopped = alone.keys() & self._observe(Combination.OLD, pair, with_logs=False)[1].keys()
+            alone = {each: alone[each] for each in alone if each not in stopped}
+            self._tally.excused |= stopped
         self._unjudged.on_second_task = set(alone)
         self._tally.excused |= tally.ignored.keys()
         return alone
@@ -98,6 +104,8 @@ class Reruns:
         trial, found = self._recurring(self._tally, combination, pair, unjudged, limit)
         stopped = self._stopped_repeating(combination, pair, trial, found)
         self._unjudged.stopped |= stopped
+        # Only a rejection shows a quota. Otherwise, mixed versions may have damaged data that both then read.
+        self._unjudged.unexplained |= {each for each in stopped if found[each].status is None}
         self._tally.add(combination, {each: found[each] for each in found if each not in stopped})
         seen = {Symptom(Kind.ROUTE, self.usual.name_of(each)) for each in trial.served}
         seen |= {Symptom(Kind.TEST, name) for name, outcome in trial.outcomes.items() if outcome is not Outcome.SKIPPED}
@@ -117,7 +125,7 @@ class Reruns:
             return self._unjudged.reason(symptom)
         if Outcome.PASSED in (history := self._history[symptom.name]):
             return "does not pass repeatedly on the old version"
-        return f"{'fails' if worst(*history) is Outcome.FAILED else 'is skipped'} on the old version"
+        return "fails on the old version" if Outcome.FAILED in history else SKIPS_ITSELF
 
     def tests(self, ran: list[Combination]) -> Iterator[TestResult]:
         tally = self._tally
@@ -132,7 +140,8 @@ class Reruns:
                 cells=cells,
                 not_judged=self.why_not_judged(symptom),
                 is_flaky=has_recovered and symptom in {*tally.excused, *tally.ignored} - tally.failures.keys(),
-                is_unproven=symptom in self._unjudged.stopped and Outcome.PASSED not in on_new,
+                is_unproven=symptom
+                in (self._unjudged.unexplained if Outcome.PASSED in on_new else self._unjudged.stopped),
             )
 
     def shown(self, name: str) -> str:
@@ -178,12 +187,10 @@ class Reruns:
         has_error = any(each.result.is_server_error and self.usual.is_unusual(each) for each in trial.served)
         if has_error or any(each.kind is Kind.LOG for each in found):
             return set()
-        if any(
-            each.result.status == HTTPStatus.TOO_MANY_REQUESTS for each in filter(self.usual.is_unusual, trial.served)
-        ):
-            return fresh
+        limited = {each for each in fresh if found[each].status == HTTPStatus.TOO_MANY_REQUESTS}
+        fresh -= limited
         alone = [each for each in (Combination.NEW, Combination.OLD) if each.choose(*pair) != combination.choose(*pair)]
         for each in alone:
             if fresh:
                 fresh &= self._observe(each, pair, with_logs=False)[1].keys()
-        return fresh if alone else set()
+        return limited | (fresh if alone else set())

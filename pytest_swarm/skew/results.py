@@ -90,7 +90,7 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
         old=layout.old,
         new=layout.new,
         combinations=combinations,
-        routes=_with_failures(rows, routes),
+        routes=_with_failures([_with_ignored(each, tally.ignored) for each in rows], routes),
         failures=routes,
         excluded=excluded,
         restart_failure=control.mask(coverage.restart_failure),
@@ -137,6 +137,12 @@ def _rows(control: Control, ran: list[Combination]) -> tuple[list[RouteResult], 
             is_query = name in control.reruns.usual.queries
             rows.append(RouteResult(method=method, route=route, cells=cells, skipped=reason, is_query=is_query))
     return rows, excluded
+
+
+def _with_ignored(row: RouteResult, ignored: Failures) -> RouteResult:
+    for combination, evidence in ignored.get(Symptom(Kind.ROUTE, f"{row.method} {row.route}"), {}).items():
+        return structs.replace(row, skipped=f"{evidence.message} in {combination}, but not in every run")
+    return row
 
 
 def _with_failures(rows: list[RouteResult], failures: list[RouteFailure]) -> list[RouteResult]:

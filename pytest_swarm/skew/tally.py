@@ -30,6 +30,15 @@ class Tally:
     all_new: Combination = Combination.NEW
     """The combination in which no service is old."""
 
+    @property
+    def has_failed(self) -> bool:
+        """Whether the release fails, whatever follows. An error of the new version may still be excused."""
+        return any(
+            symptom.kind is not Kind.LOG or combination is Combination.OLD or not _may_be_own(evidence)
+            for symptom, occurrences in self.failures.items()
+            for combination, evidence in occurrences.items()
+        )
+
     def recurring(
         self,
         combination: Combination,
@@ -43,11 +52,12 @@ class Tally:
             self._excuse_errors_of_new(combination, first)
         found = {each: first[each] for each in first if each not in self.excused and each not in unjudged}
         counted = {each: found[each] for each in found if each in self.failures or found[each].is_certain}
-        if any(each.kind is not Kind.LOG for each in counted):  # the errors are their evidence
+        if has_failure := any(each.kind is not Kind.LOG for each in counted):  # the errors are their evidence
             counted |= {each: found[each] for each in found if each.kind is Kind.LOG}
         doubtful = {each: found[each] for each in found if each not in counted}
         is_together = sum(each.kind is Kind.TEST for each in doubtful) >= TOGETHER_TIMES
-        times = AFTER_FAILURE_TIMES if counted or self.failures else TOGETHER_TIMES if is_together else ALONE_TIMES
+        has_failed = has_failure or self.has_failed or any(each.is_certain for each in counted.values())
+        times = AFTER_FAILURE_TIMES if has_failed else TOGETHER_TIMES if is_together else ALONE_TIMES
         for _ in range(min(times, limit) - 1):
             if not doubtful:
                 break
@@ -65,7 +75,12 @@ class Tally:
     def _excuse_errors_of_new(self, combination: Combination, symptoms: Symptoms) -> None:
         """An error that the new version causes alone is no version skew, unless the old one causes it alone, too."""
         for symptom, evidence in symptoms.items():
-            is_own = evidence.age is not Age.OLD and Combination.OLD not in self.failures.get(symptom, ())
+            is_own = _may_be_own(evidence) and Combination.OLD not in self.failures.get(symptom, ())
             if symptom.kind is Kind.LOG and is_own and symptom not in self.excused:
                 self.excused.add(symptom)
                 self.ignored[symptom] = self.failures.pop(symptom, {}) | {combination: evidence}
+
+
+def _may_be_own(error: Evidence) -> bool:
+    """A database cannot tell which version sent a statement. Another unchanged service that fails is incompatible."""
+    return error.age is Age.NEW or (error.age is None and error.is_sql)

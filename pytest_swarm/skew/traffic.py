@@ -21,6 +21,8 @@ _MAX_ROUTE_LENGTH = 120
 UNKNOWN_ADDRESS = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.GONE)
 _SIGNED_OUT = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 
+_Shape = tuple[str, tuple[bool, ...]]
+
 
 class Result(NamedTuple):
     status: int
@@ -74,7 +76,8 @@ class Usual:
         self.results: dict[str, set[Result]] = {}
         self.queries: set[str] = set()
         """The routes that are GraphQL queries."""
-        self._served: set[tuple[Age, str]] = set()
+        self._served: set[tuple[Age, _Shape]] = set()
+        self._shapes: set[_Shape] = set()
         for run in runs:
             self.add_control(run)
 
@@ -82,11 +85,12 @@ class Usual:
         for each in run:
             self.results.setdefault(self.name_of(each), set()).add(each.result)
             self.queries |= {self.name_of(each)} if each.request.graphql()[0] == "query" else set()
+        self._shapes.update(map(self._shape_of, run))
         self.note_served(run)
 
     def note_served(self, run: Iterable[Served]) -> None:
         """Remember which version has which routes."""
-        self._served |= {(each.age, self.name_of(each)) for each in run if each.result.status not in UNKNOWN_ADDRESS}
+        self._served |= {(each.age, self._shape_of(each)) for each in run if each.result.status not in UNKNOWN_ADDRESS}
 
     def name_of(self, served: Served) -> str:
         """Return the method and the route, as they are in every run."""
@@ -95,6 +99,10 @@ class Usual:
             known = "/".join(word if word in self._words else "*" for word in path.split("/"))
             self._names[key] = f"{key[0]} {printable(self._mask(''.join([known, *rest])))[:_MAX_ROUTE_LENGTH]}"
         return self._names[key]
+
+    def _shape_of(self, served: Served) -> _Shape:
+        """`/notes/preview` has the name of `/notes/17`, but is another route."""
+        return self.name_of(served), tuple(word == "*" for word in _words(served.route))
 
     def is_unusual(self, served: Served) -> bool:
         return not served.result.is_good and served.result not in self.results.get(self.name_of(served), ())
@@ -108,7 +116,7 @@ class Usual:
         if result.is_server_error:
             return not any(each.is_server_error for each in usual)
         is_rejected = not result.is_good and result.status != HTTPStatus.TOO_MANY_REQUESTS
-        return is_rejected and bool(usual) and all(each.is_good for each in usual)
+        return is_rejected and self._shape_of(served) in self._shapes and all(each.is_good for each in usual)
 
     def evidence(self, served: Sequence[Served], mask: Mask, quote: Callable[[Served], str], skip: int = 0) -> Evidence:
         """Explain a failure by the requests up to the first unusual error after `skip`, or else by the last ones."""
@@ -128,7 +136,8 @@ class Usual:
             status=failed.result.status,
             exception=quote(failed),
             after="" if write.age is failed.age else self.name_of(write),
-            is_unknown_address=failed.result.status in UNKNOWN_ADDRESS and (failed.age, name) not in self._served,
+            is_unknown_address=failed.result.status in UNKNOWN_ADDRESS
+            and (failed.age, self._shape_of(failed)) not in self._served,
             is_signed_out=failed.result.leads_to_login or failed.result.status in _SIGNED_OUT,
         )
 

@@ -15,10 +15,10 @@ from pytest_swarm.replay.proxy import serving
 from pytest_swarm.replay.recording import Sources
 from pytest_swarm.replay.steps import secrets_of
 from pytest_swarm.replay.suite import MAX_SECONDS, WHOLE, SuiteRun, run_suite
-from pytest_swarm.replay.versions import LOG_DELAY_SECONDS, LogLine
+from pytest_swarm.replay.versions import LogLine
 from pytest_swarm.skew.backend import Backend
 from pytest_swarm.skew.evidence import Age, Evidence, Kind, Symptom, Symptoms
-from pytest_swarm.skew.logged_errors import logged_during, logged_errors
+from pytest_swarm.skew.logged_errors import log_delay, logged_during, logged_errors
 from pytest_swarm.skew.router import Router
 from pytest_swarm.skew.stages import Pair
 from pytest_swarm.skew.traffic import Served, Usual
@@ -60,7 +60,8 @@ class Trials:
                 self._sources.command, base_url, self._timeout, folder=self._sources.old_folder, is_quiet=True
             )
         self.durations.append(suite.seconds)
-        served = sorted(router.served, key=lambda each: each.response.started)
+        included = (each for each in router.served if not self._sources.scope.excludes(each.request.target))
+        served = sorted(included, key=lambda each: each.response.started)
         self._served += served
         cases = suite.cases
         if not router.requests:  # a build tool may have returned a cached result
@@ -68,7 +69,7 @@ class Trials:
         if not with_logs:
             return Trial(cases, served)
         last = max((each.response.finished for each in served), default=0.0)
-        time.sleep(max(0.0, last + LOG_DELAY_SECONDS - time.time()))
+        time.sleep(max(0.0, last + log_delay(combination, self._backend.layout) - time.time()))
         return Trial(cases, served, self._backend.logs(started))
 
     def symptoms(self, trial: Trial, usual: Usual, expected: Collection[str]) -> Symptoms:
@@ -81,10 +82,12 @@ class Trials:
         failed = [each for each in trial.cases if each.outcome is Outcome.FAILED]
         missing = (each for each in expected if trial.outcomes.get(each) is not Outcome.PASSED)
         found: dict[Symptom, Evidence] = {}
-        for case in failed or [Case(each, Outcome.FAILED, "it was skipped or did not run") for each in missing]:
+        if not any(each.name in expected or each.name == WHOLE for each in failed):  # a failure may end the run
+            failed += [Case(each, Outcome.FAILED, "it was skipped or did not run") for each in missing]
+        for case in failed:
             own = [each for each in trial.served if case.started <= each.response.started <= case.finished]
             message = shortened(
-                printable(case.message).strip().partition("\n")[0], lambda text: redact_text(masks()[0](text))
+                printable(case.message).strip().partition("\n")[0], lambda text: redact_text(masks()[1](text))
             )
             found[Symptom(Kind.TEST, case.name)] = dataclasses.replace(
                 usual.evidence(own, masks()[0], quote), message=message

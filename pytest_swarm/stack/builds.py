@@ -31,7 +31,10 @@ def built_images(
     built: list[tuple[Build, str]] = []
     for name in sorted(each for each in names if services[each].get("build")):
         if (build := build_of(services[name]["build"])) is None:
-            raise BadStack(f"the build of {name} needs more than a plain engine: build it, and name it with `image`")
+            raise BadStack(
+                f"the build of {name} has options that are not supported, such as secrets, ssh or network: "
+                "build both versions yourself, and use --image"
+            )
         if not (tag := next((tag for other, tag in built if other == build), "")):
             try:
                 image = build_image(name, build, client, progress, environment)
@@ -42,4 +45,6 @@ def built_images(
             built.append((build, tag := f"{repository}:{str(image.id).rpartition(':')[2][:12]}"))
             image.tag(*tag.split(":"))
         images[name] = tag
-    return images
+    # A worker often has no build of its own, and names the image of the web service.
+    tags = {services[name]["image"]: tag for name, tag in images.items() if "image" in services[name]}
+    return {name: tags[body["image"]] for name, body in services.items() if body.get("image") in tags} | images

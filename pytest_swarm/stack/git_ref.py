@@ -1,9 +1,13 @@
-"""Provides a project as it is at a git ref, in a temporary folder. The repository is only read."""
+"""Exports a project at a git ref, and as it is in the working tree, to temporary folders. The repository is only read.
+
+Neither export has the ignored data of the developer's own stack, so they differ only by what the release changes.
+"""
 
 from __future__ import annotations
 
 import contextlib
 import dataclasses
+import itertools
 import json
 import os
 import shutil
@@ -17,7 +21,7 @@ from pytest_swarm.host.ownership import Owner
 from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.program import run_program
 from pytest_swarm.stack.builds import built_images
-from pytest_swarm.stack.compose_files import find_file, resolve
+from pytest_swarm.stack.compose_files import Merged, find_file, resolve
 from pytest_swarm.stack.hooks import owner_of
 from pytest_swarm.stack.mounts import DATA_SUFFIXES
 from pytest_swarm.stack.translation import BadStack
@@ -26,16 +30,15 @@ if TYPE_CHECKING:
     import docker
 
 _GIT_SECONDS = 300
-_MAX_SETTINGS_BYTES = 1_000_000
+_MAX_SETTINGS_BYTES, _MAX_SETTINGS_FILES = 1_000_000, 100
 _ENVIRONMENTS = (".venv", "venv", "node_modules")
 """Ignored folders that the tests of any version need."""
 
 
 @dataclasses.dataclass(frozen=True)
 class Checkout:
-    """The files of `ref`, whose `root` stands for that of the `working_tree`."""
+    """An export, whose `root` stands for that of the `working_tree`."""
 
-    ref: str
     root: Path
     working_tree: Path
     ignored: Sequence[str]
@@ -46,44 +49,57 @@ class Checkout:
         return self.root / real.relative_to(self.working_tree) if real.is_relative_to(self.working_tree) else path
 
     def compose_files(self, files: Sequence[Path]) -> list[Path]:
-        """A later file that the ref lacks, such as one for this check, applies to both versions. Raises BadStack."""
-        if not self.path_of(files[0]).is_file():
-            raise BadStack(f"{self.ref} has no {files[0].name}: commit it there, or name the old version with --to")
-        return [old if (old := self.path_of(each)).is_file() else each for each in files]
+        """A file that the export lacks, such as one for this check, is taken from the working tree."""
+        return [own if (own := self.path_of(each)).is_file() else each for each in files]
 
     def link_environments(self) -> None:
         """Call this after the builds, whose contexts must not have the links."""
-        for name in (each.rstrip("/") for each in self.ignored):
-            if Path(name).name in _ENVIRONMENTS and (self.root / name).parent.is_dir():
-                with contextlib.suppress(FileExistsError):
-                    (self.root / name).symlink_to(self.working_tree / name)
+        for name in self.ignored:
+            source, target = self.working_tree / name, self.root / name
+            if source.name in _ENVIRONMENTS and target.parent.is_dir() and not os.path.lexists(target):
+                # A package manager that empties the folder then removes only links.
+                target.mkdir()
+                for each in source.iterdir():
+                    (target / each.name).symlink_to(each)
 
-    def override(self, name: str, images: Mapping[str, str]) -> Path:
-        """Write a Compose file that replaces these services' builds by images."""
-        lines = [f"  {json.dumps(each)}: {{image: {json.dumps(images[each])}, build: !reset null}}" for each in images]
-        path = self.root.parent / f"{name}.yml"
-        path.write_text("\n".join(["services:" if lines else "services: {}", *lines, ""]), encoding="utf-8")
-        return path
+    def with_own_paths(self, merged: Merged) -> dict[str, dict[str, object]]:
+        """Return the settings that replace paths in the working tree, as `${PWD}` gives them, by service."""
+        changes: dict[str, dict[str, object]] = {}
+        for name, body in merged.model["services"].items():
+            binds = [each for each in body.get("volumes") or () if each["type"] == "bind"]
+            moved = [each | {"source": str(self.path_of(Path(each["source"])))} for each in binds]
+            if owner_of(name) == name and moved != binds:
+                changes.setdefault(name, {})["volumes"] = moved
+            context = Path((body.get("build") or {}).get("context") or "/")
+            if owner_of(name) == name and self.path_of(context) != context:
+                changes.setdefault(name, {})["build"] = {"context": str(self.path_of(context))}
+        return changes
 
 
 @contextlib.contextmanager
-def checked_out(ref: str, folder: Path) -> Iterator[Checkout]:
-    """`folder` is in the repository. Raises BadStack."""
+def checked_out(ref: str, folder: Path) -> Iterator[tuple[Checkout, Checkout]]:
+    """Yield the ref and the working tree. `folder` is in the repository. Raises BadStack."""
     top = Path(os.path.realpath(_git(folder, "rev-parse", "--show-toplevel").strip()))
     try:
         commit = _git(top, "rev-parse", "--verify", "--end-of-options", f"{ref}^{{commit}}").strip()
     except BadStack:
         is_shallow = _git(top, "rev-parse", "--is-shallow-repository").strip() == "true"
         raise BadStack(missing_ref_message(ref, is_shallow=is_shallow)) from None
+    ignored = _files(top, "--others", "--ignored", "--directory")
     with staging_folder(Owner.current()) as parent:
         # Compose names the project after the folder.
-        root = parent / "checkout" / (top.name or "project")
-        root.mkdir(parents=True)
-        _export(top, commit, root, parent / "index")
-        ignored = _git(top, "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory").split("\0")
-        for name in filter(None, ignored):
-            _copy_settings(top / name, root / name)
-        yield Checkout(ref, root, top, ignored)
+        old, new = (parent / version / (top.name or "project") for version in ("old", "new"))
+        for root in (old, new):
+            root.mkdir(parents=True)
+        _export(top, commit, old, parent / "index")
+        _copy_working_tree(top, new)
+        for root in (old, new):
+            for name in ignored:
+                _copy_settings(top / name, root / name)
+            with contextlib.suppress(OSError):  # for paths such as ../shared
+                for sibling in (each for each in top.parent.iterdir() if each != top):
+                    (root.parent / sibling.name).symlink_to(sibling)
+        yield Checkout(old, top, ignored), Checkout(new, top, ignored)
 
 
 @contextlib.contextmanager
@@ -96,18 +112,31 @@ def versions_from(
 ) -> Iterator[tuple[Checkout, list[Path], list[Path]]]:
     """Build both versions, and yield the ref's checkout with the old and the new Compose files. Raises BadStack."""
 
-    def built(files: list[Path], name: str) -> list[Path]:
-        merged = resolve(files, progress)
-        declared = set(merged.configuration["services"])
-        images = built_images(merged, declared, client, environment, progress)
+    def built(checkout: Checkout) -> list[Path]:
+        own, folder = checkout.compose_files(files), checkout.root.parents[1]
+        merged, prefix = resolve(own, progress), checkout.root.parent.name
+        if changes := checkout.with_own_paths(merged):
+            own.append(_write_override(folder / f"{prefix}-paths.yml", changes))
+            merged = resolve(own, progress)
+        images = built_images(merged, merged.configuration["services"], client, environment, progress)
         # The steps of pre_start are no services of the file, and inherit the image.
-        return [*files, checkout.override(name, {each: images[each] for each in images if owner_of(each) == each})]
+        changes = {name: {"image": images[name], "build": None} for name in images if owner_of(name) == name}
+        return [*own, _write_override(folder / f"{prefix}-images.yml", changes)]
 
     files = [find_file(each) for each in paths]
-    with checked_out(ref, files[0].parent) as checkout:
-        old, new = built(checkout.compose_files(files), "old"), built(files, "new")
-        checkout.link_environments()
-        yield checkout, old, new
+    with checked_out(ref, files[0].parent) as (old, new):
+        if not old.path_of(files[0]).is_file():
+            raise BadStack(f"{ref} has no {files[0].name}: commit it there, or use --to instead of --from")
+        old_files, new_files = built(old), built(new)
+        for each in (old, new):  # a mount of both must not differ by the links
+            each.link_environments()
+        yield old, old_files, new_files
+
+
+def _write_override(path: Path, services: Mapping[str, object]) -> Path:
+    text = json.dumps({"services": services}, ensure_ascii=False).replace("$", "$$")
+    path.write_text(text.replace('"build": null', '"build": !reset null'), encoding="utf-8")
+    return path
 
 
 def missing_ref_message(ref: str, *, is_shallow: bool) -> str:
@@ -130,12 +159,33 @@ def _export(repository: Path, commit: str, root: Path, index: Path) -> None:
             _export(repository / name, details.split()[2], root / name, index)
 
 
+def _copy_working_tree(repository: Path, root: Path) -> None:
+    for name in _files(repository, "--cached", "--others"):
+        source, target = repository / name, root / name
+        if (source / ".git").exists():
+            _copy_working_tree(source, target)
+        elif source.is_symlink() or source.is_file():  # a tracked file may have been deleted
+            target.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(source, target, follow_symlinks=False)
+
+
 def _copy_settings(source: Path, target: Path) -> None:
-    """Copy a small ignored file, such as `.env`. A database may already have the new schema."""
+    """Copy a small ignored file or folder, such as `.env` or `certs`. A database may already have the new schema."""
+    if os.path.lexists(target) or source.name in _ENVIRONMENTS or "cache" in source.name:
+        return
     with contextlib.suppress(OSError):
-        is_settings = source.is_file() and source.suffix.lower() not in DATA_SUFFIXES
-        if is_settings and source.stat().st_size <= _MAX_SETTINGS_BYTES and not os.path.lexists(target):
-            shutil.copy(source, target)
+        files = list(itertools.islice(source.rglob("*"), _MAX_SETTINGS_FILES + 1)) if source.is_dir() else [source]
+        is_small = (
+            len(files) <= _MAX_SETTINGS_FILES and sum(each.stat().st_size for each in files) <= _MAX_SETTINGS_BYTES
+        )
+        if files and is_small and not any(each.suffix.lower() in DATA_SUFFIXES for each in files):
+            target.parent.mkdir(parents=True, exist_ok=True)
+            (shutil.copytree if source.is_dir() else shutil.copy)(source, target)
+
+
+def _files(repository: Path, *options: str) -> list[str]:
+    names = _git(repository, "ls-files", "-z", "--exclude-standard", *options).split("\0")
+    return list(dict.fromkeys(each.rstrip("/") for each in names if each))
 
 
 def _git(folder: Path, *arguments: str, environment: Mapping[str, str] | None = None) -> str:

@@ -172,10 +172,13 @@ def build_of(settings: Mapping[str, Any]) -> Build | None:
     context = str(settings["context"])
     if set(settings) - _BUILD_KEYS or "://" in context or context.startswith("git@"):
         return None
+    arguments = {
+        key: os.environ.get(key) if value is None else value for key, value in (settings.get("args") or {}).items()
+    }
     return Build(
         Path(context),
         str(settings.get("dockerfile") or "Dockerfile"),
-        {key: value for key, value in (settings.get("args") or {}).items() if value is not None},
+        {key: value for key, value in arguments.items() if value is not None},
         str(settings.get("target") or ""),
     )
 

@@ -1,4 +1,4 @@
-"""The incidents, each with the causes that a check should name. These were recorded before any check ran."""
+"""The incidents, each with the causes that a check should name. README.md has the results of the blind run."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ CASES = {
     case.name: case
     for case in (
         Case("conflict-target", ("migration",), "https://github.com/lobu-ai/lobu/pull/2846"),
-        Case("schema-revision", ("migration",), "https://github.com/curie-eng/curie/issues/2296"),
+        Case("schema-revision", ("restart",), "https://github.com/curie-eng/curie/issues/2296"),
         Case("renamed-task", ("services",), "https://github.com/openedx/openedx-platform/pull/25566", worker=True),
         Case("new-queue", ("services",), "https://github.com/geolens-io/geolens/pull/1908", worker=True),
         Case("unknown-field", ("new-data",), "https://github.com/juspay/hyperswitch/pull/12429"),

@@ -94,7 +94,10 @@ def test_mounted_files_are_copied_and_data_is_shared_between_containers(tmp_path
     ]
     with tarfile.open(fileobj=io.BytesIO(files.archive())) as archive:
         assert archive.extractfile(".swarm-rollout/bind-0/a.txt").read() == b"uploads/a.txt"
-    assert files.notes == ["these paths of the machine are not mounted: /etc/localtime"]
+    assert files.notes == [
+        "these mounts start empty: /app/absent",
+        "these paths of the machine are not mounted: /etc/localtime",
+    ]
 
 
 @pytest.mark.parametrize(("before", "after", "is_shared"), [("a", "a", True), ("a", "b", False), (None, "b", True)])
@@ -109,3 +112,4 @@ def test_two_checkouts_share_a_folder_unless_it_changes(
         volumes += mounted(files, folder.parent, bind(folder, "/data"))[0]
 
     assert (volumes[0] == volumes[1]) is is_shared
+    assert files.separate == ({} if is_shared else {"web": ["/data"]})

@@ -1,12 +1,12 @@
 import pytest
 
 from pytest_swarm.replay import proxy
-from pytest_swarm.skew import logged_errors, replays, trials
+from pytest_swarm.skew import logged_errors
 
 
 @pytest.fixture(autouse=True)
 def _without_delays(monkeypatch: pytest.MonkeyPatch) -> None:
     """The servers on the loopback log before they respond."""
-    for module in (logged_errors, replays, trials):
-        monkeypatch.setattr(module, "LOG_DELAY_SECONDS", 0.0)
+    for name in ("LOG_DELAY_SECONDS", "_JOB_SECONDS"):
+        monkeypatch.setattr(logged_errors, name, 0.0)
     monkeypatch.setattr(proxy, "_POLL_SECONDS", 0.002)

@@ -65,6 +65,9 @@ class Task:
             "dropped column": stack.is_migrated and is_old and request.method == "POST",
             "prepared statement": stack.is_migrated and self.is_early and request.path != "/",
             "new enum value": stack.has_new_started and is_old and request.path.startswith("/notes/"),
+            "one error": stack.is_migrated
+            and request.path == "/"
+            and not any("Lookup" in each.text for each in stack.log),
             "unasserted error": stack.is_migrated and is_old and request.path == "/",
         }
         if broken.get(stack.fault):
@@ -83,6 +86,8 @@ class Task:
         )
         if fault == "silent job" and stack.services < self.version:
             self.log("worker", stack.services, f"TypeError: mail() takes 1 argument, job {len(stack.notes)}")
+        if fault == "kept worker" and self.version == 2:
+            self.log("mailer", None, "KeyError: 'locale'")
         if fault == "silent sql" and stack.is_migrated and self.version == 1:
             self.log("db", None, '2026-01-01 [7] ERROR:  column "legacy" does not exist at character 8')
         if fault == "noisy new" and self.version == 2:
@@ -99,6 +104,8 @@ class Task:
         fault = self.stack.fault
         if path == "/":
             return 200, JSON, "{}"
+        if path.endswith("/preview"):
+            return 404, JSON, "{}"
         number = int(path.rpartition("/")[2])
         if (path.startswith("/-/") and self.version == 1) or (fault == "local state" and number not in self.own):
             return 404, JSON, "{}"
@@ -213,6 +220,7 @@ def test_a_server_error_fails_even_if_no_test_asserts_on_it(check: Callable[...,
     ("fault", "cause", "quote"),
     [
         ("silent job", "services", "old worker logged: TypeError: mail() takes 1 argument"),
+        ("kept worker", "services", "mailer logged: KeyError: 'locale'"),
         ("silent sql", "migration", 'db logged: ERROR: column "legacy" does not exist'),
     ],
 )
@@ -287,9 +295,47 @@ def test_tests_that_skip_themselves_do_not_pass(check: Callable[..., Audits]) ->
     def skips(base_url: str) -> bool | None:
         return note_is_saved(base_url) or None
 
-    (problem,) = check("wrong value", skips).skew.problems
+    (problem,) = check("wrong value", skips, always_fails).skew.problems
 
     assert problem.tests[0].message == "it was skipped or did not run"
+
+
+def always_fails(base_url: str) -> bool:
+    return False
+
+
+def test_a_run_in_which_most_tests_do_not_count_is_unproven(check: Callable[..., Audits]) -> None:
+    runs = itertools.count(1)
+
+    def fails_last(base_url: str) -> bool:
+        return note_is_saved(base_url) and next(runs) != 5
+
+    assert [each.code for each in check("", fails_last).skew.doubts()] == ["tests-not-judged"]
+
+
+def test_data_that_mixed_versions_may_have_damaged_is_not_taken_for_a_quota(check: Callable[..., Audits]) -> None:
+    runs = itertools.count(1)
+
+    def stops(base_url: str) -> bool:
+        return note_is_saved(base_url) and next(runs) < 8
+
+    assert [each.code for each in check("", stops).skew.doubts()] == ["test-stopped-passing"]
+
+
+def test_a_server_error_that_does_not_recur_is_named(check: Callable[..., Audits]) -> None:
+    audits = check("one error")
+
+    assert not audits.skew.problems
+    assert "not judged: GET / returns 500 instead of 200 in old, but not in every run" in audits.replay.lines()
+
+
+def test_an_optional_address_that_looks_like_a_known_route_does_not_fail(check: Callable[..., Audits]) -> None:
+    runs = itertools.count(1)
+
+    def previews(base_url: str) -> bool:
+        return (next(runs) <= 5 or bool(send(base_url, "GET", "/notes/preview"))) and note_is_saved(base_url)
+
+    assert not check("", previews).skew.problems
 
 
 def once() -> Callable[[str], bool]:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_swarm.stack.compose_files import Merged
 from pytest_swarm.stack.git_ref import checked_out
 from pytest_swarm.stack.translation import BadStack
 
@@ -25,7 +26,7 @@ def repository(tmp_path: Path) -> Path:
     git(folder, "init", "-q", "-b", "main")
     git(folder, "add", ".")
     git(folder, "commit", "-qm", "Add the shop")
-    (folder / "node_modules").mkdir()
+    (folder / "node_modules/left-pad").mkdir(parents=True)
     for name in ("compose.yml", ".env", "dev.db", "ci.yml"):
         (folder / name).write_text("new")
     return folder
@@ -34,7 +35,7 @@ def repository(tmp_path: Path) -> Path:
 def test_the_ref_gets_the_settings_but_not_the_data_of_the_working_tree(repository: Path) -> None:
     before = git(repository, "status", "--porcelain"), (repository / ".git/index").read_bytes()
 
-    with checked_out("main", repository) as checkout:
+    with checked_out("main", repository) as (checkout, new):
         first, second = checkout.compose_files([repository / "compose.yml", repository / "ci.yml"])
         assert (first.read_text(), first.parent.name, second) == ("old", "shop", repository / "ci.yml")
         assert {each.name for each in checkout.root.iterdir()} == {
@@ -43,12 +44,26 @@ def test_the_ref_gets_the_settings_but_not_the_data_of_the_working_tree(reposito
             ".gitattributes",
             ".env",
         }
+        assert {each.name for each in new.root.iterdir()} - {each.name for each in checkout.root.iterdir()} == {
+            "ci.yml"
+        }
+        assert (new.root / "compose.yml").read_text() == "new"
         checkout.link_environments()
-        assert (checkout.root / "node_modules").resolve() == repository / "node_modules"
+        assert (checkout.root / "node_modules/left-pad").resolve() == repository / "node_modules/left-pad"
 
     assert not checkout.root.exists()
     assert (repository / "node_modules").is_dir()
     assert ((repository / ".git/index").read_bytes(), git(repository, "status", "--porcelain")) == before[::-1]
+
+
+def test_paths_in_the_working_tree_are_replaced(repository: Path) -> None:
+    mount = {"type": "bind", "source": str(repository / "src"), "target": "/app"}
+    model = {"services": {"web": {"volumes": [mount], "build": {"context": str(repository)}}, "db": {}}}
+
+    with checked_out("main", repository) as (old, _):
+        assert old.with_own_paths(Merged({}, model=model)) == {
+            "web": {"volumes": [mount | {"source": str(old.root / "src")}], "build": {"context": str(old.root)}}
+        }
 
 
 def test_a_shallow_clone_gets_the_command_that_fetches_the_ref(repository: Path, tmp_path: Path) -> None:
@@ -63,7 +78,7 @@ def test_a_shallow_clone_gets_the_command_that_fetches_the_ref(repository: Path,
         pass
 
     git(tmp_path / "clone", *str(raised.value).split("`")[1].split()[1:], "-q")
-    with checked_out("origin/main", tmp_path / "clone") as checkout:
+    with checked_out("origin/main", tmp_path / "clone") as (checkout, _):
         assert (checkout.root / "compose.yml").read_text() == "old"
 
 
