@@ -26,7 +26,8 @@ def missing(assets: Iterable[Request], new: Send, old: Send | None, mask: Mask) 
         if _serves(new(request)) or _serves(response := new(request)):
             continue
         # The recorded session may have ended, but object stores also return 403 for a missing key.
-        is_signed_out = asks_for_login(record_of(response, mask)) and not (old and _serves(old(request)))
+        is_refused = asks_for_login(record_of(response, mask)) or response.status == HTTPStatus.BAD_REQUEST
+        is_signed_out = is_refused and not (old and _serves(old(request)))
         if not is_signed_out and response.status != HTTPStatus.TOO_MANY_REQUESTS:
             yield MissingAsset(path=_shown(request.path, mask), status=response.status)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple
 
 from pytest_swarm.audits.combinations import Combination
@@ -12,6 +12,7 @@ from pytest_swarm.skew.evidence import Age, Evidence, Failures, Kind, Symptom
 from pytest_swarm.skew.plan import Layout
 
 Occurrences = Mapping[Combination, Evidence]
+_BY_METHOD = (Combination.NEW_WRITES, Combination.OLD_WRITES)
 
 
 class _Text(NamedTuple):
@@ -93,9 +94,8 @@ class SkewCause(_Text, enum.Enum):
     )
 
 
-def diagnose(failing: Occurrences, ran: Collection[Combination], layout: Layout) -> SkewCause:
+def diagnose(failing: Occurrences, passing: Collection[Combination], layout: Layout) -> SkewCause:
     """Return the cause of one symptom. The combination with the fewest new parts decides."""
-    passing = set(ran).difference(failing)
     first = next(iter(failing.values()))
     if Combination.SECOND_TASK in failing:
         return SkewCause.SECOND_TASK
@@ -118,13 +118,18 @@ def diagnose(failing: Occurrences, ran: Collection[Combination], layout: Layout)
         return SkewCause.SERVICES
     if any(each.is_unknown_address for each in failing.values()):
         return SkewCause.ADDRESS
-    reader = first.age or (Age.NEW if next(iter(failing)) is Combination.OLD_WRITES else Age.OLD)
+    return _data_cause(first, first.age or (Age.NEW if next(iter(failing)) is Combination.OLD_WRITES else Age.OLD))
+
+
+def _data_cause(evidence: Evidence, reader: Age) -> SkewCause:
     if reader is Age.NEW:
-        return SkewCause.OLD_SESSIONS if first.is_signed_out else SkewCause.OLD_DATA
-    return SkewCause.NEW_SESSIONS if first.is_signed_out else SkewCause.NEW_DATA
+        return SkewCause.OLD_SESSIONS if evidence.is_signed_out else SkewCause.OLD_DATA
+    return SkewCause.NEW_SESSIONS if evidence.is_signed_out else SkewCause.NEW_DATA
 
 
-def problems_of(failures: Failures, ran: Collection[Combination], layout: Layout) -> list[Problem]:
+def problems_of(
+    failures: Failures, passed: Callable[[Symptom], Collection[Combination]], layout: Layout
+) -> list[Problem]:
     """Group the symptoms by cause, in the order in which the release meets them.
 
     A test stops at its first error, and an error may be logged late, so their patterns are incomplete. A route or an
@@ -134,8 +139,15 @@ def problems_of(failures: Failures, ran: Collection[Combination], layout: Layout
     for symptom in sorted(failures, key=lambda each: each.kind.value):
         own = failures[symptom]
         wider = (each for each in causes if each.kind is not symptom.kind and _explains(failures[each], symptom, own))
-        causes[symptom] = next((causes[each] for each in wider), None) or diagnose(own, ran, layout)
-    groups = {cause: {each: failures[each] for each in causes if causes[each] is cause} for cause in causes.values()}
+        causes[symptom] = next((causes[each] for each in wider), None) or diagnose(own, passed(symptom), layout)
+    groups: dict[SkewCause, dict[Symptom, dict[Combination, Evidence]]] = {}
+    for symptom, cause in causes.items():
+        for combination, evidence in failures[symptom].items():
+            # Neither version may be able to read what the other writes.
+            has_direction = cause.code in ("new-data", "old-data") and combination in _BY_METHOD
+            other = _data_cause(evidence, evidence.age) if has_direction and evidence.age else cause
+            group = groups.setdefault(cause if other.code == cause.code else other, {})
+            group.setdefault(symptom, {})[combination] = evidence
     problems = [problem_of(cause, group) for cause, group in groups.items()]
     return sorted(problems, key=lambda each: list(Combination).index(each.combinations[0]))
 

@@ -62,7 +62,17 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
     }
     has_failed_twin = any(Combination.SECOND_TASK in each for each in failures.values())
     combinations = [Combination.SECOND_TASK] * has_failed_twin + coverage.ran
-    problems = problems_of(failures, coverage.ran, layout)
+    rows, excluded = _rows(control, coverage.ran)
+    results = tuple(reruns.tests(coverage.ran)) if reruns else ()
+    cells = {Symptom(Kind.ROUTE, f"{each.method} {each.route}"): each.cells for each in rows}
+    cells |= {Symptom(Kind.TEST, each.name): each.cells for each in results}
+
+    def passed(symptom: Symptom) -> list[Combination]:
+        """A route that was skipped, as after a failed login, has not passed."""
+        skipped = [each for each, outcome in cells.get(symptom, {}).items() if outcome is Outcome.SKIPPED]
+        return [each for each in coverage.ran if each not in failures[symptom] and each not in skipped]
+
+    problems = problems_of(failures, passed, layout)
     problems += [problem_of(SkewCause.RESTART, {}, Combination.OLD_RESTARTED)] * bool(coverage.restart_failure)
     problems += [problem_of(SkewCause.ASSETS, {}, Combination.NEW)] * bool(coverage.missing_assets)
     tests = [one for each in failures if each.kind is Kind.TEST for one in failures_of_test(each.name, failures[each])]
@@ -75,7 +85,7 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
         combinations=tuple(combinations),
         untested={each: control.mask(reason) for each, reason in coverage.untested.items()},
         problems=tuple(problems),
-        tests=tuple(reruns.tests(coverage.ran)) if reruns else (),
+        tests=results,
         test_failures=tuple(sorted(tests, key=lambda each: combinations.index(each.combination))),
         other_errors=tuple(logged_error(tally.ignored[each]) for each in ignored),
         test_runs=len(reruns.trials.durations) if reruns else 0,
@@ -85,7 +95,6 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
         seconds=round(control.visit.seconds + control.seconds + coverage.seconds, 3),
     )
     routes = sorted(_route_failures(failures, layout), key=lambda each: combinations.index(each.combination))
-    rows, excluded = _rows(control, coverage.ran)
     replay = ReplayAudit(
         old=layout.old,
         new=layout.new,

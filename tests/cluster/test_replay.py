@@ -61,7 +61,7 @@ def test_a_recording_finds_the_write_that_the_migration_breaks(swarm: Cluster, r
 
     replay = run.result.audits.replay
     assert replay.headline() == HEADLINE, run.explain()
-    assert [each.combination for each in replay.failures] == ["old", "old-writes", "alternating-new", "old-restarted"]
+    assert [each.combination for each in replay.failures] == ["old", "old-writes", "alternating-old", "old-restarted"]
     explained = sum(each.count for each in run.causes if each.code == "old-version-failed-after-migration")
     assert explained == sum(each.record.status == 500 for each in run.ledger.entries)
     assert {each.record.path for each in run.ledger.entries} == {"/", "/orders", "/orders/*"}

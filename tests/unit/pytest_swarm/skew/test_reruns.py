@@ -112,6 +112,8 @@ class Task:
         note = self.stack.notes[number]
         if fault == "sessions" and note["by"] > self.version:
             return 401, JSON, "{}"
+        if fault == "both formats" and note["by"] != self.version:
+            return 500, JSON, "{}"
         is_missed = fault == "missed rows" and note["by"] < self.version
         return 200, JSON, json.dumps({"ok": note["ok"] and not is_missed})
 
@@ -196,6 +198,15 @@ def test_the_pattern_names_the_cause(check: Callable, fault: str, cause: str, wo
     assert [(each.name, each.message) for each in problem.tests] == [("note_is_saved", "assert False, *")]
     assert TOKEN not in json.dumps(msgspec.to_builtins(audits))
     assert len(audits.headlines()) == 1
+
+
+def test_versions_that_cannot_read_each_other_have_two_problems(check: Callable[..., Audits]) -> None:
+    problems = check("both formats").skew.problems
+
+    assert [(each.cause, each.combinations[0]) for each in problems] == [
+        ("new-data", "new-writes"),
+        ("old-data", "old-writes"),
+    ]
 
 
 def test_the_last_requests_show_which_version_served_them(check: Callable[..., Audits]) -> None:
