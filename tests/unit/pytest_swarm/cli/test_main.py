@@ -56,7 +56,9 @@ def test_the_name_alone_lists_the_commands(capsys: pytest.CaptureFixture[str]) -
 
 def test_a_missing_argument_is_not_lost_in_a_list_of_all_options(capsys: pytest.CaptureFixture[str]) -> None:
     assert main.main(["check", "compose.yml"]) == 2
-    assert capsys.readouterr().err.endswith("with --image IMAGE, --update SERVICE=IMAGE or --to FILE\n")
+    assert capsys.readouterr().err.endswith(
+        "with --image IMAGE, --update SERVICE=IMAGE or --to FILE, or use --from REF\n"
+    )
     with pytest.raises(SystemExit):
         main.main([name := "advise"])
 

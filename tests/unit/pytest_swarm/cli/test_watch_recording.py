@@ -6,12 +6,12 @@ import signal
 from pathlib import Path
 
 import pytest
-from pytest_swarm.replay.skew_check import SkewCheck
 
 from pytest_swarm.cli.main import main
 from pytest_swarm.load.generator_config import build_config, builtin_workload
 from pytest_swarm.load.settings import parse_settings
 from pytest_swarm.replay import as_load
+from pytest_swarm.skew.check import Check
 from swarm_loadgen.config import Config
 from swarm_loadgen.routes import Routes
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
@@ -49,11 +49,11 @@ def test_a_signal_ends_the_replay_and_the_verdict_is_still_reported(
     monkeypatch.setattr("pytest_swarm.measure.url_target._MEASURE_SECONDS", 0.1)
     continued: list[bool] = []
 
-    def replay(_: SkewCheck) -> None:
+    def replay(_: Check, **__: bool) -> None:
         signal.raise_signal(signal.SIGTERM)
         continued.append(True)
 
-    monkeypatch.setattr(SkewCheck, "after_update", replay)
+    monkeypatch.setattr(Check, "run_once", replay)
     with function_server(lambda _: (200, {}, "ok")) as port:
         status = main(["watch", f"http://127.0.0.1:{port}/", "--visit", "/a", "--after", "500ms", "--", "true"])
 

@@ -16,22 +16,26 @@ from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit,
 from pytest_swarm.audits.replay import ReplayAudit
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure import release_change
-from pytest_swarm.measure.release_change import ReleaseChange
+from pytest_swarm.measure.release_change import ReleaseChange, ReleaseSteps
 from pytest_swarm.measure.release_scope import scope_line
 from pytest_swarm.stack.release import MigrationFailed
 from tests.unit.pytest_swarm.rollouts import books
 
-STEPS = ["migrate", "after_migration", "update", "after_update", "rollback", "after_rollback"]
+STEPS = ["migrate", "update", "rollback"]
 
 
 @pytest.mark.parametrize(("error", "steps"), [(None, STEPS), (MigrationFailed("exit 3"), STEPS[:1])])
-def test_the_stages_run_between_the_steps(monkeypatch: pytest.MonkeyPatch, error, steps: list[str]) -> None:
+def test_the_audits_are_collected_also_after_a_failed_step(
+    monkeypatch: pytest.MonkeyPatch, error, steps: list[str]
+) -> None:
     monkeypatch.setattr(release_change, "AFTER_SECONDS", 0)
     both, replay = mock.Mock(), mock.Mock(ReplayAudit)
     both.migrate.side_effect = error
     both.audit.return_value, both.audits.return_value = ReleaseAudit(), Audits(replay=replay)
 
-    outcome = ReleaseChange(both, rollback=True, stages=both)(mock.Mock())
+    taken = ReleaseSteps(both)
+
+    outcome = ReleaseChange(taken, lambda: taken.take_all(rollback=True), both.audits)(mock.MagicMock())
 
     assert [name for name, *_ in both.method_calls] == [*steps, "audit", "audits"]
     assert (outcome.failure, outcome.audits) == (str(error or ""), Audits(release=ReleaseAudit(), replay=replay))

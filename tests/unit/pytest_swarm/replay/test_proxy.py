@@ -9,7 +9,6 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 
-from pytest_swarm.replay import copy_specs
 from pytest_swarm.replay.bindings import Bindings
 from pytest_swarm.replay.comparison import judge, record_of
 from pytest_swarm.replay.control import establish_control
@@ -20,6 +19,7 @@ from pytest_swarm.replay.recording import Recorder
 from pytest_swarm.replay.replayer import Replayer, Routing
 from pytest_swarm.replay.steps import MAX_ROUTES, has_password, steps_of
 from pytest_swarm.replay.transport import Upstream
+from pytest_swarm.skew import copy_specs
 from swarm_loadgen.masking import Mask
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 
