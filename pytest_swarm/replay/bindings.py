@@ -42,6 +42,8 @@ class Bindings:
     """The replacements of one replay. A value without a replacement is sent as it was recorded."""
 
     def __init__(self) -> None:
+        self.gained: Mapping[str, str] = {}
+        """The fields that the form of the current step has gained."""
         self._values: dict[Key, str] = {}
         self._encoded: dict[str, Mapping[str, str]] = {}
         """The replacements of each changed value that may occur anywhere, in all its encodings."""

@@ -21,6 +21,7 @@ from pytest_swarm.replay.fields import fields_of
 from pytest_swarm.replay.issued import issued_by
 from pytest_swarm.replay.markers import fresh
 from pytest_swarm.replay.messages import Request, Response
+from pytest_swarm.replay.new_fields import Forms, with_fields
 from pytest_swarm.replay.redirects import Pages
 from pytest_swarm.replay.steps import Step
 from pytest_swarm.replay.values import Ownership, Values, compare, values_of
@@ -94,6 +95,7 @@ class Replayer:
     ) -> None:
         self.mask = mask
         self._pages = Pages(steps, origin, scope)
+        self._forms = Forms(steps)
         self.strategy = Strategy()
         self.status_only = False
         self.expected: dict[Step, list[ClientRecord]] = {each: [record_of(each.response, mask)] for each in steps}
@@ -147,7 +149,8 @@ class Replayer:
                 # A recording may also use a session that none of its logins has started.
                 uses_login = is_logged_in and (not tokens or any(keys_in(step.request, tokens)))
                 has_own_session = (uses_login or step.is_login) and not keeps_session
-                send = routing.choose(step, len(attempts))
+                send, page = routing.choose(step, len(attempts)), attempts.get(self._forms.page_of(step) or step)
+                bindings.gained = self._forms.gained(step, page.request, page.response) if page else {}
                 attempt = self._confirmed(step, bindings, send, routing, has_own_session=has_own_session)
             if step in wanted:
                 self._learn(attempt, bindings, keeps_session=keeps_session)
@@ -235,7 +238,7 @@ class Replayer:
             bindings.renew(key, fresh(key[1]))
         for value in step.idempotency_keys:
             bindings.bind((IDEMPOTENCY, value), fresh(value))
-        request = bindings.render(step.request)
+        request = with_fields(bindings.render(step.request), bindings.gained)
         # A login would end the session of a user whose logout was left out.
         attempt = self.judged(step, request if step.is_login else bindings.with_kept_cookies(request), send)
         is_comparable = attempt.is_good and attempt.response.status < 400 and attempt.response.document is not None

@@ -219,6 +219,7 @@ def test_an_ini_file_is_taken(example: Example, pytester: pytest.Pytester) -> No
 
 
 @pytest.mark.parametrize("example", examples("yaml"), ids=names(examples("yaml")))
+@pytest.mark.usefixtures("pytester")  # its folder gets the files that a command writes
 def test_a_workflow_gives_what_is_taken(example: Example) -> None:
     """It calls the gate in a job of its own, or the action as a step."""
     source = yaml.safe_load(example.source)
