@@ -13,7 +13,7 @@ from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit,
 from pytest_swarm.audits.services import ServiceFailure, ServicesAudit
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.compose.containers import Task, Template
-from pytest_swarm.compose.copies import ComposeCopy, Site, launch_together
+from pytest_swarm.compose.copies import ComposeCopy, Site
 from pytest_swarm.compose.release import Migration, Release
 from pytest_swarm.compose.stack import Stack
 from pytest_swarm.load.settings import LoadSettings
@@ -53,21 +53,14 @@ class ComposeBackend:
 
     def live(self, name: str) -> Version:
         """Containers are replaced only now, because no combination may need those of the update."""
-        due, self._due, stack = self._due, {}, self._stack
-        if due:
-            self._note_failures()
-            # A proxy may have resolved its upstreams only once.
-            proxies = {each: stack.project.old[each] for each in self._release.path if each not in stack.project.new}
-            stack.stop([*due, *proxies])
-            stack.start({each: one for each, one in due.items() if one}, stack.project.after.depends_on)
-            stack.start({each: one for each, one in proxies.items() if each not in due}, {})
-        entrance = self._release.entrance.service
-        tasks = [stack.live[each] for each in self._release.path or [entrance]]
-        if not due:
-            return self._site.version(name, tasks[0])
+        stack, path = self._stack, self._release.path or [self._release.entrance.service]
+        if not self._due:
+            return self._site.version(name, stack.live[path[0]])
         try:
+            self._replace()
+            tasks = [stack.live[each] for each in path]
             return self._site.ready(name, tasks, Probe.of_origin(self.origin), stack.timeout)
-        except CopyFailed as error:
+        except (CopyFailed, OperationFailed, DeadlineExceeded) as error:
             raise OperationFailed(f"{name} does not start {self._when}: {error}") from None
 
     def start(self, *, is_new: bool, with_back_ends: bool) -> Copy:
@@ -77,7 +70,7 @@ class ComposeBackend:
         names = [each for each in release.path if with_back_ends or each not in self.layout.back_ends]
         templates = [(project.new.get(each) if is_new else None) or project.old[each] for each in names]
         name = self.layout.new if is_new else self.layout.old
-        copy = ComposeCopy(self._site, name, self._threads.submit(launch_together, templates))
+        copy = ComposeCopy(self._site, name, templates, self._threads)
         self._copies.append(copy)
         return copy
 
@@ -129,6 +122,16 @@ class ComposeBackend:
     def close(self) -> None:
         """Wait for the containers that are being started or removed."""
         self._threads.shutdown()
+
+    def _replace(self) -> None:
+        due, self._due, stack, path = self._due, {}, self._stack, self._release.path
+        self._note_failures()
+        # A proxy may have resolved its upstreams only once.
+        proxies = {each: stack.project.old[each] for each in path if each not in stack.project.new}
+        stack.stop([each for each in path if each in due or each in proxies], gracefully=False)
+        stack.stop(due)
+        stack.start({each: one for each, one in due.items() if one}, stack.project.after.depends_on)
+        stack.start(proxies, {})
 
     def _migrate(self, migration: Migration) -> None:
         stack, template = self._stack, migration.template

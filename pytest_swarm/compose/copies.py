@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 from collections.abc import Sequence
-from concurrent.futures import Future
+from concurrent.futures import Executor
 
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.compose.containers import POLL_SECONDS, Task, Template
@@ -58,10 +58,13 @@ class Site:
 
 
 class ComposeCopy:
-    def __init__(self, site: Site, name: str, launching: Future[list[Task]]) -> None:
+    """Its containers are started and removed in the background."""
+
+    def __init__(self, site: Site, name: str, templates: Sequence[Template], threads: Executor) -> None:
         self._site = site
         self._name = name
-        self._launching = launching
+        self._threads = threads
+        self._launching = threads.submit(_launch, templates)
         self.tasks: list[Task] = []
         """Empty until the copy is needed."""
 
@@ -80,10 +83,10 @@ class ComposeCopy:
         self.tasks = []
         with contextlib.suppress(OperationFailed):
             for task in self._launching.result():
-                task.remove()
+                self._threads.submit(task.remove)
 
 
-def launch_together(templates: Sequence[Template]) -> list[Task]:
+def _launch(templates: Sequence[Template]) -> list[Task]:
     """Start the containers of a request path, the entrance last: a proxy may resolve its upstreams as it starts."""
     named = [(each, each.new_name()) for each in templates]
     links = {alias: name for each, name in named for alias in each.aliases}

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from pytest_swarm.cluster.cleanup import remove_owned
 from pytest_swarm.cluster.conditions import parse_timestamp
-from pytest_swarm.cluster.endpoints import endpoint_of_context, endpoint_of_host, open_client
+from pytest_swarm.cluster.endpoints import NoSwarm, endpoint_of_context, endpoint_of_host, open_client
 from pytest_swarm.host.engine_address import current_context, engine_address
 from pytest_swarm.host.engine_client import allow_slow_transfers, engine_errors
 from pytest_swarm.host.ownership import LABEL, Owner, OwnerState, owner_state
@@ -86,7 +86,11 @@ def connected() -> Iterator[Engine]:
         environment["DOCKER_HOST"], context = engine_address().url, ""
         environment.pop("DOCKER_CONTEXT", None)
     endpoint = endpoint_of_context(context) if context else endpoint_of_host(environment["DOCKER_HOST"])
-    with contextlib.closing(open_client(endpoint)) as client:
+    try:
+        client = open_client(endpoint)
+    except NoSwarm as error:
+        raise NoSwarm(f"{error}; start the Docker Engine, or correct DOCKER_HOST or the Docker context") from None
+    with contextlib.closing(client):
         allow_slow_transfers(client.api)
         yield Engine(client, environment)
 

@@ -52,10 +52,10 @@ class Stack:
                 tasks = threads.map(lambda name: templates[name].launch(is_live=True), step)
                 self.live.update(zip(step, tasks, strict=True))
 
-    def stop(self, names: Collection[str]) -> None:
+    def stop(self, names: Collection[str], *, gracefully: bool = True) -> None:
         with ThreadPoolExecutor(_THREADS, "stop") as threads:
             tasks = [self.live.pop(name) for name in names if name in self.live]
-            list(threads.map(lambda task: task.remove(gracefully=True), tasks))
+            list(threads.map(lambda task: task.remove(gracefully=gracefully), tasks))
 
     def ports_of(self, name: str) -> list[int]:
         """Return the ports on which a service listens."""

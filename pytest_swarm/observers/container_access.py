@@ -25,6 +25,7 @@ _RUN_SECONDS = 30.0
 _NOT_FOUND = 404
 _FRAME = struct.Struct(">BxxxL")
 _STDOUT = 1
+_LIST_PROCESSES = 'for each in /proc/[0-9]*/comm; do read -r name <"$each" && echo "$name"; done; exit 0'
 
 
 class Unreadable(SwarmError):
@@ -61,8 +62,16 @@ class Container:
 
     def processes(self) -> list[tuple[str, str]]:
         """Return the name and the command line of each process."""
-        # The engine runs its own host's `ps`, which may be BusyBox's.
-        rows = self.api.top(self.id, "-e -o pid,comm,args")["Processes"] or ()
+        from docker.errors import APIError
+
+        try:
+            # The engine runs its own host's `ps`, which may be BusyBox's.
+            rows = self.api.top(self.id, "-e -o pid,comm,args")["Processes"] or ()
+        except APIError as error:
+            # Without cgroups, a rootless engine cannot list them.
+            if not error.is_server_error() or (output := self.run(["sh", "-c", _LIST_PROCESSES])).status:
+                raise
+            return [(name, name) for name in output.text.splitlines()]
         return [(row[1], row[-1]) for row in rows]
 
     def run(

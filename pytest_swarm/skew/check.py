@@ -96,6 +96,8 @@ class Check:
         coverage = self._coverage
         if self._is_late() and self._control.tally.has_failed:
             coverage.untested[combination] = "the release had failed, and --rerun-time was used up"
+        elif coverage.restart_failure and combination is Combination.ROLLED_BACK:
+            coverage.untested[combination] = "the old version cannot start again"
         elif coverage.alone and needs_copy(combination):
             coverage.untested[combination] = "the versions did not run side by side"
         else:
