@@ -42,6 +42,7 @@ class Finding:
     lines: str = ""
     first: str = ""
     """Describes the first failed response, if that explains the others."""
+    losses: Sequence[Entry] = dataclasses.field(default=(), repr=False, compare=False)
 
     @property
     def code(self) -> str:
@@ -114,7 +115,7 @@ def find_causes(
         is_of_copies = cause is Cause.VERSIONS_CLASH and cause in (replayed or {}).values()
         is_quoted = Trait.QUOTES_RESPONSE in cause.traits and not is_of_copies
         first = describe_first_failure(entries, changes) if is_quoted else ""
-        findings.append(Finding(cause, len(entries), requests, advice, lines, first))
+        findings.append(Finding(cause, len(entries), requests, advice, lines, first, entries))
     return tuple(findings)
 
 

@@ -14,7 +14,6 @@ from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import ERROR_PAGE, REJECTED, ClientRecord
 
 _EXAMPLES = 3
-_GROUPS_SHOWN = 5
 _ID = re.compile(r"[0-9a-f]*\d[0-9a-f]*", re.IGNORECASE)  # ids in an error text, which are ignored for grouping
 _FOUND_BY_ANALYSIS = (ERROR_PAGE, REJECTED)  # their status is good, so no excerpt of the body was recorded
 
@@ -37,15 +36,6 @@ class LossGroup:
         first, last = (f"{moment - since:.1f} s" for moment in (began, self.last))
         when = f"at {first}" if first == last else f"from {first} to {last}"
         return f"{format_times(self.count)} {self.what}, {when}"
-
-
-def format_losses(losses: Iterable[Entry], since: float, *, with_details: bool = False) -> list[str]:
-    """Format the largest groups, with times relative to `since`, and optionally with request details."""
-    groups, lines = group_losses(losses), []
-    for group in groups[:_GROUPS_SHOWN]:
-        lines += [group.line(since), *(f"    {details}" for details in group.examples if with_details)]
-    rest = sum(group.count for group in groups[_GROUPS_SHOWN:])
-    return [*lines, f"... and {rest} more"] if rest else lines
 
 
 def group_losses(losses: Iterable[Entry]) -> tuple[LossGroup, ...]:

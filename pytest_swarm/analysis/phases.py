@@ -59,6 +59,15 @@ def is_named(operation: Operation, *names: str) -> bool:
     return operation.name.removeprefix("failed ") in names
 
 
+def describe_moment(moment: float, operations: Iterable[Operation]) -> str:
+    """Return a phrase such as "after the migration"."""
+    begun = [each for each in operations if not each.is_fault and each.started <= moment]
+    if not begun:
+        return "under load"
+    last = max(begun, key=lambda each: each.started)
+    return f"{'during' if moment <= last.finished else 'after'} the {last.name}"
+
+
 @dataclasses.dataclass(frozen=True)
 class Phase:
     """An interval [started, finished) with the same operations in progress. Times are seconds since the epoch."""

@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 
 from pytest_swarm.analysis.findings import RunFinding
-from pytest_swarm.runtime.messages import Message
 
 
 class Audit(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -19,12 +18,4 @@ class Audit(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     def findings(self) -> Sequence[RunFinding]:
         """Return why the run is unproven, and what it could not check."""
-        return ()
-
-    def headline(self) -> str:
-        """Return a clause for the verdict if something failed, such as "3 of 207 acknowledged writes lost"."""
-        return ""
-
-    def lines(self) -> Sequence[Message | str]:
-        """Return the details for the terminal."""
         return ()

@@ -11,13 +11,11 @@ from pytest_swarm.audits.schema import SchemaAudit
 from pytest_swarm.audits.services import ServicesAudit
 from pytest_swarm.audits.skew import SkewAudit
 from pytest_swarm.audits.writes import WritesAudit
-from pytest_swarm.runtime.messages import KEYWORDS, Dialect, Message
 
 
 class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
     """The checks of a release beyond its requests. One that did not run is omitted."""
 
-    # Each field has a template of the same name in report/page/audits/.
     release: ReleaseAudit | None = None
     replay: ReplayAudit | None = None
     skew: SkewAudit | None = None
@@ -41,12 +39,3 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     def metrics(self) -> dict[str, float]:
         """Return the measured values by budget key."""
         return {key: value for audit in self.present().values() for key, value in audit.metrics().items()}
-
-    def headlines(self) -> list[str]:
-        """Return a clause for each audit that found a failure."""
-        return [text for audit in self.present().values() if (text := audit.headline())]
-
-    def lines(self, dialect: Dialect = KEYWORDS) -> list[str]:
-        """Return the details of all audits."""
-        lines = [line for audit in self.present().values() for line in audit.lines()]
-        return [line.render(dialect) if isinstance(line, Message) else line for line in lines]

@@ -45,7 +45,7 @@ class Combination(enum.StrEnum):
 
 _DETAILS = {
     Combination.SECOND_TASK: ("old old", "on a second task of {old}"),
-    Combination.OLD: ("old old", "on {old} after the migration of {new}"),
+    Combination.OLD: ("old old", "on {old} after the migration"),
     Combination.NEW: ("new new", "on {new}"),
     Combination.NEW_WEB: ("new new", "on {new} with the old back ends"),
     Combination.NEW_WRITES: ("new old", "with writes on {new} and reads on {old}"),

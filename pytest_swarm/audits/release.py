@@ -96,11 +96,3 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
         if finding.kind is Code.NO_TASK_REPLACED and started:
             return ReleaseCode.ONLY_ADDED(services=", ".join(started))
         return finding
-
-    def lines(self) -> Sequence[str]:
-        return [
-            f"{f'the migration command of {each.service}' if each.is_command else each.service} ran first with "
-            f"{each.image}, and completed in {each.seconds:.1f} s"
-            for each in self.migrations
-            if not each.failure
-        ]

@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Annotated
 
 from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.advice import Cause
-from pytest_swarm.analysis.changes import format_paths
 from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
 from pytest_swarm.audits.combinations import Combination as Combination
 from pytest_swarm.audits.combinations import Outcome as Outcome
-from pytest_swarm.runtime.messages import Message
-from swarm_loadgen.config import SAFE_METHODS
 
 MAX_ASSETS = 300
 """How many scripts and stylesheets a recording holds."""
-_ROWS_SHOWN = 10
-_EXCLUDED_SHOWN = 3
 
 
 class ReplayCode(FindingKind):
@@ -178,70 +173,3 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
 
     def where(self, failure: RouteFailure) -> str:
         return failure.combination.describe(self.old, self.new)
-
-    def headline(self) -> str:
-        restart = self.restart_failure and f"{self.old} cannot start again after {self.new}: {self.restart_failure}"
-        if not self.failures:
-            return restart or self.assets_headline()
-        first = self.failures[0]
-        count = sum(each.combination is first.combination for each in self.failures)
-        text = f"{count} of {len(self.routes)} routes {'fails' if count == 1 else 'fail'} {self.where(first)}: {first}"
-        return "; ".join(filter(None, [text, restart]))
-
-    def assets_headline(self) -> str:
-        if not (count := len(self.missing_assets)):
-            return ""
-        what = f"{count} asset{'s' * (count != 1)}"
-        return f"{self.new} lacks {what} that pages of {self.old} load: {self.missing_assets[0]}"
-
-    def lines(self) -> Sequence[Message | str]:
-        notes = [each.message for each in self.findings() if each.severity is Severity.NOTE]
-        details = [*self._failure_lines(), *self._asset_lines(), *self._other_lines(), *self._excluded_lines()]
-        return [self._summary(), *details, *notes] if self.combinations else ()
-
-    def _summary(self) -> str:
-        writes = sum(each.method not in SAFE_METHODS and not each.is_query for each in self.routes)
-        scope = f"{writes or 'no'} write{'s' * (writes != 1)}"
-        session = "logged in" if self.is_logged_in else "not logged in"
-        result = f"{len(self.failing_rows())} failed" if self.failures else "none failed"
-        where = f"in {len(self.combinations)} version combination{'s' * (len(self.combinations) != 1)}"
-        verb = "replayed" if self.is_replayed else "the tests requested"
-        return f"{verb} {len(self.routes)} routes ({scope}, {session}) {where}: {result}"
-
-    def _failure_lines(self) -> Iterator[str]:
-        rows = self.failing_rows()
-        shown = {each.exception for each in rows[:1]}  # the headline has the first one
-        for row in rows[:_ROWS_SHOWN]:
-            same = [each.combination for each in self.failures if (each.method, each.route) == (row.method, row.route)]
-            yield f"    {row.method} {row.route} {row.detail}: {', '.join(same)}"
-            if row.exception and row.exception not in shown:
-                shown.add(row.exception)
-                yield f"        {row.version}: {row.exception}"
-        if len(rows) > _ROWS_SHOWN:
-            yield f"    and {len(rows) - _ROWS_SHOWN} more routes: see report.html"
-
-    def _asset_lines(self) -> Iterator[str]:
-        if self.missing_assets:
-            paths = format_paths([each.path for each in self.missing_assets])
-            yield f"missing on {self.new}, so pages that are loading or still open break: {paths}"
-            yield (
-                "    keep the previous release's assets beside the new ones; if a CDN keeps them, use a loss budget "
-                f"such as lost=0,assets_missing={MAX_ASSETS}"
-            )
-
-    def _other_lines(self) -> Iterator[str]:
-        for label, rows in (
-            ("changed for clients", [(each, each.change) for each in self.routes if each.change]),
-            ("not judged", [(each, each.skipped) for each in self.routes if each.skipped and not each.has_failed]),
-        ):
-            for row, text in rows[:1]:
-                more = f" (and {len(rows) - 1} more routes)" if len(rows) > 1 else ""
-                yield f"{label}: {row.method} {row.route} {text}{more}"
-
-    def _excluded_lines(self) -> Iterator[str]:
-        if self.excluded:
-            names = ", ".join(f"{each.method} {each.route}" for each in self.excluded[:_EXCLUDED_SHOWN])
-            more = f" and {len(self.excluded) - _EXCLUDED_SHOWN} more" if len(self.excluded) > _EXCLUDED_SHOWN else ""
-            yield f"excluded, because they are slow or do not repeat on the old version: {names}{more}"
-            first = self.excluded[0]
-            yield f"    {first.method} {first.route} {first.reason}"

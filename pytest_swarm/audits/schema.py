@@ -46,7 +46,6 @@ _USES: Mapping[tuple[bool | None, bool | None], str] = {
     (None, None): "whether the old version used this table is unknown: {}",
 }
 _FAILURES_UNCOUNTED = "the statistics omit statements that fail"
-_CHANGES_SHOWN = 8
 _MENTIONS_COLUMN = re.compile(r"\b(?:column|field)\b", re.IGNORECASE)
 
 
@@ -110,11 +109,6 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
     def findings(self) -> Sequence[RunFinding]:
         return [SchemaFinding.SCHEMA_NOT_COMPARED(service=name, reason=why) for name, why in self.not_compared.items()]
 
-    def lines(self) -> Sequence[str]:
-        lines = [f"{self.label(each)}: {each.with_use()}" for each in self.changes[:_CHANGES_SHOWN]]
-        rest = len(self.changes) - _CHANGES_SHOWN
-        return [*lines, f"... and {rest} more schema changes"] if rest > 0 else lines
-
     def explaining(self, lines: Iterable[str]) -> SchemaAudit:
         """Mark the changes that these exceptions name, and put them first."""
         named = {each for line in lines for each in changes_named_in(self.changes, line)}
@@ -125,14 +119,6 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
             use = each.use.despite_failures() if each.use and has_failed else each.use
             changes.append(structs.replace(each, is_in_exception=each.is_in_exception or each in named, use=use))
         return structs.replace(self, changes=tuple(sorted(changes, key=lambda each: not each.is_in_exception)))
-
-    def label(self, change: SchemaChange) -> str:
-        """Return the words that introduce a change. They name its database if several have changed."""
-        is_ambiguous = len({(each.service, each.database) for each in self.changes}) > 1
-        where = f" in {change.service}/{change.database.lstrip('/')}" if is_ambiguous else ""
-        if change.is_in_exception:
-            return f"the schema change{where} behind the exception"
-        return f"warning: a schema change{where} can break the old version"
 
 
 def changes_named_in(changes: Iterable[SchemaChange], line: str) -> tuple[SchemaChange, ...]:

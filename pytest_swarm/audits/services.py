@@ -9,17 +9,15 @@ from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
-from swarm_loadgen.ids import without_ids
 
 How = Literal["crashed", "exited", "unhealthy", "rejected"]
 
-_VERBS: Mapping[How, str] = {
+VERBS: Mapping[How, str] = {
     "crashed": "crashed",
     "exited": "exited",
     "unhealthy": "became unhealthy",
     "rejected": "could not start",
 }
-_EXCEPTIONS_SHOWN = 5
 
 
 class ServicesFinding(FindingKind):
@@ -37,11 +35,6 @@ class ServiceFailure(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     tasks: Annotated[int, Meta(description="How many tasks failed.")]
     status: Annotated[str, Meta(description="The orchestrator's error, such as the exit code.")]
     line: Annotated[str, Meta(description="The line of the log or healthcheck that explains it; may be empty.")]
-
-    @property
-    def summary(self) -> str:
-        times = f" {self.tasks} times" if self.tasks > 1 else ""
-        return f"{self.service} ({self.version}) {_VERBS[self.how]}{times} {self.when}".rstrip()
 
     @property
     def error(self) -> str:
@@ -78,16 +71,3 @@ class ServicesAudit(Audit, frozen=True, kw_only=True):
             for each in self.failing_before
         ]
         return [*notes, ServicesFinding.SERVICES_NOT_WATCHED(reason=self.problem)] if self.problem else notes
-
-    def headline(self) -> str:
-        return "; ".join(each.summary for each in self.failures)
-
-    def lines(self) -> Sequence[str]:
-        similar: dict[tuple[str, str], list[LoggedException]] = {}
-        for each in self.exceptions:
-            similar.setdefault((each.version, without_ids(each.line)), []).append(each)
-        quotes = []
-        for first, *others in list(similar.values())[:_EXCEPTIONS_SHOWN]:
-            more = f" (and {len(others)} more)" if others else ""
-            quotes.append(f"{first.requests}{more}; {first.version} logged: {first.line}")
-        return [*quotes, *(f"{each.summary}: {each.error}" for each in self.failures)]

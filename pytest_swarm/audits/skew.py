@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
@@ -13,7 +13,6 @@ from pytest_swarm.audits.base import Audit
 from pytest_swarm.audits.combinations import Combination, Outcome
 
 SKIPS_ITSELF = "is skipped on the old version"
-_SHOWN = 3
 
 CauseCode = Literal["second-task", "migration", "restart", "new-data", "old-data", "services", "address", "new-version"]
 
@@ -131,63 +130,3 @@ class SkewAudit(Audit, frozen=True, kw_only=True):
 
     def where(self, combination: Combination) -> str:
         return combination.describe(self.old, self.new)
-
-    def headline(self) -> str:
-        """The audit `replay` has the headline of a failed route."""
-        if any(each.routes for each in self.problems):
-            return ""
-        for first in self.test_failures[:1]:
-            count = sum(each.combination is first.combination for each in self.test_failures)
-            what = f"{count} of {len(self.tests)} tests {'fails' if count == 1 else 'fail'}"
-            return f"{what} {self.where(first.combination)}: {first.name}"
-        errors = (each for problem in self.problems for each in problem.errors)
-        return next((f"{each.service} logs errors {self.where(each.combinations[0])}" for each in errors), "")
-
-    def lines(self) -> Sequence[str]:
-        # The audit `replay` lists the missing assets, with their fix.
-        shown = [each for each in self.problems if each.tests or each.routes or each.errors or each.cause != "address"]
-        problems = [line for each in shown for line in _problem_lines(each)]
-        return [*self._method_lines(), *problems, *self._limit_lines()] if self.combinations else ()
-
-    def _method_lines(self) -> Iterator[str]:
-        if Method.RERUN in self.methods:
-            failed = sum(each.has_failed for each in self.tests)
-            what = f"{len(self.tests)} test{'s' * (len(self.tests) != 1)}"
-            where = f"{len(self.combinations)} version combination{'s' * (len(self.combinations) != 1)}"
-            yield f"reran {what} in {where}: {failed or 'none'} failed"
-        if self.replay_reason:
-            yield f"the tests' requests were replayed, because {self.replay_reason}"
-
-    def _limit_lines(self) -> Iterator[str]:
-        if flaky := [each.name for each in self.tests if each.is_flaky]:
-            yield f"flaky, so a failure that did not recur was ignored: {_some(flaky)}"
-        unjudged = {each.name: each.not_judged for each in self.tests if each.not_judged and not each.is_flaky}
-        for reason, names in _by_value(unjudged).items():
-            yield f"not judged, because it {reason}: {_some(names)}"
-        for reason, names in _by_value({str(each): why for each, why in self.untested.items()}).items():
-            yield f"not tested, because {reason}: {', '.join(names)}"
-        for first in self.other_errors[: not self.problems]:
-            more = f" (and {len(self.other_errors) - 1} more)" * (len(self.other_errors) > 1)
-            yield f"not counted, because it did not recur or needs no old version: {first}{more}"
-
-
-def _problem_lines(problem: Problem) -> Iterator[str]:
-    yield f"cause: {problem.message} ({', '.join(problem.combinations)})"
-    for test in problem.tests[:_SHOWN]:
-        yield f"    {test.name}: {test.message}"
-        if test.requests:
-            yield f"        after {'; '.join(test.requests)}"
-    if len(problem.tests) > _SHOWN:
-        yield f"    and {len(problem.tests) - _SHOWN} more tests: see report.html"
-    if problem.routes and not problem.tests:
-        yield f"    {_some(problem.routes)}"
-    yield from (f"    {each}" for each in problem.errors[:_SHOWN])
-    yield f"    fix: {problem.fix}"
-
-
-def _by_value(reasons: Mapping[str, str]) -> dict[str, list[str]]:
-    return {reason: [name for name in reasons if reasons[name] == reason] for reason in reasons.values()}
-
-
-def _some(names: Sequence[str]) -> str:
-    return ", ".join(names[:_SHOWN]) + f" and {len(names) - _SHOWN} more" * (len(names) > _SHOWN)

@@ -7,7 +7,7 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 
-from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.phases import Operation, describe_moment
 from pytest_swarm.audits.services import How, ServiceFailure
 from swarm_loadgen.ids import without_ids
 
@@ -69,7 +69,7 @@ def judge_failures(
             started[task.service, task.version, sum(moment <= task.time for moment in rollbacks)].append(task)
     groups = [each for each in started.values() if len(each) >= _MIN_REJECTIONS or each[0].how != "rejected"]
     return (
-        tuple(_failure(group, _when(group[0].time, operations)) for group in groups),
+        tuple(_failure(group, describe_moment(group[0].time, operations)) for group in groups),
         tuple(_failure(group, "before the change") for group in continued.values()),
     )
 
@@ -85,11 +85,3 @@ def _failure(tasks: Sequence[FailedTask], when: str) -> ServiceFailure:
         status=first.status,
         line=first.line or "",
     )
-
-
-def _when(moment: float, operations: Iterable[Operation]) -> str:
-    begun = [each for each in operations if not each.is_fault and each.started <= moment]
-    if not begun:
-        return "under load"
-    last = max(begun, key=lambda each: each.started)
-    return f"{'during' if moment <= last.finished else 'after'} the {last.name}"

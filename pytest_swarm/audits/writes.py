@@ -10,22 +10,9 @@ from msgspec import Meta
 
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
-from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.write_record import WriteRecord
 
 _EXAMPLES = 3
-_JOB_ADVICE = (
-    "a worker that is stopped may drop the jobs that it has taken: acknowledge each job after it has run, and set the "
-    "worker's stop_grace_period (default: 10s) above the longest job",
-    "    Celery: task_acks_late and task_reject_on_worker_lost; with Redis, a killed worker's jobs return only after "
-    "visibility_timeout (1 hour)",
-    "    Sidekiq: stop_grace_period above its timeout (-t, 25 s), after which it requeues its jobs",
-    "    RQ: stop_grace_period above the longest job; a killed worker's job is repeated only with retry=Retry(...)",
-)
-_STORAGE_ADVICE = (
-    "the change dropped stored data: look for a migration on a copy of the database, a restored backup, or data in "
-    "memory or in a container's own file system"
-)
 
 
 class WriteFinding(FindingKind):
@@ -70,6 +57,7 @@ class WritesAudit(Audit, frozen=True, kw_only=True):
         return [WriteFinding.WRITES_UNREAD(count=self.unread, total=self.acknowledged, reason=self.unread_reason)]
 
     def headline(self) -> str:
+        """Return a clause such as "3 of 207 acknowledged writes lost"; empty if all writes were kept."""
         fates = [(self.lost, "lost"), (self.late, "late"), (self.duplicated, "duplicated")]
         found = [(count, fate) for count, fate in fates if count]
         if not found:
@@ -78,17 +66,7 @@ class WritesAudit(Audit, frozen=True, kw_only=True):
         first = f"{count} of {self.acknowledged} acknowledged writes {fate}"
         return ", ".join([first, *(f"{count} {fate}" for count, fate in others)])
 
-    def lines(self) -> Sequence[Message | str]:
-        lines: list[Message | str] = [f"writes: {', '.join(self._counts())}", *self._loss_lines()]
-        if self.may_show_only_acceptance:
-            template = (
-                "the writes got 202, but were found at once: if a read only shows that the job is queued, name the "
-                "text of a finished one with {use.read_back_contains}"
-            )
-            lines.append(Message(template))
-        return lines
-
-    def _counts(self) -> Iterator[str]:
+    def counts(self) -> Iterator[str]:
         yield f"{self.acknowledged - self.lost - self.unread} of {self.acknowledged} acknowledged were read back"
         counts = {
             "lost": self.lost,
@@ -99,17 +77,6 @@ class WritesAudit(Audit, frozen=True, kw_only=True):
             "unknown (no response, and not found)": self.unknown,
         }
         yield from (f"{count} {fate}" for fate, count in counts.items() if count)
-
-    def _loss_lines(self) -> Iterator[str]:
-        if self.lost_between is None:
-            return
-        never, (first, last) = self.lost - self.vanished, self.lost_between
-        how = {"never appeared": never, "had been read before": self.vanished}
-        yield (
-            f"lost writes: {' and '.join(f'{count} {text}' for text, count in how.items() if count)}; sent "
-            f"{first:+.1f} s to {last:+.1f} s from the start of the change, such as {', '.join(self.lost_markers)}"
-        )
-        yield from _JOB_ADVICE if self.is_asynchronous and never > self.vanished else [_STORAGE_ADVICE]
 
 
 def audit_writes(

@@ -7,21 +7,13 @@ import functools
 import time
 from collections.abc import Iterator
 
-from pytest_swarm.analysis.findings import Code, FindingKind, Severity
-from pytest_swarm.analysis.resolution import resolution_line
-from pytest_swarm.audits.release import ReleaseCode
-from pytest_swarm.audits.schema import SchemaFinding
-from pytest_swarm.audits.services import ServicesFinding
 from pytest_swarm.cli.check_config import CheckConfig
-from pytest_swarm.cli.check_headline import headline
 from pytest_swarm.cli.deployment import Deploying, Deployment
-from pytest_swarm.cli.reporting import FAILED, PASSED, UNPROVEN, Reporter, exit_status
+from pytest_swarm.cli.reporting import FAILED, PASSED, Reporter, exit_status
 from pytest_swarm.load.generator import InvalidRun, LoadFailed, Overloaded
 from pytest_swarm.load.node_targets import resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.measure.release_change import ReleaseChange, ReleaseSteps
-from pytest_swarm.measure.release_scope import scope_line
-from pytest_swarm.measure.result import Result, Status
 from pytest_swarm.replay.recording import NothingRecorded
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.skew.check import Check
@@ -35,31 +27,20 @@ def check(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
     # Print the verdict before the slow teardown, and the reports after it: they mention the cluster if it was kept.
     with deploying as deployment:
         status = _measure(deployment, config, reporter)
-    status = reporter.write(status or (PASSED if deployment.is_restored else FAILED))
-    reporter.console.notes(deployment.hint)
-    return status
+    return reporter.write(status or (PASSED if deployment.is_restored else FAILED))
 
 
 def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) -> int:
-    console, service, began = reporter.console, deployment.service, time.time()
+    service, began = deployment.service, time.time()
     try:
         with _change(deployment, config) as change:
             result = deployment.measure(change)
     except (NothingRecorded, Overloaded) as error:
-        reporter.session.any_failed = True
-        console.result([f"unproven: {message_of(error, config.dialect)}; nothing was updated"])
-        return UNPROVEN
+        return reporter.unproven(message_of(error, config.dialect))
     except (InvalidRun, LoadFailed) as error:
-        reporter.session.any_failed = True
-        console.result([message_of(error, config.dialect), *getattr(error, "__notes__", ())])
-        return FAILED
-    console.notes(service.kept_connections(began), *warnings_of(result, config))
-    lines = verdict_lines(result, config, service.cluster.engine.title_on(service.cluster.docker_version))
-    status = reporter.record(result, exit_status(result, if_invalid=FAILED), lines)
-    console.result(lines)
-    if status == PASSED:
-        console.notes(resolution_line(result.ledger))
-    return status
+        return reporter.invalid("\n".join([message_of(error, config.dialect), *getattr(error, "__notes__", ())]))
+    reporter.console.notes(service.kept_connections(began), deployment.hint)
+    return reporter.record(result, exit_status(result, if_invalid=FAILED))
 
 
 @contextlib.contextmanager
@@ -77,26 +58,3 @@ def _change(deployment: Deployment, config: CheckConfig) -> Iterator[ReleaseChan
         control = establish(stages, visit, workload, config.given_rate, config.choices, swarm.progress)
         deployment.workload, skew = control.workload, Check(stages, control, config.choices, swarm.progress)
         yield ReleaseChange(steps, skew.run, skew.audits)
-
-
-def verdict_lines(result: Result, config: CheckConfig, engine: str) -> list[str]:
-    """Return the headline, followed by the broken limits, the causes, the changes for clients and the scope."""
-    if result.status is Status.INVALID:
-        return [result.explain(config.dialect)]
-    failure = result.change.failure
-    lines = [headline(result, config.dialect, engine), *filter(None, [failure])]
-    lines += [str(limit) for limit in result.broken if limit.key != "lost"]
-    # The losses of an unproven run have causes that a real update would not have, unless only a migration is missing.
-    doubts = [each.kind for each in result.findings if each.severity is Severity.UNPROVEN]
-    if failure or (result.broken and all(isinstance(kind, ReleaseCode) for kind in doubts)):
-        lines += map(str, result.causes)
-    # A replay states its own scope.
-    scope = [] if result.audits.replay else [scope_line(result.ledger, result.settings)]
-    return [*lines, *result.audits.lines(config.dialect), *result.ledger.change_lines(), *scope]
-
-
-def warnings_of(result: Result, config: CheckConfig) -> list[str]:
-    shown: list[FindingKind] = [ReleaseCode.OLD_IMAGE_KEPT, *SchemaFinding, *ServicesFinding]
-    if result.change.failure or result.messages(Severity.UNPROVEN):  # otherwise, the headline has the caveats
-        shown += [Code.RATE_LOWERED, Code.STALLED_DURING_MIGRATION]
-    return [each.message.render(config.dialect) for each in result.findings if each.kind in shown]

@@ -48,7 +48,7 @@ class Deployment:
     service: Service
     through: Service | None
     workload: LoadSettings
-    hint: str = ""  # a note that suggests --reuse, printed at the end
+    hint: str = ""  # a note that suggests --reuse
     is_restored: bool = True
     """Set to False at the end if a service of an existing swarm could not be restored."""
 

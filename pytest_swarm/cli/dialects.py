@@ -10,6 +10,8 @@ from pytest_swarm.runtime.messages import Dialect
 class FlagDialect(Dialect):
     """Spells a setting as the flag with that `dest`, so a new flag needs no entry here."""
 
+    option_prefix = "--"
+
     def __init__(self, command: argparse.ArgumentParser) -> None:
         self._flags = {each.dest: each.option_strings[-1] for each in command._actions if each.option_strings}
         self._flags["body_seconds"] = "--limit-rate"

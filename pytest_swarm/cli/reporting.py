@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import os
+import time
 from pathlib import Path
+
+from msgspec import structs
 
 from pytest_swarm.host.entry_point import INTERRUPTED, UsageError
 from pytest_swarm.host.error_format import format_error
@@ -13,9 +16,15 @@ from pytest_swarm.measure.result import MeasureConfig, Result, Status
 from pytest_swarm.options import Options
 from pytest_swarm.report.junit import figures_in, properties_of, write_junit, write_junit_error
 from pytest_swarm.runtime.console import Console
+from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.session.reports import write_reports
 from pytest_swarm.session.session import Session, has_regressed, load_baseline
+from pytest_swarm.verdict.conclusion import conclude
+from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
+from pytest_swarm.verdict.problems import problems_of
+from pytest_swarm.verdict.text import brief, quiet, warnings
 
+_LOGS = "logs"
 PASSED, FAILED, UNPROVEN = 0, 1, 6
 """Exit statuses. UNPROVEN is 6 because pytest uses 0 to 5."""
 
@@ -31,43 +40,84 @@ def exit_status(result: Result, *, if_invalid: int) -> int:
 class Reporter:
     """Records and reports the results of one command. Raises UsageError up front if an output path is not writable."""
 
-    def __init__(self, command: str, options: Options, console: Console, junit: Path | None = None) -> None:
-        self.session = Session(options, console.progress, "--")
+    def __init__(
+        self, command: str, options: Options, console: Console, junit: Path | None = None, dialect: Dialect = KEYWORDS
+    ) -> None:
+        self.session = Session(options, console.progress, "--", dialect)
         self.console = console
         self._command = command
         self._junit = junit
         self._verdict = ""
+        self._started = time.time()
         load_baseline(self.session)
         if junit is not None and (problem := write_problem(junit.parent)):
             raise UsageError(f"--junitxml is {str(junit)!r}: {problem}")
 
     def configure(self, scenario: str, name: str = "load1") -> MeasureConfig:
-        options = self.session.options
-        results = results_directory((options.report_dir or Path.cwd()).resolve(), scenario, name)
-        return MeasureConfig(scenario, results, options.loss_budget, name)
+        results = results_directory(self._report_dir, scenario, name)
+        return MeasureConfig(scenario, results, self.session.options.loss_budget, name)
 
-    def record(self, result: Result, status: int, verdict: Sequence[str]) -> int:
-        """Add the command's only result, and return the exit status after the comparison with the baseline."""
+    def record(self, result: Result, status: int) -> int:
+        """Add the command's only result, and print its verdict. Return the exit status, which a baseline may change."""
         session = self.session
         session.runs.append(result)
         for name, figures in figures_in(properties_of([result])).items():
             session.figures[f"{result.config.scenario} {name}"] = figures
         status = status or FAILED if has_regressed(session) else status
         session.any_failed = session.has_failed = status != PASSED
-        self._verdict = "\n".join(verdict)
         if session.has_failed:
             self.console.stop_being_quiet()
+        self._print_verdict(result, has_regressed=session.has_failed and result.status is Status.PASSED)
         return status
+
+    def unproven(self, message: str) -> int:
+        """Print the verdict of a command that ended before the change, and return its exit status."""
+        return self._print_early(Word.UNPROVEN, message, UNPROVEN)
+
+    def invalid(self, message: str) -> int:
+        return self._print_early(Word.INVALID, message, FAILED)
+
+    def _print_early(self, word: Word, message: str, status: int) -> int:
+        self.session.any_failed = True
+        title, *log = message.splitlines()
+        problem = Problem(code=word, title=title, evidence=tuple(Evidence("log", each) for each in log if each.strip()))
+        folder = next(iter(sorted(self._report_dir.glob(f"*/*/{_LOGS}"), key=os.path.getmtime, reverse=True)), None)
+        logs = _shown(folder) if folder and folder.stat().st_mtime >= self._started else ""
+        self.console.result(brief(Conclusion(result=word, subject="nothing was updated"), [problem], logs=logs))
+        return status
+
+    def _print_verdict(self, result: Result, *, has_regressed: bool) -> None:
+        problems = problems_of(result, self.session.dialect)
+        conclusion = conclude(result, problems, self.session.dialect)
+        if has_regressed and conclusion.result is Word.PASSED:
+            conclusion = structs.replace(conclusion, result=Word.FAILED)
+            problems.append(Problem(code="regression", title="The run is worse than its baseline, as listed below"))
+        for line in warnings(conclusion, problems):
+            self.console.alert(line)
+        logs = result.config.results / _LOGS
+        report = _shown(self._report_dir / "report.html") if self.session.options.report_dir else ""
+        lines = brief(conclusion, problems, report, _shown(logs) if logs.is_dir() else "")
+        self.console.result(quiet(conclusion) if self.console.is_quiet else lines)
+        whole = [*brief(conclusion, problems)[1:], *warnings(conclusion, problems)]
+        self._verdict = "\n".join([result.verdict(self.session.dialect), *(each.text for each in whole)])
+
+    @property
+    def _report_dir(self) -> Path:
+        return (self.session.options.report_dir or Path.cwd()).resolve()
 
     def write(self, status: int) -> int:
         """Write each report that can be written, and return the final exit status."""
         self.session.has_failed = status != PASSED
+        try:
+            lines = write_reports(self.session, has_figures=False, has_paths=not self._verdict)
+            self.console.result(line for line in lines if not self.console.is_quiet)
+        except* OSError as errors:
+            status = self.fail(format_error(errors), status or FAILED)
         # JUnit comes last, because a report that cannot be written changes the status.
-        for lines in (write_reports(self.session, has_figures=False), self._write_junit()):
-            try:
-                self.console.result(line for line in lines if not self.console.is_quiet)
-            except* OSError as errors:
-                status = self.fail(format_error(errors), status or FAILED)
+        try:
+            self._write_junit()
+        except OSError as error:
+            status = self.fail(format_error(error), status or FAILED)
         return status
 
     def fail(self, message: str, status: int) -> int:
@@ -79,11 +129,16 @@ class Reporter:
             write_junit_error(self._junit, self._command, message)
         return status
 
-    def _write_junit(self) -> Iterator[str]:
+    def _write_junit(self) -> None:
         if self._junit is not None and not self.session.runs:
             write_junit_error(self._junit, self._command, "\n".join(self.console.results))
         elif self._junit is not None:
             (result,) = self.session.runs
             failure = self._verdict if self.session.has_failed else ""
             write_junit(self._junit, self._command, result.address or result.config.scenario, result, failure)
-            yield f"written: {self._junit}"
+
+
+def _shown(path: Path) -> str:
+    """Return a path relative to the working directory if it is within it."""
+    here = Path.cwd()
+    return str(path.relative_to(here) if path.is_relative_to(here) else path)

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import contextlib
 
-from pytest_swarm.analysis.advice import VERSION_SKEW_CAUSES
 from pytest_swarm.analysis.stalls import migration_stalls
-from pytest_swarm.cli.check import warnings_of
 from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.from_ref import with_versions
-from pytest_swarm.cli.reporting import FAILED, UNPROVEN, Reporter, exit_status
+from pytest_swarm.cli.reporting import FAILED, Reporter, exit_status
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.compose.backend import ComposeBackend
 from pytest_swarm.compose.deployment import ComposeConfig, deployed
@@ -24,8 +22,6 @@ from pytest_swarm.skew.control import establish, record
 from pytest_swarm.skew.stages import Stages
 from pytest_swarm.stack.stack import NotStarted
 
-SCOPE = "not measured: requests lost in a rolling update; `swarm-rollout check` and `watch` measure those"
-
 
 def skew(config: CheckConfig, reporter: Reporter) -> int:
     """Check the release, report, and return the exit status."""
@@ -39,13 +35,8 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
                 resources.enter_context(deployed(engine, compose, progress, console.notes)), config, reporter
             )
         except (NotStarted, NothingRecorded) as error:
-            console.result(f"unproven: {message_of(error, config.dialect)}".splitlines())
-            return reporter.write(UNPROVEN)
-        console.notes(*warnings_of(result, config))
-        lines = _verdict_lines(result, config)
-        status = reporter.record(result, exit_status(result, if_invalid=FAILED), lines)
-        console.result(lines)
-        return reporter.write(status)
+            return reporter.write(reporter.unproven(message_of(error, config.dialect)))
+        return reporter.write(reporter.record(result, exit_status(result, if_invalid=FAILED)))
 
 
 def _check(backend: ComposeBackend, config: CheckConfig, reporter: Reporter) -> Result:
@@ -76,13 +67,3 @@ def _check(backend: ComposeBackend, config: CheckConfig, reporter: Reporter) -> 
     return evaluate(
         observed, reporter.configure(f"{config.files[0].name}::skew"), ChangeOutcome(failure, audits=audits)
     )
-
-
-def _verdict_lines(result: Result, config: CheckConfig) -> list[str]:
-    skew = result.audits.skew
-    assert skew is not None
-    lines = [f"{skew.old} to {skew.new}: {result.verdict(config.dialect)}"]
-    lines += [str(limit) for limit in result.broken if limit.key != "lost"]
-    # A route that fails in a combination has its cause there.
-    lines += [str(each) for each in result.causes if each.cause not in VERSION_SKEW_CAUSES]
-    return [*lines, *result.audits.lines(config.dialect), SCOPE]

@@ -138,19 +138,18 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.cli.deployment import on_new_cluster
     from pytest_swarm.cli.existing_service import on_existing_swarm
     from pytest_swarm.cli.from_ref import with_local_versions
-    from pytest_swarm.cli.reporting import UNPROVEN, Reporter
+    from pytest_swarm.cli.reporting import Reporter
     from pytest_swarm.runtime.console import Console
     from pytest_swarm.stack.stack import NotStarted
 
     config, options = check_config(args)
-    reporter = Reporter("check", options, Console(progress), args.junitxml)
+    reporter = Reporter("check", options, Console(progress), args.junitxml, config.dialect)
     try:
         with with_local_versions(config, progress) as config:
             deploying = (on_existing_swarm if options.is_existing else on_new_cluster)(config, reporter)
             return (advise if config.runs else check)(deploying, config, reporter)
     except NotStarted as error:
-        reporter.console.result(f"unproven: {error}".splitlines())
-        return reporter.write(UNPROVEN)
+        return reporter.write(reporter.unproven(str(error)))
     finally:
         if args.durations:
             reporter.console.result(map(str, progress.durations.steps))
@@ -163,7 +162,7 @@ def _run_skew(args: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.runtime.console import Console
 
     config, options = skew_config(args)
-    reporter = Reporter("skew", options, Console(progress), args.junitxml)
+    reporter = Reporter("skew", options, Console(progress), args.junitxml, config.dialect)
     try:
         return skew(config, reporter)
     finally:

@@ -13,7 +13,6 @@ from pytest_swarm.cli.arguments import options_from
 from pytest_swarm.cli.replay_options import sources_from
 from pytest_swarm.cli.reporting import UNPROVEN, Reporter, exit_status
 from pytest_swarm.cli.request_options import request_keywords
-from pytest_swarm.cli.watch_verdict import NAME_THE_VERSION, noticeable_changes, verdict_lines
 from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.load import preconditions, rate_selection
 from pytest_swarm.load.generator import InvalidRun, LoadFailed
@@ -39,6 +38,7 @@ from pytest_swarm.skew.check import Check
 from pytest_swarm.skew.control import establish, record
 from pytest_swarm.skew.plan import Choices
 from pytest_swarm.skew.stages import Stages
+from pytest_swarm.verdict.deploy import NAME_THE_VERSION
 from swarm_loadgen.config import HELD_CLIENTS
 from swarm_loadgen.masking import Mask
 
@@ -61,7 +61,7 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
         raise UsageError(*error.args) from None
     sources = sources_from(args, workload, is_disposable=False)
     console = Console(progress, is_quiet=args.quiet)
-    reporter = Reporter("watch", session_options, console, args.junitxml)
+    reporter = Reporter("watch", session_options, console, args.junitxml, args.dialect)
     deploy = DeployCommand(command, undo, console)
     not_run = f"`{display_name(command)}` was NOT run"
     with contextlib.closing(deploy), contextlib.ExitStack() as cleanup:
@@ -92,10 +92,7 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
             if not deploy.has_started:
                 error.add_note(not_run)
             raise
-        lines = verdict_lines(result, args.dialect)
-        status = reporter.record(result, exit_status(result, if_invalid=UNPROVEN), lines)
-        console.result([lines[0], *noticeable_changes(result)] if console.is_quiet else lines)
-        return reporter.write(status)
+        return reporter.write(reporter.record(result, exit_status(result, if_invalid=UNPROVEN)))
 
 
 def _require_own_origin(stages: Stages, workload: LoadSettings) -> None:

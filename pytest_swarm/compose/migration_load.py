@@ -12,6 +12,7 @@ from http import HTTPStatus
 
 from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.load.routes import RouteSettings
@@ -92,8 +93,12 @@ class MigrationLoad:
 
 def causes_of(ledger: Ledger, known: dict[tuple[str, str, int | None], Cause]) -> tuple[Finding, ...]:
     """A loss has the cause of its route's failure in a combination, if there is one."""
-    lost: dict[Cause, list[str]] = {}
-    for record in (each.record for each in ledger.losses):
+    lost: dict[Cause, list[Entry]] = {}
+    for entry in ledger.losses:
+        record = entry.record
         cause = known.get((record.method, record.path, record.status), Cause.DURING_MIGRATION)
-        lost.setdefault(cause, []).append(record.request_id)
-    return tuple(Finding(cause, len(ids), tuple(ids[:_EXAMPLES]), str(cause.advice)) for cause, ids in lost.items())
+        lost.setdefault(cause, []).append(entry)
+    return tuple(
+        Finding(cause, len(own), tuple(one.record.request_id for one in own[:_EXAMPLES]), str(cause.advice), losses=own)
+        for cause, own in lost.items()
+    )

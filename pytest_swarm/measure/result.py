@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import enum
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -15,13 +14,20 @@ from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, not
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.audits.collection import Audits
-from pytest_swarm.cluster.service_spec import UpdatePolicy
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
+from pytest_swarm.verdict.conclusion import conclude
+from pytest_swarm.verdict.outcome import SURVIVED as SURVIVED
+from pytest_swarm.verdict.outcome import ChangeOutcome as ChangeOutcome
+from pytest_swarm.verdict.outcome import ServiceInfo as ServiceInfo
+from pytest_swarm.verdict.outcome import Status as Status
+from pytest_swarm.verdict.outcome import Undo as Undo
+from pytest_swarm.verdict.problems import problems_of, titles_beyond_losses
+from pytest_swarm.verdict.text import explanation
 
-SURVIVED = "the deploy could not be ended before the undo, and may run as another user: check what is deployed"
 Location = tuple[str, int]
 """The file of a test, and its line counted from 1."""
+_EXAMPLES = 6
 
 
 @dataclasses.dataclass(frozen=True)
@@ -34,49 +40,6 @@ class MeasureConfig:
     budget: Budget = dataclasses.field(default_factory=Budget)
     name: str = "load1"
     location: Location = ("", 0)
-
-
-@dataclasses.dataclass(frozen=True)
-class ServiceInfo:
-    """The measured service, with the update policy that it had when the load began."""
-
-    engine: str
-    image: str
-    replicas: int
-    policy: UpdatePolicy
-    docker_version: str = ""
-
-
-@dataclasses.dataclass(frozen=True)
-class Undo:
-    """An automatic rollback. Times are seconds since the epoch."""
-
-    command: str
-    """The command without its arguments, which may be secret."""
-    broken: Sequence[Verdict]
-    broke: float  # when the budget was exceeded
-    started: float
-    finished: float
-    failure: str = ""
-
-
-@dataclasses.dataclass(frozen=True)
-class ChangeOutcome:
-    """How a change ended. Only a deploy command sets the fields from `command` to `cut_short`."""
-
-    failure: str = ""
-    """Why the orchestrator did not complete the change."""
-    command: str = ""
-    exit_status: int = 0
-    was_interrupted: bool = False
-    is_half_done: bool = False
-    """Whether the command was still running when the interruption came."""
-    has_survived: bool = False
-    """Whether a process of the command was still running when the undo began."""
-    undo: Undo | None = None
-    cut_short: str = ""
-    """Why the load ended before the change did."""
-    audits: Audits = dataclasses.field(default_factory=Audits)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -95,16 +58,6 @@ class Observation:
     service: ServiceInfo | None = None
     address: str = ""
     audits: Audits = dataclasses.field(default_factory=Audits)
-
-
-class Status(enum.StrEnum):
-    """The outcome of a measurement. If several apply, the first one wins."""
-
-    CHANGE_FAILED = "change-failed"
-    INVALID = "invalid"
-    UNPROVEN = "unproven"
-    OVER_BUDGET = "over-budget"
-    PASSED = "passed"
 
 
 @dataclasses.dataclass(frozen=True, eq=False, repr=False)
@@ -150,27 +103,23 @@ class Result:
 
     def verdict(self, dialect: Dialect = KEYWORDS) -> str:
         """Return one line with what the run proves, or why it proves nothing."""
-        headlines = self.audits.headlines()
+        titles = titles_beyond_losses(self)
         if self.measures_update:
-            return "; ".join([verdict(self.ledger, self.findings).render(dialect), *headlines])
+            return "; ".join([verdict(self.ledger, self.findings).render(dialect), *titles])
         lost = [f"{self.ledger.lost} of {self.ledger.sent} lost during the migration"] * bool(self.ledger.lost)
         doubts, caveats = (
             [each.message.render(dialect) for each in self.findings if each.severity is severity]
             for severity in (Severity.UNPROVEN, Severity.CAVEAT)
         )
-        found = [*filter(None, [self.change.failure]), *(f"unproven: {each}" for each in doubts), *headlines, *lost]
+        found = [*(f"unproven: {each}" for each in doubts), *titles, *lost]
         return "; ".join([*(found or ["no version skew found"]), *caveats])
 
     def explain(self, dialect: Dialect = KEYWORDS) -> str:
-        """Return the verdict, the counts, the notes, the causes and the lost requests."""
-        ledger = self.ledger
-        # Only the verdict of a valid and proven run includes its caveats.
-        has_caveats = not self.messages(Severity.INVALID, Severity.UNPROVEN)
-        shown = (Severity.NOTE,) if has_caveats else (Severity.NOTE, Severity.CAVEAT)
-        notes = [each.message.render(dialect) for each in self.findings if each.severity in shown]
-        lines = [self.verdict(dialect), ledger.sum_line(), *notes, str(self.control), *map(str, self.causes)]
-        losses = loss_groups.format_losses(ledger.losses, ledger.began, with_details=True)
-        return "\n".join([*lines, *self.audits.lines(dialect), *ledger.change_lines(), *losses])
+        """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""
+        problems, ledger = problems_of(self, dialect), self.ledger
+        conclusion = conclude(self, problems, dialect)
+        examples = [each for group in loss_groups.group_losses(ledger.losses) for each in group.examples]
+        return explanation(conclusion, problems, [ledger.sum_line(), str(self.control), *examples[:_EXAMPLES]])
 
 
 def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome) -> Result:

@@ -71,9 +71,9 @@ class Run:
         self.doubt = "; ".join(result.messages(Severity.CAVEAT))
         self.unproven = result.messages(Severity.NOTE, Severity.CAVEAT)
         if result.status in self._invalid:
-            raise InvalidRun(result.explain())
+            raise InvalidRun(self.explain())
         if result.broken:
-            raise BudgetBroken(breach_report(result.broken, result.explain()))
+            raise BudgetBroken(breach_report(result.broken, self.explain()))
 
     @property
     def has_ended(self) -> bool:
@@ -140,8 +140,9 @@ class Run:
         return self.result.verdict()
 
     def explain(self) -> str:
-        """Return the verdict, the counts, the notes, the causes and the lost requests."""
-        return self.result.explain()
+        """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""
+        logs = self.results / "logs"
+        return self.result.explain() + (f"\nLogs: {logs}" if logs.is_dir() else "")
 
 
 def apply_change(run: Run, change: Callable[[Any], ChangeOutcome]) -> None:

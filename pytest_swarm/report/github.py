@@ -10,9 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.baseline import Comparison
 from pytest_swarm.analysis.findings import Severity
-from pytest_swarm.analysis.kinds import format_times
 from pytest_swarm.report.model import RunSummary
-from pytest_swarm.report.terminal import cause_lines
+from pytest_swarm.verdict.text import brief, warnings
 from swarm_loadgen.masking import printable
 
 if TYPE_CHECKING:
@@ -22,22 +21,20 @@ if TYPE_CHECKING:
 SUMMARY_BYTES_MAX = 1024 * 1024 - 1
 ANNOTATIONS_MAX = 10
 _TRUNCATED = "\n\n... truncated at GitHub's size limit.\n"
-_GROUPS_MAX = 10
 _MARKUP = re.compile(r"[\\`*~|]|(?<=\])\(|:(?=//)|(?<=www)\.|(?<!\w)_|_(?!\w)")
 """Characters that Markdown would turn into a link, an image, a column or emphasis."""
 
 
 def step_summary(runs: Sequence[RunSummary], comparison: Comparison | None, baseline: str = "", note: str = "") -> str:
-    """Return a table of the runs, the losses of the failed ones, and the baseline comparison with its `note`."""
+    """Return the verdicts of the failed runs or of the only one, a table, and the baseline comparison."""
     from tabulate import tabulate
 
-    lines = ["### Requests lost", "", tabulate([_row(run) for run in runs], headers="keys", tablefmt="github"), ""]
-    for run in filter(_problems, runs):
-        groups = [f"{format_times(group.count)} {group.what}" for group in run.loss_groups or ()]
-        details = [*_problems(run), *cause_lines(run), *groups[:_GROUPS_MAX]]
-        details += run.audits.lines() if run.audits else ()
+    lines = []
+    for run in (each for each in runs if len(runs) == 1 or _has_failed(each)):
+        shown = [*brief(run.concluded, run.problems), *warnings(run.concluded, run.problems)]
         lines += [f"<details open><summary>{_escaped(run.scenario)}</summary>", ""]
-        lines += ["<pre>", *map(_escaped, details), "</pre>", "</details>", ""]
+        lines += ["<pre>", *(_escaped(each.text) for each in shown), "</pre>", "</details>", ""]
+    lines += ["### Requests lost", "", tabulate([_row(run) for run in runs], headers="keys", tablefmt="github"), ""]
     if comparison is not None:
         lines += [f"### Compared with baseline {baseline}", "", *([f"Note: {_cell(note)}.", ""] if note else [])]
         if comparison.rows:
@@ -83,7 +80,7 @@ def _annotation(run: Result) -> str:
 
 def _row(run: RunSummary) -> dict[str, Any]:
     return {
-        "": "❌" if _problems(run) and not run.expected else "⚠️" if run.is_unproven else "✅",
+        "": "❌" if _has_failed(run) and not run.expected else "⚠️" if run.is_unproven else "✅",
         "test": _cell(f"{run.scenario} {run.load}"),
         "sent": run.sent,
         "lost": run.lost,
@@ -95,9 +92,8 @@ def _row(run: RunSummary) -> dict[str, Any]:
     }
 
 
-def _problems(run: RunSummary) -> list[str]:
-    failed = ["the change failed, or was rolled back"] if run.has_change_failed else []
-    return [*failed, *(f"invalid: {text}" for text in run.violations), *(f"over budget: {text}" for text in run.broken)]
+def _has_failed(run: RunSummary) -> bool:
+    return bool(run.has_change_failed or run.violations or run.broken)
 
 
 def _cell(text: str) -> str:

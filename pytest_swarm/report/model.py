@@ -12,6 +12,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from pytest_swarm.analysis.ledger import TaskCounts
 from pytest_swarm.audits.collection import Audits
+from pytest_swarm.verdict.model import Conclusion, Problem
 
 # Increase it whenever a reader of the old format would misread the new one.
 SCHEMA_VERSION = 3
@@ -293,7 +294,17 @@ class RunSummary(_Part, kw_only=True):
     findings: list[FindingSummary] | UnsetType = UNSET
     status: Annotated[str, about("passed, over-budget, unproven, invalid or change-failed.")] | UnsetType = UNSET
     audits: Audits | UnsetType = UNSET
+    problems: Annotated[list[Problem], about("Everything that went wrong, by root cause, worst first.")] = field(
+        default_factory=list
+    )
+    conclusion: Conclusion | UnsetType = UNSET
     expected: Annotated[bool, about("The run is over budget, as its test expects; else omitted.")] | UnsetType = UNSET
+
+    @property
+    def concluded(self) -> Conclusion:
+        """Reports are made only of this version's runs, which all have a conclusion."""
+        assert self.conclusion is not UNSET
+        return self.conclusion
 
     @property
     def has_change_failed(self) -> bool:
@@ -304,11 +315,6 @@ class RunSummary(_Part, kw_only=True):
     def is_unproven(self) -> bool:
         """Whether the run is valid and its count of losses says nothing about the update."""
         return self.valid and bool(self.gaps)
-
-    @property
-    def notes(self) -> list[str]:
-        """What the run could not check, without the caveat that its verdict has."""
-        return [each for each in self.unproven if each not in self.verdict]
 
     @property
     def broken(self) -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import dataclasses
 import functools
+import glob
 import hashlib
 import time
 from collections import Counter
@@ -14,12 +15,13 @@ from typing import TYPE_CHECKING
 
 from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 
-from pytest_swarm.audits.schema import changes_named_in
 from pytest_swarm.cluster.engines import docker_named
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.report.figure import COLOURS, figure_of, packed
 from pytest_swarm.report.model import Drawing, RunSummary, Summary
 from pytest_swarm.report.timeline import MOST_SUCCESS_BARS, build_timeline
+from pytest_swarm.verdict.model import Word
+from pytest_swarm.verdict.wording import counted
 from swarm_loadgen.record import CLASSES
 
 if TYPE_CHECKING:
@@ -36,6 +38,14 @@ class Chapter:
 
     summary: RunSummary
     drawing: Drawing
+    logs: Sequence[str] = ()
+    """The saved logs, as paths relative to the page."""
+
+    @property
+    def word(self) -> str:
+        """A test without a budget passes whatever it loses, unless it asserts otherwise."""
+        result = self.summary.concluded.result
+        return "no budget" if result is Word.PASSED and not self.is_good else result
 
     @property
     def is_good(self) -> bool:
@@ -47,10 +57,17 @@ class Chapter:
 
 def write_page(directory: Path, summary: Summary, drawings: Sequence[Drawing]) -> Path:
     """Write the page and return its path. `drawings` must be in the order of the summary's runs."""
-    chapters = [Chapter(*pair) for pair in zip(summary.runs, drawings, strict=True)]
+    chapters = [
+        Chapter(run, drawing, [str(each.relative_to(directory)) for each in sorted(directory.glob(_logs(run)))])
+        for run, drawing in zip(summary.runs, drawings, strict=True)
+    ]
     directory.mkdir(parents=True, exist_ok=True)
     write_atomically(directory / FILE_NAME, render(summary, chapters))
     return directory / FILE_NAME
+
+
+def _logs(run: RunSummary) -> str:
+    return f"{glob.escape(run.folder)}/logs/*.log"
 
 
 def draw(run: Result) -> Drawing:
@@ -83,7 +100,7 @@ def _template() -> Template:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    environment.globals["changes_named_in"] = changes_named_in
+    environment.filters["counted"] = counted
     environment.filters["when"] = lambda moment: time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(moment))
     environment.filters["seconds"] = lambda value: "-" if value is None else f"{value:.3f} s"
     environment.filters["docker_named"] = docker_named

@@ -41,6 +41,9 @@ from pytest_swarm.report.model import (
     Summary,
     WebSocketsSummary,
 )
+from pytest_swarm.runtime.messages import KEYWORDS, Dialect
+from pytest_swarm.verdict.conclusion import conclude
+from pytest_swarm.verdict.problems import problems_of
 from swarm_loadgen.record import CLASSES
 
 if TYPE_CHECKING:
@@ -61,9 +64,10 @@ def write_summary(directory: Path, summary: Summary) -> Path:
     return path
 
 
-def summarize_run(run: Result, *, is_expected: bool = False) -> RunSummary:
+def summarize_run(run: Result, dialect: Dialect = KEYWORDS, *, is_expected: bool = False) -> RunSummary:
     ledger, config, violations = run.ledger, run.config, run.messages(Severity.INVALID)
     groups = group_losses(ledger.losses)[:_GROUPS_LISTED]
+    problems = problems_of(run, dialect)
     return RunSummary(
         **_target_fields(run),
         scenario=name_with_file(config.scenario),
@@ -113,6 +117,8 @@ def summarize_run(run: Result, *, is_expected: bool = False) -> RunSummary:
         changes=ledger.told_changes or msgspec.UNSET,
         gaps=run.messages(Severity.UNPROVEN) or msgspec.UNSET,
         status=run.status.value,
+        problems=problems,
+        conclusion=conclude(run, problems, dialect),
         expected=is_expected or msgspec.UNSET,
         audits=run.audits if run.audits.present() else msgspec.UNSET,
         findings=[FindingSummary(each.code, each.severity.value, str(each)) for each in run.findings] or msgspec.UNSET,

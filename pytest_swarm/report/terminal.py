@@ -9,19 +9,20 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from msgspec import structs
+
 from pytest_swarm.analysis.baseline import Comparison, Row
-from pytest_swarm.analysis.budget import format_figure, unit_of
-from pytest_swarm.analysis.kinds import format_kinds
+from pytest_swarm.analysis.budget import unit_of
 from pytest_swarm.analysis.ledger import share_bound
 from pytest_swarm.analysis.scenario_names import short_names
 from pytest_swarm.cluster.engines import docker_named, engine_named
 from pytest_swarm.report.model import ClusterSummary, FailureSummary, RunSummary, Summary
+from pytest_swarm.verdict.text import WIDTH, footnotes, problem_lines
 from swarm_loadgen.record import CLASSES, DUPLICATE, LOST_CLASSES, UNSENT
 
 if TYPE_CHECKING:
     from pytest_swarm.providers.local import Cluster
 
-WIDTH = 100
 REGRESSION = "REGRESSION: "
 # The repetition number that the plugin adds to the parameters in a test id.
 _REPETITION = re.compile(r"(?<=[\[-])run\d+(-|(?=\]))")
@@ -38,7 +39,7 @@ def summary_lines(summary: Summary) -> Iterator[str]:
         yield f"\nrepeated tests (downtime and p99 of the worst run, median update time):\n{repeated}"
     for run in summary.runs:
         yield "\n" + _wrap(f"{run.scenario} {run.load}" + (f" ({run.policy.order})" if run.policy else ""))
-        yield from (_wrap(line, indent="  ") for line in run_lines(run))
+        yield from run_lines(run)
 
 
 def boot_line(cluster: ClusterSummary) -> str:
@@ -70,24 +71,17 @@ def repetition_table(runs: Iterable[RunSummary]) -> str:
 
 
 def run_lines(run: RunSummary) -> list[str]:
-    """Return the details that have no column: the request counts, the causes of losses and the exceeded limits."""
+    """Return the details that have no column: the request counts, the problems and the notes."""
     engine = f"on {engine_named(run.engine).title_on(run.docker_version or '')}, " if run.engine else ""
     counts = " + ".join(f"{run.classes[name]} {name}" for name in CLASSES if name != UNSENT and run.classes[name])
     unsent = f"; unsent {run.classes.unsent} of {run.requested} requested" if run.classes.unsent else ""
-    lines = [f"{engine}sent {run.sent}{counts and ' = '}{counts}{unsent}", run.verdict]
-    if run.kinds:
-        lines.append(f"lost: {format_kinds(run.kinds)}")
-    lines += cause_lines(run)
-    lines += run.audits.lines() if run.audits else ()
-    lines += [f"changed for clients: {text}" for text in run.changes or ()]
-    if run.held:
-        requests = "1 request" if run.held.requests == 1 else f"{run.held.requests} requests"
-        lines.append(f"{requests} waited for a task, the longest {format_figure(run.held.longest_seconds, 'seconds')}")
-    return [*lines, *run.notes, *(f"over budget: {text}" for text in run.broken)]
-
-
-def cause_lines(run: RunSummary) -> list[str]:
-    return [f"{each.count} lost because {each.message}" for each in run.causes]
+    lines = [f"{engine}sent {run.sent}{counts and ' = '}{counts}{unsent}", run.concluded.totals]
+    lines = [_wrap(each) for each in [*lines, *(f"over budget: {text}" for text in run.broken)]]
+    # The failure message of the test has the evidence and the fixes.
+    has_raised = (run.broken and not run.expected) or not run.valid
+    problems = [structs.replace(each, evidence=(), fix="", config="") if has_raised else each for each in run.problems]
+    details = [*problem_lines(problems, is_cut=True), *footnotes(run.concluded)]
+    return [*lines, *(each.text for each in details if each.text)]
 
 
 def failure_lines(failures: Sequence[FailureSummary], missing: Sequence[str]) -> list[str]:
@@ -204,10 +198,8 @@ def _align(rows: Sequence[Mapping[str, object]], without: Collection[str]) -> li
     return tabulate(columns, headers="keys", colalign=alignment, disable_numparse=True).splitlines()
 
 
-def _wrap(text: str, indent: str = "") -> str:
+def _wrap(text: str) -> str:
     """Wrap text between words. Only a test id that is longer than a line is split."""
-    hanging = indent + "  "
+    hanging = "  "
     text = _NODE_ID.sub(lambda found: textwrap.fill(found[0], WIDTH - len(hanging), break_on_hyphens=False), text)
-    return textwrap.fill(
-        text, WIDTH, initial_indent=indent, subsequent_indent=hanging, break_long_words=False, break_on_hyphens=False
-    )
+    return textwrap.fill(text, WIDTH, subsequent_indent=hanging, break_long_words=False, break_on_hyphens=False)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import sys
 from collections.abc import Iterable
 from typing import TextIO
 
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import discard_output
+from pytest_swarm.runtime.styles import Styled, wants_colour
 from swarm_loadgen.masking import printable
 
 
@@ -33,14 +35,14 @@ class Console:
         for note in filter(None, notes):
             self.note(f"note: {note}")
 
-    def alert(self, line: str) -> None:
+    def alert(self, line: str | Styled) -> None:
         """Write a line at once, even if the console is quiet."""
         self._write(sys.stderr, line)
 
-    def result(self, lines: Iterable[str]) -> None:
+    def result(self, lines: Iterable[str | Styled]) -> None:
         """Write each line as soon as it is produced."""
         for line in lines:
-            self.results.append(line)
+            self.results.append(line if isinstance(line, str) else line.text)
             self._write(sys.stdout, line)
 
     def stop_being_quiet(self) -> None:
@@ -49,11 +51,14 @@ class Console:
         for line in held:
             self.alert(line)
 
-    def _write(self, stream: TextIO, line: str) -> None:
+    def _write(self, stream: TextIO, line: str | Styled) -> None:
         self.progress.clear()
+        styled = Styled(line) if isinstance(line, str) else line
+        styled = styled._replace(text=printable(styled.text))
         encoding = stream.encoding or "utf-8"
         try:
-            stream.write(printable(line).encode(encoding, "backslashreplace").decode(encoding) + "\n")
+            text = styled.coloured() if wants_colour(os.environ, is_terminal=stream.isatty()) else styled.text
+            stream.write(text.encode(encoding, "backslashreplace").decode(encoding) + "\n")
             stream.flush()
         except OSError:
             with contextlib.suppress(OSError):

@@ -18,6 +18,9 @@ from collections.abc import Callable, Iterable
 class Dialect:
     """How a front end spells settings. This one uses the keywords of `load()`."""
 
+    option_prefix = "--swarm-"
+    """Of the options that pytest and the commands share."""
+
     def name(self, setting: str) -> str:
         """Return the setting as the subject or object of a sentence."""
         return setting

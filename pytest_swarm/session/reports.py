@@ -23,7 +23,7 @@ from pytest_swarm.session.outcome import joined, outcome_of
 from pytest_swarm.session.session import Session
 
 
-def write_reports(session: Session, *, has_figures: bool = True) -> Iterator[str]:
+def write_reports(session: Session, *, has_figures: bool = True, has_paths: bool = True) -> Iterator[str]:
     """Write the reports one by one, and yield the lines for the terminal.
 
     A report that cannot be written does not stop the others: an ExceptionGroup is raised at the end.
@@ -40,8 +40,7 @@ def write_reports(session: Session, *, has_figures: bool = True) -> Iterator[str
         yield from summary_lines(summary)
     if (summary.clusters or summary.runs) and session.options.report_dir is not None:
         with _collecting(errors):
-            for path in _write_files(outcome, session.options.report_dir):
-                yield f"written: {path}"
+            yield from (f"written: {path}" for path in _write_files(outcome, session.options.report_dir) if has_paths)
     yield from failure_lines(summary.failures, outcome.not_archived)
     if session.comparison is not None:
         yield from comparison_lines(session.comparison, baseline)

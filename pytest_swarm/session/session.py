@@ -11,6 +11,7 @@ from pytest_swarm.analysis.baseline import Comparison, Figures, compare, with_fu
 from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.host.writable import write_problem
 from pytest_swarm.options import Options
+from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session import baseline_store
 
@@ -29,6 +30,7 @@ class Session:
     progress: Progress
     prefix: str = "--swarm-"
     """The prefix of this front end's flags: `--swarm-` in pytest, `--` in a command."""
+    dialect: Dialect = KEYWORDS
     clusters: dict[str, Cluster] = dataclasses.field(default_factory=dict)
     """The cluster that was booted last, by its engine."""
     runs: list[Result] = dataclasses.field(default_factory=list)

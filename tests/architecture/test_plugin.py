@@ -19,7 +19,7 @@ PLUGIN_LAYERS = (
     ("faults", "dns", "stack"),
     ("providers",),
     ("load",),
-    ("observers",),
+    ("observers", "verdict"),
     ("measure",),
     ("replay",),
     ("skew",),

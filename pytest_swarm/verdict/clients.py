@@ -59,32 +59,43 @@ def _loss_rates_differ(periods: Sequence[Sequence[Entry]]) -> bool:
     return abs(excess) > 2 * math.sqrt(variance)
 
 
-def asset_lines(assets: Sequence[Entry]) -> Iterator[str]:
-    """Count the requests for assets, and name those that a page from before the deploy can no longer load."""
+def asset_count(assets: Sequence[Entry]) -> str:
     if not assets:
-        yield "the page has no script, style or image on its own host"
-        return
-    last = {entry.record.path: entry.record for entry in assets}
+        return "the page has no script, style or image on its own host"
     missing = sum(entry.record.error == MISSING_ASSET for entry in assets)
-    yield f"assets: {len(last)}, requested {len(assets)} times, missing {missing} times"
+    return (
+        f"assets: {len({each.record.path for each in assets})}, requested {len(assets)} times, missing {missing} times"
+    )
+
+
+def broken_asset_lines(assets: Sequence[Entry]) -> Iterator[str]:
+    """Name the assets that a page from before the deploy can no longer load."""
+    last = {entry.record.path: entry.record for entry in assets}
     if old := list(dict.fromkeys(entry.record.path for entry in assets if entry.record.error == MISSING_OLD_ASSET)):
         when = "for a while" if all(last[path].request_class == ANSWERED for path in old) else "until the end"
         yield f"pages that were opened before the deploy could not load these assets {when}: {format_paths(old)}"
 
 
-def held_lines(ledger: Ledger, *, only_cut: bool) -> Iterator[str]:
-    """Describe the WebSockets and streams. With `only_cut`, report only the disconnects that the deploy caused."""
-    for kind, held in (("WebSockets", ledger.websockets), ("streams", ledger.streams)):
-        if held and held.cuts:
+def cut_lines(ledger: Ledger) -> Iterator[str]:
+    """Describe the WebSockets and streams that the deploy disconnected."""
+    for kind, held in _held(ledger):
+        if held.cuts:
             times = f" {len(held.cuts)} times" if len(held.cuts) > held.clients_cut else ""
             how = ", ".join(f"{count} {name}" for name, count in held.kinds.items())
             longest = f"longest disconnection: {format_duration(held.longest_gap)}"
             away = f"; {held.away} had not reconnected by the end" if held.away else ""
             yield f"{held.clients_cut} of {held.clients} {kind} were cut{times}: {how}; {longest}{away}"
-        elif held and not only_cut:
+
+
+def held_lines(ledger: Ledger) -> Iterator[str]:
+    for kind, held in _held(ledger):
+        if not held.cuts:
             yield f"all {held.clients} {kind} stayed open"
-        if held and not only_cut:
-            yield from _server_close_lines(kind, held)
+        yield from _server_close_lines(kind, held)
+
+
+def _held(ledger: Ledger) -> list[tuple[str, WebSockets]]:
+    return [(kind, held) for kind, held in (("WebSockets", ledger.websockets), ("streams", ledger.streams)) if held]
 
 
 def _server_close_lines(kind: str, held: WebSockets) -> Iterator[str]:

@@ -1,0 +1,1 @@
+"""Groups what a run found by root cause, and states the result. Pure."""

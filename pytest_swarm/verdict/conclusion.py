@@ -1,0 +1,142 @@
+"""Decides whether a change can be rolled out and back, and collects the warnings and limits of that result. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from pytest_swarm.analysis.budget import format_figure
+from pytest_swarm.analysis.findings import Code, FindingKind, Severity
+from pytest_swarm.analysis.phases import ROLLBACK, is_named
+from pytest_swarm.analysis.resolution import resolution_line
+from pytest_swarm.audits.combinations import Combination
+from pytest_swarm.audits.release import ReleaseCode
+from pytest_swarm.audits.replay import ReplayCode
+from pytest_swarm.audits.services import ServicesFinding
+from pytest_swarm.cluster.engines import engine_named
+from pytest_swarm.runtime.messages import Dialect, Message
+from pytest_swarm.verdict import clients, deploy, scope
+from pytest_swarm.verdict.model import Conclusion, Problem, Safety, Step, Word
+from pytest_swarm.verdict.outcome import Measured, Status
+from pytest_swarm.verdict.problems import unexplained_changes
+from pytest_swarm.verdict.wording import Versions, counted, listed
+
+_WORDS = {Status.PASSED: Word.PASSED, Status.UNPROVEN: Word.UNPROVEN, Status.INVALID: Word.INVALID}
+_WARNINGS: set[FindingKind] = {
+    *(Code.ALL_FAILED, Code.LOCUSTFILE_ERROR, Code.BROKEN_ASSETS, Code.NOT_CHECKED, ReplayCode.NEW_TESTS_FAILED),
+    *(ReleaseCode.OLD_IMAGE_KEPT, ServicesFinding.SERVICE_FAILED_BEFORE),
+}
+"""The notes that need the user's attention."""
+_USUAL = (Code.NO_REQUEST_LOG, Code.NO_VERSION_HEADER)
+"""Most services have these limits, so they come last."""
+_CHANGES_SHOWN = 5
+NOT_DOCKER = "this result does not apply to Docker's swarm mode: test that with {prefix}engine=docker"
+NO_UPDATE = "no rolling update was measured: `swarm-rollout check` and `watch` count its lost requests"
+_ONLY_ACCEPTED = Message(
+    "the writes got 202, but were found at once: if a read only shows that the job is queued, name the text of a "
+    "finished one with {use.read_back_contains}"
+)
+
+
+def conclude(run: Measured, problems: Sequence[Problem], dialect: Dialect) -> Conclusion:
+    versions = Versions.of(run)
+    word = Word.INTERRUPTED if run.change.was_interrupted else _WORDS.get(run.status, Word.FAILED)
+    is_release = run.audits.release is not None or run.audits.skew is not None
+
+    def texts(lines: Iterable[str]) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(versions.shorten(each) for each in lines if each))
+
+    return Conclusion(
+        result=word,
+        subject=_subject(run, versions),
+        safety={step: _safety(step, run, problems) for step in Step} if is_release else {},
+        totals=" ".join(filter(None, [_lost(run), scope.tested(run)])),
+        facts=texts(_facts(run)),
+        warnings=texts(_warnings(run, dialect)),
+        notes=texts(_notes(run, dialect)),
+    )
+
+
+def _subject(run: Measured, versions: Versions) -> str:
+    if deploy.is_watched(run):
+        return deploy.subject(run)
+    services = run.audits.release.services if run.audits.release else ()
+    return str(versions) or listed(each.name for each in services) or (run.service.image if run.service else "")
+
+
+def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
+    own = [each for each in problems if step in each.affects]
+    if run.status in (Status.INVALID, Status.UNPROVEN):
+        return Safety.UNPROVEN
+    if not all(each.is_allowed for each in own):
+        return Safety.UNSAFE
+    if step is Step.ROLLBACK:
+        has_run = any(is_named(each, ROLLBACK) for each in run.operations)
+        if not has_run and not (run.audits.skew and Combination.ROLLED_BACK in run.audits.skew.combinations):
+            return Safety.NOT_TESTED
+    return Safety.WITHIN_BUDGET if own else Safety.SAFE
+
+
+def _lost(run: Measured) -> str:
+    ledger = run.ledger
+    if not run.measures_update:
+        return f"{ledger.lost} of {ledger.sent} lost in the migration." if ledger.sent else ""
+    if run.change.failure or run.change.exit_status or run.change.was_interrupted:
+        return f"{ledger.lost} of {ledger.sent} lost so far."
+    return f"{ledger.lost} of {ledger.sent} lost." if ledger.lost else f"{ledger.verdict()}."
+
+
+def _facts(run: Measured) -> Iterator[str]:
+    if deploy.is_watched(run):
+        yield from deploy.facts(run)
+    elif run.audits.release is not None:
+        seconds: dict[str, float] = {}
+        for each in run.operations:
+            seconds[each.name] = seconds.get(each.name, 0.0) + each.seconds
+        steps = ", ".join(f"{name} {value:.1f} s" for name, value in seconds.items())
+        if run.service is not None:
+            title = engine_named(run.service.engine).title_on(run.service.docker_version)
+            yield f"on {title}: {steps}".removesuffix(": ")
+    if writes := run.audits.writes:
+        yield f"writes: {', '.join(writes.counts())}"
+    yield from clients.held_lines(run.ledger)
+    if waits := [each.record.held_seconds or 0.0 for each in run.ledger.held]:
+        yield f"{counted(len(waits), 'request')} waited for a task, the longest {format_figure(max(waits), 'seconds')}"
+
+
+def _warnings(run: Measured, dialect: Dialect) -> Iterator[str]:
+    # The doubts of a run are its problems, unless its change has failed.
+    shown = (Severity.CAVEAT, Severity.UNPROVEN) if run.change.failure else (Severity.CAVEAT,)
+    yield from (
+        each.message.render(dialect) for each in run.findings if each.severity in shown or each.kind in _WARNINGS
+    )
+    changes = unexplained_changes(run)
+    for change in changes[:_CHANGES_SHOWN]:
+        is_ambiguous = len({(each.service, each.database) for each in changes}) > 1
+        where = f" in {change.service}/{change.database.lstrip('/')}" if is_ambiguous else ""
+        yield f"a schema change{where} can break the old version: {change.with_use()}"
+    if changes[_CHANGES_SHOWN:]:
+        yield f"{counted(len(changes) - _CHANGES_SHOWN, 'more schema change')} can break the old version"
+    yield from run.ledger.change_lines()
+    yield from scope.changed_routes(run.audits.replay) if run.audits.replay else ()
+    yield from clients.cut_lines(run.ledger)
+    yield from deploy.warnings(run) if deploy.is_watched(run) else ()
+
+
+def _notes(run: Measured, dialect: Dialect) -> Iterator[str]:
+    has_passed, audits = run.status is Status.PASSED and not run.ledger.lost, run.audits
+    if has_passed and run.service is not None and run.service.engine == "orchestrator":
+        yield NOT_DOCKER.format(prefix=dialect.option_prefix)
+    if not run.measures_update:
+        yield NO_UPDATE
+    yield from scope.untested_by_tests(audits.skew) if audits.skew and audits.skew.combinations else ()
+    yield from scope.untested_routes(audits.replay) if audits.replay else ()
+    if has_passed and audits.release is not None and dialect.option_prefix == "--" and scope.is_minimal(run):
+        yield scope.ONE_PAGE
+    if audits.writes and audits.writes.may_show_only_acceptance:
+        yield _ONLY_ACCEPTED.render(dialect)
+    notes = [each for each in run.findings if each.severity is Severity.NOTE and each.kind not in _WARNINGS]
+    yield from (each.message.render(dialect) for each in notes if each.kind not in _USUAL)
+    yield from deploy.notes(run) if deploy.is_watched(run) else ()
+    if has_passed and run.measures_update:
+        yield resolution_line(run.ledger)
+    yield from (each.message.render(dialect) for each in notes if each.kind in _USUAL)

@@ -1,0 +1,101 @@
+"""Collects the symptoms of one cause, until they become a problem. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+from collections.abc import Collection, Iterable, Sequence
+from typing import Literal, NamedTuple
+
+from pytest_swarm.analysis.entry import Entry
+from pytest_swarm.audits.schema import SchemaChange, changes_named_in
+from pytest_swarm.verdict.model import Evidence, Step
+from swarm_loadgen.ids import without_ids
+
+Age = Literal["old", "new", ""]
+Route = tuple[str, str, int]
+"""The method, the path and the status of a failed request."""
+
+
+class Rank(enum.IntEnum):
+    """The order of problems, worst first."""
+
+    URGENT = enum.auto()
+    """The deploy is in an unknown state."""
+    DOUBT = enum.auto()
+    """The run is invalid or unproven."""
+    DATA = enum.auto()
+    RELEASE = enum.auto()
+    """The versions are incompatible, or one of them fails."""
+    STEP = enum.auto()
+    LOSSES = enum.auto()
+    LIMIT = enum.auto()
+
+
+class Logged(NamedTuple):
+    source: str
+    """Such as `old web`; may be empty."""
+    line: str
+
+
+@dataclasses.dataclass(eq=False)
+class Draft:
+    rank: Rank
+    code: str
+    title: str
+    fix: str = ""
+    config: str = ""
+    age: Age = ""
+    """The version that fails, if it is only one."""
+    evidence: list[Evidence] = dataclasses.field(default_factory=list)
+    logged: list[Logged] = dataclasses.field(default_factory=list)
+    losses: list[Entry] = dataclasses.field(default_factory=list)
+    routes: set[Route] = dataclasses.field(default_factory=set)
+    steps: set[Step] = dataclasses.field(default_factory=set)
+    keys: set[str] = dataclasses.field(default_factory=set)
+    """The budget keys that count its symptoms, apart from its losses."""
+
+    def add(self, label: str, *texts: str) -> None:
+        self.evidence += [Evidence(label, text) for text in texts if text]
+
+    def absorb(self, other: Draft) -> None:
+        """Take over the symptoms of a draft with the same cause. The title and the fix stay."""
+        self.evidence += other.evidence
+        self.logged += other.logged
+        self.losses += other.losses
+        self.routes |= other.routes
+        self.steps |= other.steps
+        self.keys |= other.keys
+
+    def schema_changes(self, changes: Sequence[SchemaChange]) -> list[SchemaChange]:
+        """Return the changes that its exceptions name."""
+        return list(dict.fromkeys(one for each in self.logged for one in changes_named_in(changes, each.line)))
+
+
+def merge(drafts: Iterable[Draft], changes: Sequence[SchemaChange]) -> list[Draft]:
+    """Let each draft join the first earlier one that has its cause."""
+    merged: list[Draft] = []
+    for draft in drafts:
+        if home := _home_of(draft, merged, changes):
+            home.absorb(draft)
+        else:
+            merged.append(draft)
+    return merged
+
+
+def _home_of(draft: Draft, earlier: Collection[Draft], changes: Sequence[SchemaChange]) -> Draft | None:
+    """Faults of a release have one cause if they affect the same version, and share an exception or a failed route."""
+    same = [each for each in earlier if each.title == draft.title]
+    if draft.rank is not Rank.RELEASE:
+        return next(iter(same), None)
+    related = [each for each in earlier if each.rank is Rank.RELEASE and {each.age, draft.age} != {"old", "new"}]
+    traces = _traces(draft, changes)
+    by_exception = [each for each in related if traces & _traces(each, changes)]
+    # The load sees less than the tests and the replay do: one route may fail there for two causes.
+    by_route = [each for each in related if draft.losses and draft.routes & each.routes]
+    judged = [each for each in related if draft.losses and draft.age == each.age != "" and each.keys]
+    return next(iter([*by_route, *by_exception, *same, *judged]), None)
+
+
+def _traces(draft: Draft, changes: Sequence[SchemaChange]) -> set[object]:
+    return {*(without_ids(each.line) for each in draft.logged), *draft.schema_changes(changes)}

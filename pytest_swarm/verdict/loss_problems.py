@@ -1,0 +1,131 @@
+"""The problems behind lost requests. Each lost request belongs to one. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+
+from pytest_swarm.analysis.advice import VERSION_SKEW_CAUSES, Cause
+from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.entry import Entry
+from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.analysis.kinds import MISSING_ASSET, format_times
+from pytest_swarm.analysis.loss_groups import group_losses, groups_with_entries
+from pytest_swarm.analysis.phases import ROLLBACK, describe_moment, is_named
+from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
+from pytest_swarm.audits.quotes import may_have_exception
+from pytest_swarm.audits.release import ReleaseCode
+from pytest_swarm.verdict.drafts import Age, Draft, Logged, Rank, Route
+from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.wording import Versions, capitalized
+from swarm_loadgen.ids import path_without_ids
+from swarm_loadgen.record import HTTP_ERROR, MISSING_OLD_ASSET, SIGNED_OUT
+
+_AGES: Mapping[Cause, Age] = {
+    **dict.fromkeys([Cause.OLD_VERSION_BROKEN, Cause.OLD_VERSION_MIGRATED, Cause.NO_WAY_BACK], "old"),
+    **dict.fromkeys([Cause.NEW_VERSION_BROKEN, Cause.NEW_VERSION_TOO_EARLY, Cause.LOGIN_ASKED], "new"),
+}
+_GROUPS_SHOWN = 5
+_Text = tuple[str, str, str]
+"""The code, the title and the fix of losses whose cause is not known."""
+_BEFORE = "lost-before", "Requests failed before the change began", "Make the service work without a change first."
+_UNAVAILABLE = (
+    "unavailable",
+    "The service was unavailable or dropped requests during the deploy",
+    "Start the new version first, switch to it when it is ready, and shut the old one down gracefully.",
+)
+_ERRORS = (
+    "error-responses",
+    "The service returned errors after the deploy began",
+    "Read the service's log at these times. If the errors continue, roll back.",
+)
+_SIGNED_OUT = Cause.SESSION_UNKNOWN.code, "The deploy signed users out", str(Cause.SESSION_UNKNOWN.advice)
+_MISSING_ASSET = Cause.FILE_UNKNOWN.code, capitalized(Cause.FILE_UNKNOWN.message), str(Cause.FILE_UNKNOWN.advice)
+_NOT_DIAGNOSED = "not-diagnosed", "Requests failed, but an unproven run does not show why", ""
+
+
+def draft_of_cause(cause: Cause) -> Draft:
+    rank = Rank.RELEASE if cause in VERSION_SKEW_CAUSES else Rank.LOSSES
+    advice = cause.advice if isinstance(cause.advice, str) else ""
+    return Draft(rank, cause.code, capitalized(cause.message), advice, age=_AGES.get(cause, ""))
+
+
+def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
+    """Return a draft for each cause. Version skew gets one for each route, because its cause may be known by route."""
+    # The losses of an unproven run have causes that a real update would not have, unless only a migration is missing.
+    doubts = [each.kind for each in run.findings if each.severity is Severity.UNPROVEN]
+    is_diagnosed = run.change.failure or all(isinstance(kind, ReleaseCode) for kind in doubts)
+    drafts = [each for finding in (run.causes if is_diagnosed else ()) for each in _of_finding(finding)]
+    explained = {id(entry) for each in drafts for entry in each.losses}
+    rest = [each for each in run.ledger.losses if id(each) not in explained]
+    drafts += _by_appearance(rest, is_watched=run.service is None)
+    rolled_back = min((each.started for each in run.operations if is_named(each, ROLLBACK)), default=float("inf"))
+    for draft in drafts:
+        # A rollback ends the failures of the new version, though not at once.
+        steps = {each.record.finished >= rolled_back and draft.age != "new" for each in draft.losses}
+        draft.steps = {Step.ROLLBACK if is_rollback else Step.ROLLOUT for is_rollback in steps}
+    _add_exceptions(drafts, run, versions)
+    return drafts
+
+
+def _of_finding(finding: Finding) -> Iterator[Draft]:
+    by_route: dict[Route | None, list[Entry]] = defaultdict(list)
+    for each in finding.losses:
+        by_route[_route(each) if finding.cause in VERSION_SKEW_CAUSES else None].append(each)
+    for route, entries in by_route.items():
+        draft = draft_of_cause(finding.cause)
+        draft.fix, draft.config, draft.losses = finding.advice, finding.lines, entries
+        draft.routes = {route} if route else set()
+        # Only this sentence names the version.
+        draft.add("first", finding.first.partition(", ")[2].removesuffix(".") if not route else "")
+        yield draft
+
+
+def _route(entry: Entry) -> Route:
+    return entry.record.method, path_without_ids(entry.record.path), entry.record.status or 0
+
+
+def _by_appearance(losses: Sequence[Entry], *, is_watched: bool) -> Iterator[Draft]:
+    """Without a cluster, only the client's side of a loss is known."""
+    groups: dict[tuple[_Text, Route | None], list[Entry]] = defaultdict(list)
+    for entry in losses:
+        text = _BEFORE if entry.was_lost_before else _appearance(entry) if is_watched else _NOT_DIAGNOSED
+        groups[text, _route(entry) if text is _ERRORS else None].append(entry)
+    for (text, route), entries in groups.items():
+        yield Draft(Rank.RELEASE if route else Rank.LOSSES, *text, losses=entries, routes={route} if route else set())
+
+
+def _appearance(entry: Entry) -> _Text:
+    if entry.record.error in MISSING_ASSET:
+        return _MISSING_ASSET
+    if entry.record.error == SIGNED_OUT:
+        return _SIGNED_OUT
+    return _UNAVAILABLE if entry.request_class != HTTP_ERROR or entry.record.status in GATEWAY_STATUSES else _ERRORS
+
+
+def _add_exceptions(drafts: Sequence[Draft], run: Measured, versions: Versions) -> None:
+    """An exception was logged for a group of similar losses. It belongs to the drafts that have some of them."""
+    if not (exceptions := run.audits.services.exceptions if run.audits.services else ()):
+        return
+    owners = {id(entry): draft for draft in drafts for entry in draft.losses}
+    for group, entries in groups_with_entries(filter(may_have_exception, run.ledger.losses)):
+        for each in (each for each in exceptions if each.requests == group.what):
+            age = versions.age(each.version)
+            own = list(dict.fromkeys(owners[id(entry)] for entry in entries))
+            for draft in [draft for draft in own if draft.age in (age, "")] or own[:1]:
+                draft.logged.append(Logged(age or each.version, each.line))
+
+
+def describe_losses(draft: Draft, run: Measured) -> None:
+    """Add what was lost, and when. Times count from the start of the change."""
+    began = min((each.started for each in run.operations), default=run.ledger.began)
+    # There may be many missing assets, and the verdict lists them anyway.
+    assets = [each for each in draft.losses if each.record.error == MISSING_OLD_ASSET]
+    groups = group_losses(each for each in draft.losses if each.record.error != MISSING_OLD_ASSET)
+    rest = sum(each.count for each in groups[_GROUPS_SHOWN:])
+    draft.add("lost", *(each.line(began) for each in groups[:_GROUPS_SHOWN]), f"{rest} more" if rest else "")
+    draft.add("lost", f"{format_times(len(assets))} {assets[0].how}" if assets else "")
+    if run.service is not None and any(not each.is_fault for each in run.operations):
+        times = Counter(describe_moment(each.record.finished, run.operations) for each in draft.losses)
+        draft.add("when", ", ".join(f"{count} {when}" if len(times) > 1 else when for when, count in times.items()))

@@ -1,0 +1,75 @@
+"""The verdict of a run as data, from which the terminal and all reports show it. Pure."""
+
+from __future__ import annotations
+
+import enum
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+
+class Word(enum.StrEnum):
+    PASSED = "passed"
+    FAILED = "failed"
+    UNPROVEN = "unproven"
+    INVALID = "invalid"
+    INTERRUPTED = "interrupted"
+
+
+class Safety(enum.StrEnum):
+    SAFE = "safe"
+    UNSAFE = "unsafe"
+    WITHIN_BUDGET = "within budget"
+    UNPROVEN = "unproven"
+    NOT_TESTED = "not tested"
+
+
+class Step(enum.StrEnum):
+    ROLLOUT = "rollout"
+    ROLLBACK = "rollback"
+
+
+class _Part(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    pass
+
+
+class Evidence(Struct, frozen=True, forbid_unknown_fields=True):
+    """One observation that shows a problem."""
+
+    label: Annotated[str, Meta(description="Such as `fails`, `when`, `test`, `log` or `lost`.")]
+    text: str
+
+
+class Problem(_Part, frozen=True, kw_only=True):
+    """The lost requests, failed routes and tests, exceptions, crashes and schema changes that have one cause."""
+
+    code: Annotated[str, Meta(description="A stable identifier, such as `migration` or `stopped-in-flight`.")]
+    title: str
+    lost: Annotated[int, Meta(description="Each lost request of the run belongs to one problem.")] = 0
+    evidence: tuple[Evidence, ...] = ()
+    fix: str = ""
+    config: Annotated[str, Meta(description="Lines for the Compose file or the proxy that belong to the fix.")] = ""
+    affects: tuple[Step, ...] = ()
+    is_allowed: Annotated[bool, Meta(description="Whether the run's budget allows it.")] = False
+
+    @property
+    def heading(self) -> str:
+        return f"{self.title} ({self.lost} lost)" if self.lost else self.title
+
+    def first_and_other_evidence(self) -> tuple[list[Evidence], list[Evidence]]:
+        """Split off the first evidence of each label."""
+        labels = [each.label for each in self.evidence]
+        first = [each for index, each in enumerate(self.evidence) if labels.index(each.label) == index]
+        return first, [each for each in self.evidence if each not in first]
+
+
+class Conclusion(_Part, frozen=True, kw_only=True):
+    """The parts of the verdict around its problems."""
+
+    result: Word
+    subject: Annotated[str, Meta(description="The old and the new version, or the URL and the deploy command.")] = ""
+    safety: Annotated[dict[Step, Safety], Meta(description="Empty unless the change was a release.")] = {}
+    totals: Annotated[str, Meta(description="How many requests were lost, and what was tested.")] = ""
+    facts: Annotated[tuple[str, ...], Meta(description="Durations, latencies and other measurements.")] = ()
+    warnings: Annotated[tuple[str, ...], Meta(description="What may harm users, but does not fail the run.")] = ()
+    notes: Annotated[tuple[str, ...], Meta(description="What the run did not test, the most important first.")] = ()

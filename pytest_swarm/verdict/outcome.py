@@ -1,0 +1,103 @@
+"""How a change and its measurement ended. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+from collections.abc import Sequence
+from typing import Protocol
+
+from pytest_swarm.analysis.budget import Verdict
+from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.findings import RunFinding
+from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.audits.collection import Audits
+from pytest_swarm.cluster.service_spec import UpdatePolicy
+from pytest_swarm.load.settings import LoadSettings
+
+SURVIVED = "the deploy could not be ended before the undo, and may run as another user: check what is deployed"
+
+
+@dataclasses.dataclass(frozen=True)
+class ServiceInfo:
+    """The measured service, with the update policy that it had when the load began."""
+
+    engine: str
+    image: str
+    replicas: int
+    policy: UpdatePolicy
+    docker_version: str = ""
+
+
+@dataclasses.dataclass(frozen=True)
+class Undo:
+    """An automatic rollback. Times are seconds since the epoch."""
+
+    command: str
+    """The command without its arguments, which may be secret."""
+    broken: Sequence[Verdict]
+    broke: float  # when the budget was exceeded
+    started: float
+    finished: float
+    failure: str = ""
+
+
+@dataclasses.dataclass(frozen=True)
+class ChangeOutcome:
+    """How a change ended. Only a deploy command sets the fields from `command` to `cut_short`."""
+
+    failure: str = ""
+    """Why the orchestrator did not complete the change."""
+    command: str = ""
+    exit_status: int = 0
+    was_interrupted: bool = False
+    is_half_done: bool = False
+    """Whether the command was still running when the interruption came."""
+    has_survived: bool = False
+    """Whether a process of the command was still running when the undo began."""
+    undo: Undo | None = None
+    cut_short: str = ""
+    """Why the load ended before the change did."""
+    audits: Audits = dataclasses.field(default_factory=Audits)
+
+
+class Status(enum.StrEnum):
+    """The outcome of a measurement. If several apply, the first one wins."""
+
+    CHANGE_FAILED = "change-failed"
+    INVALID = "invalid"
+    UNPROVEN = "unproven"
+    OVER_BUDGET = "over-budget"
+    PASSED = "passed"
+
+
+class Measured(Protocol):
+    """What a verdict needs of `measure.result.Result`."""
+
+    @property
+    def status(self) -> Status: ...
+    @property
+    def settings(self) -> LoadSettings: ...
+    @property
+    def ledger(self) -> Ledger: ...
+    @property
+    def operations(self) -> Sequence[Operation]: ...
+    @property
+    def verdicts(self) -> Sequence[Verdict]: ...
+    @property
+    def broken(self) -> Sequence[Verdict]: ...
+    @property
+    def findings(self) -> Sequence[RunFinding]: ...
+    @property
+    def causes(self) -> Sequence[Finding]: ...
+    @property
+    def change(self) -> ChangeOutcome: ...
+    @property
+    def service(self) -> ServiceInfo | None: ...
+    @property
+    def address(self) -> str: ...
+    @property
+    def audits(self) -> Audits: ...
+    @property
+    def measures_update(self) -> bool: ...

@@ -1,0 +1,125 @@
+"""Turns everything that a run found into problems: one for each root cause, worst first. Pure."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.audits.schema import SchemaChange, changes_named_in
+from pytest_swarm.runtime.messages import KEYWORDS, Dialect
+from pytest_swarm.verdict import deploy
+from pytest_swarm.verdict.drafts import Draft, Logged, Rank, merge
+from pytest_swarm.verdict.loss_problems import describe_losses, loss_drafts
+from pytest_swarm.verdict.model import Evidence, Problem, Step
+from pytest_swarm.verdict.outcome import Measured, Status
+from pytest_swarm.verdict.schema_problems import explain_by_schema
+from pytest_swarm.verdict.skew_problems import skew_drafts
+from pytest_swarm.verdict.stack_problems import crash_drafts, with_failed_step, write_drafts
+from pytest_swarm.verdict.wording import Versions, capitalized
+from swarm_loadgen.ids import without_ids
+
+_ORDER = {"fails": 0, "lost": 1, "when": 2, "down": 3, "step": 4, "task": 5, "test": 6, "requests": 6, "log": 7}
+"""Other labels follow these. The requests before a failure stay with their test."""
+_SAME_ENDING = 30
+"""A driver puts its own prefix before the database's message."""
+
+
+def problems_of(run: Measured, dialect: Dialect = KEYWORDS) -> list[Problem]:
+    versions = Versions.of(run)
+    return [_finish(each, run, versions) for each in _drafts(run, versions, dialect)]
+
+
+def titles_beyond_losses(run: Measured) -> list[str]:
+    """Return a clause for each problem that the number of lost requests does not show."""
+    if not (run.audits.present() or run.change.failure):
+        return []
+    drafts = _drafts(run, Versions.of(run), KEYWORDS)
+    shown = (each for each in drafts if each.keys or (run.change.failure and each.rank in (Rank.RELEASE, Rank.STEP)))
+    return [each.title[:1].lower() + each.title[1:] for each in shown if each.rank is not Rank.LIMIT]
+
+
+def unexplained_changes(run: Measured) -> list[SchemaChange]:
+    """Return the risky schema changes that no problem states."""
+    changes = _changes(run)
+    drafts = _symptoms(run, Versions.of(run)) if changes else []
+    stated = {one for each in drafts for one in explain_by_schema(each, changes, has_migration=True)}
+    return [each for each in changes if each not in stated]
+
+
+def _changes(run: Measured) -> Sequence[SchemaChange]:
+    return run.audits.schema.changes if run.audits.schema else ()
+
+
+def _symptoms(run: Measured, versions: Versions) -> list[Draft]:
+    """A draft keeps the title of its first symptom, so the sources that know most about the cause come first."""
+    losses = loss_drafts(run, versions)
+    drafts = [*skew_drafts(run.audits, versions), *losses, *crash_drafts(run, versions)]
+    return with_failed_step(run, merge([*drafts, *write_drafts(run.audits.writes)], _changes(run)))
+
+
+def _drafts(run: Measured, versions: Versions, dialect: Dialect) -> list[Draft]:
+    drafts = _symptoms(run, versions)
+    has_migration = bool(run.audits.release and run.audits.release.migrations)
+    for draft in drafts:
+        explain_by_schema(draft, _changes(run), has_migration=has_migration)
+        if draft.losses and not any(each.label == "fails" for each in draft.evidence):
+            describe_losses(draft, run)
+    drafts = [*drafts, *_doubts(run, dialect), *_limits(run, drafts)]
+    if deploy.is_watched(run):
+        drafts = deploy.with_deploy_details(run, drafts)
+    return sorted(drafts, key=lambda each: (each.rank, -len(each.losses) if each.rank is Rank.LOSSES else 0))
+
+
+def _doubts(run: Measured, dialect: Dialect) -> Iterator[Draft]:
+    """A change that failed is a result, whatever else is in doubt."""
+    for each in run.findings if run.status in (Status.INVALID, Status.UNPROVEN) else ():
+        if each.severity in (Severity.INVALID, Severity.UNPROVEN):
+            text = each.message.render(dialect)
+            yield Draft(Rank.DOUBT, each.code, text if each.message.template.startswith("{") else capitalized(text))
+
+
+def _limits(run: Measured, drafts: Sequence[Draft]) -> Iterator[Draft]:
+    """A limit of zero that a problem breaks says nothing new."""
+    stated = {key for each in drafts for key in each.keys} | ({"lost"} if run.ledger.lost else set())
+    if broken := [each for each in run.broken if each.allowed or each.key not in stated]:
+        draft = Draft(Rank.LIMIT, "over-budget", "The run is over its budget")
+        draft.steps = set() if drafts else {Step.ROLLOUT}
+        draft.add("limit", *map(str, broken))
+        yield draft
+
+
+def _finish(draft: Draft, run: Measured, versions: Versions) -> Problem:
+    own = [Evidence(each.label, versions.shorten(each.text)) for each in draft.evidence]
+    logs = [
+        Evidence("log", f"{each.source}: {each.line}".removeprefix(": "))
+        for each in _distinct(draft.logged, _changes(run))
+    ]
+    evidence = sorted(dict.fromkeys([*own, *logs]), key=lambda each: _ORDER.get(each.label, len(_ORDER)))
+    return Problem(
+        code=draft.code,
+        title=draft.title,
+        lost=len(draft.losses),
+        evidence=tuple(evidence),
+        fix=draft.fix,
+        config=textwrap.dedent(draft.config).rstrip(),
+        affects=tuple(each for each in Step if each in draft.steps),
+        is_allowed=_is_allowed(draft, run),
+    )
+
+
+def _distinct(logged: Sequence[Logged], changes: Sequence[SchemaChange]) -> Iterator[Logged]:
+    """The application, its driver and the database all log one error. The application's line comes first."""
+    seen: set[object] = set()
+    for each in sorted(logged, key=lambda each: not each.source.startswith(("old ", "new "))):
+        traces = {without_ids(each.line)[-_SAME_ENDING:], *changes_named_in(changes, each.line)}
+        if not traces & seen:
+            yield each
+        seen |= traces
+
+
+def _is_allowed(draft: Draft, run: Measured) -> bool:
+    if run.status is Status.PASSED:
+        return bool(run.verdicts)
+    is_judged = bool(run.verdicts and draft.keys) and not draft.losses
+    return is_judged and not draft.keys & {each.key for each in run.broken}

@@ -1,0 +1,109 @@
+"""The problems that the tests and the replay found in the combinations of two versions. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+
+from pytest_swarm.analysis.advice import Cause
+from pytest_swarm.audits import skew
+from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.combinations import Combination
+from pytest_swarm.audits.replay import MAX_ASSETS, ReplayAudit, RouteFailure
+from pytest_swarm.verdict.drafts import Age, Draft, Logged, Rank
+from pytest_swarm.verdict.loss_problems import draft_of_cause
+from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.wording import Versions, capitalized, counted, listed, sentence
+
+_AGES: Mapping[skew.CauseCode, Age] = {
+    "migration": "old",
+    "restart": "old",
+    "new-data": "old",
+    "old-data": "new",
+    "new-version": "new",
+}
+_OF_A_ROLLBACK = {Combination.OLD_RESTARTED, Combination.ROLLED_BACK}
+_CDN = f" If a CDN keeps them, allow this with the budget lost=0,assets_missing={MAX_ASSETS}."
+
+
+def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
+    if (replay := audits.replay) is None:
+        return
+    if audits.skew is None:
+        yield from _of_a_single_replay(replay)
+        return
+    for problem in audits.skew.problems:
+        fails_on_both = problem.cause == "migration" and Combination.NEW in problem.combinations
+        draft = Draft(Rank.RELEASE, problem.cause, capitalized(problem.message), sentence(problem.fix))
+        draft.age = "" if fails_on_both else _AGES.get(problem.cause, "")
+        draft.steps = {Step.ROLLBACK if each in _OF_A_ROLLBACK else Step.ROLLOUT for each in problem.combinations}
+        if problem.tests or problem.routes or problem.errors:
+            _add_symptoms(draft, problem, replay, versions)
+        elif problem.cause == "restart":
+            draft.logged.append(Logged("old", replay.restart_failure))
+            draft.add("fails", f"all {counted(len(replay.routes), 'route')}, because no task of old starts")
+            draft.keys.add("routes_failed")
+        else:
+            _add_assets(draft, replay)
+        yield draft
+
+
+def _of_a_single_replay(replay: ReplayAudit) -> Iterator[Draft]:
+    """`watch` replays once, after the deploy, so there is no pattern of combinations."""
+    causes = replay.causes()
+    for cause in dict.fromkeys(causes.values()):
+        draft = draft_of_cause(cause)
+        failures = [each for each in replay.failures if causes[each.method, each.route, each.status] is cause]
+        _add_routes(draft, failures, Versions((replay.old,), (replay.new,)))
+        yield draft
+    if replay.missing_assets:
+        _add_assets(draft := draft_of_cause(Cause.FILE_UNKNOWN), replay)
+        yield draft
+
+
+def _add_symptoms(draft: Draft, problem: skew.Problem, replay: ReplayAudit, versions: Versions) -> None:
+    own = (each for each in replay.failures if each.combination in problem.combinations)
+    # The logs name the service, so their lines come first.
+    draft.logged += [Logged(f"{each.version} {each.service}".strip(), each.line) for each in problem.errors]
+    _add_routes(draft, [each for each in own if f"{each.method} {each.route}" in problem.routes], versions)
+    draft.add("when", _when(problem.combinations))
+    for test in problem.tests:
+        draft.add("test", f"{test.name}: {test.message}")
+        draft.add("requests", "; ".join(test.requests))
+    draft.keys |= {"errors_logged", "tests_failed"}
+
+
+def _add_routes(draft: Draft, failures: Sequence[RouteFailure], versions: Versions) -> None:
+    first: dict[str, RouteFailure] = {}
+    for each in failures:
+        first.setdefault(f"{each.method} {each.route}", each)
+        draft.routes.add((each.method, each.route, each.status))
+        draft.keys.add("routes_failed")
+    for detail in dict.fromkeys(each.detail for each in first.values()):
+        names = [name for name, each in first.items() if each.detail == detail]
+        text = f"{names[0]} {detail}"
+        draft.add(
+            "fails",
+            text if len(names) == 1 else f"{text}, as {'does' if len(names) == 2 else 'do'} {listed(names[1:])}",
+        )
+    draft.logged += [Logged(versions.age(each.version), each.exception) for each in first.values() if each.exception]
+
+
+def _add_assets(draft: Draft, replay: ReplayAudit) -> None:
+    first, *others = replay.missing_assets
+    draft.add("fails", f"{first}" + (f", and {counted(len(others), 'more asset')}" if others else ""))
+    draft.add("when", "on new, for pages that are loading or still open")
+    draft.add("assets", ", ".join(each.path for each in others))
+    draft.fix += _CDN
+    draft.keys.add("assets_missing")
+
+
+def _when(combinations: Collection[Combination]) -> str:
+    """The first combination has the fewest new parts, and the last tells whether a rollback helps."""
+    first, *others = combinations
+    parts = [first.describe("old", "new")]
+    if Combination.ROLLED_BACK in others:
+        others.remove(Combination.ROLLED_BACK)
+        parts.append("after the rollback")
+    if others:
+        parts.append(f"in {counted(len(others), 'more combination')}")
+    return ", ".join(parts)

@@ -1,0 +1,61 @@
+"""Small parts of the verdict's sentences. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Iterable, Sequence
+
+from pytest_swarm.verdict.drafts import Age
+from pytest_swarm.verdict.outcome import Measured
+
+_LISTED = 3
+
+
+@dataclasses.dataclass(frozen=True)
+class Versions:
+    """The images of a change. The verdict names them once, and then says "old" and "new"."""
+
+    old: tuple[str, ...]
+    new: tuple[str, ...]
+
+    @classmethod
+    def of(cls, run: Measured) -> Versions:
+        services = run.audits.release.services if run.audits.release else ()
+        pairs = [(each.old_image, each.new_image) for each in services if each.old_image not in (None, each.new_image)]
+        pairs = pairs or [(each.images[0], each.images[-1]) for each in run.operations if each.images][:1]
+        if not pairs and (audit := run.audits.skew):
+            pairs = [(audit.old, audit.new)]
+        return cls(*(tuple(dict.fromkeys(pair[index] or "" for pair in pairs)) for index in (0, 1)))
+
+    def age(self, image: str) -> Age:
+        return "" if (image in self.old) == (image in self.new) else "old" if image in self.old else "new"
+
+    def shorten(self, text: str) -> str:
+        """Replace the images in one of our own messages."""
+        names = "|".join(map(re.escape, (each for each in (*self.old, *self.new) if self.age(each))))
+        return (
+            re.sub(rf"(?<![\w/.-])({names})(?![\w-]|\.\w)", lambda found: self.age(found[0]), text) if names else text
+        )
+
+    def __str__(self) -> str:
+        return f"{', '.join(self.old)} -> {', '.join(self.new)}" if self.old else ""
+
+
+def counted(count: int, noun: str) -> str:
+    return f"{count or 'no'} {noun}{'' if count == 1 else 's'}"
+
+
+def listed(words: Iterable[str], most: int = _LISTED) -> str:
+    """Return "a, b and c", or "a, b, c and 2 more"."""
+    unique: Sequence[str] = list(dict.fromkeys(words)) or [""]
+    *first, last = unique if len(unique) <= most else [*unique[:most], f"{len(unique) - most} more"]
+    return f"{', '.join(first)} and {last}" if first else last
+
+
+def capitalized(text: str) -> str:
+    return text[:1].upper() + text[1:]
+
+
+def sentence(text: str) -> str:
+    return f"{capitalized(text)}."
