@@ -83,6 +83,7 @@ class Problem(_Part, frozen=True, kw_only=True):
     message: str
     fix: str
     combinations: tuple[Combination, ...]
+    version: Annotated[Literal["old", "new", ""], Meta(description="The version that fails, if it is only one.")] = ""
     tests: Annotated[tuple[TestFailure, ...], Meta(description="The first failure of each.")] = ()
     routes: tuple[str, ...] = ()
     errors: tuple[LoggedError, ...] = ()

@@ -72,18 +72,18 @@ class Reporter:
 
     def unproven(self, message: str) -> int:
         """Print the verdict of a command that ended before the change, and return its exit status."""
-        return self._print_early(Word.UNPROVEN, message, UNPROVEN)
+        return self._print_early(Word.UNPROVEN, message, UNPROVEN, "nothing was updated")
 
     def invalid(self, message: str) -> int:
         return self._print_early(Word.INVALID, message, FAILED)
 
-    def _print_early(self, word: Word, message: str, status: int) -> int:
+    def _print_early(self, word: Word, message: str, status: int, subject: str = "") -> int:
         self.session.any_failed = True
         title, *log = message.splitlines()
         problem = Problem(code=word, title=title, evidence=tuple(Evidence("log", each) for each in log if each.strip()))
         folder = next(iter(sorted(self._report_dir.glob(f"*/*/{_LOGS}"), key=os.path.getmtime, reverse=True)), None)
         logs = _shown(folder) if folder and folder.stat().st_mtime >= self._started else ""
-        self.console.result(brief(Conclusion(result=word, subject="nothing was updated"), [problem], logs=logs))
+        self.console.result(brief(Conclusion(result=word, subject=subject), [problem], logs=logs))
         return status
 
     def _print_verdict(self, result: Result, *, has_regressed: bool) -> None:

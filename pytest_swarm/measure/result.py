@@ -118,8 +118,12 @@ class Result:
         """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""
         problems, ledger = problems_of(self, dialect), self.ledger
         conclusion = conclude(self, problems, dialect)
+        doubts = [each for each in self.findings if each.severity in (Severity.INVALID, Severity.UNPROVEN)]
+        # The first line has the doubts.
+        shown = [each for each in problems if each.fix or each.code not in {one.code for one in doubts}]
         examples = [each for group in loss_groups.group_losses(ledger.losses) for each in group.examples]
-        return explanation(conclusion, problems, [ledger.sum_line(), str(self.control), *examples[:_EXAMPLES]])
+        details = [conclusion.subject, ledger.sum_line(), str(self.control), *examples[:_EXAMPLES]]
+        return explanation(verdict(ledger, doubts).render(dialect), conclusion, shown, filter(None, details))
 
 
 def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome) -> Result:

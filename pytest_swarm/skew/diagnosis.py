@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Collection, Mapping
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.audits.skew import CauseCode, LoggedError, Problem, TestFailure
@@ -13,6 +13,13 @@ from pytest_swarm.skew.plan import Layout
 
 Occurrences = Mapping[Combination, Evidence]
 _BY_METHOD = (Combination.NEW_WRITES, Combination.OLD_WRITES)
+_FAILING_VERSIONS: Mapping[CauseCode, Literal["old", "new"]] = {
+    "migration": "old",
+    "restart": "old",
+    "new-data": "old",
+    "old-data": "new",
+    "new-version": "new",
+}
 
 
 class _Text(NamedTuple):
@@ -104,8 +111,10 @@ def diagnose(failing: Occurrences, passing: Collection[Combination], layout: Lay
             return SkewCause.CACHED_SCHEMA
         if not layout.has_migration:
             return SkewCause.STARTUP
-        is_web = first.service not in layout.workers
-        return SkewCause.MIGRATION_OF_BOTH if Combination.NEW in failing and is_web else SkewCause.MIGRATION
+        # In `new`, the workers are still old, and the load keeps the old version busy.
+        on_new = failing.get(Combination.NEW) if first.service not in layout.workers else None
+        has_new_failed = on_new is not None and on_new.age is not Age.OLD and Combination.UPDATED not in passing
+        return SkewCause.MIGRATION_OF_BOTH if has_new_failed else SkewCause.MIGRATION
     is_of_kept_service = first.service and first.age is None and not first.is_sql
     if Combination.NEW in failing and (Combination.UPDATED in passing or is_of_kept_service):
         return SkewCause.SERVICES
@@ -165,6 +174,7 @@ def problem_of(cause: SkewCause, failures: Failures, *combinations: Combination)
         cause=cause.code,
         message=cause.message,
         fix=cause.fix,
+        version="" if cause is SkewCause.MIGRATION_OF_BOTH else _FAILING_VERSIONS.get(cause.code, ""),
         combinations=tuple(each for each in Combination if each in failing),
         tests=tuple(failures_of_test(name, occurrences)[0] for name, occurrences in of_kind(Kind.TEST)),
         routes=tuple(name for name, _ in of_kind(Kind.ROUTE)),

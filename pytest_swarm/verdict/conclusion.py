@@ -27,7 +27,7 @@ _WARNINGS: set[FindingKind] = {
 }
 """The notes that need the user's attention."""
 _USUAL = (Code.NO_REQUEST_LOG, Code.NO_VERSION_HEADER)
-"""Most services have these limits, so they come last."""
+"""Most services have these limits, so only a pass states them, and last."""
 _CHANGES_SHOWN = 5
 NOT_DOCKER = "this result does not apply to Docker's swarm mode: test that with {prefix}engine=docker"
 NO_UPDATE = "no rolling update was measured: `swarm-rollout check` and `watch` count its lost requests"
@@ -42,6 +42,8 @@ def conclude(run: Measured, problems: Sequence[Problem], dialect: Dialect) -> Co
     word = Word.INTERRUPTED if run.change.was_interrupted else _WORDS.get(run.status, Word.FAILED)
     is_release = run.audits.release is not None or run.audits.skew is not None
 
+    stated = {each.text for problem in problems for each in problem.evidence}
+
     def texts(lines: Iterable[str]) -> tuple[str, ...]:
         return tuple(dict.fromkeys(versions.shorten(each) for each in lines if each))
 
@@ -51,7 +53,7 @@ def conclude(run: Measured, problems: Sequence[Problem], dialect: Dialect) -> Co
         safety={step: _safety(step, run, problems) for step in Step} if is_release else {},
         totals=" ".join(filter(None, [_lost(run), scope.tested(run)])),
         facts=texts(_facts(run)),
-        warnings=texts(_warnings(run, dialect)),
+        warnings=tuple(each for each in texts(_warnings(run, dialect)) if each not in stated),
         notes=texts(_notes(run, dialect)),
     )
 
@@ -86,21 +88,20 @@ def _lost(run: Measured) -> str:
 
 
 def _facts(run: Measured) -> Iterator[str]:
-    if deploy.is_watched(run):
-        yield from deploy.facts(run)
-    elif run.audits.release is not None:
-        seconds: dict[str, float] = {}
-        for each in run.operations:
-            seconds[each.name] = seconds.get(each.name, 0.0) + each.seconds
-        steps = ", ".join(f"{name} {value:.1f} s" for name, value in seconds.items())
-        if run.service is not None:
-            title = engine_named(run.service.engine).title_on(run.service.docker_version)
-            yield f"on {title}: {steps}".removesuffix(": ")
+    """What the user has asked to measure comes first."""
     if writes := run.audits.writes:
         yield f"writes: {', '.join(writes.counts())}"
     yield from clients.held_lines(run.ledger)
     if waits := [each.record.held_seconds or 0.0 for each in run.ledger.held]:
         yield f"{counted(len(waits), 'request')} waited for a task, the longest {format_figure(max(waits), 'seconds')}"
+    if deploy.is_watched(run):
+        yield from deploy.facts(run)
+    elif run.audits.release is not None and run.service is not None:
+        seconds: dict[str, float] = {}
+        for each in run.operations:
+            seconds[each.name] = seconds.get(each.name, 0.0) + each.seconds
+        steps = ", ".join(f"{name} {value:.1f} s" for name, value in seconds.items())
+        yield f"on {engine_named(run.service.engine).title_on(run.service.docker_version)}: {steps}".removesuffix(": ")
 
 
 def _warnings(run: Measured, dialect: Dialect) -> Iterator[str]:
@@ -136,7 +137,8 @@ def _notes(run: Measured, dialect: Dialect) -> Iterator[str]:
         yield _ONLY_ACCEPTED.render(dialect)
     notes = [each for each in run.findings if each.severity is Severity.NOTE and each.kind not in _WARNINGS]
     yield from (each.message.render(dialect) for each in notes if each.kind not in _USUAL)
-    yield from deploy.notes(run) if deploy.is_watched(run) else ()
-    if has_passed and run.measures_update:
+    if deploy.is_watched(run):
+        yield from deploy.notes(run)
+    elif has_passed and run.measures_update:
         yield resolution_line(run.ledger)
-    yield from (each.message.render(dialect) for each in notes if each.kind in _USUAL)
+        yield from (each.message.render(dialect) for each in notes if each.kind in _USUAL)

@@ -7,8 +7,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.findings import Code, FindingKind
-from pytest_swarm.analysis.ledger import Ledger, share_bound
+from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.outage import Outage, outage_of
+from pytest_swarm.analysis.resolution import resolution_line
 from pytest_swarm.analysis.url_findings import is_still_old_version
 from pytest_swarm.verdict.clients import asset_count, broken_asset_lines, format_duration, keep_alive_lines
 from pytest_swarm.verdict.drafts import Draft, Rank
@@ -26,7 +27,6 @@ _PHASES = {"update": "during", "undo": "during the undo"}
 _NOTICEABLE_SECONDS = 0.1
 """Users do not notice a shorter downtime, and a busy machine causes many."""
 _LARGE_UPLOAD_BYTES = 100_000
-_DEPLOYS = 10  # the example sample size in the note "one deploy is one sample"
 _RECOVERED_AFTER = 5
 """The service counts as recovered if this many requests succeeded after the last loss."""
 
@@ -37,7 +37,8 @@ def is_watched(run: Measured) -> bool:
 
 def subject(run: Measured) -> str:
     command = run.change.command and f"  `{run.change.command}` in {run.operations[0].seconds:.1f} s"
-    return f"{run.address}{command}"
+    undone = ", then undone" if run.change.undo and not run.change.undo.failure else ""
+    return f"{run.address}{command}{undone}"
 
 
 def with_deploy_details(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
@@ -111,19 +112,20 @@ def facts(run: Measured) -> Iterator[str]:
     began = run.operations[0].started
     if run.change.undo:
         yield from undo_lines(run.change.undo, run.ledger, began)
-    yield _latency_line(run.ledger)
+    if run.change.was_interrupted and not run.change.is_half_done:
+        yield "the interruption came after the command had ended"
+    yield from keep_alive_lines(_pages(run), began)
     if not run.ledger.lost and not _outage(run).is_long:
         yield _downtime(run)
-    yield from keep_alive_lines(_pages(run), began)
     if run.settings.assets:
         yield asset_count(_assets(run))
+    yield _latency_line(run.ledger)
 
 
 def notes(run: Measured) -> Iterator[str]:
     yield from _upload_lines(run)
     if run.status is Status.PASSED and not run.ledger.lost:
-        share = share_bound(_DEPLOYS)
-        yield f"one deploy is one sample: after {_DEPLOYS} without a loss, fewer than {share} of deploys lose requests"
+        yield "; ".join(filter(None, ["one deploy is one sample", resolution_line(run.ledger)]))
 
 
 def _pages(run: Measured) -> list[Entry]:

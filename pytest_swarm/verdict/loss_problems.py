@@ -42,7 +42,7 @@ _ERRORS = (
 )
 _SIGNED_OUT = Cause.SESSION_UNKNOWN.code, "The deploy signed users out", str(Cause.SESSION_UNKNOWN.advice)
 _MISSING_ASSET = Cause.FILE_UNKNOWN.code, capitalized(Cause.FILE_UNKNOWN.message), str(Cause.FILE_UNKNOWN.advice)
-_NOT_DIAGNOSED = "not-diagnosed", "Requests failed, but an unproven run does not show why", ""
+_NOT_DIAGNOSED = "not-diagnosed", "Requests were lost, and this run does not show why", ""
 
 
 def draft_of_cause(cause: Cause) -> Draft:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.analysis.budget import unit_of
+from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.audits.schema import SchemaChange, changes_named_in
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict import deploy
+from pytest_swarm.verdict.clients import cut_lines
 from pytest_swarm.verdict.drafts import Draft, Logged, Rank, merge
 from pytest_swarm.verdict.loss_problems import describe_losses, loss_drafts
 from pytest_swarm.verdict.model import Evidence, Problem, Step
@@ -16,7 +18,7 @@ from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.schema_problems import explain_by_schema
 from pytest_swarm.verdict.skew_problems import skew_drafts
 from pytest_swarm.verdict.stack_problems import crash_drafts, with_failed_step, write_drafts
-from pytest_swarm.verdict.wording import Versions, capitalized
+from pytest_swarm.verdict.wording import Versions, capitalized, listed
 from swarm_loadgen.ids import without_ids
 
 _ORDER = {"fails": 0, "lost": 1, "when": 2, "down": 3, "step": 4, "task": 5, "test": 6, "requests": 6, "log": 7}
@@ -65,7 +67,7 @@ def _drafts(run: Measured, versions: Versions, dialect: Dialect) -> list[Draft]:
         explain_by_schema(draft, _changes(run), has_migration=has_migration)
         if draft.losses and not any(each.label == "fails" for each in draft.evidence):
             describe_losses(draft, run)
-    drafts = [*drafts, *_doubts(run, dialect), *_limits(run, drafts)]
+    drafts = [*drafts, *_doubts(run, dialect), *_limits(run, drafts, dialect)]
     if deploy.is_watched(run):
         drafts = deploy.with_deploy_details(run, drafts)
     return sorted(drafts, key=lambda each: (each.rank, -len(each.losses) if each.rank is Rank.LOSSES else 0))
@@ -73,20 +75,31 @@ def _drafts(run: Measured, versions: Versions, dialect: Dialect) -> list[Draft]:
 
 def _doubts(run: Measured, dialect: Dialect) -> Iterator[Draft]:
     """A change that failed is a result, whatever else is in doubt."""
-    for each in run.findings if run.status in (Status.INVALID, Status.UNPROVEN) else ():
+    is_in_doubt = run.status in (Status.INVALID, Status.UNPROVEN) and not run.change.was_interrupted
+    for each in run.findings if is_in_doubt else ():
         if each.severity in (Severity.INVALID, Severity.UNPROVEN):
             text = each.message.render(dialect)
             yield Draft(Rank.DOUBT, each.code, text if each.message.template.startswith("{") else capitalized(text))
 
 
-def _limits(run: Measured, drafts: Sequence[Draft]) -> Iterator[Draft]:
+def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterator[Draft]:
     """A limit of zero that a problem breaks says nothing new."""
     stated = {key for each in drafts for key in each.keys} | ({"lost"} if run.ledger.lost else set())
-    if broken := [each for each in run.broken if each.allowed or each.key not in stated]:
-        draft = Draft(Rank.LIMIT, "over-budget", "The run is over its budget")
-        draft.steps = set() if drafts else {Step.ROLLOUT}
-        draft.add("limit", *map(str, broken))
-        yield draft
+    if not (broken := [each for each in run.broken if each.allowed or each.key not in stated]):
+        return
+    keys = {each.key for each in broken}
+    draft = Draft(Rank.LIMIT, "over-budget", f"The run exceeds its budget for {listed(each.key for each in broken)}")
+    draft.steps = set() if drafts else {Step.ROLLOUT}
+    draft.add("limit", *map(str, broken))
+    # Without a limit, these are only warnings.
+    if any(each.startswith(("websocket", "stream")) for each in keys):
+        draft.add("seen", *cut_lines(run.ledger))
+    if "changed" in keys:
+        draft.add("seen", *run.ledger.change_lines())
+    if any(unit_of(each) == "seconds" for each in keys):
+        stalls = (each for each in run.findings if each.kind is Code.STALLED_DURING_MIGRATION)
+        draft.add("seen", *(each.message.render(dialect) for each in stalls))
+    yield draft
 
 
 def _finish(draft: Draft, run: Measured, versions: Versions) -> Problem:

@@ -2,25 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.audits import skew
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.audits.replay import MAX_ASSETS, ReplayAudit, RouteFailure
-from pytest_swarm.verdict.drafts import Age, Draft, Logged, Rank
+from pytest_swarm.verdict.drafts import Draft, Logged, Rank
 from pytest_swarm.verdict.loss_problems import draft_of_cause
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.wording import Versions, capitalized, counted, listed, sentence
 
-_AGES: Mapping[skew.CauseCode, Age] = {
-    "migration": "old",
-    "restart": "old",
-    "new-data": "old",
-    "old-data": "new",
-    "new-version": "new",
-}
 _OF_A_ROLLBACK = {Combination.OLD_RESTARTED, Combination.ROLLED_BACK}
 _CDN = f" If a CDN keeps them, allow this with the budget lost=0,assets_missing={MAX_ASSETS}."
 
@@ -32,9 +25,8 @@ def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
         yield from _of_a_single_replay(replay)
         return
     for problem in audits.skew.problems:
-        fails_on_both = problem.cause == "migration" and Combination.NEW in problem.combinations
         draft = Draft(Rank.RELEASE, problem.cause, capitalized(problem.message), sentence(problem.fix))
-        draft.age = "" if fails_on_both else _AGES.get(problem.cause, "")
+        draft.age = problem.version
         draft.steps = {Step.ROLLBACK if each in _OF_A_ROLLBACK else Step.ROLLOUT for each in problem.combinations}
         if problem.tests or problem.routes or problem.errors:
             _add_symptoms(draft, problem, replay, versions)

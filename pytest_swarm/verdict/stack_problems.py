@@ -12,7 +12,7 @@ from pytest_swarm.audits.writes import WritesAudit
 from pytest_swarm.verdict.drafts import Draft, Logged, Rank
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.wording import Versions, capitalized
+from pytest_swarm.verdict.wording import Versions
 
 _CRASH_FIXES = {
     "old": "Keep what the old version uses, and let it start on a newer schema; release that first.",
@@ -106,7 +106,12 @@ def _failed_step(run: Measured) -> Draft:
 def write_drafts(writes: WritesAudit | None) -> Iterator[Draft]:
     if writes is None or not (headline := writes.headline()):
         return
-    draft = Draft(Rank.DATA, "writes-lost" if writes.lost else "writes-disturbed", capitalized(headline), _DELIVERY_FIX)
+    draft = Draft(
+        Rank.DATA,
+        "writes-lost" if writes.lost else "writes-disturbed",
+        f"Stored data is wrong: {headline}",
+        _DELIVERY_FIX,
+    )
     draft.steps, draft.keys = {Step.ROLLOUT}, {key for key, count in writes.metrics().items() if count}
     if writes.lost_between is not None:
         never, (first, last) = writes.lost - writes.vanished, writes.lost_between

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -14,7 +15,7 @@ PASS_LINES = 5
 _PROBLEMS_SHOWN = 5
 _EVIDENCE_LINES = 7
 """With these, the first problem and its fix are in the first twelve lines."""
-_FOOTER_ITEMS = 3
+_NOTES_SHOWN = 3
 _LABEL_WIDTH = 9
 _INDENT = "   "
 _TEXT_WIDTH = WIDTH - len(_INDENT) - _LABEL_WIDTH
@@ -24,29 +25,53 @@ _STYLES = {Word.PASSED: Style.GOOD, Word.FAILED: Style.BAD}
 
 def brief(conclusion: Conclusion, problems: Sequence[Problem], report: str = "", logs: str = "") -> list[Styled]:
     """Return the verdict of a command, without its warnings. What does not fit is counted, and is in the report."""
-    head, totals = header(conclusion, len(warnings(conclusion, problems, is_wrapped=False))), _wrap(conclusion.totals)
-    notes = [_paragraph(each, "note: ") for each in conclusion.notes]
-    facts = [_paragraph(each) for each in conclusion.facts]
+    head = header(conclusion, len(_warning_texts(conclusion, problems)))
     if conclusion.result is Word.PASSED:
-        # The first note is the main limit of the result, so it always has a line.
-        room = PASS_LINES - len(head) - bool(report)
-        totals = _wrap(conclusion.totals, most=max(1, room - 1))
-        notes[:1] = [_paragraph(each, "note: ", most=max(1, room - len(totals))) for each in conclusion.notes[:1]]
-        # Only a watched deploy has no safety, and there the latency matters more than a second limit.
-        wanted = [*notes, *facts] if conclusion.safety else [*notes[:1], *facts, *notes[1:]]
-        shown, body = _fitting(wanted, room - len(totals)), []
+        body, omitted = _of_a_pass(conclusion, PASS_LINES - len(head) - bool(report))
     else:
-        shown = [*facts[:_FOOTER_ITEMS], *notes[:_FOOTER_ITEMS]]
-        failing = [each for each in problems if not each.is_allowed]
-        body = [*problem_lines(failing[:_PROBLEMS_SHOWN], is_cut=bool(report)), Styled("")]
-        if rest := len(failing[_PROBLEMS_SHOWN:]):
-            body += [Styled(f"... and {counted(rest, 'more problem')}"), Styled("")]
-    footer = [line for each in (*facts, *notes) if each in shown for line in each]
-    omitted = sum(each not in shown for each in notes)
+        body, omitted = _of_a_failure(conclusion, [each for each in problems if not each.is_allowed], bool(report))
     where = [f"Report: {report}" + (f" ({counted(omitted, 'more note')})" if omitted else "")] if report else []
     where += [f"Logs: {logs}"] if logs and conclusion.result is not Word.PASSED else []
-    lines = [*head, *body, *map(Styled, totals), *footer, *map(Styled, where)]
-    return lines[:-1] if not lines[-1].text else lines
+    lines = [*head, *body, *map(Styled, where)]
+    return lines if lines[-1].text else lines[:-1]
+
+
+def _of_a_pass(conclusion: Conclusion, room: int) -> tuple[list[Styled], int]:
+    """Return the lines, and how many facts and notes they omit. The first note is the main limit: it always shows."""
+    totals = _wrap(conclusion.totals, most=max(1, room - 1))
+    room -= len(totals)
+    first = [line for each in conclusion.notes[:1] for line in _paragraph(each, "note: ", most=max(1, room))]
+    room -= len(first)
+    facts, notes = list(conclusion.facts), list(conclusion.notes[1:])
+    fact_lines: list[Styled] = []
+    note_lines: list[Styled] = []
+    # The limits of a release matter more than its durations. Those of a watched deploy are the same in every run.
+    for items in (notes, facts) if conclusion.safety else (facts, notes):
+        while items and room > len(fact_lines) + len(note_lines):
+            if items is facts:
+                fact_lines += _paragraph(_take_line(facts), most=1)
+            else:
+                note_lines += _paragraph(notes.pop(0), "note: ", most=room - len(fact_lines) - len(note_lines))
+    return [*map(Styled, totals), *fact_lines, *first, *note_lines], len(facts) + len(notes)
+
+
+def _take_line(items: list[str]) -> str:
+    """Remove the first item, and the following ones that fit into its line."""
+    line = items.pop(0)
+    while items and len(joined := f"{line}; {items[0]}") <= WIDTH:
+        line = joined
+        del items[0]
+    return line
+
+
+def _of_a_failure(conclusion: Conclusion, problems: Sequence[Problem], is_cut: bool) -> tuple[list[Styled], int]:
+    lines = [*problem_lines(problems[:_PROBLEMS_SHOWN], is_cut=is_cut), Styled("")]
+    if rest := len(problems[_PROBLEMS_SHOWN:]):
+        lines += [Styled(f"... and {counted(rest, 'more problem')}"), Styled("")]
+    lines += map(Styled, _wrap(conclusion.totals))
+    lines += [line for each in conclusion.facts for line in _paragraph(each)]
+    lines += [line for each in conclusion.notes[:_NOTES_SHOWN] for line in _paragraph(each, "note: ")]
+    return lines, len(conclusion.notes[_NOTES_SHOWN:])
 
 
 def quiet(conclusion: Conclusion) -> list[Styled]:
@@ -54,14 +79,11 @@ def quiet(conclusion: Conclusion) -> list[Styled]:
     return [*header(conclusion), *map(Styled, _wrap(conclusion.totals))]
 
 
-def explanation(conclusion: Conclusion, problems: Sequence[Problem], details: Iterable[str]) -> str:
-    """Return the whole verdict of a test's run. The test decides whether that has passed."""
-    word = f"{conclusion.result} run: " if conclusion.result in (Word.INVALID, Word.UNPROVEN) else ""
-    subject = f" ({conclusion.subject})" if conclusion.subject else ""
-    lines = list(map(Styled, _wrap(f"{word}{conclusion.totals.removesuffix('.')}{subject}")))
-    lines += [*problem_lines(problems, is_cut=False), Styled("")] if problems else []
+def explanation(first_line: str, conclusion: Conclusion, problems: Sequence[Problem], details: Iterable[str]) -> str:
+    """Return the whole verdict of a test's run. The first line is not wrapped: tests match it in an exception."""
+    lines = [*problem_lines(problems, is_cut=False), Styled("")] if problems else []
     lines += [*footnotes(conclusion), *(line for each in details for line in _paragraph(each))]
-    return "\n".join(each.text for each in lines)
+    return "\n".join([first_line, *(each.text for each in lines)])
 
 
 def footnotes(conclusion: Conclusion) -> list[Styled]:
@@ -83,10 +105,13 @@ def header(conclusion: Conclusion, warning_count: int = 0) -> list[Styled]:
     return [first, Styled(f"{'':{len(word)}}  {tail}")] if tail else [first]
 
 
-def warnings(conclusion: Conclusion, problems: Iterable[Problem], *, is_wrapped: bool = True) -> list[Styled]:
+def warnings(conclusion: Conclusion, problems: Iterable[Problem]) -> list[Styled]:
     """Return the warnings, beginning with the problems that the budget allows."""
-    texts = [*(f"allowed by the budget: {each.heading}" for each in problems if each.is_allowed), *conclusion.warnings]
-    return [line for each in texts for line in _paragraph(each, "warning: ", most=None if is_wrapped else 1)]
+    return [line for each in _warning_texts(conclusion, problems) for line in _paragraph(each, "warning: ")]
+
+
+def _warning_texts(conclusion: Conclusion, problems: Iterable[Problem]) -> list[str]:
+    return [*(f"allowed by the budget: {each.heading}" for each in problems if each.is_allowed), *conclusion.warnings]
 
 
 def problem_lines(problems: Iterable[Problem], *, is_cut: bool) -> Iterator[Styled]:
@@ -95,19 +120,21 @@ def problem_lines(problems: Iterable[Problem], *, is_cut: bool) -> Iterator[Styl
         first, *others = _wrap(problem.heading, WIDTH - len(_INDENT))
         for text in (f"{number}. {first}", *(f"{_INDENT}{each}" for each in others)):
             yield Styled(text, Style.TITLE, len(text))
-        for each, most in _allotted(problem) if is_cut else ((each, None) for each in problem.evidence):
-            yield from _labelled(each.label, _evidence_lines(each, most), Style.LABEL)
+        shown = _allotted(problem) if is_cut else [(each, None) for each in problem.evidence]
+        for label, same in itertools.groupby(shown, key=lambda pair: pair[0].label):
+            yield from _labelled(label, [line for pair in same for line in _evidence_lines(*pair)], Style.LABEL)
         config = [f"  {line}" for line in problem.config.splitlines()]
         yield from _labelled("fix", [*_wrap(problem.fix, _TEXT_WIDTH), *config], Style.GOOD)
 
 
-def _allotted(problem: Problem) -> list[tuple[Evidence, int]]:
+def _allotted(problem: Problem) -> list[tuple[Evidence, int | None]]:
     """Share the lines: the exception's, one for the first evidence of each other label, and the rest in order."""
     first, others = problem.first_and_other_evidence()
     first.sort(key=lambda each: each.label != "log")
     long = [each for each in first if len(each.text) > _TEXT_WIDTH and each.label != "requests"]
     others = [each for each in others if each.label not in ("requests", "test", "when")]
-    claims = [*first[:1], *long[:1], *first[1:], *others, *long[1:]][:_EVIDENCE_LINES]
+    long_others = [each for each in others if len(each.text) > _TEXT_WIDTH]
+    claims = [*first[:1], *long[:1], *first[1:], *others, *long[1:], *long_others][:_EVIDENCE_LINES]
     return [(each, claims.count(each)) for each in problem.evidence if each in claims]
 
 
@@ -129,15 +156,6 @@ def _paragraph(text: str, label: str = "", most: int | None = None) -> list[Styl
     first, *others = _wrap(f"{label}{text}", most=most, hanging="  ") or [""]
     style = Style.WARNING if label.startswith("warning") else Style.LABEL
     return [Styled(first, style, len(label.rstrip())), *map(Styled, others)]
-
-
-def _fitting(paragraphs: Iterable[list[Styled]], room: int) -> list[list[Styled]]:
-    shown = []
-    for each in paragraphs:
-        if len(each) <= room:
-            shown.append(each)
-            room -= len(each)
-    return shown
 
 
 def _wrap(text: str, width: int = WIDTH, most: int | None = None, hanging: str = "") -> list[str]:

@@ -21,7 +21,6 @@ from unittest import mock
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.cli.reporting import Reporter
-from pytest_swarm.cli.watch_verdict import verdict_lines
 from pytest_swarm.load.generator import LoadGenerator
 from pytest_swarm.measure import url_target
 from pytest_swarm.measure.measurement import Measurement
@@ -32,6 +31,9 @@ from pytest_swarm.options import Options
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.verdict.conclusion import conclude
+from pytest_swarm.verdict.problems import problems_of
+from pytest_swarm.verdict.text import brief
 from swarm_loadgen.config import CONTROL_FILE, REQUESTS_FILE, SUMMARY_FILE
 
 VARIANTS = ("clean", "losses", "log")
@@ -154,7 +156,8 @@ def measure(variant: str, requests: int, folder: Path, *, has_undo: bool = True)
     began = time.process_time()
     target._is_stopping = True
     result = measurement.finish(ChangeOutcome(command="deploy"))
-    lines = verdict_lines(result, KEYWORDS)
+    problems = problems_of(result)
+    lines = [each.text for each in brief(conclude(result, problems, KEYWORDS), problems)]
     reporter.write(reporter.record(result, 0, lines))
     reporting = time.process_time() - began
     target.close()

@@ -16,7 +16,7 @@ import pytest
 
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm.cli.client_lines import keep_alive_lines
+from pytest_swarm.verdict.clients import keep_alive_lines
 from pytest_swarm.cli.main import main
 from swarm_loadgen.http_client import Settings, SingleShotClient
 from swarm_loadgen.record import ClientRecord
