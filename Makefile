@@ -1,4 +1,5 @@
-# Start with `make demo` or `make test`. Everything is cached by its content: a second run installs and builds nothing.
+# Start with `make example`, `make demo` or `make test`.
+# Everything is cached by its content: a second run installs and builds nothing.
 
 SHELL := /bin/bash
 NODES ?= 4
@@ -62,11 +63,37 @@ OWN := $(addprefix tests/cluster/test_, cluster_command.py fresh_project.py inte
 MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' tests/cluster tests/seed)
 GATE = $(call MARKED,gate)
 
-.PHONY: setup demo test checks parts $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all weekly soak $(SOAK) \
+SHOP := examples/shop
+# Prints the command $(1) as a user would type it, and runs it in the shop's folder with .venv activated.
+IN_SHOP = printf '\n%s\n' "\$$ $(1)" && (source .venv/bin/activate && cd $(SHOP) && $(1))
+SKEW_SHOP = swarm-rollout skew compose.yml --image shop:$(1) --run 'pytest tests'
+
+.PHONY: setup example example-breaking example-corrected example-images \
+  demo test checks parts $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all weekly soak $(SOAK) \
   bench bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-mesh $(MESH) lint environment lock lock-lowest reference images package browser clean
 
 # Create the virtual environment and the images, and run nothing.
 setup: images
+
+# Test two releases of the shop in examples/shop: shop:2 must fail, and its corrected form shop:3 must pass.
+example: example-breaking example-corrected
+	@printf '%s\n' "" "As expected, shop:2 failed and shop:3 passed. To repeat a command, first run:" \
+	  "  source .venv/bin/activate && cd $(SHOP)"
+
+# An error also exits with 1, so the report must confirm that the release was tested.
+example-breaking: example-images
+	@rm -f $(SHOP)/swarm-report/summary.json
+	@$(call IN_SHOP,$(call SKEW_SHOP,2)); status=$$?; \
+	[ $$status = 1 ] && grep -qs '"over-budget"' $(SHOP)/swarm-report/summary.json \
+	  || { echo "skew did not find the break in shop:2 (exit status $$status): see its output above" >&2; exit 1; }
+
+# The report has its own folder, so that it does not replace the report of shop:2.
+example-corrected: example-images
+	@$(call IN_SHOP,$(call SKEW_SHOP,3) --report-dir swarm-report/corrected)
+
+# Build shop:1, shop:2 and shop:3, without a registry.
+example-images: environment
+	@.venv/bin/python $(SHOP)/build_images.py
 
 # Update a service under load on a real cluster. No request is lost.
 demo: images

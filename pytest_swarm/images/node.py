@@ -77,7 +77,7 @@ class _Tags(NamedTuple):
 
 def ensure_node_image(client: docker.DockerClient, *, progress: Progress, docker_version: str = DEFAULT_DOCKER) -> str:
     """Return the tag of the node image for the current source, building only the layers that have changed."""
-    with build_lock(progress), _as_image_error("cannot build the node image"):
+    with build_lock(progress), as_image_error("cannot build the node image"):
         tags = layer_tags(client, docker_version)
         if not has_image(client, tags.node):
             _ensure_dependencies(client, tags, docker_version, progress)
@@ -93,7 +93,7 @@ def ensure_node_image(client: docker.DockerClient, *, progress: Progress, docker
 
 def ensure_service_images(client: docker.DockerClient, *, progress: Progress) -> dict[str, Path]:
     """Return the archive of each version of the sample service, by image name."""
-    with build_lock(progress), _as_image_error("cannot build the sample service's image"):
+    with build_lock(progress), as_image_error("cannot build the sample service's image"):
         tags = layer_tags(client)
         ensure_base(client, tags, progress)
         return build_archives(client, tags.base, cache_directory(), Owner.current().labels, progress)
@@ -322,7 +322,7 @@ def build_lock(progress: Progress) -> Iterator[None]:
 
 
 @contextmanager
-def _as_image_error(what: str) -> Iterator[None]:
+def as_image_error(what: str) -> Iterator[None]:
     try:
         yield
     except (BootstrapError, DownloadError, ServiceImageError, DockerException, OSError) as error:

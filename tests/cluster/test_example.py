@@ -1,0 +1,36 @@
+"""The shop in examples/shop, run as its README says."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.documents import CHECKOUT
+
+pytestmark = pytest.mark.cluster
+
+SHOP = CHECKOUT / "examples/shop"
+TIMEOUT = 300
+
+
+def run_in(report: Path) -> dict[str, Any]:
+    (run,) = json.loads((report / "summary.json").read_text())["runs"]
+    return run
+
+
+@pytest.mark.gate
+def test_the_breaking_release_fails_and_the_corrected_one_passes() -> None:
+    # Both checks mostly wait, so they run in parallel.
+    command = ["make", "--jobs=2", "--output-sync", "example"]
+
+    result = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, timeout=TIMEOUT, check=False)
+
+    assert result.returncode == 0, result.stdout + result.stderr
+    breaking, corrected = run_in(SHOP / "swarm-report"), run_in(SHOP / "swarm-report/corrected")
+    assert breaking["status"] == "over-budget"
+    assert "migration" in [each["cause"] for each in breaking["audits"]["skew"]["problems"]]
+    assert (corrected["status"], corrected["audits"]["skew"]["problems"]) == ("passed", [])
