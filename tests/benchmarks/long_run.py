@@ -29,11 +29,7 @@ from pytest_swarm.measure.url_workload import WatchOptions, url_workload
 from pytest_swarm.observers.server_log import parse_line
 from pytest_swarm.options import Options
 from pytest_swarm.runtime.console import Console
-from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.verdict.conclusion import conclude
-from pytest_swarm.verdict.problems import problems_of
-from pytest_swarm.verdict.text import brief
 from swarm_loadgen.config import CONTROL_FILE, REQUESTS_FILE, SUMMARY_FILE
 
 VARIANTS = ("clean", "losses", "log")
@@ -156,12 +152,10 @@ def measure(variant: str, requests: int, folder: Path, *, has_undo: bool = True)
     began = time.process_time()
     target._is_stopping = True
     result = measurement.finish(ChangeOutcome(command="deploy"))
-    problems = problems_of(result)
-    lines = [each.text for each in brief(conclude(result, problems, KEYWORDS), problems)]
-    reporter.write(reporter.record(result, 0, lines))
+    reporter.write(reporter.record(result, 0))
     reporting = time.process_time() - began
     target.close()
-    (folder / "verdict.txt").write_text("\n".join(lines))
+    (folder / "verdict.txt").write_text("\n".join(reporter.console.results))
     return {
         "megabytes": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024 / 1e6,
         "reading": reading,
