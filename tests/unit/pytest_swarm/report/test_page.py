@@ -13,6 +13,7 @@ from html.parser import HTMLParser
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from urllib.parse import unquote
 
 import pytest
 
@@ -26,8 +27,10 @@ from pytest_swarm.report.page import Drawing, draw, write_page
 from pytest_swarm.report.timeline import Lane
 from pytest_swarm.session.outcome import from_message, joined, outcome_of, summarize, to_message
 from pytest_swarm.session.reports import write_reports
+from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.drawings import a_loss, any_drawing
 from tests.unit.pytest_swarm.rollouts import books, load_run, session_of
+from tests.unit.pytest_swarm.verdict.releases import three_problems
 
 HOSTILE = "</script><img src=x onerror=alert(1)>&amp;"
 
@@ -75,13 +78,26 @@ def words_of(directory: Path, run: Result) -> Elements:
     return page_of(directory, (run, any_drawing()))
 
 
-def test_verdict_and_books_stand_on_top(tmp_path: Path) -> None:
+def test_the_verdict_and_the_counts_are_shown(tmp_path: Path) -> None:
     text = words_of(tmp_path / "new", a_loss()).text
 
-    assert "1 of 60 requests lost" in text
-    assert "over budget: lost: allowed 0, seen 1" in text
+    assert text[1:3] == ["FAILED", "web:1 -> web:2"]
+    assert "1 of 60 lost. Tested 1 route, no writes, not logged in." in text
     assert any(line.startswith("sent 60 = 59 answered + 1 reset") for line in text)
     assert any(line.startswith("run-000030: connection reset after 0.950 s in phase update") for line in text)
+
+
+def test_the_problems_come_before_the_matrix_and_the_chart(tmp_path: Path) -> None:
+    run = three_problems()
+    (logs := tmp_path / summarize(session_of(run)).runs[0].folder / "logs").mkdir(parents=True)
+    (logs / "web.log").touch()
+
+    page = words_of(tmp_path, run)
+
+    order = [*(each.heading for each in problems_of(run)), "50 routes in 11 combinations", "Requests"]
+    assert [each for each in page.text if each in order] == order
+    (link,) = [attributes["href"] for tag, attributes in page.tags if tag == "a"]
+    assert (tmp_path / unquote(link)).samefile(logs / "web.log")
 
 
 @pytest.mark.parametrize(
@@ -108,7 +124,7 @@ def test_an_invalid_run_is_not_good(tmp_path: Path) -> None:
     page = words_of(tmp_path, run)
 
     assert [attributes["class"] for tag, attributes in page.tags if tag == "details"] == ["run bad"]
-    assert "invalid run: too thin" in page.text
+    assert {"INVALID", "too thin"} <= set(page.text)
 
 
 def test_a_fault_without_an_end_is_said_to_have_none(tmp_path: Path) -> None:
@@ -178,8 +194,7 @@ def test_whatever_was_said_is_escaped(tmp_path: Path) -> None:
     page = page_of(tmp_path, (run, draw(run)))
 
     assert [tag for tag, _ in page.tags if tag == "img"] == []
-    assert HOSTILE in page.text
-    assert f"invalid: {HOSTILE}" in page.text
+    assert page.text.count(HOSTILE) == 2  # the test and the problem
     assert any(line.endswith(HOSTILE) for line in page.text if line.startswith("run-000030"))
     assert HOSTILE in figure_in(page.items[0])["texts"]
 
