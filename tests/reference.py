@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import ast
 import inspect
+import re
 import textwrap
 from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest_swarm
 from pytest_swarm.load.settings import LoadOptions, LoadSettings
@@ -21,25 +23,58 @@ PAGE = Path(__file__).parents[1] / "docs" / "reference.md"
 INTRODUCTION = """\
 # Reference
 
-`make reference` writes this page from the code. Fixtures need no import; import the rest as in
-`from pytest_swarm import Cluster`. Fixtures and methods return the classes that are shown without arguments. Times are
-seconds. Editors and type checkers know the types of all arguments.
+This page begins with what most tests need, and ends with [the rest of the API](#the-rest-of-the-api). Fixtures need no
+import; import the classes as in `from pytest_swarm import Cluster`. Times are in seconds.
 
-What this page says goes on working in later versions, and so do the options, commands, labels, routes and file formats
-that the manual names. Other names inside modules may change, and get no alias."""
+Everything on this page keeps working in later versions, and so do the options, commands, labels, routes and file
+formats that the manual names. Other names in modules are internal and may change.
+`make reference` generates this page."""
+REST = "Few tests need these. Their docstrings explain them: use `help()` or your editor."
 
-LIKE = {pytest_swarm.ExistingSwarm: pytest_swarm.Cluster}
-"""A class that can do much of what another can: that is explained once."""
+COMMON: dict[type, str] = {
+    pytest_swarm.Cluster: """deploy deploy_stack service dns nodes leader node node_of client api load_images drain
+        activate kill_task kill kill_leader wait_for_leader failover_seconds heal""",
+    pytest_swarm.Service: "update rollback scale remove tasks nodes logs inspect",
+    pytest_swarm.Load: "load",
+    pytest_swarm.LoadRun: "lost duplicates versions longest_gap update_seconds writes gaps ledger result explain",
+    pytest_swarm.Watch: "watch",
+    pytest_swarm.Stack: "release prepare_release rollback remove",
+    pytest_swarm.Release: "migrate update rollback",
+    pytest_swarm.ComposeSwitch: "serve",
+    pytest_swarm.VersionSwitch: "serve",
+    pytest_swarm.Record: "record",
+    pytest_swarm.Recording: "base_url replay",
+    pytest_swarm.Result: "status findings audits",
+    pytest_swarm.Ledger: "sent lost losses counts kinds percentile",
+    pytest_swarm.DnsLedger: "changes stale_seconds stale_answers wrong_answers incomplete_answers gaps explain",
+    pytest_swarm.Fault: "node seconds heal",
+    pytest_swarm.Healthcheck: "Healthcheck",
+}
+"""The classes and members that most tests need, in the order of the page. Only these are explained."""
+
+LIKE: dict[type, type] = {pytest_swarm.ExistingSwarm: pytest_swarm.Cluster, pytest_swarm.Run: pytest_swarm.LoadRun}
+"""For a class that shares many members with another: those are listed by name only."""
+
+
+class Member(NamedTuple):
+    """A constructor, attribute or method: its signature, and the first paragraph of its docstring."""
+
+    code: str
+    text: str
+
+    @property
+    def name(self) -> str:
+        return re.split(r"[:(]", self.code)[0]
 
 
 def page() -> str:
     """The text of the page."""
     public = [getattr(pytest_swarm, name) for name in pytest_swarm.__all__]
     exceptions = [each for each in public if issubclass(each, BaseException)]
-    classes = [each for each in public if each not in exceptions]
     parts = [INTRODUCTION, "## Fixtures", "\n".join(_fixtures())]
-    parts += [part for each in classes for part in _class(each)]
+    parts += [part for each in COMMON for part in _common(each)]
     parts += ["## Exceptions", "\n".join(_exception(each) for each in exceptions)]
+    parts += ["## The rest of the API", REST, *filter(None, (_rest(each) for each in public if each not in exceptions))]
     return "\n\n".join(parts) + "\n"
 
 
@@ -56,37 +91,53 @@ def _fixtures() -> list[str]:
         if isinstance(given, ast.Subscript) and ast.unparse(given.value) == "Iterator":
             given = given.slice
         found[node.name] = _item(f"{node.name}: {ast.unparse(given)}", f"{_first_paragraph(node)} Scope: {scope}.")
-    # Those with an underscore are for special needs: `swarm` and `load` come first.
+    # `swarm` and `load` come first: those with an underscore are for special needs.
     return [found[name] for name in sorted(found, key=lambda name: "_" in name)]
 
 
-def _class(each: type) -> Iterator[str]:
-    definition = _definition(each)
-    fields = list(_fields(definition))
+def _common(each: type) -> Iterator[str]:
+    """The section of a class, with the members that most tests need."""
+    members = _members(each)
     yield f"## {each.__name__}"
-    if any("dataclass" in ast.unparse(decorator) for decorator in definition.decorator_list):
-        yield f"`{each.__name__}({', '.join(_argument(field) for field, _ in fields)})`"
-    yield _first_paragraph(definition)
-    attributes = [(_declared(field), text) for field, text in fields]
-    attributes += [*_assigned(definition), *_properties(definition)]
-    # What a class declares for the eyes of the type checker is set in its `__init__` too.
-    attributes = list({code.partition(":")[0]: (code, text) for code, text in reversed(attributes)}.values())[::-1]
-    if other := LIKE.get(each):
-        shared = _names(definition) & _names(_definition(other))
-        definition.body = [node for node in definition.body if _name(node) not in shared]
-        attributes = [(code, text) for code, text in attributes if code.partition(":")[0] not in shared]
-        names = ", ".join(f"`{name}`" for name in sorted(shared))
-        yield f"It has these as [`{other.__name__}`](#{other.__name__.lower()}) has them: {names}."
-    if explained := [_item(code, text) for code, text in attributes if text]:
-        yield "\n".join(["Attributes:", "", *explained])
-    if others := [f"`{code}`" for code, text in attributes if not text]:
-        yield f"{'Other attributes' if explained else 'Attributes'}: {', '.join(others)}."
-    if methods := list(_methods(definition, _constants(each))):
-        yield "\n".join(["Methods:", "", *methods])
+    yield _first_paragraph(_definition(each))
+    yield "\n".join(_item(*members[name]) for name in COMMON[each].split())
     if each is pytest_swarm.Load:
         declared = (_declared(field) for field, _ in _fields(_definition(LoadSettings)))
         settings = ", ".join(f"`{each}`" for each in declared if each.partition(":")[0] in LoadOptions.__annotations__)
         yield f"The settings, which [Write a test](first-test.md#loads) explains: {settings}."
+
+
+def _rest(each: type) -> str:
+    """One paragraph with the signatures that no section shows; empty if there are none."""
+    members = _members(each)
+    alike = {member.code for member in _members(LIKE[each]).values()} if each in LIKE else set()
+    shared = sorted(name for name, member in members.items() if member.code in alike)
+    shown = {*COMMON.get(each, "").split(), *shared}
+    codes = ", ".join(f"`{member.code}`" for name, member in members.items() if name not in shown)
+    if each in COMMON:
+        return codes and f"**{each.__name__}** also has {codes}."
+    sentences = [f"**{each.__name__}.** {_first_paragraph(_definition(each))}"]
+    if shared:
+        sentences.append(f"Like `{LIKE[each].__name__}`, it has {', '.join(f'`{name}`' for name in shared)}.")
+    if codes:
+        sentences.append(f"It {'also ' if shared else ''}has {codes}.")
+    return " ".join(sentences)
+
+
+def _members(each: type) -> dict[str, Member]:
+    """The public members of a class, by name."""
+    definition = _definition(each)
+    fields = list(_fields(definition))
+    found = []
+    if any("dataclass" in ast.unparse(decorator) for decorator in definition.decorator_list):
+        found.append((f"{each.__name__}({', '.join(_argument(field) for field, _ in fields)})", ""))
+    found += [(_declared(field), text) for field, text in fields]
+    found += [*_assigned(definition), *_properties(definition), *_methods(definition, _constants(each))]
+    members: dict[str, Member] = {}
+    # An attribute that is declared for the type checker is also assigned in `__init__`: the declaration wins.
+    for member in map(Member._make, found):
+        members.setdefault(member.name, member)
+    return members
 
 
 def _constants(each: type) -> dict[str, object]:
@@ -100,7 +151,7 @@ def _exception(each: type) -> str:
 
 
 def _definition(each: type) -> ast.ClassDef:
-    """The class as it is written, with what it inherits from others of ours below."""
+    """The class as it is written, followed by what it inherits from this package's classes."""
     (definition,) = ast.parse(textwrap.dedent(inspect.getsource(each))).body
     assert isinstance(definition, ast.ClassDef)
     for base in each.__bases__:
@@ -110,13 +161,8 @@ def _definition(each: type) -> ast.ClassDef:
     return definition
 
 
-def _names(definition: ast.ClassDef) -> set[str]:
-    """The public members that are explained where a class defines them."""
-    return {_name(node) for node in definition.body if isinstance(node, ast.FunctionDef) and _is_public(node.name)}
-
-
 def _name(node: ast.stmt) -> str:
-    """What a statement of a class defines; nothing has a name of its own."""
+    """The name that a statement of a class defines, or a unique placeholder."""
     if isinstance(node, ast.AnnAssign):
         return ast.unparse(node.target)
     return node.name if isinstance(node, ast.FunctionDef) else f"line {id(node)}"
@@ -152,7 +198,7 @@ def _properties(definition: ast.ClassDef) -> Iterator[tuple[str, str]]:
             yield f"{node.name}: {ast.unparse(node.returns)}", _first_paragraph(node)
 
 
-def _methods(definition: ast.ClassDef, constants: dict[str, object]) -> Iterator[str]:
+def _methods(definition: ast.ClassDef, constants: dict[str, object]) -> Iterator[tuple[str, str]]:
     for node in definition.body:
         if not isinstance(node, ast.FunctionDef) or _is_property(node) or node.returns is None:
             continue
@@ -168,7 +214,7 @@ def _methods(definition: ast.ClassDef, constants: dict[str, object]) -> Iterator
         arguments.kw_defaults = [each and _value(each, constants) for each in arguments.kw_defaults]
         for argument in filter(None, [*arguments.args, *arguments.kwonlyargs, arguments.kwarg]):
             argument.annotation = None
-        yield _item(f"{name}({ast.unparse(arguments)}) -> {ast.unparse(node.returns)}", _first_paragraph(node))
+        yield f"{name}({ast.unparse(arguments)}) -> {ast.unparse(node.returns)}", _first_paragraph(node)
 
 
 def _value(default: ast.expr, constants: dict[str, object]) -> ast.expr:
