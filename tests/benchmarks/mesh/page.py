@@ -120,6 +120,8 @@ For this page, both engines ran on a User-Mode Linux kernel with IPVS, as a proc
 
 - Command: `make bench-mesh`; `PART=article` selects one part. Parts that were not measured are omitted.
 - System calls and task startup are ten times slower there, so this page has no resource usage or fault recovery times.
+- Slow startup also widens the interval in which Docker routes to a task that is not yet listening, unless the service
+  has a healthcheck. [RESULTS.md](RESULTS.md#the-correctness-matrix) has the native kernel's losses, without the mesh.
 - An invalid run does not cover the whole change, so it may undercount losses.
 """
 
