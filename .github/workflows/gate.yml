@@ -1,10 +1,11 @@
-# Fails a pull request if its rolling update loses more requests than allowed. Call it from your own workflow:
+# Fails a pull request if its rolling update loses more requests than allowed. Copy it to your
+# .github/workflows/, and call it from your own workflow:
 #
 #   jobs:
 #     loss-budget:
-#       uses: OWNER/REPOSITORY/.github/workflows/gate.yml@main
+#       uses: ./.github/workflows/gate.yml
 #       with:
-#         install: pytest-swarm-rollout @ git+https://github.com/OWNER/REPOSITORY
+#         install: ./vendor/swarm-rollout # a copy of this project: see docs/ci.md
 #         tests: tests/rollout
 #         engine: docker # your production orchestrator
 #         loss-budget: lost=0,p99=2s

@@ -18,9 +18,8 @@ BLOCK_SECONDS = "0.8"
 EXAMPLES = {
     "README.md": ("test_update_loses_nothing",),
     "docs/first-test.md": ("test_update_loses_nothing", "test_names_during_an_update"),
-    "docs/faults.md": ("test_a_worker_dies", "test_failover", "test_the_next_leader_takes_over"),
-    "docs/engines.md": ("test_nothing_is_lost",),
-    "docs/stacks.md": ("test_update_loses_nothing", "test_release_and_rollback_lose_nothing"),
+    "docs/faults.md": ("test_a_worker_dies", "test_failover"),
+    "docs/stacks.md": ("test_release_and_rollback_lose_nothing",),
 }
 COMPOSE_FILE = """
 services:
@@ -45,7 +44,7 @@ def shop_images(tmp_path_factory: pytest.TempPathFactory, swarm: Cluster, swarm_
         shop = folder / "shop"
         shop.write_text('#!/bin/sh\nexec /docker-swarm-test "$@"\n')
         shop.chmod(0o755)
-        images[f"shop:{version}"] = folder
+        images[f"shop:{version}"] = images[f"app:{version}"] = folder
     swarm.load_images(images)
     (images["shop:1"] / "compose.yml").write_text(COMPOSE_FILE)
     return images["shop:1"]
@@ -72,7 +71,6 @@ def overlay_networks(swarm: Cluster) -> set[str]:
 def test_an_example_runs(
     swarm: Cluster,
     load: Load,
-    swarm_engine: str,
     shop_images: Path,
     monkeypatch: pytest.MonkeyPatch,
     path: str,
@@ -82,7 +80,7 @@ def test_an_example_runs(
         pytest.skip("these examples need four nodes")
     monkeypatch.chdir(shop_images)
     function = example_named(path, name)
-    given = {"swarm": swarm, "load": load, "swarm_engine": swarm_engine, "order": "start-first"}
+    given = {"swarm": swarm, "load": load}
     function(**{parameter: given[parameter] for parameter in inspect.signature(function).parameters})
 
 

@@ -25,7 +25,6 @@ from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.cli import main as command_line
 from pytest_swarm.cli.replay_options import LOGIN_VARIABLE
-from pytest_swarm.cluster import cleanup
 from pytest_swarm.faults.methods import FaultMethods
 from pytest_swarm.load.settings import LoadSettings
 from tests.documents import CHECKOUT, DOCUMENTS, Example, anchors, commands, examples, first_column, inline, languages
@@ -36,7 +35,6 @@ TYPES = {
     "swarm": "Cluster",
     "fresh_swarm": "Cluster",
     "load": "Load",
-    "shop": "Service",
     "web": "Service",
     "order": "Any",
     "client": "Any",
@@ -159,7 +157,7 @@ def status_of_help(main: Callable[[list[str]], int], arguments: list[str]) -> ob
 def test_a_command_is_taken(
     example: Example, command: str, pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Run as far as that needs no Docker: pytest collects, the clean-up reads its arguments."""
+    """Run as far as that needs no Docker: pytest collects, and the commands parse their arguments."""
     words = shlex.split(command)
     if words[0] == "eval":
         words = shlex.split(words[1].removeprefix("$(").removesuffix(")"))
@@ -176,9 +174,6 @@ def test_a_command_is_taken(
         return
     if program == "pytest":
         call = [sys.executable, "-m", "pytest", *arguments, "--collect-only", "-q", "-p", "no:cacheprovider"]
-    elif program == "pytest-swarm-cleanup":
-        assert status_of_help(cleanup.main, arguments) == 0
-        return
     elif program == "swarm-rollout":
         assert status_of_help(command_line.main, arguments) == 0
         return
@@ -195,6 +190,7 @@ def test_a_command_is_taken(
     elif program in {
         "docker",
         "dockerd",
+        "cd",
         "source",
         "pip",
         "python3",
@@ -227,7 +223,7 @@ def test_a_workflow_gives_what_is_taken(example: Example) -> None:
         assert status_of_help(command_line.main, shlex.split(job["script"][-1])[1:]) == 0
         return
     *_, call = source if isinstance(source, list) else source["jobs"].values()
-    used = CHECKOUT / call["uses"].partition("@")[0].removeprefix("OWNER/REPOSITORY/")
+    used = CHECKOUT / call["uses"].removeprefix("./vendor/swarm-rollout/")
     if used.is_dir():
         inputs = yaml.safe_load((used / "action.yml").read_text())["inputs"]
     else:
@@ -274,7 +270,6 @@ def test_every_option_is_documented() -> None:
         ("advise", ["stacks", "watch"]),
         ("cluster create", ["engines"]),
         ("cluster load", ["engines"]),
-        ("cluster prune", ["engines"]),
         ("clean", ["engines"]),
     ],
 )
@@ -349,18 +344,18 @@ def test_every_python_name_in_a_sentence_exists(path: Path) -> None:
         "ledger": {*dir(Ledger), *dir(DnsLedger), *(field.name for field in dataclasses.fields(DnsLedger))},
         "watch": {*dir(DnsWatch), "samples"},
         "fault": {*dir(Fault), *names_of("faults/fault", "Fault")},
-        "shop": names_of("cluster/service", "Service"),
+        "web": names_of("cluster/service", "Service"),
     }
     assert "ledger" in dir(LoadRun)
     for code in inline(path, "code_inline"):
-        for owner, name in re.findall(r"\b(swarm|run|ledger|watch|fault|shop)\.(\w+)", code.content):
+        for owner, name in re.findall(r"\b(swarm|run|ledger|watch|fault|web)\.(\w+)", code.content):
             if f"{owner}.{name}" in LABELS:
                 continue
             assert name in owners[owner], code.content
 
 
-LABELS = {"swarm.readiness", "swarm.withdraw", "swarm.drain", "swarm.ingress", "swarm.early", "shop.example"}
-"""Of services, and the name of a site."""
+LABELS = {"swarm.readiness", "swarm.withdraw", "swarm.drain", "swarm.ingress", "swarm.early"}
+"""Service labels, which look like attributes of `swarm`."""
 
 
 @functools.cache
