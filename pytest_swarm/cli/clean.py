@@ -58,9 +58,10 @@ def add_clean_command(commands: Commands) -> None:
     clean = commands.add_parser(
         "clean", help="free the disk space of unused images and caches", description=DESCRIPTION
     )
+    clean.add_argument("runs", nargs="*", metavar="RUN", help="remove only these runs, and keep the images")
     clean.add_argument("-a", "--all", action="store_true", help="also remove the clusters of `cluster create`")
     clean.add_argument("--dry-run", action="store_true", help="only list what would be removed")
-    clean.set_defaults(run=_clean, runs=[])
+    clean.set_defaults(run=_clean)
 
 
 def removable(images: Sequence[Image]) -> list[tuple[Image, int]]:
@@ -82,6 +83,8 @@ def _shared_bytes(image: Image, others: Iterable[Image]) -> int:
 @with_engine
 def _clean(host: docker.DockerClient, options: argparse.Namespace, progress: Progress) -> int:
     status = cleanup.prune(host, options)
+    if options.runs:
+        return status
     users = [each.owner for each in cleanup.find_run_resources(host) if each.life is OwnerState.ALIVE or each.is_in_use]
     if users:
         # That process may be about to load an image, or to read a file of the cache.

@@ -85,7 +85,7 @@ def save_images(
     archives = {image_id: _cached(cache, image_id) for image_id in in_engine}
     missing = [image_id for image_id, archive in archives.items() if not archive.path.exists()]
     if missing:
-        progress(f"saving {len(missing)} of the images for the nodes")
+        progress(f"saving {len(missing)} image{'s' * (len(missing) > 1)} for the nodes")
     if len(missing) > 1 and keeps_ids(host):
         _save(stream_images(host, missing), [archives[each].path for each in missing], cache)
     else:

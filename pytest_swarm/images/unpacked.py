@@ -97,7 +97,7 @@ def _unpack(
         index = _new_volume(cache, host)
         missing = {fingerprints[name]: image for name, image in images.items()}
     if missing:
-        progress(f"unpacking {len(missing)} of the images for the nodes")
+        progress(f"unpacking {len(missing)} image{'s' * (len(missing) > 1)} for the nodes")
         with _engine(host, node_image, index.volume) as engine:
             index.images |= _load(engine, missing, host, cache, progress)
     ids = {name: index.images[key] for name, key in fingerprints.items()}

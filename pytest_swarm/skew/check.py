@@ -44,7 +44,7 @@ class Check:
         stages, control, started = self._stages, self._control, time.time()
         control.tally.all_new = Combination.UPDATED if self._is_due(Combination.UPDATED) else Combination.NEW
         if control.reruns:
-            self._progress("running the tests on the old version, under load")
+            self._progress("running the tests on the old version, just before the release")
             control.reruns.repeat_control(stages.live())
         if stages.backend.layout.is_disposable:
             control.tally.excused |= logged_errors(stages.backend.logs(started - control.seconds)).keys()

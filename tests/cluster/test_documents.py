@@ -23,7 +23,7 @@ EXAMPLES = {
 }
 COMPOSE_FILE = """
 services:
-  web: {image: "shop:1", build: ., command: /shop, ports: ["8080:8080"], deploy: {replicas: 2}}
+  web: {image: "app:1", build: ., command: /shop, ports: ["8080:8080"], deploy: {replicas: 2}}
 """
 CASES = [(path, name) for path, names in EXAMPLES.items() for name in names]
 
@@ -44,10 +44,10 @@ def shop_images(tmp_path_factory: pytest.TempPathFactory, swarm: Cluster, swarm_
         shop = folder / "shop"
         shop.write_text('#!/bin/sh\nexec /docker-swarm-test "$@"\n')
         shop.chmod(0o755)
-        images[f"shop:{version}"] = images[f"app:{version}"] = folder
+        images[f"app:{version}"] = folder
     swarm.load_images(images)
-    (images["shop:1"] / "compose.yml").write_text(COMPOSE_FILE)
-    return images["shop:1"]
+    (images["app:1"] / "compose.yml").write_text(COMPOSE_FILE)
+    return images["app:1"]
 
 
 @pytest.fixture

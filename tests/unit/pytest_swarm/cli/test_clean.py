@@ -114,6 +114,14 @@ def test_images_and_cache_go_and_their_size_is_printed(
     assert told[-1] == "500.3 MB of images and cache were removed"
 
 
+def test_a_named_run_is_all_that_is_removed(engine: Engine, cache: Path) -> None:
+    before = names(cache)
+
+    assert main.main(["clean", "0badcafe"]) == 0
+
+    assert (engine.removed, names(cache)) == ([], before)
+
+
 def test_a_dry_run_removes_nothing(engine: Engine, cache: Path, capsys: pytest.CaptureFixture[str]) -> None:
     before = names(cache)
 
