@@ -235,7 +235,7 @@ bench-deploys: images
 	@TIMES=$(TIMES) REMARK='$(REMARK)' $(BOTH) tests/benchmarks/deploys $(if $(DEPLOY),-k '$(DEPLOY)'); status=$$?; \
 	.venv/bin/python -m tests.benchmarks.deploys.page && exit $$status
 
-# Check releases of real applications, on / alone and with a recording: tests/benchmarks/RELEASES.md. Takes hours, and
+# Run `skew` on releases of real applications: tests/benchmarks/RELEASES.md. Takes hours, and
 # needs micromamba. PAIR=wagtail checks only those pairs. REMARK adds a note about the machine to the page.
 bench-releases: images browser
 	.venv/bin/python -m tests.benchmarks.releases $(PAIR) --times $(TIMES) --remark '$(REMARK)'

@@ -13,12 +13,11 @@ from tests.benchmarks.releases.results import Break, Check, Measured
 from tests.benchmarks.releases.scoring import Score, score
 from tests.benchmarks.results import spread
 
-ENGINES = {
-    "compose": "`skew`",
-    "orchestrator": "`check`, on this project's orchestrator",
-    "docker": "`check`, on Docker's swarm mode",
-}
-_MODES = {False: "on `/`", True: "with a recording"}
+ENGINES = {"compose": "`skew`", "orchestrator": "`check`", "docker": "`check --engine docker`"}
+Mode = tuple[str, bool]
+"""An engine, and whether the check had a recording."""
+_GROUPS = {False: "Applications that the check was developed on", True: "Applications that it was not developed on"}
+_VERDICT_LINES = 12
 _BREAKS_SHOWN = 5
 _EXCEPTION_CHARACTERS = 130
 
@@ -36,26 +35,32 @@ def page_of(results: Mapping[str, Measured]) -> str:
     ]
     return _PAGE.format(
         measured=f"Measured {period} on {machines}." if checks else "No check has been run yet.",
-        results="".join(_section(name, known) for name in ENGINES if any(each.engine == name for each in checks)),
+        results="".join(
+            _section(title, own)
+            for is_held_out, title in _GROUPS.items()
+            if (own := {pair: each for pair, each in known.items() if pair.application.is_held_out is is_held_out})
+        ),
         applications=_table(applications),
         details="\n\n".join("\n".join(_details(pair, measured)) for pair, measured in known.items()),
     )
 
 
-def _section(engine: str, known: Mapping[Pair, Measured]) -> str:
-    totals = "\n".join(
-        f"- {title[0].upper()}{title[1:]}: {_totals(known, engine, mode)}" for mode, title in _MODES.items()
-    )
-    rows = [_row(pair, measured, engine) for pair, measured in known.items()]
-    return f"## {ENGINES[engine]}\n\n{totals}\n\n{_table(rows)}\n\n"
+def _section(title: str, known: Mapping[Pair, Measured]) -> str:
+    modes = [(engine, recorded) for recorded in (True, False) for engine in ENGINES]
+    modes = [mode for mode in modes if any(_checks(each, *mode) for each in known.values())]
+    totals = "\n".join(f"- {_name(mode)}: {_totals(known, *mode)}" for mode in modes)
+    return f"## {title}\n\n{totals}\n\n{_table([_row(pair, each, modes) for pair, each in known.items()])}\n\n"
+
+
+def _name(mode: Mode) -> str:
+    engine, recorded = mode
+    return ENGINES[engine] + ("" if recorded else " on `/` alone")
 
 
 def _totals(known: Mapping[Pair, Measured], engine: str, recorded: bool) -> str:
     scores = [(bool(each.truth), _scores(each, engine, recorded)) for each in known.values()]
     breaking = [counts for breaks, counts in scores if breaks and counts]
     safe = sum((counts for breaks, counts in scores if not breaks), Counter[Score]())
-    if not breaking and not safe:
-        return "not run."
     found = sum(set(counts) == {Score.FOUND} for counts in breaking)
     return (
         f"found {found} of {len(breaking)} breaking releases; "
@@ -63,23 +68,13 @@ def _totals(known: Mapping[Pair, Measured], engine: str, recorded: bool) -> str:
     )
 
 
-def _row(pair: Pair, measured: Measured, engine: str) -> dict[str, str]:
-    plain, recorded = (_checks(measured, engine, mode) for mode in _MODES)
-    scores = {title: _scores(measured, engine, mode) for mode, title in _MODES.items()}
-    total = sum(scores.values(), Counter[Score]())
+def _row(pair: Pair, measured: Measured, modes: Sequence[Mode]) -> dict[str, str]:
     return {
         "release": _title(pair),
         "truth": "breaks" if measured.truth else "safe",
-        **{title: _cell(counts) for title, counts in scores.items()},
-        "routes": spread([check.routes for check in recorded if check.routes], "{:.0f}"),
-        "false alarms": "" if measured.truth or not total else f"{total[Score.FALSE_ALARM]} of {total.total()}",
-        "seconds on `/`": _median([check.seconds for check in plain]),
-        "seconds with a recording": _median([check.seconds for check in recorded]),
-        "recording + replay": " + ".join(
-            _median([getattr(check, name) for check in recorded])
-            for name in ("recording_seconds", "replay_seconds")
-            if recorded
-        ),
+        **{_name(mode): _cell(_scores(measured, *mode)) for mode in modes},
+        "routes": spread([check.routes for check in measured.checks if check.routes], "{:.0f}"),
+        "seconds": ", ".join(_median([check.seconds for check in _checks(measured, *mode)]) or "-" for mode in modes),
     }
 
 
@@ -100,7 +95,8 @@ def _details(pair: Pair, measured: Measured) -> Iterator[str]:
     examples = {(check.engine, check.recorded, score(truth, check)): check for check in measured.checks}
     for (engine, recorded, result), check in sorted(examples.items()):
         if result is not Score.PASSED:
-            yield f"\n{ENGINES[engine]}, {_MODES[recorded]}, {result}:\n\n```text\n{check.verdict}\n```"
+            shown = "\n".join((check.output or check.verdict).splitlines()[:_VERDICT_LINES]).rstrip()
+            yield f"\n{_name((engine, recorded))}, {result}:\n\n```text\n{shown}\n```"
 
 
 def _break_row(real: Break) -> dict[str, str]:
@@ -136,12 +132,12 @@ def _table(rows: Sequence[Mapping[str, str]]) -> str:
 _PAGE = """\
 # Real releases
 
-Whether `swarm-rollout check` finds the releases of real applications that break the version beside them, without being
+Whether `swarm-rollout skew` finds the releases of real applications that break the version beside them, without being
 told where. {measured}
 Command: `make bench-releases`; `python -m tests.benchmarks.releases --help` shows how to run a part.
 
-Each pair is checked with `swarm-rollout check compose.yml --image NEW --rollback --nodes 2`, once on `/` alone and once
-with a recording. A site is recorded with `--explore --login`, and an API with `--run` and its end-to-end tests.
+Each pair is checked with `swarm-rollout skew compose.yml --image NEW`: a site with `--explore --login`, and an API with
+`--run` and its end-to-end tests. `--engine orchestrator` repeats that with `check --rollback --nodes 2`.
 
 {results}## How to read the results
 
@@ -156,17 +152,18 @@ with a recording. A site is recorded with `--explore --login`, and an API with `
 | false alarm | the check blamed a safe release for a failed route, service, request or update |
 | no result | the run was unproven or invalid, or the check itself failed |
 
-Numbers in parentheses count runs. Seconds are medians, and routes min/median/max: a run with few routes proves little.
+Numbers in parentheses count runs. Seconds are medians, one for each command, and routes are min/median/max: a run with
+few routes proves little. Each verdict below is cut after twelve lines.
 
 ## The applications
 
 {applications}
 
-Images are built from pinned packages of PyPI and conda-forge, on Debian's C library. The compose files, settings and
-end-to-end tests were written for this benchmark, by the same author as the truth scripts. The pairs were chosen by
-their migrations, so breaking releases are more frequent here than in practice. The explorer and the replay were
-developed on some of these applications, and improved where they missed a break, so expect more
-misses on others.
+Images are built from pinned packages of PyPI, conda-forge and Debian, whose mirrors drop superseded versions in time.
+The compose files, settings and end-to-end tests were written for this benchmark, by the same author as the truth
+scripts. The pairs were chosen by their migrations, so breaking releases are more frequent here than in practice. The
+check was improved wherever it missed a break in the first group of applications, so the second group, with the result
+of its first run, says more about your application.
 
 ## The ground truth
 

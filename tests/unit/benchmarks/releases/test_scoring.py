@@ -64,8 +64,7 @@ def test_the_page_keeps_misses_and_false_alarms() -> None:
             "oauth-3.2.0": Measured([], [check("passed"), check("passed"), check(failed_services=1)]),
         }
     )
-    assert "With a recording: found 0 of 1 breaking releases; false alarms in 1 of 3 runs" in page
-    assert "On `/`: not run." in page
+    assert "`check --engine docker`: found 0 of 1 breaking releases; false alarms in 1 of 3 runs" in page
     assert "passed (2), false alarm (1)" in page
     assert "missed:\n\n```text\nnothing lost\n" in page
 
