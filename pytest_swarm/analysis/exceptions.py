@@ -6,14 +6,23 @@ import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import IntEnum
+from typing import NamedTuple
 
 MAX_LENGTH = 300
+SEARCHED_LINES = 1000
+"""How much of a failed task's log to read: hundreds of frames may follow an exception."""
 _MAX_SCANNED = 2000
 _MAX_JSON_DEPTH = 3
 
 _ESCAPES = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f]")
 _TRACEBACK = "Traceback (most recent call last)"
-_FRAME = re.compile(r"\s+(at |from |File \"|\.\.\. \d+ )|#\d+ |goroutine \d+ ")
+_FRAME = re.compile(
+    r"\s+(?:at |from |File \"|\.\.\. \d+ )|#\d+ |goroutine \d+ "
+    r"|\s*(?:\[\S+\] )*\S+(?: \(\S+\) \S+)?:\d+:in [`'][^']*'$"  # Ruby, as Rake and Rails print it
+    r"|\s+\S+\.go:\d+|created by |(?:[\w.-]+/)*[\w-]+\.(?:\(\*?\w+\)\.)?[\w.\[\]]+\((?:[{0.].*)?\)$"  # Go
+    r"|\s*(?:\S+ +)?\d+▕|\s+\+\d+ vendor frames|\s*\d+ +\S+\.php:\d+$|\s*thrown in |Stack trace:$"  # PHP
+    r"|\s*[\^~]+$|\s+(?:throw|raise) "  # source code
+)
 _ACCESS = re.compile(r"\b(GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS) +\"?/\S*( HTTP/[\d.]+)?\"? +(\S+ )?\d{3}\b")
 _NAME = r"[\w.:\\$]"
 _TYPE = rf"(?<!{_NAME})(?:[A-Za-z]{_NAME}{{0,150}})?(?:Error|Exception|Violation|Invalid|NotFound)"
@@ -24,6 +33,7 @@ _EXCEPTION = re.compile(
     r"|(?:(?<=in `)|(?<=in '))[^']+': (?P<ruby>.+ \([A-Z][\w:]+\))$"
     r"|\bpanic(?: serving \S+|ked at .+)?: "
     r"|^fatal error: |\b(?:Fatal|Parse) error: (?! *Uncaught)"
+    r"|^(?:[a-z_]\w*\.)+[A-Z]\w*[a-z]: \S"  # a qualified type of any name: `shop.DoesNotExist: ...`
     r"|^error: "  # Node's PostgreSQL driver, among others
 )
 _ERROR_LEVEL = re.compile(
@@ -32,19 +42,27 @@ _ERROR_LEVEL = re.compile(
 )
 _FAILURE_WORDS = re.compile(
     r"\b(?:error|exception|fatal|failed|cannot|could not|unable to|refused|denied|no such|not found|unknown column"
-    r"|does not exist|doesn't exist|violates|out of memory|segmentation fault)\b",
+    r"|does not exist|doesn't exist|violates|out of memory|segmentation fault|SQLSTATE(?=\[))\b",
     re.IGNORECASE,
 )
 _DATABASE_WORDS = re.compile(r"SQLSTATE|\bpq: |\b(?:column|relation|table|constraint)\b", re.IGNORECASE)
 _POSTGRES_ERROR = re.compile(r"\bERROR:  ")
 _NO_ERROR = re.compile(r"\b(?:STATEMENT|DETAIL|HINT|CONTEXT|QUERY|LOG|NOTICE):  |(?i:\b(?:warning|deprecated)\b)")
 """PostgreSQL repeats the statement of an error, with its values."""
+_WARNING = re.compile(
+    r"\b(?:WARN|WARNING|NOTICE|INFO|DEBUG)\b|\[(?i:(?:\w+:)?(?:w|warn|warning|notice|note|info|debug))\]"
+    r"|(?:[Ww]arning|Deprecated|Notice): |\bLOG:  |\blevel=\"?(?:warn|info|debug)|^npm warn "
+    r"|\bAH0055[78]: "  # Apache's advice to set ServerName has no level
+)
+_FATAL = re.compile(r"\b(?:ERROR|FATAL|CRITICAL|PANIC|SEVERE)\b|\b(?:Fatal|Parse) error: ")
+"""A supervisor such as PHP-FPM logs its workers' errors as warnings."""
 # The keys of structured logs, in any case and at any depth.
 _ERROR_KEY = re.compile(r"(?:^|[._@])(?:exception|exc_info|err|error|stack|stack_?trace|traceback)(?:[._]?message)?$")
 _MESSAGE_KEY = re.compile(r"^@?(?:message|msg|event|log|text)$")
 _LEVEL_KEY = re.compile(r"(?:level|severity)(?:_?(?:name|text))?$")
 _ERROR_PARTS = (re.compile(r"(?:type|name|class|kind)$"), re.compile(r"(?:message|msg|value)$"))
 _ERROR_LEVELS = {"error", "err", "fatal", "critical", "panic", "dpanic", "severe", "alert", "emergency"}
+_WARNING_LEVELS = {"warn", "warning", "notice", "info", "debug"}
 _PINO_ERRORS = (50, 60)  # loggers with other scales also write the level's name
 
 
@@ -55,23 +73,42 @@ class _Rank(IntEnum):
     EXCEPTION = 4
 
 
+class _Candidate(NamedTuple):
+    rank: _Rank
+    text: str
+    is_warning: bool = False
+    """Whether the program logged it below the error level."""
+
+
 def relevant_line(lines: Sequence[str], redact: Callable[[str], str] = str) -> str:
     """Return the line that best explains a failure, or "" if none does. `redact` masks it before it is cut.
 
     An exception outranks a line at error level, which outranks a line that only mentions a failure. Of several
     failures, the last one is quoted. Of a chain, it is the exception that the language prints last: Python's
-    outermost, which is the one that was not handled, and Java's root cause.
+    outermost, which is the one that was not handled, and Java's root cause. A warning is quoted only if it has an
+    exception, and the log has no error.
     """
-    best, quoted = 0, ""
-    for rank, text in _candidates([part for line in lines for part in line.splitlines()]):
-        if rank >= best:
-            best, quoted = rank, text
-    return shortened(quoted, redact)
+    return shortened(_cause(lines), redact)
+
+
+def excerpt(lines: Sequence[str], count: int, redact: Callable[[str], str] = str) -> list[str]:
+    """Return the last `count` lines of a log without its stack frames, masked. They include the `relevant_line`."""
+    last = [shortened(line, redact) for line in list(_messages(lines))[-count:]]
+    cause = relevant_line(lines, redact)
+    if not cause or any(cause in line for line in last):
+        return last
+    return [cause, "...", *last[max(0, len(last) + 2 - count) :]]
+
+
+def last_message(lines: Sequence[str], redact: Callable[[str], str] = str) -> str:
+    """Return the last line that is neither a stack frame nor a warning, or ""."""
+    messages = [line for line in _messages(lines) if not _is_warning(line, len(line))]
+    return shortened(messages[-1], redact) if messages else ""
 
 
 def errors_in(lines: Sequence[str]) -> Iterator[str]:
     """Yield the exceptions and SQL errors of a log, unmasked. Other lines at error level are too often harmless."""
-    for rank, text in _candidates([part for line in lines for part in line.splitlines()]):
+    for rank, text, _ in _candidates([part for line in lines for part in line.splitlines()]):
         if found := _POSTGRES_ERROR.search(text):
             yield text[found.start() :]
         elif rank >= _Rank.DATABASE_ERROR and not _NO_ERROR.search(text):
@@ -84,7 +121,33 @@ def shortened(text: str, redact: Callable[[str], str] = str) -> str:
     return quoted if len(quoted) <= MAX_LENGTH else quoted[: MAX_LENGTH - 3] + "..."
 
 
-def _candidates(lines: Sequence[str], depth: int = 0) -> Iterator[tuple[_Rank, str]]:
+def _cause(lines: Sequence[str]) -> str:
+    best, quoted = 0, ""
+    for rank, text, is_warning in _candidates([part for line in lines for part in line.splitlines()]):
+        if is_warning and rank is not _Rank.EXCEPTION:
+            continue
+        if (own := _Rank.FAILURE_WORD if is_warning else rank) >= best:
+            best, quoted = own, text
+    return quoted
+
+
+def _messages(lines: Sequence[str]) -> Iterator[str]:
+    """Yield the lines that are not blank, stack frames, or the source code below a Python frame."""
+    is_source = False
+    for whole in lines:
+        line = _ESCAPES.sub("", whole[:_MAX_SCANNED]).rstrip()
+        is_source = line.startswith('  File "') or (is_source and line.startswith("    "))
+        if line and not is_source and not _FRAME.match(line):
+            yield whole
+
+
+def _is_warning(line: str, before: int) -> bool:
+    """Whether the line declares a level below error, starting before this column."""
+    found = _WARNING.search(line)
+    return found is not None and found.start() <= before and not _FATAL.search(line)
+
+
+def _candidates(lines: Sequence[str], depth: int = 0) -> Iterator[_Candidate]:
     # The column at which the open Python traceback starts; a logger may put a prefix before each line.
     margin: int | None = None
     for whole in lines:
@@ -97,7 +160,7 @@ def _candidates(lines: Sequence[str], depth: int = 0) -> Iterator[tuple[_Rank, s
             margin = start if line[:start].strip(" |+") or "|" in line[:start] else 0
         elif margin is not None and (name := _python_exception(line, margin)):
             margin = None
-            yield _Rank.EXCEPTION, name
+            yield _Candidate(_Rank.EXCEPTION, name)
         elif margin is not None and (line.startswith("  ") or line[margin:].startswith("  ")):
             continue  # Source code, which may itself name an exception.
         elif (candidate := _ranked(line)) is not None:
@@ -112,21 +175,22 @@ def _python_exception(line: str, margin: int) -> str:
     return ""
 
 
-def _ranked(line: str) -> tuple[_Rank, str] | None:
+def _ranked(line: str) -> _Candidate | None:
     if _FRAME.match(line) or line.lstrip().startswith(("throw ", "raise ")):
         return None
     if (found := _EXCEPTION.search(line)) and not re.search(r"\bServer Error: ", line[: found.end()]):
-        return _Rank.EXCEPTION, found["ruby"] or line[found.start() :]
+        return _Candidate(_Rank.EXCEPTION, found["ruby"] or line[found.start() :], _is_warning(line, found.start()))
     if re.fullmatch(_TYPE, line):
         # A type without a message explains little; the error's properties may follow.
-        return _Rank.DATABASE_ERROR, line
-    if _ERROR_LEVEL.search(line):
+        return _Candidate(_Rank.DATABASE_ERROR, line)
+    if found := _ERROR_LEVEL.search(line):
         rank = _Rank.ERROR_LEVEL
-    elif _FAILURE_WORDS.search(line) and not _ACCESS.search(line):
+    elif (found := _FAILURE_WORDS.search(line)) and not _ACCESS.search(line):
         rank = _Rank.FAILURE_WORD
     else:
         return None
-    return (_Rank.DATABASE_ERROR if _DATABASE_WORDS.search(line) else rank), line
+    rank = _Rank.DATABASE_ERROR if _DATABASE_WORDS.search(line) else rank
+    return _Candidate(rank, line, _is_warning(line, found.start()))
 
 
 def _json_object(line: str) -> dict[str, object] | None:
@@ -139,19 +203,21 @@ def _json_object(line: str) -> dict[str, object] | None:
     return entry if isinstance(entry, dict) else None
 
 
-def _json_candidates(entry: dict[str, object], depth: int) -> Iterator[tuple[_Rank, str]]:
+def _json_candidates(entry: dict[str, object], depth: int) -> Iterator[_Candidate]:
     if depth >= _MAX_JSON_DEPTH:
         return
     members = list(_members(entry, _MAX_JSON_DEPTH))
     message = _first_text(members, _MESSAGE_KEY)
     levels = {str(value).lower() for key, value in members if _LEVEL_KEY.search(key)}
-    if levels & _ERROR_LEVELS or entry.get("level") in _PINO_ERRORS:
-        yield _Rank.ERROR_LEVEL, _ESCAPES.sub("", message.partition("\n")[0])
-    yield from _candidates(message.splitlines(), depth + 1)
+    is_error = bool(levels & _ERROR_LEVELS) or entry.get("level") in _PINO_ERRORS
+    found = [_Candidate(_Rank.ERROR_LEVEL, _ESCAPES.sub("", message.partition("\n")[0]))] if is_error else []
+    found += _candidates(message.splitlines(), depth + 1)
     for key, value in members:
         if _ERROR_KEY.search(key) and (text := _error_text(value)):
-            yield _Rank.DATABASE_ERROR, _ESCAPES.sub("", text.partition("\n")[0])
-            yield from _candidates(text.splitlines(), depth + 1)
+            found.append(_Candidate(_Rank.DATABASE_ERROR, _ESCAPES.sub("", text.partition("\n")[0])))
+            found += _candidates(text.splitlines(), depth + 1)
+    is_warning = not is_error and bool(levels & _WARNING_LEVELS)
+    yield from (each._replace(is_warning=each.is_warning or is_warning) for each in found)
 
 
 def _members(entry: dict[str, object], depth: int) -> Iterator[tuple[str, object]]:
