@@ -103,7 +103,7 @@ class Trait(Flag):
     VERSION_SKEW = _SKEW | QUOTES_RESPONSE
 
 
-_SEE_LOGS = "Check `docker service logs`."
+_SEE_LOGS = "Read the service's log, which is saved in the folder `logs` of the run's results."
 
 
 class Cause(Enum):

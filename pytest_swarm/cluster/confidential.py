@@ -43,22 +43,31 @@ def _words(argument: str) -> list[str]:
         return [word.strip("\"';") for word in argument.split()]
 
 
+def secrets_in_spec(spec: Mapping[str, Any]) -> list[str]:
+    """Return the secrets in the environment and the command of a service."""
+    container = _container_of(spec)
+    argv = [*(container.get("Command") or ()), *(container.get("Args") or ())]
+    inner = argv
+    for _ in range(_NESTED_SHELLS):
+        inner = [word for argument in inner for word in _words(argument)]
+        argv = [*argv, "", *inner]
+    pairs = [each.partition("=")[::2] for each in (*(container.get("Env") or ()), *argv)]
+    pairs += [("", argument) for argument in argv]
+    pairs += [(option, value) for option, value in itertools.pairwise(argv) if option.startswith("--")]
+    return list(secret_values(pairs))
+
+
+def _container_of(spec: Mapping[str, Any]) -> Mapping[str, Any]:
+    return (spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}
+
+
 class OutputFilter:
     """Redacts the secrets in a service's specification, and the `supplied` values, from the service's output."""
 
     def __init__(self, spec: Mapping[str, Any], supplied: Collection[str]) -> None:
-        container = (spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}
-        argv = [*(container.get("Command") or ()), *(container.get("Args") or ())]
-        inner = argv
-        for _ in range(_NESTED_SHELLS):
-            inner = [word for argument in inner for word in _words(argument)]
-            argv = [*argv, "", *inner]
-        pairs = [each.partition("=")[::2] for each in (*(container.get("Env") or ()), *argv)]
-        pairs += [("", argument) for argument in argv]
-        pairs += [(option, value) for option, value in itertools.pairwise(argv) if option.startswith("--")]
         # The verdict names the service and its image anyway.
-        public = f"{spec.get('Name', '')} {container.get('Image', '')}"
-        self.mask_known = Mask.of(each for each in (*secret_values(pairs), *supplied) if each not in public).clean
+        public = f"{spec.get('Name', '')} {_container_of(spec).get('Image', '')}"
+        self.mask_known = Mask.of(each for each in (*secrets_in_spec(spec), *supplied) if each not in public).clean
 
     def __call__(self, text: str) -> str:
         """Remove known values and anything that looks like a secret: an existing swarm's secrets are unknown."""

@@ -12,11 +12,13 @@ import secrets
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
 from pytest_swarm.cluster.conditions import FAILED_STATES, ApiObject, describe_tasks, service_converged, state_of
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.service_spec import Spec, with_container
 from pytest_swarm.cluster.submission import api_errors, submit
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.cluster.swarm_logs import Logged, keep_log
 from pytest_swarm.cluster.task_logs import last_lines
 from pytest_swarm.host.ownership import SERVICE_LABEL
 from pytest_swarm.runtime.errors import ExpectedError
@@ -29,7 +31,6 @@ _START_SECONDS = 300.0  # includes pulling the image
 _REQUEST_SECONDS = 30.0
 _POLL_SECONDS = 0.2
 _LOG_LINES = 12
-_MAX_LINE_CHARACTERS = 300
 _MAX_NAME_PREFIX = 48  # a service's name has at most 63 characters
 _WAITING_STATES = ("new", "pending", "assigned", "accepted", "preparing")
 
@@ -40,7 +41,7 @@ class NotRemoved(ExpectedError):
 
 @dataclasses.dataclass(frozen=True)
 class Exit:
-    """Why a task failed, and the end of its log, with secrets masked. Both are empty if it succeeded."""
+    """Why a task failed, and an excerpt of its log, with secrets masked. Both are empty if it succeeded."""
 
     failure: str = ""
     log: tuple[str, ...] = ()
@@ -95,9 +96,10 @@ def _attempt(swarm: Swarm, spec: Spec, timeout: float) -> Exit:
         except api_errors(DeadlineExceeded) as error:
             return Exit(redact(f"the swarm did not accept it: {one_line(error)}"))
         failure = _wait_for_exit(swarm, service_id, timeout)
+        keep_log(swarm, Logged(service_id, spec, "migration"))
         if not failure:
             return Exit()
-        lines = [redact(line)[:_MAX_LINE_CHARACTERS] for line in last_lines(swarm.api, service_id, _LOG_LINES)]
+        lines = excerpt(last_lines(swarm.api, service_id, SEARCHED_LINES), _LOG_LINES, redact)
         return Exit(redact.mask_known(failure), tuple(lines), _was_rejected(swarm, service_id))
     finally:
         # By name: an interrupted request may have created the service.

@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
+from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.cluster import conditions, service_spec
@@ -28,6 +29,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 
 __tracebackhide__ = is_expected
 CONVERGE_SECONDS = 120.0
+QUOTED_LINES = 5
 _POLL_SECONDS = 0.2
 _TASK_POLL_SECONDS = 1.0  # during an update: listing the tasks more often would slow it down
 
@@ -288,7 +290,7 @@ class Service:
             for name, node_id in self.cluster.node_ids().items():
                 reason = reason.replace(node_id, name)
             health = healthcheck_output(self.cluster.nodes, self.id, redact)
-            log = [redact(line) for line in self.last_words()]
+            log = excerpt(self.last_words(SEARCHED_LINES), QUOTED_LINES, redact)
         reason = redact.mask_known(reason) + (f"; healthcheck output: {health}" if health else "")
         return "\n    ".join([f"{reason}\nThe log of {self.name} ends:", *log]) if log else reason
 

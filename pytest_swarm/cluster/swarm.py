@@ -12,6 +12,7 @@ from pytest_swarm.analysis.phases import Operation, Replacement
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.conditions import AT_REST, is_running, node_is_empty, slot_of
 from pytest_swarm.cluster.engines import Engine
+from pytest_swarm.cluster.log_archive import LogArchive
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import deployment_of
 from pytest_swarm.cluster.submission import create_from_spec, submit
@@ -69,6 +70,7 @@ class Swarm(abc.ABC):
         """The updates, drains and faults so far, which divide a load run into phases."""
         self.confidential: set[str] = set()
         """Values supplied by the user that are masked in messages and archives."""
+        self.log_archive = LogArchive()
         self._services: list[Service] = []
 
     @property

@@ -15,11 +15,14 @@ from pytest_swarm.cluster.conditions import FAILED_STATES, ApiObject, state_of
 from pytest_swarm.host.engine_client import SERVICE_LABEL, engine_errors
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 
+TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z ")
+"""What the option `timestamps` puts before each line."""
 # The API prefixes each line with the IDs of the node, the service and the task.
 _DETAILS = re.compile(r"\S*com\.docker\.swarm\.task\.id=(\w+)\S* ?")
 _MAX_OUTPUT_CHARACTERS = 300
 _MAX_LOG_BYTES = 4 * 1024 * 1024
 _LAST_LINES_SECONDS = 10.0
+_MAX_BLANK_LINES = 100
 _FRAME_HEADER = re.compile(rb"[\0-\3]\0\0\0(....)", re.DOTALL)
 
 
@@ -76,7 +79,9 @@ def read_log(api: Any, path: str, options: Mapping[str, int], seconds: float) ->
 
 def last_lines(api: Any, service_id: str, count: int) -> list[str]:
     """Return the `failure_log` of a service; nothing after an error, because a failure is useful without its log."""
-    text = read_log(api, f"services/{service_id}", {"details": 1, "tail": 10 * count}, _LAST_LINES_SECONDS)
+    text = read_log(
+        api, f"services/{service_id}", {"details": 1, "tail": count + _MAX_BLANK_LINES}, _LAST_LINES_SECONDS
+    )
     try:
         return failure_log(text, api.tasks(filters={"service": service_id}), count)
     except engine_errors():

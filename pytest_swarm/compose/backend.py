@@ -6,7 +6,10 @@ import contextlib
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
+from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
+from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.phases import MIGRATION, Operation
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService
@@ -119,6 +122,10 @@ class ComposeBackend:
             schema=self._schemas.compare(),
         )
 
+    def save_logs(self, results: Path) -> list[RunFinding]:
+        """Return any failure."""
+        return self._stack.save_logs(results)
+
     def close(self) -> None:
         """Wait for the containers that are being started or removed."""
         self._threads.shutdown()
@@ -144,9 +151,8 @@ class ComposeBackend:
             failure = f"it did not end within {MIGRATION_SECONDS:g} s"
         operation = Operation(f"{'failed ' * bool(failure)}{MIGRATION}", started, time.time(), has_failed=bool(failure))
         self.operations.append(operation)
-        log = (
-            tuple(each.redact(each.text) for each in task.log(0.0, self.confidential)[-_LOG_LINES:]) if failure else ()
-        )
+        lines = task.log(0.0, self.confidential)[-SEARCHED_LINES:] if failure else []
+        log = tuple(excerpt([each.text for each in lines], _LOG_LINES, lines[0].redact)) if lines else ()
         seconds = round(operation.seconds, 3)
         self._runs.append(
             MigrationRun(template.service, template.image, bool(migration.command), seconds, failure, log)

@@ -12,6 +12,7 @@ from typing import Any
 from pytest_swarm.analysis.exceptions import relevant_line
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.log_files import LogSource
 from pytest_swarm.compose.engine import Engine
 from pytest_swarm.compose.files import File, archive_of
 from pytest_swarm.host.engine_client import engine_errors
@@ -85,7 +86,11 @@ class Template:
             api.start(name)
         except engine_errors() as error:
             raise OperationFailed(f"{self.service} ({self.image}) cannot be started: {one_line(error)}") from None
-        return Task(self, name)
+        task = Task(self, name, tuple(command))
+        role = "" if is_live else "migration" if links is None else "copy"
+        label = f"{self.service}.{name.rpartition('-')[2]}"
+        self.engine.started[name] = LogSource(self.service, label, f"containers/{name}", task.spec, role)
+        return task
 
 
 @dataclasses.dataclass(frozen=True, eq=False)
@@ -94,6 +99,15 @@ class Task:
 
     template: Template
     name: str
+    command: Sequence[str] = dataclasses.field(default=(), repr=False)
+
+    @property
+    def spec(self) -> Mapping[str, Any]:
+        """What masking needs, in the format of a service's specification."""
+        template, config = self.template, self.template.details["Config"]
+        words = [*(config["Entrypoint"] or ()), *(config["Cmd"] or ()), *self.command]
+        container = {"Image": template.image, "Env": config["Env"], "Args": words}
+        return {"Name": template.service, "TaskTemplate": {"ContainerSpec": container}}
 
     @property
     def container(self) -> Container:
@@ -116,10 +130,7 @@ class Task:
 
     def log(self, since: float, confidential: Collection[str], offset: float = 0.0) -> list[LogLine]:
         """Return the lines since a Unix time. The engine's clock is `offset` seconds ahead."""
-        template, config = self.template, self.template.details["Config"]
-        words = [*(config["Entrypoint"] or ()), *(config["Cmd"] or ())]
-        container = {"Image": template.image, "Env": config["Env"], "Args": words}
-        redact = OutputFilter({"Name": template.service, "TaskTemplate": {"ContainerSpec": container}}, confidential)
+        template, redact = self.template, OutputFilter(self.spec, confidential)
         api, start = template.engine.client.api, max(0.0, since + offset)
         lines = read_lines(api, f"containers/{self.name}", _MAX_LOG_LINES, _LOG_READ_SECONDS, start)
         return [
@@ -155,9 +166,13 @@ class Task:
         wait_until(is_healthy, what=f"{self.template.service} to be healthy", timeout=timeout, interval=POLL_SECONDS)
 
     def remove(self, *, gracefully: bool = False) -> None:
-        """A container that remains is removed with the project."""
-        api = self.template.engine.client.api
+        """Archive the log, and remove the container. One that remains is removed with the project."""
+        engine = self.template.engine
+        api = engine.client.api
         with contextlib.suppress(*engine_errors()):
             if gracefully:
                 api.stop(self.name)
+            if source := engine.started.get(self.name):
+                engine.log_archive.read(api, [source], is_final=True)
+                engine.started.pop(self.name, None)
             api.remove_container(self.name, force=True, v=True)

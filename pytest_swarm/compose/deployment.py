@@ -16,12 +16,13 @@ from pytest_swarm.compose.release import Entrance, entrances_of, plan_release
 from pytest_swarm.compose.stack import Stack
 from pytest_swarm.load.proxy_route import NO_ROUTE
 from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.measure.saved_logs import notes_on_logs
 from pytest_swarm.replay.versions import Probe, Version, public_origin, upstream_at
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.skew.backend import START_SECONDS
 from pytest_swarm.stack.release_plan import ReleaseRequest
-from pytest_swarm.stack.stack import starting
+from pytest_swarm.stack.stack import NotStarted, starting
 
 
 @dataclasses.dataclass(frozen=True)
@@ -33,6 +34,8 @@ class ComposeConfig:
     workload: LoadSettings
     through: str = ""
     start_timeout: float | None = None
+    results: Path | None = None
+    """The folder in which the logs are saved if the old version does not start."""
 
 
 @contextlib.contextmanager
@@ -49,9 +52,14 @@ def deployed(
         stack = Stack(project, config.start_timeout or START_SECONDS)
         resources.callback(stack.tunnel.close)
         progress("starting the old version")
-        with progress.durations.of("starting the old version"), starting():
-            stack.up()
-            entrance = _first_to_respond(stack, entrances, config.workload)
+        try:
+            with progress.durations.of("starting the old version"), starting():
+                stack.up()
+                entrance = _first_to_respond(stack, entrances, config.workload)
+        except NotStarted:
+            if config.results is not None:
+                notes(*notes_on_logs(config.results, stack.save_logs(config.results)))
+            raise
         if len(entrances) > 1 or not (entrance.service in project.new or config.through):
             notes(f"requests go to port {entrance.published} of {entrance.service}: change that with --through")
         with progress.durations.of("planning the release"):

@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING
 from pytest_swarm.cluster.cleanup import remove_owned
 from pytest_swarm.cluster.conditions import parse_timestamp
 from pytest_swarm.cluster.endpoints import NoSwarm, endpoint_of_context, endpoint_of_host, open_client
+from pytest_swarm.cluster.log_archive import LogArchive
+from pytest_swarm.cluster.log_files import LogSource
 from pytest_swarm.host.engine_address import current_context, engine_address
 from pytest_swarm.host.engine_client import allow_slow_transfers, engine_errors
 from pytest_swarm.host.ownership import LABEL, Owner, OwnerState, owner_state
@@ -38,6 +40,9 @@ class Engine:
     client: docker.DockerClient
     environment: Mapping[str, str] = dataclasses.field(repr=False)
     owner: Owner = dataclasses.field(default_factory=Owner.current)
+    log_archive: LogArchive = dataclasses.field(default_factory=LogArchive)
+    started: dict[str, LogSource] = dataclasses.field(default_factory=dict)
+    """The containers that have started and are not removed yet, by name."""
 
     @property
     def labels(self) -> dict[str, str]:

@@ -6,13 +6,16 @@ import contextlib
 import socket
 from collections.abc import Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
+from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.compose.containers import Task, Template
 from pytest_swarm.compose.project import Project
 from pytest_swarm.compose.tunnel import Tunnel
 from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.host.short_lived import output_of
+from pytest_swarm.measure.saved_logs import write_logs
 from pytest_swarm.skew.copy_specs import listening_ports
 from pytest_swarm.stack.release import MIGRATION_SECONDS
 from pytest_swarm.stack.start_order import Wait, is_optional, start_order
@@ -56,6 +59,12 @@ class Stack:
         with ThreadPoolExecutor(_THREADS, "stop") as threads:
             tasks = [self.live.pop(name) for name in names if name in self.live]
             list(threads.map(lambda task: task.remove(gracefully=gracefully), tasks))
+
+    def save_logs(self, results: Path) -> list[RunFinding]:
+        """Save the logs of all containers so far, including migrations and copies. Returns any failure."""
+        engine = self.engine
+        engine.log_archive.read(engine.client.api, list(engine.started.values()))
+        return write_logs(engine.log_archive, results, self.project.confidential)
 
     def ports_of(self, name: str) -> list[int]:
         """Return the ports on which a service listens."""

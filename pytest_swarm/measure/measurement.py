@@ -7,11 +7,13 @@ In a test, the body of a `with` block is the change, so the fixtures call `start
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Callable
 from pathlib import Path
 from typing import Generic, Protocol, TypeVar
 
 from pytest_swarm.analysis.scenario_names import folder_name
+from pytest_swarm.cluster.log_archive import LOGS_FOLDER
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
 from pytest_swarm.measure.writes import with_writes
@@ -77,7 +79,8 @@ def results_directory(root: Path, scenario: str, name: str) -> Path:
 
 
 def clear_results(directory: Path) -> None:
-    """Remove the records of an earlier run."""
+    """Remove the records and the logs of an earlier run."""
     directory.mkdir(parents=True, exist_ok=True)
     for name in ("requests.jsonl", "control.jsonl", "end.json", TRIAL_FILE, WRITES_FILE):
         (directory / name).unlink(missing_ok=True)
+    shutil.rmtree(directory / LOGS_FOLDER, ignore_errors=True)

@@ -14,15 +14,24 @@ from pytest_swarm.load.settings import BadLoad, LoadSettings
 from pytest_swarm.load.validation import read_body
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
+from pytest_swarm.measure.saved_logs import notes_on_logs, save_logs_of
 from pytest_swarm.measure.service_target import ServiceTarget
 from swarm_loadgen import routes
 from swarm_loadgen.masking import request_values
 
 
 class Series:
-    """Creates and closes the measurements `load1`, `load2`, ... `configure` maps such a name to its configuration."""
+    """Creates and closes the measurements `load1`, `load2`, ... `configure` maps such a name to its configuration.
 
-    def __init__(self, swarm: Swarm, configure: Callable[[str], MeasureConfig]) -> None:
+    Each measurement saves the services' logs. If none began, as after a failed first deploy, `close` saves those of a
+    local cluster, and reports that to `notes`.
+    """
+
+    def __init__(
+        self, swarm: Swarm, configure: Callable[[str], MeasureConfig], notes: Callable[[str], None] | None = None
+    ) -> None:
+        swarm.log_archive.clear()  # of an earlier test
+        self._notes = notes or swarm.progress
         self._swarm = swarm
         self._configure = configure
         self._targets: list[ServiceTarget] = []
@@ -61,6 +70,11 @@ class Series:
             self._close_targets()
         finally:
             self._stop_prepared()
+        if not self._targets and has_local_network(self._swarm) and self._swarm.services:
+            results = self._configure("load1").results
+            failures = save_logs_of(self._swarm, self._swarm.services, results)
+            for note in notes_on_logs(results, failures):
+                self._notes(note)
 
     def _close_targets(self) -> None:
         for target in self._targets:

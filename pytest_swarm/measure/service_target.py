@@ -32,6 +32,7 @@ from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.live_status import LiveStatus
 from pytest_swarm.measure.measurement import clear_results
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, ServiceInfo
+from pytest_swarm.measure.saved_logs import save_logs
 from pytest_swarm.measure.stack_watch import StackWatch
 from pytest_swarm.observers.connections import ConnectionFollower
 from pytest_swarm.observers.proxy_traffic import ArrivalCounter, wait_for_stale_upstreams
@@ -84,7 +85,7 @@ class ServiceTarget:
     def start(self, workload: LoadSettings, config: MeasureConfig) -> None:
         __tracebackhide__ = True
         swarm, service, progress = self.swarm, self.service, self.swarm.progress
-        self._workload = workload
+        self._workload, self._results = workload, config.results
         self._new_generator(config, self.run_id)
         spec = service.inspect()["Spec"]
         self.policy = update_policy(spec)
@@ -104,8 +105,8 @@ class ServiceTarget:
                 self._generator.start()
                 if workload.on_overload != "continue" and workload.rate is not None and workload.is_open_ended:
                     self._avoid_overload(config)
-        except BaseException:
-            self._discard()
+        except BaseException as error:
+            self._discard(error)
             raise
         self._warmed_up = time.time()
         progress.clear()
@@ -118,18 +119,19 @@ class ServiceTarget:
         try:
             with self._timed("cooldown"):
                 output, route = self._cool_down()
-        except BaseException:
-            self._discard()
+        except BaseException as error:
+            self._discard(error)
             raise
         with self._timed("reading logs"):
             events = self._stop(output)
-        return self._observe(output, events, route, change.audits.replay)
+        observed = self._observe(output, events, route, change.audits.replay)
+        return dataclasses.replace(observed, findings=[*observed.findings, *self._save_logs()])
 
     def abort(self, error: BaseException) -> None:
         self._end_change()
         if isinstance(error, KeyboardInterrupt):
             self.swarm.progress(f"{self._name} was interrupted: {self._status.line()}")
-        self._discard()
+        self._discard(error)
 
     def close(self) -> None:
         stopping, self._stopping = self._stopping, None
@@ -206,14 +208,22 @@ class ServiceTarget:
             reads_back=self._workload.read_back is not None,
         )
 
-    def _discard(self) -> None:
-        """Stop everything without waiting for the logs: the user may have pressed Ctrl-C."""
+    def _save_logs(self) -> list[RunFinding]:
+        with self._timed("saving logs"):
+            self.stack.keep_streamed(self._logs)
+            return save_logs(self.swarm, self.service, self._results)
+
+    def _discard(self, error: BaseException) -> None:
+        """Stop everything without waiting for the request log. After Ctrl-C, no logs are saved either."""
         self._status.stop()
         try:
             self._observers.close()
             self._logs.finish(None)
         finally:
             self._generator.stop()
+        if not isinstance(error, KeyboardInterrupt):
+            for finding in self._save_logs():
+                error.add_note(str(finding))
 
     def _stop(self, output: LoadOutput) -> list[ServerEvent]:
         """Stop everything, and return the events of the service's log."""

@@ -16,9 +16,11 @@ from pytest_swarm.audits.quotes import LogLine, TaskLog, may_have_exception, quo
 from pytest_swarm.audits.services import LoggedException, ServicesAudit
 from pytest_swarm.cluster.conditions import ApiObject, state_of
 from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.log_archive import bounded_log
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.cluster.swarm_logs import source_of
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.observers.schemas import StackSchemas
 from pytest_swarm.observers.server_log import LogCollector
@@ -71,6 +73,13 @@ class StackWatch:
             lines = [*(each.line for each in exceptions), *(each.line for each in services.failures)]
             schema = schema.explaining(lines)
         return Audits(services=services, schema=schema)
+
+    def keep_streamed(self, collector: LogCollector) -> None:
+        """Archive the streamed logs: they are all that is left of a deleted task, or one on a failed node."""
+        output, tasks = collector.raw_output(), dict(self._ran)
+        self._swarm.log_archive.add(
+            bounded_log(source_of(task, self._spec), output[key]) for key, task in tasks.items() if key in output
+        )
 
     def _on_tasks(self, tasks: Sequence[ApiObject]) -> None:
         for task in tasks:

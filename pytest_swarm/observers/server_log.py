@@ -117,6 +117,11 @@ class LogCollector:
         with self._lock:
             return {task.rpartition(".")[2]: tail.lines() for task, tail in self._tails.items()}
 
+    def raw_output(self) -> dict[str, list[str]]:
+        """As `output`, with the engine's timestamps unparsed."""
+        with self._lock:
+            return {task.rpartition(".")[2]: tail.raw_lines() for task, tail in self._tails.items()}
+
     def start(self) -> None:
         """Stream the existing containers, then poll for new ones in the background."""
         for node in self._nodes:

@@ -13,7 +13,7 @@ import time
 from collections import Counter
 from collections.abc import Collection, Sequence
 
-from pytest_swarm.analysis.exceptions import MAX_LENGTH, relevant_line
+from pytest_swarm.analysis.exceptions import MAX_LENGTH, SEARCHED_LINES, last_message, relevant_line
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.audits.services import How, ServicesAudit
 from pytest_swarm.audits.task_failures import FailedTask, judge_failures
@@ -22,6 +22,7 @@ from pytest_swarm.cluster.conditions import ApiObject, is_running, may_exit, sta
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.swarm_logs import source_of
 from pytest_swarm.cluster.task_failures import changed_at
 from pytest_swarm.cluster.task_logs import healthcheck_output
 from pytest_swarm.host.engine_client import engine_errors
@@ -33,7 +34,6 @@ _POLL_SECONDS = 2.0  # a poll costs the managers ten milliseconds, which must no
 _STABLE_SECONDS = 30.0
 _FINISH_SECONDS = 10.0
 _MAX_LOGS = 10  # per service and version
-_LOG_LINES = 200
 _HOW: dict[str, How] = {"failed": "crashed", "rejected": "rejected", "complete": "exited"}
 
 
@@ -162,12 +162,14 @@ class StackTasks:
             if self._logs_read[key] < _MAX_LOGS and not self._is_one_shot(service):
                 self._logs_read[key] += 1
                 self._failed[task["ID"]] = dataclasses.replace(failed, line=self._explain(task, how, redact))
+                if how != "rejected":
+                    self._swarm.log_archive.read(self._swarm.api, [source_of(task, service["Spec"])], is_final=True)
 
     def _explain(self, task: ApiObject, how: How, redact: OutputFilter) -> str:
-        """Return the task's exception, else the output of its failed healthcheck, else its last line."""
-        lines = [each.text for each in read_task_log(self._swarm.api, task["ID"], _LOG_LINES) if each.text.strip()]
+        """Return the task's exception, else the output of its failed healthcheck, else its last message."""
+        lines = [each.text for each in read_task_log(self._swarm.api, task["ID"], SEARCHED_LINES)]
         if line := relevant_line(lines, redact):
             return line
         if how == "unhealthy":
             return healthcheck_output(self._swarm.nodes, task["ServiceID"], redact)
-        return one_line(redact(lines[-1]))[:MAX_LENGTH] if lines else ""
+        return last_message(lines, redact)

@@ -3,23 +3,21 @@
 from __future__ import annotations
 
 import contextlib
-import re
 from collections import deque
 from collections.abc import Iterable
 from typing import Any
 
 from pytest_swarm.audits.quotes import LogLine
 from pytest_swarm.cluster.conditions import parse_timestamp
-from pytest_swarm.cluster.task_logs import read_log
+from pytest_swarm.cluster.task_logs import TIMESTAMP, read_log
 
 _MAX_BYTES = 4 * 1024 * 1024  # per task
 _READ_SECONDS = 3.0
-_TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z ")
 
 
 def without_timestamp(line: str) -> str:
     """Remove the time that the engine puts before each line."""
-    return line[found.end() :] if (found := _TIMESTAMP.match(line)) else line
+    return line[found.end() :] if (found := TIMESTAMP.match(line)) else line
 
 
 class LogTail:
@@ -39,6 +37,9 @@ class LogTail:
             while self._size > _MAX_BYTES:
                 self._size -= len(self._lines.popleft())
 
+    def raw_lines(self) -> list[str]:
+        return list(self._lines)
+
     def lines(self) -> list[LogLine]:
         """Return the lines in the order of their times."""
         return _parse(self._lines)
@@ -56,7 +57,7 @@ def read_task_log(api: Any, task_id: str, lines: int) -> list[LogLine]:
 def _parse(lines: Iterable[str]) -> list[LogLine]:
     parsed = []
     for line in lines:
-        if found := _TIMESTAMP.match(line):
+        if found := TIMESTAMP.match(line):
             with contextlib.suppress(ValueError):
                 parsed.append(LogLine(parse_timestamp(found[0].strip()), line[found.end() :]))
     return sorted(parsed, key=lambda each: each.time)

@@ -13,7 +13,7 @@ import secrets
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from pytest_swarm.analysis.exceptions import relevant_line
+from pytest_swarm.analysis.exceptions import SEARCHED_LINES, relevant_line
 from pytest_swarm.cluster.conditions import is_live, is_running
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.leftovers import STACK_LABELS
@@ -21,6 +21,7 @@ from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Spec
 from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.cluster.swarm_logs import Logged, keep_log
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.observers.task_output import read_lines
 from pytest_swarm.providers.local import Cluster
@@ -32,7 +33,7 @@ from pytest_swarm.skew.backend import CopyFailed
 
 _FIRST_PORT, _PORTS = 20000, 9000  # below the ports that swarms and kernels assign
 _POLL_SECONDS = 0.1
-_LOG_LINES, _LOG_SECONDS = 500, 10.0
+_LOG_SECONDS = 10.0
 _MAX_PROBED_PORTS = 4
 
 
@@ -174,8 +175,10 @@ class SwarmCopy:
     def close(self) -> None:
         """Remove the services. One that remains has the stack's label, and is removed with the stack."""
         while self.ids:
+            name, service_id = self.ids.popitem()
+            keep_log(self._path.cluster, Logged(service_id, self._specs[name], "copy"))
             with contextlib.suppress(*api_errors()):
-                self._path.cluster.api.remove_service(self.ids.popitem()[1])
+                self._path.cluster.api.remove_service(service_id)
 
     def _listen(self) -> Done[None] | NotYet:
         cluster = self._path.cluster
@@ -195,7 +198,7 @@ class SwarmCopy:
             task = found[name] = next(iter(self._path.cluster.api.tasks(filters={"service": service_id})), None)
             if task is not None and not is_live(task):
                 cluster = self._path.cluster
-                log = read_lines(cluster.api, f"services/{service_id}", _LOG_LINES, _LOG_SECONDS)
+                log = read_lines(cluster.api, f"services/{service_id}", SEARCHED_LINES, _LOG_SECONDS)
                 line = relevant_line([each.text for each in log], OutputFilter(self._specs[name], cluster.confidential))
                 reason = line or str(task["Status"].get("Err") or f"{name} exited")
                 raise CopyFailed(reason, has_exited=task["Status"]["State"] != "rejected")

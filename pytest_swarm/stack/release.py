@@ -16,6 +16,7 @@ from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.cluster.swarm_logs import Logged, keep_log
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.stack.drafts import replaces_tasks
 
@@ -107,7 +108,9 @@ class Release:
         with recorded(self.swarm, "rollback", steps, self.services[self.main]) as operations:
             roll_out(steps, 0.0, timeout)
             while self._created:
-                self.services.pop(self._created.pop()).remove(timeout=timeout)
+                service = self.services.pop(name := self._created.pop())
+                keep_log(self.swarm, Logged(service.id, self.added[name]))
+                service.remove(timeout=timeout)
         self._old_tasks = {}
         return operations[0]
 

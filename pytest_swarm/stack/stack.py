@@ -9,10 +9,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import cast
 
+from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
 from pytest_swarm.audits.release import ReleaseCode
 from pytest_swarm.cluster.conditions import LIVE_STATES, OperationFailed, describe_tasks, may_exit, state_of
 from pytest_swarm.cluster.confidential import OutputFilter
-from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
+from pytest_swarm.cluster.service import CONVERGE_SECONDS, QUOTED_LINES, Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.images.services import has_image
@@ -203,7 +204,7 @@ def caveats_of(stack: Stack) -> list[str]:
         # An undeclared one-shot service counts as started while it runs, and may fail afterwards.
         if {*map(state_of, tasks)} & {"failed", "complete"} == {"failed"} and may_exit(service.inspect()):
             redact = OutputFilter(service.inspect()["Spec"], service.cluster.confidential)
-            log = " | ".join(map(redact, service.last_words())) or "it logged nothing"
+            log = " | ".join(excerpt(service.last_words(SEARCHED_LINES), QUOTED_LINES, redact)) or "it logged nothing"
             caveats.append(f"{name} failed in the first deploy: {log}")
     return list(dict.fromkeys(caveats))
 

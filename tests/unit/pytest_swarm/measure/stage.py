@@ -17,6 +17,7 @@ import pytest_swarm.measure.service_target
 from pytest_swarm import LoadRun
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.cluster.engines import engine_named
+from pytest_swarm.cluster.log_archive import LogArchive
 from pytest_swarm.cluster.service_spec import Deployment
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.load.settings import LoadSettings
@@ -83,6 +84,8 @@ class Logs:
     def output(self) -> dict[str, Any]:
         return {}
 
+    raw_output = output
+
     def finish(self, awaited: Sequence[str] = ()) -> Sequence[Any]:
         self._deeds.append("finished the logs")
         if self.fails:
@@ -121,7 +124,7 @@ class Stage:
         self.logs = Logs(self.deeds)
         owner = Owner("abc", process_id=1, start_ticks=1, boot_id="x")
         cluster: Any = SimpleNamespace(
-            nodes=[SimpleNamespace(name="n1")],
+            nodes=[SimpleNamespace(name="n1", is_down=False)],
             node=lambda name: SimpleNamespace(address="10.0.0.1"),
             operations=[],
             owner=owner,
@@ -132,6 +135,10 @@ class Stage:
             progress=Progress(None),
             engine=engine_named("orchestrator"),
             docker_version="26.1.5",
+            log_archive=LogArchive(),
+            confidential=set(),
+            services=(),
+            api=SimpleNamespace(services=list),
         )
         service: Any = SimpleNamespace(
             id="service",

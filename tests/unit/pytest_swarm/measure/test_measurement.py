@@ -17,6 +17,7 @@ from pytest_swarm.load.settings import BadLoad, parse_settings
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.series import Series
 from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
+from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
 
 
 def test_the_exit_code_of_a_locust_file_counts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -116,7 +117,7 @@ def test_a_test_that_fails_by_itself_keeps_its_own_failure(stage: Stage) -> None
 
 
 def test_a_locust_file_that_is_not_there(tmp_path: Path) -> None:
-    cluster: Any = None
+    cluster: Any = MemorySwarm()
     load = Load(Series(cluster, lambda name: MeasureConfig("test", tmp_path)))
 
     with pytest.raises(BadLoad, match=r"there is no locustfile .*gone\.py"):

@@ -115,7 +115,7 @@ def test_a_port_that_nobody_serves_is_told_once() -> None:
 def test_an_undeclared_one_shot_that_failed_is_quoted(restart: str, state: str) -> None:
     with MemorySwarm() as swarm:
         setup = swarm.add("setup", restart=restart, state=state)
-        setup.last_words = lambda: ["no database", "giving up"]
+        setup.last_words = lambda lines: ["no database", "giving up"]
 
         caveats = caveats_of(Stack("shop", {"setup": setup}))
 

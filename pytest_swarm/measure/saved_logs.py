@@ -1,0 +1,60 @@
+"""Saves the logs of a measurement's services in its results folder."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from pathlib import Path
+
+from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
+from pytest_swarm.cluster.conditions import ApiObject
+from pytest_swarm.cluster.log_archive import LOGS_FOLDER, LogArchive
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.cluster.swarm_logs import Logged, keep_logs
+from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.observers.stack_tasks import COPY_LABEL
+
+
+class LogsFinding(FindingKind):
+    """The findings about the saved logs."""
+
+    LOGS_NOT_SAVED = Severity.NOTE, "the logs of the services were not all saved: {reason}"
+
+
+def save_logs(swarm: Swarm, measured: Service, results: Path) -> list[RunFinding]:
+    """Of an existing swarm, only the stack of the measured service is read: the others may belong to other teams."""
+    return save_logs_of(swarm, swarm.services if has_local_network(swarm) else [measured], results)
+
+
+def save_logs_of(swarm: Swarm, services: Sequence[Service], results: Path) -> list[RunFinding]:
+    """Save the logs of these services, of their stacks, and of what was removed earlier. Returns any failure."""
+    keep_logs(swarm, lambda: _with_stacks({each.id for each in services}, swarm.api.services()))
+    return write_logs(swarm.log_archive, results, swarm.confidential)
+
+
+def write_logs(archive: LogArchive, results: Path, confidential: Collection[str]) -> list[RunFinding]:
+    reason = archive.save(results, confidential)
+    return [LogsFinding.LOGS_NOT_SAVED(reason=reason)] if reason else []
+
+
+def notes_on_logs(results: Path, failures: Sequence[RunFinding]) -> list[str]:
+    """Return where the logs are, and what is missing, for a run that ends without a verdict."""
+    folder = results / LOGS_FOLDER
+    return [*([f"the logs of the services are in {folder}"] if folder.is_dir() else []), *map(str, failures)]
+
+
+def _with_stacks(ids: Collection[str], services: Sequence[ApiObject]) -> Iterator[Logged]:
+    """Yield the services with these IDs, the others of their stacks, and the private copies of all."""
+
+    def label(service: ApiObject, name: str) -> str | None:
+        return (service["Spec"].get("Labels") or {}).get(name)
+
+    stacks = {label(each, NAMESPACE_LABEL) for each in services if each["ID"] in ids} - {None}
+    own = [each for each in services if each["ID"] in ids or label(each, NAMESPACE_LABEL) in stacks]
+    specs = {each["Spec"]["Name"]: each["Spec"] for each in own}
+    for each in services:
+        if (original := label(each, COPY_LABEL)) in specs:
+            yield Logged(each["ID"], specs[original], "copy")
+        elif each["Spec"]["Name"] in specs:
+            yield Logged(each["ID"], each["Spec"])
