@@ -22,6 +22,7 @@ from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.measure.release_change import ReleaseChange, ReleaseSteps
 from pytest_swarm.measure.release_scope import scope_line
 from pytest_swarm.measure.result import Result, Status
+from pytest_swarm.measure.saved_logs import LogsFinding
 from pytest_swarm.replay.recording import NothingRecorded
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.skew.check import Check
@@ -96,7 +97,7 @@ def verdict_lines(result: Result, config: CheckConfig, engine: str) -> list[str]
 
 
 def warnings_of(result: Result, config: CheckConfig) -> list[str]:
-    shown: list[FindingKind] = [ReleaseCode.OLD_IMAGE_KEPT, *SchemaFinding, *ServicesFinding]
+    shown: list[FindingKind] = [ReleaseCode.OLD_IMAGE_KEPT, *SchemaFinding, *ServicesFinding, *LogsFinding]
     if result.change.failure or result.messages(Severity.UNPROVEN):  # otherwise, the headline has the caveats
         shown += [Code.RATE_LOWERED, Code.STALLED_DURING_MIGRATION]
     return [each.message.render(config.dialect) for each in result.findings if each.kind in shown]

@@ -82,7 +82,7 @@ def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployme
         resources.enter_context(noting_kept_clusters(session))
         booting = session_cluster(session, engine.name, host, node_image, images, reuse=options.reuse)
         cluster = resources.enter_context(booting)
-        series = Series(cluster, functools.partial(reporter.configure, f"{files[0].name}::{main}"))
+        series = Series(cluster, functools.partial(reporter.configure, f"{files[0].name}::{main}"), notes)
         resources.callback(series.close)
         if config.workload.locustfile is None:
             series.prepare()

@@ -15,7 +15,7 @@ from pytest_swarm.compose.backend import ComposeBackend
 from pytest_swarm.compose.deployment import ComposeConfig, deployed
 from pytest_swarm.compose.engine import connected
 from pytest_swarm.compose.migration_load import MigrationLoad, causes_of
-from pytest_swarm.measure.result import ChangeOutcome, Observation, Result, evaluate
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
 from pytest_swarm.replay.recording import NothingRecorded
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.waiting import DeadlineExceeded
@@ -33,11 +33,16 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
     # The verdict comes before the teardown.
     with connected() as engine, contextlib.ExitStack() as resources:
         config = resources.enter_context(with_versions(config, engine.client, engine.environment, progress))
-        compose = ComposeConfig(config.files, config.release, config.workload, config.through, config.start_timeout)
+        measure = reporter.configure(f"{config.files[0].name}::skew")
+        compose = ComposeConfig(
+            config.files, config.release, config.workload, config.through, config.start_timeout, measure.results
+        )
         try:
-            result = _check(
-                resources.enter_context(deployed(engine, compose, progress, console.notes)), config, reporter
-            )
+            backend = resources.enter_context(deployed(engine, compose, progress, console.notes))
+            try:
+                result = _check(backend, config, reporter, measure)
+            finally:
+                console.notes(*map(str, backend.save_logs(measure.results)))
         except (NotStarted, NothingRecorded) as error:
             console.result(f"unproven: {message_of(error, config.dialect)}".splitlines())
             return reporter.write(UNPROVEN)
@@ -48,7 +53,7 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
         return reporter.write(status)
 
 
-def _check(backend: ComposeBackend, config: CheckConfig, reporter: Reporter) -> Result:
+def _check(backend: ComposeBackend, config: CheckConfig, reporter: Reporter, measure: MeasureConfig) -> Result:
     assert config.sources is not None
     progress, stages, failure = reporter.session.progress, Stages(backend), ""
     visit = record(stages, config.sources, config.workload, progress)
@@ -73,9 +78,7 @@ def _check(backend: ComposeBackend, config: CheckConfig, reporter: Reporter) -> 
         address=backend.origin,
         audits=backend.audits(),
     )
-    return evaluate(
-        observed, reporter.configure(f"{config.files[0].name}::skew"), ChangeOutcome(failure, audits=audits)
-    )
+    return evaluate(observed, measure, ChangeOutcome(failure, audits=audits))
 
 
 def _verdict_lines(result: Result, config: CheckConfig) -> list[str]:
