@@ -12,8 +12,6 @@ from pytest_swarm.cluster.node import Node
 if TYPE_CHECKING:
     import docker
 
-    from pytest_swarm.cluster.log_archive import LogArchive
-
 
 class SwarmNode(Protocol):
     """A node of any swarm. Clients reach it at `address`; `is_down` means that its engine's API is unreachable."""
@@ -38,7 +36,6 @@ class SwarmAccess(Protocol):
     docker_version: str
     operations: list[Operation]
     confidential: set[str]
-    log_archive: LogArchive
 
     @property
     def api(self) -> Any: ...

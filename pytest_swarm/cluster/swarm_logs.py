@@ -6,11 +6,11 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
-from pytest_swarm.cluster.access import SwarmAccess
 from pytest_swarm.cluster.conditions import ApiObject
 from pytest_swarm.cluster.log_archive import READ_SECONDS
 from pytest_swarm.cluster.log_files import LogSource, RawLog
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.one_line import one_line
 
 _MAX_TASKS = 50  # per service
@@ -35,12 +35,12 @@ def source_of(task: ApiObject, spec: Mapping[str, Any], role: str = "") -> LogSo
     )
 
 
-def keep_log(swarm: SwarmAccess, service: Logged) -> None:
+def keep_log(swarm: Swarm, service: Logged) -> None:
     """Call this before removing a service: its logs are deleted with it."""
     keep_logs(swarm, lambda: [service])
 
 
-def keep_logs(swarm: SwarmAccess, find_services: Callable[[], Iterable[Logged]]) -> None:
+def keep_logs(swarm: Swarm, find_services: Callable[[], Iterable[Logged]]) -> None:
     """Read the logs of these services. A failure is recorded in the archive, and never raised."""
     archive = swarm.log_archive
 

@@ -17,11 +17,11 @@ from pytest_swarm.analysis.exceptions import MAX_LENGTH, SEARCHED_LINES, last_me
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.audits.services import How, ServicesAudit
 from pytest_swarm.audits.task_failures import FailedTask, judge_failures
-from pytest_swarm.cluster.access import SwarmAccess
 from pytest_swarm.cluster.conditions import ApiObject, is_running, may_exit, state_of
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.cluster.swarm_logs import source_of
 from pytest_swarm.cluster.task_failures import changed_at
 from pytest_swarm.cluster.task_logs import healthcheck_output
@@ -37,7 +37,7 @@ _MAX_LOGS = 10  # per service and version
 _HOW: dict[str, How] = {"failed": "crashed", "rejected": "rejected", "complete": "exited"}
 
 
-def stack_services(swarm: SwarmAccess, namespace: str) -> list[ApiObject]:
+def stack_services(swarm: Swarm, namespace: str) -> list[ApiObject]:
     """Return the services of a stack, without the temporary copies of a replay."""
     services = swarm.api.services(filters={"label": f"{NAMESPACE_LABEL}={namespace}"})
     return [each for each in services if COPY_LABEL not in each["Spec"]["Labels"]]
@@ -56,7 +56,7 @@ def version_of(task: ApiObject) -> str:
 class StackTasks:
     """Polls the tasks of a stack in the background, between `start` and `stop`."""
 
-    def __init__(self, swarm: SwarmAccess, namespace: str, one_shots: Collection[str] = ()) -> None:
+    def __init__(self, swarm: Swarm, namespace: str, one_shots: Collection[str] = ()) -> None:
         """`one_shots` are the IDs of the services that their compose file declares to be one-shot."""
         self._one_shots = one_shots
         self._swarm = swarm
