@@ -1,6 +1,6 @@
-"""Functions kept for external callers, under the names in `pytest_swarm/old_names.py`.
+"""Functions that commit bcf1e54 exported, and that the orchestrator no longer uses.
 
-The orchestrator itself uses none of them.
+`pytest_swarm/compat/tables.py` maps their old import paths to this module.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -38,28 +38,27 @@ from orchestrator.state.cluster_state import ClusterState
 
 
 def admitted(loads: Iterable[NodeLoad], task: Task) -> list[NodeLoad]:
-    """Nodes that may take the task, in the order given."""
+    """Return the nodes that pass the scheduler's filters for the task, in the given order."""
     return [load for load in loads if refused_by(load, task) is None]
 
 
 def narrow_to_branch(loads: Sequence[NodeLoad], task: Task) -> Sequence[NodeLoad]:
-    """Nodes of the label values that have the fewest of the service's tasks, level by level."""
+    """Return the nodes in the branch of the spread preferences that has the fewest of the service's tasks."""
     branch = emptiest(branches_of(loads, task, now=0.0))
     return [load for load in loads if branch is not None and branch.has(load)]
 
 
 async def pull_image(client: EngineClient, image: str, registry_auth: str = "") -> None:
-    """Pull an image."""
     await ImagePuller(client, prefers_offline=False).pull(image, registry_auth)
 
 
 def engine_name(network: AttachedNetwork) -> str:
-    """The network's name in the engine, if it was free."""
+    """Return the name that the network gets in the Docker Engine, unless another network has that name."""
     return network.name if network.attachment_range else bridge_network_name(network.network_id)
 
 
 def make_durable(path: Path) -> None:
-    """Put a file and its name on the disk. Raises `OSError`."""
+    """Fsync a file and its directory. Raises `OSError`."""
     sync_path(path)
     sync_path(path.parent)
 
@@ -73,7 +72,7 @@ port_to_wire = partial(counterpart, kind=common.PortConfig)
 
 
 def requirements_to_wire(limits: Resources | None, reservations: Resources | None) -> ResourceRequirements:
-    """A task's limits and reservations."""
+    """Convert a task's resource limits and reservations to the Engine API's format."""
     return ResourceRequirements(
         limits=where_given(partial(counterpart, kind=Limit), limits),
         reservations=where_given(resources_to_wire, reservations),
@@ -81,7 +80,7 @@ def requirements_to_wire(limits: Resources | None, reservations: Resources | Non
 
 
 CommonNames = Mapping[str, NetworkNames]
-"""By network id: the names that are the same on every node."""
+"""The DNS records that are the same on every node, by network ID."""
 
 
 def configuration_for(
@@ -90,7 +89,7 @@ def configuration_for(
     services: tuple[BalancedService, ...] | None = None,
     names: CommonNames | None = None,
 ) -> NetworkConfiguration:
-    """The node's network configuration at the state's revision.
+    """Return the node's network configuration at the state's revision.
 
     `services` is `balanced_services(state)` and `names` is `common_names(state)`. They are the same for all nodes: pass
     them to compute them only once.
@@ -107,13 +106,13 @@ def configuration_for(
 
 
 def balanced_services(state: ClusterState) -> tuple[BalancedService, ...]:
-    """Services that publish ports in the mesh, have a virtual address or still drain, by service id."""
+    """Return the services that publish ports in the routing mesh, have a virtual IP or are draining, ordered by ID."""
     found = (balanced_service(state, service.service_id) for service in reached_services(state))
     return tuple(service for service in found if service is not None)
 
 
 def names_for(state: ClusterState, node: Node, common: CommonNames | None = None) -> tuple[NetworkNames, ...]:
-    """Names of the networks the node carries, ordered by network id, with the node's own tasks as clients.
+    """Return the DNS records of the node's networks, ordered by network ID, with the node's own tasks as clients.
 
     `common` is `common_names(state)`: pass it to compute it only once for all nodes.
     """
@@ -121,14 +120,14 @@ def names_for(state: ClusterState, node: Node, common: CommonNames | None = None
 
 
 def common_names(state: ClusterState) -> CommonNames:
-    """The services and tasks of every network but the mesh's own."""
+    """Return the DNS records of the services and tasks on every network except the ingress network."""
     names = {network.id: NetworkNames(network.id, network.name) for network in state.networks.values()}
     tasks: dict[str, list[tuple[str, NamedTask]]] = {network_id: [] for network_id in names}
     for service_id in dict.fromkeys((*state.services, *state.services_with_tasks())):
-        its_services, its_tasks = names_of_service(state, service_id)
-        for network_id, service in its_services:
+        service_records, task_records = names_of_service(state, service_id)
+        for network_id, service in service_records:
             names[network_id] = replace(names[network_id], services=(*names[network_id].services, service))
-        for network_id, task_id, task in its_tasks:
+        for network_id, task_id, task in task_records:
             tasks[network_id].append((task_id, task))
     return {
         network_id: replace(

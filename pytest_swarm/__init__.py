@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from pytest_swarm.stack.release import Release as Release
     from pytest_swarm.stack.stack import Stack as Stack
 
-_HOMES = {
+_EXPORTS = {
     "analysis.budget": ("BadBudget", "Budget"),
     "analysis.entry": ("Entry",),
     "analysis.findings": ("RunFinding",),
@@ -85,16 +85,16 @@ _HOMES = {
     "stack.release": ("MigrationFailed", "Release"),
     "stack.stack": ("Stack",),
 }
-_HOME_OF = {name: module for module, names in _HOMES.items() for name in names}
-__all__ = sorted(_HOME_OF)
+_MODULE_OF = {name: module for module, names in _EXPORTS.items() for name in names}
+__all__ = sorted(_MODULE_OF)
 
 _install_compat()
 
 
 def __getattr__(name: str) -> Any:
-    if name not in _HOME_OF:
+    if name not in _MODULE_OF:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(importlib.import_module(f"{__name__}.{_HOME_OF[name]}"), name)
+    return getattr(importlib.import_module(f"{__name__}.{_MODULE_OF[name]}"), name)
 
 
 def __dir__() -> list[str]:

@@ -1,1 +1,1 @@
-"""Keeps the import paths of earlier versions working. No other part depends on it."""
+"""Keeps the import paths of commit bcf1e54 working. No other part of the plugin depends on this package."""

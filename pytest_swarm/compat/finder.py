@@ -1,13 +1,17 @@
-"""Import hooks that resolve the old names in `tables.py`."""
+"""The import hook that resolves the old import paths in `tables.py`.
+
+It is first in `sys.meta_path` for two reasons. A module that kept its path may have lost names, and must be seen as it
+loads. And in an updated checkout, the folder of an old package survives because of its `__pycache__`, so Python would
+import it as a namespace package. For any name outside the table, the hook does one set lookup and returns.
+"""
 
 from __future__ import annotations
 
 import importlib
-import importlib.abc
-import importlib.machinery
 import importlib.util
 import sys
 from collections.abc import Sequence
+from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Any
@@ -15,69 +19,59 @@ from typing import Any
 from pytest_swarm.compat.tables import MOVED, RENAMED
 from pytest_swarm.sources import ROOT
 
-_PACKAGES = ("orchestrator", "workloads")
+_SHIPPED = ("orchestrator", "workloads")
+"""Top-level packages at bcf1e54. A wheel now has them inside the plugin."""
+_OLD_PATHS = frozenset([*MOVED, *RENAMED, *_SHIPPED])
 _PLUGIN = Path(__file__).parents[1]
 
 
-class OwnPackages(importlib.abc.MetaPathFinder):
-    """Finds the packages that run in containers. It is last in sys.meta_path, so a user's package wins."""
+class OldPathFinder:
+    """Finds and loads modules by their old paths, and adds the old names to the modules that it finds."""
 
-    def find_spec(
-        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
-    ) -> importlib.machinery.ModuleSpec | None:
-        return importlib.machinery.PathFinder.find_spec(name, [str(ROOT)]) if name in _PACKAGES else None
-
-
-class OldNames(importlib.abc.MetaPathFinder, importlib.abc.Loader):
-    """Finds modules by their old names, and lets them resolve the old names of their contents.
-
-    It is first in sys.meta_path: in an updated checkout, the folder of an old package survives because of its
-    `__pycache__`, and Python would import it as a namespace package.
-    """
-
-    def find_spec(
-        self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
-    ) -> importlib.machinery.ModuleSpec | None:
-        if not (name in MOVED or name in RENAMED) or path is None or not any(_is_ours(Path(each)) for each in path):
+    def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        if name not in _OLD_PATHS:
             return None
-        current = importlib.machinery.PathFinder.find_spec(name, path)
+        if path is None:
+            return self._find_shipped(name)
+        if not any(_is_ours(Path(each)) for each in path):
+            return None
+        current = PathFinder.find_spec(name, path)
         # A moved package still has modules with the old file names: they must not be loaded a second time.
         if current is None or current.origin is None or (name in MOVED and not current.submodule_search_locations):
-            return importlib.machinery.ModuleSpec(name, self)
-        if current.loader is not None:
-            _alias_after_loading(current.loader)
+            return ModuleSpec(name, self)  # type: ignore[arg-type]  # importlib.abc is slow to import
+        _alias_after_loading(current.loader)
         return current
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Let Python create the placeholder that `exec_module` replaces."""
 
     def exec_module(self, module: ModuleType) -> None:
         # The import system returns what is in sys.modules afterwards: the current module itself, not a copy.
-        try:
-            current = importlib.import_module(MOVED[module.__name__])
-        except ModuleNotFoundError as error:
-            if (error.name or "").partition(".")[0] != "tests":
-                raise
-            where = f"{module.__name__} is {MOVED[module.__name__]} now, which only a checkout has"
-            raise ModuleNotFoundError(where, name=module.__name__) from None
+        current = importlib.import_module(MOVED[module.__name__])
         if not hasattr(current, "__path__") and any(name.startswith(f"{module.__name__}.") for name in MOVED):
             # The old name was a package, and importing its submodules needs a path.
             current.__path__ = [str(_PLUGIN)]
         sys.modules[module.__name__] = current
 
     def get_code(self, name: str) -> CodeType:
-        """Return the code that `python -m` runs for an old name."""
+        """Return the code that `python -m` runs for an old path."""
         source = f"import runpy; runpy.run_module({MOVED[name]!r}, run_name='__main__', alter_sys=True)"
         return compile(source, name, "exec")
 
+    def _find_shipped(self, name: str) -> ModuleSpec | None:
+        """A user's own package of that name takes precedence."""
+        specs = (each.find_spec(name, None) for each in sys.meta_path if each is not self)
+        return next(filter(None, specs), None) or PathFinder.find_spec(name, [str(ROOT)])
+
 
 def install() -> None:
-    """Install the import hooks, once."""
-    if any(isinstance(finder, OldNames) for finder in sys.meta_path):
+    """Install the import hook, once."""
+    if any(isinstance(finder, OldPathFinder) for finder in sys.meta_path):
         return
-    sys.meta_path.insert(0, OldNames())
-    sys.meta_path.append(OwnPackages())
-    for name in (*MOVED, *RENAMED):
-        loaded = sys.modules.get(name)
-        if loaded is not None:
-            _alias_old_names(loaded)
+    sys.meta_path.insert(0, OldPathFinder())
+    for name in (MOVED.keys() | RENAMED.keys()) & sys.modules.keys():
+        if _is_ours(Path(getattr(sys.modules[name], "__file__", None) or "")):
+            _alias_old_names(sys.modules[name])
 
 
 def _alias_after_loading(loader: Any) -> None:
@@ -97,8 +91,8 @@ def _alias_old_names(module: ModuleType) -> None:
     def attribute(name: str) -> Any:
         current = RENAMED.get(module_name, {}).get(name)
         if current is not None:
-            home, _, new_name = current.partition(":") if "." in current else (module_name, "", current)
-            return getattr(importlib.import_module(home), new_name or name)
+            location, _, new_name = current.partition(":") if "." in current else (module_name, "", current)
+            return getattr(importlib.import_module(location), new_name or name)
         if (
             module_name in MOVED
             and not name.startswith("__")

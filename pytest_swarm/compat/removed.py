@@ -20,7 +20,7 @@ DOWN = STOPPED | {Kind.PROCESS}
 
 
 def new_network(name: str, parameters: dict[str, object]) -> Network:
-    """Describe a network for testcontainers to create; `parameters` are those of docker-py's `networks.create`."""
+    """Return a network for testcontainers to create; `parameters` are those of docker-py's `networks.create`."""
     from testcontainers.core.network import Network
 
     with pinned_engine() as settings:

@@ -1,5 +1,7 @@
 """The import paths that have changed since commit bcf1e54. Names that were added later need no entry."""
 
+import contextlib
+
 MOVED = {
     "orchestrator.addresses": "orchestrator.node.addresses",
     "orchestrator.agent.joining": "orchestrator.node.joining",
@@ -90,19 +92,6 @@ MOVED = {
     "orchestrator.state.touched": "orchestrator.state.table",
     "orchestrator.store_waits": "orchestrator.node.store_waits",
     "orchestrator.swarm_node": "orchestrator.node.swarm_node",
-    "orchestrator.testing": "orchestrator.earlier",
-    "orchestrator.testing.cluster_backend": "tests.fakes.cluster_backend",
-    "orchestrator.testing.conformance_engine": "tests.fakes.conformance_engine",
-    "orchestrator.testing.fake_data_plane": "tests.fakes.fake_data_plane",
-    "orchestrator.testing.fake_engine": "tests.fakes.fake_engine",
-    "orchestrator.testing.fake_task_files": "tests.fakes.fake_task_files",
-    "orchestrator.testing.invariants": "tests.fakes.invariants",
-    "orchestrator.testing.memory_store": "tests.fakes.memory_store",
-    "orchestrator.testing.simulated_agent": "tests.fakes.simulated_agent",
-    "orchestrator.testing.simulated_clock": "tests.fakes.simulated_clock",
-    "orchestrator.testing.simulated_cluster": "tests.fakes.simulated_cluster",
-    "orchestrator.testing.simulated_gossip": "tests.fakes.simulated_gossip",
-    "orchestrator.testing.simulated_raft": "tests.fakes.simulated_raft",
     "pytest_swarm.baseline": "pytest_swarm.analysis.baseline",
     "pytest_swarm.baseline_store": "pytest_swarm.session.baseline_store",
     "pytest_swarm.boot": "pytest_swarm.cluster.boot",
@@ -167,7 +156,6 @@ MOVED = {
     "pytest_swarm.waiting": "pytest_swarm.runtime.waiting",
     "pytest_swarm.workers": "pytest_swarm.plugin.workers",
     "workloads.blocking.image": "pytest_swarm.images.sample_service",
-    "workloads.edge.image": "tests.cluster.proxies.edge",
     "workloads.locustfiles": "swarm_loadgen",
     "workloads.locustfiles.control": "swarm_loadgen.control",
     "workloads.locustfiles.control_target": "swarm_loadgen.control_target",
@@ -180,10 +168,7 @@ MOVED = {
     "workloads.locustfiles.targets": "swarm_loadgen.targets",
     "workloads.packing": "pytest_swarm.images.sample_service",
 }
-"""Old module name -> current name. If a package now has the old name, it forwards lookups to the current module.
-
-Modules that moved to `tests` exist only in a checkout, because `tests` is not installed.
-"""
+"""Old module name -> current name. If a package now has the old name, it forwards lookups to the current module."""
 
 _RESPONSE_CLASSES = (
     "Actor", "ClusterInfo", "ContainerStatus", "Endpoint", "EngineDescription", "Event", "FileObject", "IPAMConfig",
@@ -233,7 +218,6 @@ RENAMED = {
     "orchestrator.raft.snapshots": {"make_durable": "orchestrator.earlier"},
     "orchestrator.raft.voters": {"Membership": "Voters"},
     "orchestrator.state.table": {"Touched": "RecentChanges"},
-    "tests.fakes.simulated_raft": {"Weather": "tests.fakes.simulated_links"},
     "pytest_swarm.analysis.budget": {"limit": "read_limit", "seconds_of": "parse_seconds", "shown": "format_figure"},
     "pytest_swarm.analysis.guards": {"unproven": "blind_spots"},
     "pytest_swarm.analysis.kinds": {"Circumstances": "ClientRecord"},
@@ -244,7 +228,7 @@ RENAMED = {
         "INTERRUPTED": "pytest_swarm.host.entry_point",
     },
     "pytest_swarm.cluster.boot": {"MANAGEMENT_PORT": "_MANAGEMENT_PORT", "NODE_ANSWERS_SECONDS": "_NODE_START_SECONDS"},
-    "pytest_swarm.cluster.cleanup": {"find_dead_owners": "tests.cluster.remains", "owning": "owned_resources"},
+    "pytest_swarm.cluster.cleanup": {"owning": "owned_resources"},
     "pytest_swarm.cluster.conditions": {"old_tasks_noticed": "no_stale_tasks", "moment_of": "parse_timestamp"},
     "pytest_swarm.cluster.folder": {
         "holding": "lock_cluster",
@@ -279,7 +263,6 @@ RENAMED = {
     },
     "pytest_swarm.host.folders": {"draft_folder": "staging_folder"},
     "pytest_swarm.images.locust": {"LocustFilesError": "DownloadError"},
-    "pytest_swarm.images.node": {"ensure_edge_image": "tests.cluster.proxies.edge"},
     "pytest_swarm.images.sample_service": {"import_archive": "pytest_swarm.compat.removed"},
     "pytest_swarm.images.services": {"tag_in": "archive_tag"},
     "pytest_swarm.load.node_targets": {"LoadTargets": "NodeTargets"},
@@ -345,3 +328,9 @@ RENAMED = {
     },
 }
 """Current module -> old attribute name -> its new location: NAME (renamed), MODULE (moved) or MODULE:NAME (both)."""
+
+with contextlib.suppress(ImportError):  # only a checkout has this module
+    from pytest_swarm.compat import checkout
+
+    MOVED |= checkout.MOVED
+    RENAMED |= {module: RENAMED.get(module, {}) | names for module, names in checkout.RENAMED.items()}

@@ -1,4 +1,4 @@
-"""What programs for earlier versions call still answers."""
+"""The scheduler functions that commit bcf1e54 exported still work."""
 
 from orchestrator.control.scheduler.node_load import loads_of
 from orchestrator.control.slots import new_task
