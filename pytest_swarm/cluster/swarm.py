@@ -70,7 +70,7 @@ class Swarm(abc.ABC):
         """The updates, drains and faults so far, which divide a load run into phases."""
         self.confidential: set[str] = set()
         """Values supplied by the user that are masked in messages and archives."""
-        self.log_archive = LogArchive()
+        self._log_archive = LogArchive()
         self._services: list[Service] = []
 
     @property
@@ -177,3 +177,8 @@ class Swarm(abc.ABC):
     def _stop_watching(self) -> None:
         for service in self._services:
             service.stop_watching()
+
+
+def log_archive_of(swarm: Swarm) -> LogArchive:
+    """Return the logs that were read so far. An attribute would become part of the public interface."""
+    return swarm._log_archive

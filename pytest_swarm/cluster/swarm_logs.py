@@ -10,7 +10,7 @@ from pytest_swarm.cluster.conditions import ApiObject
 from pytest_swarm.cluster.log_archive import READ_SECONDS
 from pytest_swarm.cluster.log_files import LogSource, RawLog
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
-from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.cluster.swarm import Swarm, log_archive_of
 from pytest_swarm.runtime.one_line import one_line
 
 _MAX_TASKS = 50  # per service
@@ -42,7 +42,7 @@ def keep_log(swarm: Swarm, service: Logged) -> None:
 
 def keep_logs(swarm: Swarm, find_services: Callable[[], Iterable[Logged]]) -> None:
     """Read the logs of these services. A failure is recorded in the archive, and never raised."""
-    archive = swarm.log_archive
+    archive = log_archive_of(swarm)
 
     def read() -> None:
         try:

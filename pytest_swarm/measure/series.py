@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.cluster.swarm import Swarm, log_archive_of
 from pytest_swarm.load.launcher import ContainerLauncher, copy_generator, files_of, has_local_network
 from pytest_swarm.load.node_targets import published_port, resolve_url
 from pytest_swarm.load.routes import distinct_routes
@@ -30,7 +30,7 @@ class Series:
     def __init__(
         self, swarm: Swarm, configure: Callable[[str], MeasureConfig], notes: Callable[[str], None] | None = None
     ) -> None:
-        swarm.log_archive.clear()  # of an earlier test
+        log_archive_of(swarm).clear()  # of an earlier test
         self._notes = notes or swarm.progress
         self._swarm = swarm
         self._configure = configure

@@ -19,7 +19,7 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.log_archive import bounded_log
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
-from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.cluster.swarm import Swarm, log_archive_of
 from pytest_swarm.cluster.swarm_logs import source_of
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.observers.schemas import StackSchemas
@@ -77,7 +77,7 @@ class StackWatch:
     def keep_streamed(self, collector: LogCollector) -> None:
         """Archive the streamed logs: they are all that is left of a deleted task, or one on a failed node."""
         output, tasks = collector.raw_output(), dict(self._ran)
-        self._swarm.log_archive.add(
+        log_archive_of(self._swarm).add(
             bounded_log(source_of(task, self._spec), output[key]) for key, task in tasks.items() if key in output
         )
 

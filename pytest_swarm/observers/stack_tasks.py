@@ -21,7 +21,7 @@ from pytest_swarm.cluster.conditions import ApiObject, is_running, may_exit, sta
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
-from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.cluster.swarm import Swarm, log_archive_of
 from pytest_swarm.cluster.swarm_logs import source_of
 from pytest_swarm.cluster.task_failures import changed_at
 from pytest_swarm.cluster.task_logs import healthcheck_output
@@ -163,7 +163,7 @@ class StackTasks:
                 self._logs_read[key] += 1
                 self._failed[task["ID"]] = dataclasses.replace(failed, line=self._explain(task, how, redact))
                 if how != "rejected":
-                    self._swarm.log_archive.read(self._swarm.api, [source_of(task, service["Spec"])], is_final=True)
+                    log_archive_of(self._swarm).read(self._swarm.api, [source_of(task, service["Spec"])], is_final=True)
 
     def _explain(self, task: ApiObject, how: How, redact: OutputFilter) -> str:
         """Return the task's exception, else the output of its failed healthcheck, else its last message."""

@@ -135,7 +135,7 @@ class Stage:
             progress=Progress(None),
             engine=engine_named("orchestrator"),
             docker_version="26.1.5",
-            log_archive=LogArchive(),
+            _log_archive=LogArchive(),
             confidential=set(),
             services=(),
             api=SimpleNamespace(services=list),
