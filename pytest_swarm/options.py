@@ -123,7 +123,7 @@ class Options:
         "never",
         _keep,
         "WHEN",
-        "when to keep the cluster for inspection: never, on-failure or always; pytest-swarm-cleanup removes it",
+        "when to keep the cluster for inspection: never, on-failure or always; swarm-rollout clean removes it",
         "never",
         group="cluster",
     )

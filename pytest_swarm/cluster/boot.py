@@ -135,7 +135,7 @@ def _create_network(plan: BootPlan) -> Network:
             # Another run may have taken the subnet in the meantime. Any other error is permanent.
             if attempt == _SUBNET_ATTEMPTS or "overlaps" not in str(error.explanation):
                 raise
-    raise ExpectedError("no free subnet is left for a cluster: remove old clusters with pytest-swarm-cleanup")
+    raise ExpectedError("no free subnet is left for a cluster: remove old clusters with swarm-rollout clean")
 
 
 def _used_subnets(host: docker.DockerClient) -> list[ipaddress.IPv4Network]:

@@ -98,7 +98,7 @@ class RunResources:
         if self.life is OwnerState.UNKNOWN and not is_named:
             return (
                 f"{process} is not visible from here: it belongs to another machine or container, or ran before a "
-                f"restart; if the cluster is unused, remove it with: pytest-swarm-cleanup {run}"
+                f"restart; if the cluster is unused, remove it with: swarm-rollout clean {run}"
             )
         return ""
 

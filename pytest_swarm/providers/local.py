@@ -299,6 +299,6 @@ def reused_cluster(
             except api_errors(DeadlineExceeded, RuntimeError) as error:
                 raise reuse.CannotReuse(
                     f"the leftovers of its last session cannot be removed: {one_line(error)}; "
-                    f"remove it: pytest-swarm-cleanup {claim.owner.run}"
+                    f"remove it: swarm-rollout clean {claim.owner.run}"
                 ) from None
         yield cluster

@@ -44,7 +44,7 @@ def find(host: docker.DockerClient, wanted: ClusterSpec) -> ClusterInfo | None:
         if differences := wanted.differences(spec):
             raise CannotReuse(
                 f"the cluster {wanted.name} has {', '.join(differences)}: "
-                f"remove it (pytest-swarm-cleanup {found.owner.run}) or use another name"
+                f"remove it (swarm-rollout clean {found.owner.run}) or use another name"
             )
         return found
     return None
@@ -66,7 +66,7 @@ def claimed(host: docker.DockerClient, wanted: ClusterSpec) -> Iterator[ClusterI
 def attach(plan: BootPlan, cluster: ClusterInfo, progress: Progress) -> Booted:
     """Connect to a cluster's nodes, restart stopped ones, and clear all faults. Raises CannotReuse if that fails."""
     progress("attaching to the cluster")
-    remedy = f"remove it: pytest-swarm-cleanup {plan.owner.run}"
+    remedy = f"remove it: swarm-rollout clean {plan.owner.run}"
     nodes = _nodes(cluster)
     if missing := len(plan.names) - len(nodes):
         raise CannotReuse(f"{missing} of the cluster's {len(plan.names)} nodes are missing; {remedy}")
