@@ -22,7 +22,8 @@ _EXPLORE_SECONDS = 90.0
 def add_replay_options(
     command: argparse.ArgumentParser, *, can_rerun: bool = False, is_disposable: bool = False
 ) -> None:
-    description = f"Record a visit to the old version, and repeat it {'on both versions' if can_rerun else 'after the deploy'}."
+    when = "on both versions" if can_rerun else "after the deploy"
+    description = f"Record a visit to the old version, and repeat it {when}."
     add = command.add_argument_group("version skew", description).add_argument
     text = "shell command that runs your end-to-end tests against $BASE_URL"
     add("--run", dest="tests", type=not_empty, metavar="COMMAND", help=text)

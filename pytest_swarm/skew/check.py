@@ -108,9 +108,9 @@ class Check:
         return None
 
     def _judge(self, name: Combination, pair: Pair) -> None:
-        control, layout = self._control, self._stages.backend.layout
+        control = self._control
         action = "running the tests" if control.reruns else "replaying the recording"
-        step = f"{action} {name.describe(layout.old, layout.new)}"
+        step = f"{action} {name.describe('old', 'new')}"
         left = sum(map(self._is_due, OF_A_RELEASE[OF_A_RELEASE.index(name) :]))
         seconds = left * statistics.median(control.reruns.trials.durations) if control.reruns else 0
         self._progress(step + f" (about {seconds:.0f} s of tests are left)" * bool(seconds))

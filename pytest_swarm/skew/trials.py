@@ -63,7 +63,8 @@ class Trials:
         included = (each for each in router.served if not self._sources.scope.excludes(each.request.target))
         served = sorted(included, key=lambda each: each.response.started)
         self._served += served
-        cases = suite.cases
+        # The proxy's port differs in every run, and means nothing to the user.
+        cases = [dataclasses.replace(each, message=each.message.replace(f"{base_url}/", "/")) for each in suite.cases]
         if not router.requests:  # a build tool may have returned a cached result
             cases = [Case(WHOLE, Outcome.FAILED, f"it sent no request, and exited with {suite.status}")]
         if not with_logs:

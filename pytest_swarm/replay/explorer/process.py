@@ -82,7 +82,7 @@ def _is_running(process: psutil.Process) -> bool:
 
 def _find_browser() -> str:
     if importlib.util.find_spec("playwright") is None:
-        raise ExpectedError("exploring needs Playwright: install this package with its extra `browser`, or run `pip install playwright`")
+        raise ExpectedError("exploring needs Playwright: install the extra `browser`, or `pip install playwright`")
     if path := next(filter(None, map(shutil.which, BROWSERS)), None) or _playwrights_browser():
         return path
     raise ExpectedError("exploring needs Chromium: run `playwright install chromium` or `apt-get install chromium`")
