@@ -108,7 +108,7 @@ class Check:
         return None
 
     def _judge(self, name: Combination, pair: Pair) -> None:
-        control = self._control
+        control, layout = self._control, self._stages.backend.layout
         action = "running the tests" if control.reruns else "replaying the recording"
         step = f"{action} {name.describe('old', 'new')}"
         left = sum(map(self._is_due, OF_A_RELEASE[OF_A_RELEASE.index(name) :]))
