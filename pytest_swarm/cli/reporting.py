@@ -79,7 +79,7 @@ class Reporter:
 
     def _print_early(self, word: Word, message: str, status: int, subject: str = "") -> int:
         self.session.any_failed = True
-        title, *log = message.splitlines()
+        title, *log = message.strip().splitlines() or ["the command ended without a result"]
         problem = Problem(code=word, title=title, evidence=tuple(Evidence("log", each) for each in log if each.strip()))
         folder = next(iter(sorted(self._report_dir.glob(f"*/*/{_LOGS}"), key=os.path.getmtime, reverse=True)), None)
         logs = _shown(folder) if folder and folder.stat().st_mtime >= self._started else ""
@@ -90,7 +90,7 @@ class Reporter:
         problems = problems_of(result, self.session.dialect)
         conclusion = conclude(result, problems, self.session.dialect)
         if has_regressed and conclusion.result is Word.PASSED:
-            conclusion = structs.replace(conclusion, result=Word.FAILED)
+            conclusion = structs.replace(conclusion, result=Word.FAILED, safety={})
             problems.append(Problem(code="regression", title="The run is worse than its baseline, as listed below"))
         for line in warnings(conclusion, problems):
             self.console.alert(line)

@@ -20,6 +20,7 @@ from pytest_swarm.analysis.reachability import Route, route_findings
 from pytest_swarm.analysis.stalls import migration_stalls
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.audits.replay import ReplayAudit
+from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import update_policy
 from pytest_swarm.cluster.swarm import Swarm
@@ -254,7 +255,8 @@ class ServiceTarget:
         )
         deployment = self.service.deployment
         engine, version = self.swarm.engine.name, self.swarm.docker_version
-        info = ServiceInfo(engine, deployment.image, deployment.replicas, self.policy, version)
+        title = engine_named(engine).title_on(version)
+        info = ServiceInfo(engine, deployment.image, deployment.replicas, self.policy, version, title)
         causes = self._causes(ledger, route, replay)
         audits = self.stack.audits(ledger, self._warmed_up, operations, self._logs)
         return Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)

@@ -12,13 +12,14 @@ from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.audits.release import ReleaseCode
 from pytest_swarm.audits.replay import ReplayCode
 from pytest_swarm.audits.services import ServicesFinding
-from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.runtime.messages import Dialect, Message
 from pytest_swarm.verdict import clients, deploy, scope
 from pytest_swarm.verdict.model import Conclusion, Problem, Safety, Step, Word
 from pytest_swarm.verdict.outcome import Measured, Status
-from pytest_swarm.verdict.problems import unexplained_changes
-from pytest_swarm.verdict.wording import Versions, counted, listed
+from pytest_swarm.verdict.problems import OVER_BUDGET, unexplained_changes
+from pytest_swarm.verdict.skew_problems import step_of
+from pytest_swarm.verdict.stack_problems import WRITES_DISTURBED, WRITES_LOST
+from pytest_swarm.verdict.wording import Versions, capitalized, counted, listed
 
 _WORDS = {Status.PASSED: Word.PASSED, Status.UNPROVEN: Word.UNPROVEN, Status.INVALID: Word.INVALID}
 _WARNINGS: set[FindingKind] = {
@@ -28,6 +29,9 @@ _WARNINGS: set[FindingKind] = {
 """The notes that need the user's attention."""
 _USUAL = (Code.NO_REQUEST_LOG, Code.NO_VERSION_HEADER)
 """Most services have these limits, so only a pass states them, and last."""
+_NO_NEW_VERSION = (Code.SAME_VERSION, Code.ONLY_BODIES_CHANGED, Code.ONLY_RECONNECTED)
+_UNTIMED = (OVER_BUDGET, WRITES_LOST, WRITES_DISTURBED)
+"""These problems count against the rollout, but a rollback in the same run may have caused them."""
 _CHANGES_SHOWN = 5
 NOT_DOCKER = "this result does not apply to Docker's swarm mode: test that with {prefix}engine=docker"
 NO_UPDATE = "no rolling update was measured: `swarm-rollout check` and `watch` count its lost requests"
@@ -42,7 +46,7 @@ def conclude(run: Measured, problems: Sequence[Problem], dialect: Dialect) -> Co
     word = Word.INTERRUPTED if run.change.was_interrupted else _WORDS.get(run.status, Word.FAILED)
     is_release = run.audits.release is not None or run.audits.skew is not None
 
-    stated = {each.text for problem in problems for each in problem.evidence}
+    stated = {each.text for problem in problems if not problem.is_allowed for each in problem.evidence}
 
     def texts(lines: Iterable[str]) -> tuple[str, ...]:
         return tuple(dict.fromkeys(versions.shorten(each) for each in lines if each))
@@ -71,11 +75,24 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
         return Safety.UNPROVEN
     if not all(each.is_allowed for each in own):
         return Safety.UNSAFE
-    if step is Step.ROLLBACK:
-        has_run = any(is_named(each, ROLLBACK) for each in run.operations)
-        if not has_run and not (run.audits.skew and Combination.ROLLED_BACK in run.audits.skew.combinations):
-            return Safety.NOT_TESTED
+    if not _is_tested(step, run):
+        return Safety.NOT_TESTED
+    # A failed change hides the run's doubts in its status.
+    has_doubts = any(each.severity in (Severity.INVALID, Severity.UNPROVEN) for each in run.findings)
+    is_suspect = any(each.code in _UNTIMED and each.affects and not each.is_allowed for each in problems)
+    if has_doubts or is_suspect:
+        return Safety.UNPROVEN
     return Safety.WITHIN_BUDGET if own else Safety.SAFE
+
+
+def _is_tested(step: Step, run: Measured) -> bool:
+    """The load has only some of the routes, so it cannot replace the tests after a rollback."""
+    skew = run.audits.skew
+    if step is Step.ROLLOUT:
+        return run.measures_update or (skew is not None and step in map(step_of, skew.combinations))
+    if skew is not None:
+        return Combination.ROLLED_BACK in skew.combinations
+    return any(is_named(each, ROLLBACK) for each in run.operations)
 
 
 def _lost(run: Measured) -> str:
@@ -84,7 +101,11 @@ def _lost(run: Measured) -> str:
         return f"{ledger.lost} of {ledger.sent} lost in the migration." if ledger.sent else ""
     if run.change.failure or run.change.exit_status or run.change.was_interrupted:
         return f"{ledger.lost} of {ledger.sent} lost so far."
-    return f"{ledger.lost} of {ledger.sent} lost." if ledger.lost else f"{ledger.verdict()}."
+    # The sample size would claim an update that the run has not shown.
+    is_in_doubt = any(each.severity is Severity.UNPROVEN or each.kind in _NO_NEW_VERSION for each in run.findings)
+    if ledger.lost or (ledger.sent and is_in_doubt):
+        return f"{ledger.lost} of {ledger.sent} lost."
+    return f"{capitalized(ledger.verdict())}."
 
 
 def _facts(run: Measured) -> Iterator[str]:
@@ -101,7 +122,9 @@ def _facts(run: Measured) -> Iterator[str]:
         for each in run.operations:
             seconds[each.name] = seconds.get(each.name, 0.0) + each.seconds
         steps = ", ".join(f"{name} {value:.1f} s" for name, value in seconds.items())
-        yield f"on {engine_named(run.service.engine).title_on(run.service.docker_version)}: {steps}".removesuffix(": ")
+        yield f"on {run.service.engine_title}: {steps}".removesuffix(": ")
+        if services := run.audits.release.services:
+            yield f"the release changes {listed(each.name for each in services)}"
 
 
 def _warnings(run: Measured, dialect: Dialect) -> Iterator[str]:
@@ -125,7 +148,7 @@ def _warnings(run: Measured, dialect: Dialect) -> Iterator[str]:
 
 def _notes(run: Measured, dialect: Dialect) -> Iterator[str]:
     has_passed, audits = run.status is Status.PASSED and not run.ledger.lost, run.audits
-    if has_passed and run.service is not None and run.service.engine == "orchestrator":
+    if run.status is Status.PASSED and run.service is not None and run.service.engine == "orchestrator":
         yield NOT_DOCKER.format(prefix=dialect.option_prefix)
     if not run.measures_update:
         yield NO_UPDATE

@@ -51,7 +51,12 @@ def with_deploy_details(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     for finding in (each for each in run.findings if each.kind in _FIXES):
         for draft in (each for each in drafts if each.code == finding.code):
             draft.fix = _fix(finding.kind, run.ledger)
-    return [*_command_drafts(run), *drafts]
+    found = [*_command_drafts(run), *drafts]
+    if run.change.undo and not found:
+        # A limit that broke while the deploy ran may hold for the whole run, as a percentile does.
+        found = [Draft(Rank.LIMIT, "undone", "The budget broke during the deploy, so the deploy was undone")]
+        found[0].add("limit", *map(str, run.change.undo.broken))
+    return found
 
 
 def _fix(kind: FindingKind, ledger: Ledger) -> str:
@@ -96,7 +101,8 @@ def _downtime(run: Measured, *, only_long: bool = False) -> str:
 
 
 def warnings(run: Measured) -> Iterator[str]:
-    if not run.ledger.lost:
+    # A pass does not show the evidence of the losses that its budget allows.
+    if not run.ledger.lost or run.status is Status.PASSED:
         yield _downtime(run, only_long=True)
     if run.change.cut_short and run.status is not Status.INVALID and not run.change.was_interrupted:
         yield f"only a part of the run was measured: {run.change.cut_short}"
@@ -114,12 +120,15 @@ def facts(run: Measured) -> Iterator[str]:
         yield from undo_lines(run.change.undo, run.ledger, began)
     if run.change.was_interrupted and not run.change.is_half_done:
         yield "the interruption came after the command had ended"
+    if run.status is Status.UNPROVEN and any(each.kind is Code.NO_CHANGE_SEEN for each in run.findings):
+        return  # the figures say nothing about a deploy
     yield from keep_alive_lines(_pages(run), began)
-    if not run.ledger.lost and not _outage(run).is_long:
+    if not (run.ledger.lost or _downtime(run, only_long=True)):
         yield _downtime(run)
     if run.settings.assets:
         yield asset_count(_assets(run))
-    yield _latency_line(run.ledger)
+    if run.ledger.entries:
+        yield _latency_line(run.ledger)
 
 
 def notes(run: Measured) -> Iterator[str]:

@@ -54,6 +54,8 @@ class Draft:
     steps: set[Step] = dataclasses.field(default_factory=set)
     keys: set[str] = dataclasses.field(default_factory=set)
     """The budget keys that count its symptoms, apart from its losses."""
+    has_failed_step: bool = False
+    """Whether it made the update or the rollback fail, which no budget allows."""
 
     def add(self, label: str, *texts: str) -> None:
         self.evidence += [Evidence(label, text) for text in texts if text]
@@ -61,7 +63,7 @@ class Draft:
     def absorb(self, other: Draft) -> None:
         """Take over the symptoms of a draft with the same cause. The title and the fix stay."""
         self.evidence += other.evidence
-        self.logged += other.logged
+        self.logged += [each for each in other.logged if each not in self.logged]
         self.losses += other.losses
         self.routes |= other.routes
         self.steps |= other.steps

@@ -28,6 +28,8 @@ class ServiceInfo:
     replicas: int
     policy: UpdatePolicy
     docker_version: str = ""
+    engine_title: str = ""
+    """How the verdict names the engine."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -20,7 +20,11 @@ from pytest_swarm.verdict.skew_problems import skew_drafts
 from pytest_swarm.verdict.stack_problems import crash_drafts, with_failed_step, write_drafts
 from pytest_swarm.verdict.wording import Versions, capitalized, listed
 from swarm_loadgen.ids import without_ids
+from swarm_loadgen.record import LOST_CLASSES
 
+OVER_BUDGET = "over-budget"
+_OF_LOSSES = {"ratio", "seconds_with_loss", *(each.replace("-", "_") for each in LOST_CLASSES)}
+"""The budget keys that count lost requests in another way than `lost`."""
 _ORDER = {"fails": 0, "lost": 1, "when": 2, "down": 3, "step": 4, "task": 5, "test": 6, "requests": 6, "log": 7}
 """Other labels follow these. The requests before a failure stay with their test."""
 _SAME_ENDING = 30
@@ -88,8 +92,9 @@ def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterato
     if not (broken := [each for each in run.broken if each.allowed or each.key not in stated]):
         return
     keys = {each.key for each in broken}
-    draft = Draft(Rank.LIMIT, "over-budget", f"The run exceeds its budget for {listed(each.key for each in broken)}")
-    draft.steps = set() if drafts else {Step.ROLLOUT}
+    draft = Draft(Rank.LIMIT, OVER_BUDGET, f"The run exceeds its budget for {listed(each.key for each in broken)}")
+    # Other problems name the step of the failures that they count.
+    draft.steps = {Step.ROLLOUT} if keys - stated - _OF_LOSSES else set()
     draft.add("limit", *map(str, broken))
     # Without a limit, these are only warnings.
     if any(each.startswith(("websocket", "stream")) for each in keys):
@@ -134,5 +139,5 @@ def _distinct(logged: Sequence[Logged], changes: Sequence[SchemaChange]) -> Iter
 def _is_allowed(draft: Draft, run: Measured) -> bool:
     if run.status is Status.PASSED:
         return bool(run.verdicts)
-    is_judged = bool(run.verdicts and draft.keys) and not draft.losses
+    is_judged = bool(run.verdicts and draft.keys) and not (draft.losses or draft.has_failed_step)
     return is_judged and not draft.keys & {each.key for each in run.broken}

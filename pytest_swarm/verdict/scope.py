@@ -13,7 +13,7 @@ from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.masking import is_secret_name
 from swarm_loadgen.record import UNSENT
 
-ONE_PAGE = "only one page was tested: --run tests what your own tests request, and --explore other pages"
+ONE_PAGE = "only one page was tested: add tests (--run), pages (--explore --login) or writes (--read-back)"
 _LOGINS = {True: "logged in", False: "not logged in", None: "login unknown"}
 
 
@@ -46,6 +46,8 @@ def _of_load(run: Measured) -> tuple[int, int, bool | None]:
     writes = sum(record.method.upper() not in SAFE_METHODS for record in records)
     has_credentials = any(map(is_secret_name, run.settings.headers))
     is_logged_in = has_credentials or any(record.shape and record.shape.signed_in for record in records)
+    if run.settings.routes:
+        return len({(each.method, each.name) for each in run.settings.routes}), writes, is_logged_in
     if run.settings.locustfile is None:
         # The built-in load has one route: its other requests load that page's assets, or read a write back.
         return min(len(records), 1), writes, is_logged_in

@@ -18,6 +18,10 @@ _OF_A_ROLLBACK = {Combination.OLD_RESTARTED, Combination.ROLLED_BACK}
 _CDN = f" If a CDN keeps them, allow this with the budget lost=0,assets_missing={MAX_ASSETS}."
 
 
+def step_of(combination: Combination) -> Step:
+    return Step.ROLLBACK if combination in _OF_A_ROLLBACK else Step.ROLLOUT
+
+
 def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
     if (replay := audits.replay) is None:
         return
@@ -27,7 +31,7 @@ def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
     for problem in audits.skew.problems:
         draft = Draft(Rank.RELEASE, problem.cause, capitalized(problem.message), sentence(problem.fix))
         draft.age = problem.version
-        draft.steps = {Step.ROLLBACK if each in _OF_A_ROLLBACK else Step.ROLLOUT for each in problem.combinations}
+        draft.steps = set(map(step_of, problem.combinations))
         if problem.tests or problem.routes or problem.errors:
             _add_symptoms(draft, problem, replay, versions)
         elif problem.cause == "restart":

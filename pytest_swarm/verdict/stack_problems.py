@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.exceptions import relevant_line
-from pytest_swarm.analysis.phases import ROLLBACK, is_named
+from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, is_named
 from pytest_swarm.audits.services import VERBS, ServiceFailure
 from pytest_swarm.audits.writes import WritesAudit
 from pytest_swarm.verdict.drafts import Draft, Logged, Rank
@@ -14,6 +14,7 @@ from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.wording import Versions
 
+WRITES_LOST, WRITES_DISTURBED = "writes-lost", "writes-disturbed"
 _CRASH_FIXES = {
     "old": "Keep what the old version uses, and let it start on a newer schema; release that first.",
     "new": "Correct the new version or its configuration: the saved log has the whole error.",
@@ -69,7 +70,7 @@ def with_failed_step(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
         )
         if culprit:
             culprit.add("step", f"the {'rollback' if Step.ROLLBACK in failed.steps else 'update'} failed")
-            culprit.keys.clear()  # no budget allows a failed step
+            culprit.has_failed_step = True
         else:
             drafts, culprit = [*drafts, failed], failed
         effects |= _AFTER_A_FAILED_STEP
@@ -86,20 +87,25 @@ def with_failed_step(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
 
 def _failed_step(run: Measured) -> Draft:
     migrations = run.audits.release.migrations if run.audits.release else ()
-    if migration := next((each for each in migrations if each.failure), None):
+    migration = next((each for each in migrations if each.failure), None)
+    is_rollback = any(is_named(each, ROLLBACK) for each in run.operations)
+    if migration or any(each.has_failed and is_named(each, MIGRATION) for each in run.operations):
         fix = "Make the migration succeed on the data that the old version has written."
         draft = Draft(Rank.STEP, "migration-failed", "The migration failed, so no service was updated", fix)
+    else:
+        name, age = (ROLLBACK, "old") if is_rollback else ("update", "new")
+        fix = f"Make the {age} version start and pass its healthcheck: the saved log has its output."
+        draft = Draft(Rank.STEP, f"{name}-failed", f"The {name} failed", fix)
+    draft.steps = {Step.ROLLBACK if is_rollback else Step.ROLLOUT}
+    if migration:
         draft.add("task", f"new {migration.service}: {migration.failure}, after {migration.seconds:.1f} s")
         line = relevant_line(migration.log) or "".join(migration.log[-1:])
         draft.logged += [Logged(f"new {migration.service}", line)] if line else []
-        draft.steps = {Step.ROLLOUT}
-        return draft
-    is_rollback = any(is_named(each, ROLLBACK) for each in run.operations)
-    name, age = (ROLLBACK, "old") if is_rollback else ("update", "new")
-    fix = f"Make the {age} version start and pass its healthcheck: the saved log has its output."
-    draft = Draft(Rank.STEP, f"{name}-failed", f"The {name} failed", fix)
-    draft.add("error", *run.change.failure.splitlines())
-    draft.steps = {Step.ROLLBACK if is_rollback else Step.ROLLOUT}
+    else:
+        lines = [each.strip() for each in run.change.failure.splitlines()]
+        draft.add("error", *lines)
+        # The error ends with the service's log, and the terminal has room only for its first lines.
+        draft.logged += [Logged("", line)] if (line := relevant_line(lines[1:])) else []
     return draft
 
 
@@ -108,7 +114,7 @@ def write_drafts(writes: WritesAudit | None) -> Iterator[Draft]:
         return
     draft = Draft(
         Rank.DATA,
-        "writes-lost" if writes.lost else "writes-disturbed",
+        WRITES_LOST if writes.lost else WRITES_DISTURBED,
         f"Stored data is wrong: {headline}",
         _DELIVERY_FIX,
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import re
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -20,6 +21,7 @@ _LABEL_WIDTH = 9
 _INDENT = "   "
 _TEXT_WIDTH = WIDTH - len(_INDENT) - _LABEL_WIDTH
 _CUT = "..."
+_PATH = re.compile(r"(?<!\S)/\S{80,}")
 _STYLES = {Word.PASSED: Style.GOOD, Word.FAILED: Style.BAD}
 
 
@@ -117,7 +119,7 @@ def _warning_texts(conclusion: Conclusion, problems: Iterable[Problem]) -> list[
 def problem_lines(problems: Iterable[Problem], *, is_cut: bool) -> Iterator[Styled]:
     for number, problem in enumerate(problems, 1):
         yield Styled("")
-        first, *others = _wrap(problem.heading, WIDTH - len(_INDENT))
+        first, *others = _wrap(problem.heading, WIDTH - len(_INDENT)) or [""]
         for text in (f"{number}. {first}", *(f"{_INDENT}{each}" for each in others)):
             yield Styled(text, Style.TITLE, len(text))
         shown = _allotted(problem) if is_cut else [(each, None) for each in problem.evidence]
@@ -153,13 +155,16 @@ def _labelled(label: str, lines: Iterable[str], style: Style) -> Iterator[Styled
 
 
 def _paragraph(text: str, label: str = "", most: int | None = None) -> list[Styled]:
-    first, *others = _wrap(f"{label}{text}", most=most, hanging="  ") or [""]
+    # A path that is split cannot be copied.
+    first, *others = _wrap(f"{label}{text}", most=most, hanging="  ", splits=not _PATH.search(text)) or [""]
     style = Style.WARNING if label.startswith("warning") else Style.LABEL
     return [Styled(first, style, len(label.rstrip())), *map(Styled, others)]
 
 
-def _wrap(text: str, width: int = WIDTH, most: int | None = None, hanging: str = "") -> list[str]:
-    lines = textwrap.wrap(" ".join(text.split()), width, subsequent_indent=hanging, break_on_hyphens=False)
+def _wrap(text: str, width: int = WIDTH, most: int | None = None, hanging: str = "", splits: bool = True) -> list[str]:
+    lines = textwrap.wrap(
+        " ".join(text.split()), width, subsequent_indent=hanging, break_on_hyphens=False, break_long_words=splits
+    )
     if most is None or len(lines) <= most:
         return lines
     last = f"{lines[most - 1]} {lines[most].lstrip()}"
