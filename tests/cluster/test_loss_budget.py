@@ -9,6 +9,7 @@ import pytest
 
 from pytest_swarm import BudgetBroken, Load
 from pytest_swarm.cluster.service import Service
+from tests.printed import unwrapped
 
 pytestmark = [pytest.mark.cluster, pytest.mark.loss_budget(lost=0, duplicates=0, p99="5s")]
 
@@ -31,5 +32,5 @@ def test_an_update_without_drain_breaks_its_budget(deploy: Callable[..., Service
     with pytest.raises(BudgetBroken, match=r"^the loss budget is broken: lost: allowed 0, seen [1-9]") as failure, run:
         web.update(image="docker-swarm-test:2")
 
-    assert "while replacing slot" in str(failure.value)
+    assert "while replacing slot" in unwrapped(str(failure.value))
     assert re.search(r"control target: \d+ of \d+ requests succeeded", str(failure.value))

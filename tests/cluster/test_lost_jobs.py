@@ -17,6 +17,7 @@ from pytest_swarm.images.debian_base import stream_root_file_system
 from pytest_swarm.images.services import has_image, import_error
 from pytest_swarm.plugin.load import Load
 from pytest_swarm.providers.local import Cluster
+from tests.printed import unwrapped
 
 if TYPE_CHECKING:
     import docker
@@ -90,4 +91,6 @@ def test_lost_jobs_fail_a_check(swarm_host: docker.DockerClient, tmp_path: Path,
     (run,) = json.loads((tmp_path / "summary.json").read_text())["runs"]
     writes = run["audits"]["writes"]
     assert (run["lost"], writes["acknowledged"], writes["lost"]) == (0, accepted, len(missing)), output
-    assert (f"{len(missing)} of {accepted} acknowledged writes lost" in result.stdout) == bool(missing), output
+    assert (f"{len(missing)} of {accepted} acknowledged writes lost" in unwrapped(result.stdout)) == bool(missing), (
+        output
+    )

@@ -24,7 +24,7 @@ from pytest_swarm.compose.tunnel import Tunnel
 from pytest_swarm.host.ownership import LABEL, Owner
 from pytest_swarm.host.short_lived import short_lived_container
 from pytest_swarm.stack.compose_program import compose_command
-from tests.cluster.test_replay import HEADLINE, TESTS
+from tests.cluster.test_replay import TESTS, broken_combinations
 from tests.cluster.test_stacks import CHECK_SECONDS, STACKS, local_images  # noqa: F401 - a fixture
 from tests.documents import CHECKOUT, examples
 from tests.unit.pytest_swarm.stack.test_git_ref import git
@@ -94,8 +94,9 @@ def test_a_break_is_found_beside_the_users_own_project(shop: Path, swarm_host: d
         assert before[-1] == ["schema-1"]
     finally:
         subprocess.run([*compose, "down", "--volumes", "--timeout=0"], check=True, capture_output=True, timeout=120)
-    assert (result.returncode, HEADLINE in result.stdout) == (1, True), result.stdout + result.stderr
-    assert "cause: the migration breaks the old version (old, old-writes" in result.stdout
+    assert result.returncode == 1, result.stdout + result.stderr
+    assert broken_combinations(shop, result.stdout)[:2] == ["old", "old-writes"]
+    assert "1. The migration breaks the old version" in result.stdout
     (run,) = json.loads((shop / "swarm-report/summary.json").read_text())["runs"]
     assert (run["status"], [each["cause"] for each in run["audits"]["skew"]["problems"]]) == (
         "over-budget",
@@ -131,8 +132,8 @@ def test_the_version_is_chosen_behind_the_stacks_own_proxy(shop: Path) -> None:
 
     result = skew(shop, "--image", "stack-shop:2", *RUN)
 
-    assert HEADLINE in result.stdout, result.stdout + result.stderr
-    assert "POST /orders returns 500 instead of 201: old, old-writes, alternating-new, old-restarted" in result.stdout
+    broken = broken_combinations(shop, result.stdout + result.stderr)
+    assert broken[:4] == ["old", "old-writes", "alternating-new", "old-restarted"]
 
 
 def test_the_action_checks_a_branch_against_its_base(shop: Path, tmp_path: Path) -> None:
@@ -171,7 +172,7 @@ def test_the_action_checks_a_branch_against_its_base(shop: Path, tmp_path: Path)
     )
 
     assert (set(step["env"]), result.returncode) == (set(given), 1), result.stdout + result.stderr
-    assert "cause: the old version cannot use data" in (tmp_path / "step.md").read_text()
+    assert "1. The old version cannot use data" in (tmp_path / "step.md").read_text()
     assert git(tmp_path / "clone", "status", "--porcelain") == ""
 
 
@@ -189,7 +190,9 @@ def test_a_test_that_fails_one_time_in_five_raises_no_alarm(shop: Path, run: int
     result = skew(shop, "--image", "stack-shop:2", "--run", command)
 
     assert result.returncode == 0, result.stdout + result.stderr
-    assert ("was ignored: test_shop::test_flaky" in result.stdout) is (shop / "failed").exists(), result.stdout
+    (summary,) = json.loads((shop / "swarm-report/summary.json").read_text())["runs"]
+    is_named = any("was ignored: test_shop::test_flaky" in each for each in summary["conclusion"]["notes"])
+    assert is_named is (shop / "failed").exists(), result.stdout
 
 
 @contextlib.contextmanager

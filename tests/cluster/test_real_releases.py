@@ -12,6 +12,7 @@ import pytest
 
 from tests.benchmarks.releases.images import prepare
 from tests.benchmarks.releases.pairs import PAIRS
+from tests.printed import unwrapped
 
 pytestmark = [pytest.mark.cluster, pytest.mark.soak]
 
@@ -46,8 +47,9 @@ def test_the_old_version_fails_after_the_migration(tmp_path: Path, swarm_engine:
     status, output, run = check("oauth-3.0.1", swarm_engine, tmp_path, "--locustfile", "clients.py", "--users", "2")
 
     assert (status, run["causes"][0]["code"]) == (1, "old-version-failed-after-migration"), output
-    assert 'null value in column "token_checksum"' in output
-    assert f"the schema change behind the exception: {COLUMN}" in output
+    assert 'null value in column "token_checksum"' in unwrapped(output)
+    title = "The migration adds the required column oauth2_provider_accesstoken.token_checksum, "
+    assert run["problems"][0]["title"].startswith(title), output
 
 
 @pytest.mark.parametrize(("name", "warnings"), [("oauth-3.0.1", [COLUMN]), ("oauth-3.2.0", [])])
@@ -55,4 +57,6 @@ def test_only_a_breaking_schema_is_warned_of(tmp_path: Path, swarm_engine: str, 
     status, output, run = check(name, swarm_engine, tmp_path)
 
     assert (status, run["audits"]["schema"]["compared"]) == (0, ["db"]), output
-    assert [line.partition("old version: ")[2] for line in output.splitlines() if "warning:" in line] == warnings
+    found = [each for each in run["conclusion"]["warnings"] if "schema" in each]
+    assert [each.partition("old version: ")[2].partition("; ")[0] for each in found] == warnings, output
+    assert all(f"warning: {each}" in unwrapped(output) for each in found), output

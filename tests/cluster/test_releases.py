@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping
@@ -18,6 +19,7 @@ from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.stack.release import MigrationFailed
 from pytest_swarm.stack.stack import Stack
+from tests.printed import unwrapped
 
 pytestmark = pytest.mark.cluster
 
@@ -158,10 +160,11 @@ def test_a_migration_command_has_the_new_image_and_the_environment_of_its_servic
     result = check(file, "--update", f"web={NEW}", "--migrate", command, "--nodes", 2, "--report-dir", tmp_path)
 
     assert result.returncode == 1, result.stdout + result.stderr
-    assert result.stdout.startswith("the migration failed after "), result.stdout + result.stderr
-    reason = f"the migration command of web failed with {NEW}: task: non-zero exit (4)"
-    assert f"{reason}\nIts log ends:\n    graceful is 1\n" in result.stdout
-    assert f"note: worker still runs {OLD}: --image updates " in result.stderr
+    output = unwrapped(result.stdout)
+    assert output.startswith(f"FAILED {OLD} -> {NEW} rollout: unsafe"), result.stdout + result.stderr
+    assert "1. The migration failed, so no service was updated " in output
+    assert re.search(r" task new web: task: non-zero exit \(4\), after [\d.]+ s log new web: graceful is 1 ", output)
+    assert "warning: worker still runs old: --image updates " in result.stderr
     assert "graceful is 1" in (tmp_path / "report.html").read_text()
 
 
@@ -193,7 +196,7 @@ def test_the_first_deploy_follows_depends_on(swarm: Cluster, tmp_path: Path) -> 
 @pytest.mark.soak
 @pytest.mark.parametrize(
     ("script", "expected"),
-    [("echo no database; exit 3", "    no database"), ("while :; do read -t 1 a; done", "--start-timeout raises")],
+    [("echo no database; exit 3", " no database"), ("while :; do read -t 1 a; done", "--start-timeout raises")],
 )
 def test_an_old_version_that_does_not_start_is_unproven(tmp_path: Path, script: str, expected: str) -> None:
     migrate = {"image": OLD, "entrypoint": ["sh", "-c", script], "deploy": {"restart_policy": {"condition": "none"}}}
@@ -202,8 +205,8 @@ def test_an_old_version_that_does_not_start_is_unproven(tmp_path: Path, script: 
     result = check(file, "--image", NEW, "--start-timeout", "15s", "--nodes", 1, "--report-dir", tmp_path)
 
     assert result.returncode == 6, result.stdout + result.stderr
-    assert result.stdout.startswith("unproven: the old version did not start")
-    assert expected in result.stdout
+    assert unwrapped(result.stdout).startswith("UNPROVEN nothing was updated 1. the old version did not start")
+    assert expected in unwrapped(result.stdout)
 
 
 def test_an_existing_swarm_is_restored_without_another_migration(swarm: Cluster, stack: Stack, tmp_path: Path) -> None:
@@ -220,7 +223,10 @@ def test_an_existing_swarm_is_restored_without_another_migration(swarm: Cluster,
 
     result = check(*where, "--image", NEW, "--hold", "1s", "--restore")
 
-    assert f"{stack.name}_web and {stack.name}_worker were updated to {NEW}" in result.stdout, result.stderr
+    assert f"{OLD} -> {NEW}" in result.stdout, result.stderr
+    (run,) = json.loads((tmp_path / "summary.json").read_text())["runs"]
+    assert f"the release changes {stack.name}_web and {stack.name}_worker" in run["conclusion"]["facts"]
+    assert run["status"] != "change-failed", result.stdout
     assert f"{stack.name}_worker is updated from {OLD} to {NEW}; their images are restored" in result.stderr
     assert images(stack["web"]) + images(stack["worker"]) == [OLD] * 3
     assert sorted(journal(swarm, stack)[2:]) == ["fill", "migrate"]

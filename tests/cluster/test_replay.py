@@ -6,21 +6,22 @@ import json
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
+import msgspec
 import pytest
 import requests
 
 from pytest_swarm import Cluster, Record
+from pytest_swarm.verdict.problems import problems_of
 from tests.cluster.test_stacks import CHECK_SECONDS, STACKS, local_images, traefik  # noqa: F401 - fixtures
 from tests.documents import CHECKOUT, examples
+from tests.printed import unwrapped
 
 pytestmark = pytest.mark.cluster
 
 COMPOSE = STACKS / "skewed" / "compose.yml"
-HEADLINE = (
-    "1 of 3 routes fails on stack-shop:1 after the migration of stack-shop:2: POST /orders, 500, "
-    '`IntegrityError: null value in column "badge"`'
-)
+EXCEPTION = 'IntegrityError: null value in column "badge"'
 TESTS = """
 import os, requests
 url = os.environ["BASE_URL"]
@@ -42,6 +43,26 @@ TRAEFIK = {
 }
 
 
+def assert_the_migration_breaks_orders(problems: list[Any]) -> None:
+    (problem,) = (each for each in problems if each["code"] == "migration")
+    fails, when, log = (
+        [each["text"] for each in problem["evidence"] if each["label"] == label] for label in ("fails", "when", "log")
+    )
+    assert problem["title"] == "The migration breaks the old version", problem
+    assert fails == ["POST /orders returns 500 instead of 201"], problem
+    assert when[0].startswith("on old after the migration"), problem
+    assert EXCEPTION in log[0], problem
+
+
+def broken_combinations(folder: Path, output: str) -> list[str]:
+    """Check the verdict of a command that ran in `folder`, and return the combinations in which the route failed."""
+    expected = ("stack-shop:1 -> stack-shop:2", "POST /orders returns 500 instead of 201", ": 3 routes, ", EXCEPTION)
+    assert all(each in unwrapped(output) for each in expected), output
+    (run,) = json.loads((folder / "swarm-report/summary.json").read_text())["runs"]
+    assert_the_migration_breaks_orders(run["problems"])
+    return [each["combination"] for each in run["audits"]["replay"]["failures"]]
+
+
 @pytest.fixture(autouse=True)
 def _on_one_node(swarm_engine: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Without IPVS, Docker's start-first update needs another node for the port, and that node lacks the volume."""
@@ -60,7 +81,8 @@ def test_a_recording_finds_the_write_that_the_migration_breaks(swarm: Cluster, r
     run = recording.replay()
 
     replay = run.result.audits.replay
-    assert replay.headline() == HEADLINE, run.explain()
+    assert_the_migration_breaks_orders(msgspec.to_builtins(problems_of(run.result)))
+    assert (len(replay.routes), EXCEPTION in unwrapped(run.explain())) == (3, True), run.explain()
     assert [each.combination for each in replay.failures] == ["old", "old-writes", "alternating-old", "old-restarted"]
     explained = sum(each.count for each in run.causes if each.code == "old-version-failed-after-migration")
     assert explained == sum(each.record.status == 500 for each in run.ledger.entries)
@@ -79,11 +101,8 @@ def test_the_version_is_chosen_behind_the_stacks_own_proxy(tmp_path: Path, swarm
 
     result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=CHECK_SECONDS, check=False)
 
-    assert HEADLINE in result.stdout, result.stdout + result.stderr
-    assert (
-        "POST /orders returns 500 instead of 201: old, old-writes, alternating-new, old-restarted, rolled"
-        in result.stdout
-    )
+    broken = broken_combinations(tmp_path, result.stdout + result.stderr)
+    assert broken == ["old", "old-writes", "alternating-new", "old-restarted", "rolled-back"]
     assert result.returncode == 1 or (swarm_engine == "docker" and result.returncode == 6)  # if IPVS is missing
 
 
@@ -102,4 +121,4 @@ def test_the_example_runs_a_test_against_each_combination(tmp_path: Path, swarm_
     failed = ("old", "old-writes", "alternating-old", "old-restarted", "rolled-back")
     passed = ("control", "new", "new-writes", "alternating-new")
     assert outcomes == dict.fromkeys(failed, "FAILED") | dict.fromkeys(passed, "PASSED"), result.stdout
-    assert "This test ran on stack-shop:1 after the migration of stack-shop:2." in result.stdout
+    assert "This test ran on stack-shop:1 after the migration." in result.stdout

@@ -29,6 +29,7 @@ from pytest_swarm.stack.provisioning import stack_archive
 from pytest_swarm.stack.translation import BadStack
 from tests.cluster.proxies.conftest import PROXIES
 from tests.cluster.proxies.images import NoBinary, ensure_archive
+from tests.printed import unwrapped
 
 if TYPE_CHECKING:
     import docker
@@ -76,7 +77,8 @@ def test_a_proxy_that_asks_for_a_name_once_is_named(tmp_path: Path) -> None:
     result = check("careless", tmp_path, "--update", "web=stack-shop:2")
 
     assert result.returncode == 1, result.stdout + result.stderr
-    assert "lost because the proxy sent requests to a stopped task. nginx kept using a task for " in result.stdout
+    assert re.search(r"The proxy sent requests to a stopped task \(\d+ lost\)", result.stdout)
+    assert " fix nginx kept using a task for " in unwrapped(result.stdout)
     assert "    set $to http://web:8080;\n" in result.stdout
     assert "    proxy_pass $to;\n" in result.stdout
 
@@ -91,7 +93,7 @@ def test_what_a_proxy_would_lose_later_is_not_taken_for_a_zero(tmp_path: Path) -
     (run,) = json.loads((tmp_path / "summary.json").read_text())["runs"]
     if not run["lost"]:
         assert result.returncode == UNPROVEN, result.stdout + result.stderr
-        assert "still sends requests to stopped tasks of web, whose addresses" in result.stdout
+        assert "still sends requests to stopped tasks of web, whose addresses" in unwrapped(result.stdout)
         return
     assert result.returncode == 1, result.stdout + result.stderr
     assert run["causes"][0]["code"] == "stale-upstream", result.stdout
@@ -123,7 +125,7 @@ def test_a_service_that_nobody_asked_has_lost_nothing_and_proved_nothing(tmp_pat
     result = check("front", tmp_path, "--update", "web=stack-shop:2")
 
     assert result.returncode == UNPROVEN, result.stdout + result.stderr
-    assert "unproven: no request reached web; use --path, or --url if " in result.stdout
+    assert "1. No request reached web; use --path, or --url if " in unwrapped(result.stdout)
 
 
 @pytest.mark.parametrize("engine", ["orchestrator", "docker"])
@@ -321,9 +323,10 @@ def test_both_versions_serve_side_by_side_and_the_old_one_comes_back(tmp_path: P
     result = check("shop", tmp_path, "--update", "web=stack-shop:2", "--hold", f"{HELD_SECONDS}s", "--rollback")
 
     assert result.returncode == 0, result.stdout + result.stderr
-    assert " and rolled back to stack-shop:1 in " in result.stdout
+    assert "stack-shop:1 -> stack-shop:2 rollout: safe rollback: safe" in unwrapped(result.stdout)
     assert "lost in 2 updates" in result.stdout
     (run,) = json.loads((tmp_path / "summary.json").read_text())["runs"]
+    assert any(re.search(r"update [\d.]+ s, rollback [\d.]+ s", each) for each in run["conclusion"]["facts"])
     update, _ = run["operations"]
     lines = (tmp_path / run["folder"] / "requests.jsonl").read_text().splitlines()
     answers = [each for each in map(json.loads, lines) if each["finished"] < update["started"] + update["seconds"]]

@@ -62,7 +62,7 @@ def test_a_crashing_worker_fails_the_run_and_both_exceptions_are_quoted(
         ("worker", NEXT_IMAGE, "KeyError: 'body'")
     ]
     assert {(each.version, each.line) for each in audit.exceptions} == {(NEXT_IMAGE, "shop.Refused: <b>*</b> is wrong")}
-    assert f"worker ({NEXT_IMAGE}) crashed" in run.result.verdict()
+    assert "the new version of worker crashed" in run.result.verdict()
     assert PASSWORD not in str(failure.value)
 
 

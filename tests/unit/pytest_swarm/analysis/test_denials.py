@@ -13,12 +13,12 @@ from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.analysis.undo import BudgetMonitor
-from pytest_swarm.cli.watch_verdict import verdict_lines
 from pytest_swarm.load.routes import RouteSettings
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, Status, evaluate
-from pytest_swarm.runtime.messages import KEYWORDS
 from swarm_loadgen.record import ClientRecord, Instant
+from tests.printed import unwrapped
+from tests.unit.pytest_swarm.verdicts import conclusion_of
 from tests.unit.workloads.generator.swarm_loadgen.deploys import Reply, document, page, record_of
 
 UPDATE = Operation("update", 10.0, 20.0)
@@ -64,8 +64,8 @@ def test_a_lasting_denial_is_no_loss_and_leaves_the_run_unproven(denial: Reply) 
     result, is_undone = measure(lambda _, due: denial if due >= 15 else GOOD, ACCOUNT)
 
     assert (result.status, result.ledger.lost, result.ledger.changes, is_undone) == (Status.UNPROVEN, 0, (), False)
-    assert "150 requests were denied (first: GET /me" in result.explain()
-    assert verdict_lines(result, KEYWORDS)[1].startswith("150 requests were denied")
+    assert "150 requests were denied (first: GET /me" in unwrapped(result.explain())
+    assert conclusion_of(result).warnings[0].startswith("150 requests were denied")
 
 
 def test_one_denied_route_leaves_the_run_unproven() -> None:

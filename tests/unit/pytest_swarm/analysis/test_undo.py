@@ -12,8 +12,8 @@ from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.analysis.undo import BudgetMonitor, broken_in_the_end, have_ended
-from pytest_swarm.verdict.deploy import undo_lines
 from pytest_swarm.measure.result import Undo
+from pytest_swarm.verdict.deploy import undo_lines
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, REFUSED, TIMED_OUT, ClientRecord, Instant, Shape
 
 BEGAN = 10.0

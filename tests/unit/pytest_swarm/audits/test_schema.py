@@ -8,10 +8,14 @@ import pytest
 from msgspec import structs
 
 from pytest_swarm.audits.check_constraints import is_implied
+from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.column_types import loses_characters, type_change
 from pytest_swarm.audits.schema import SchemaAudit, SchemaChange, TableUse, changes_named_in
 from pytest_swarm.audits.schema_comparison import breaking_changes
+from pytest_swarm.audits.services import ServiceFailure, ServicesAudit
 from pytest_swarm.observers.database_catalog import rows_of, snapshot_of
+from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
 
 
 def column(name: str, position: int, *, null: bool = True, default: bool = False, table: str = "posts") -> list[Any]:
@@ -114,13 +118,14 @@ def test_an_exception_selects_the_changes_that_it_names(line: str, named: list[i
 
 
 def test_a_change_is_a_warning_unless_it_explains_an_exception() -> None:
-    audit = SchemaAudit(compared=("db",), changes=CHANGES[2:4]).explaining(['relation "drafts" does not exist'])
+    line = 'relation "drafts" does not exist'
+    audit = SchemaAudit(compared=("db",), changes=CHANGES[2:4]).explaining([line])
+    crash = ServiceFailure(service="web", version="shop:1", how="crashed", when="", tasks=1, status="", line=line)
+    run = audited(Audits(schema=audit, services=ServicesAudit(watched=("web",), failures=(crash,))))
 
-    assert audit.lines() == [
-        "the schema change behind the exception: table audit.drafts was dropped",
-        "warning: a schema change can break the old version: column notes.value was dropped",
-    ]
-    assert (audit.metrics(), audit.headline()) == ({"schema_changes": 2}, "")
+    assert [evidence(each, "schema") for each in problems_of(run)] == [["table audit.drafts was dropped"]]
+    assert conclusion_of(run).warnings == ("a schema change can break the old version: column notes.value was dropped",)
+    assert (audit.metrics(), problems_of(audited(Audits(schema=audit)))) == ({"schema_changes": 2}, [])
     assert SchemaAudit(not_compared={"db": "denied"}).metrics() == {}
 
 
@@ -132,7 +137,9 @@ def test_incomplete_output_is_not_taken_for_dropped_tables() -> None:
 def test_a_line_says_how_the_table_was_used_unless_an_exception_contradicts_the_statistics() -> None:
     unused = [structs.replace(each, use=TableUse(read=False, written=False)) for each in CHANGES[:3]]
 
-    lines = SchemaAudit(changes=tuple(unused)).explaining(["column notes.value does not exist"]).lines()
+    audit = SchemaAudit(changes=tuple(unused)).explaining(["column notes.value does not exist"])
+
+    lines = conclusion_of(audited(Audits(schema=audit))).warnings
 
     assert [line.partition("; ")[2] for line in lines] == [
         "",

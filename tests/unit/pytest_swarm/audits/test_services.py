@@ -10,11 +10,15 @@ import pytest
 
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
+from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.quotes import LogLine, TaskLog, quote_exceptions
+from pytest_swarm.audits.release import ReleaseAudit, ReleasedService
 from pytest_swarm.audits.services import ServicesAudit
 from pytest_swarm.audits.task_failures import FailedTask, judge_failures
 from pytest_swarm.observers.task_output import LogTail
+from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.books import record
+from tests.unit.pytest_swarm.verdicts import audited, evidence
 
 BEGAN = 10.0
 RELEASE = [Operation("migration", 10, 12), Operation("update", 15, 20), Operation("rollback", 25, 30)]
@@ -27,12 +31,16 @@ def crash(time: float, line: str | None = "KeyError: 1", version: str = "shop:1"
 def test_failures_are_grouped_by_version_and_by_the_rollback() -> None:
     failures, _ = judge_failures([crash(13), crash(14), crash(16, version="shop:2"), crash(31)], BEGAN, RELEASE)
     audit = ServicesAudit(watched=("worker",), failures=failures)
+    release = ReleaseAudit(services=(ReleasedService("worker", "shop:1", "shop:2"),))
 
-    assert audit.lines() == [
-        "worker (shop:1) crashed 2 times after the migration: KeyError: 1",
-        "worker (shop:2) crashed during the update: KeyError: 1",
-        "worker (shop:1) crashed after the rollback: KeyError: 1",
+    old, new = problems_of(audited(Audits(services=audit, release=release)))
+
+    assert evidence(old, "task") + evidence(new, "task") == [
+        "old worker crashed 2 times after the migration: task: non-zero exit (1)",
+        "old worker crashed after the rollback: task: non-zero exit (1)",
+        "new worker crashed during the update: task: non-zero exit (1)",
     ]
+    assert evidence(old, "log") + evidence(new, "log") == ["old worker: KeyError: 1", "new worker: KeyError: 1"]
     assert audit.metrics() == {"services_failed": 1}
 
 

@@ -54,7 +54,7 @@ def installed(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("installed")
-def test_a_passing_run_prints_one_line_and_writes_the_step_summary(tmp_path: Path) -> None:
+def test_a_passing_run_prints_two_lines_and_writes_the_step_summary(tmp_path: Path) -> None:
     with scripted_server(shop) as server:
         url = f"http://127.0.0.1:{server.port}/"
         script = 'echo "to $TARGET"\n[[ -o errexit && -o pipefail ]] && echo "it\'s strict"; touch new'
@@ -63,10 +63,10 @@ def test_a_passing_run_prints_one_line_and_writes_the_step_summary(tmp_path: Pat
         )
 
     assert (ended.returncode, ended.stderr) == (0, "")
-    first, second, verdict = ended.stdout.splitlines()
+    first, second, header, totals = ended.stdout.splitlines()
     assert (first, second) == ('to the "shop"', "it's strict")
-    assert verdict.startswith(f"{url} was updated by `bash` in ")
-    assert ": 0 of " in verdict
+    assert header.startswith(f"PASSED  {url}  `bash` in ")
+    assert totals.startswith("0 of ")
     assert "127.0.0.1" in (tmp_path / "summary.md").read_text()
     assert (tmp_path / "swarm-report/report.html").exists()
 
@@ -141,4 +141,4 @@ def test_it_installs_itself_whatever_the_caller_has_set_for_uv(tmp_path: Path, m
     assert {re.sub("[_.]", "-", name) + f"=={version}" for name, _, version in pins} <= set(locked)
     with scripted_server(shop) as server:
         ended = run(DEPLOY, tmp_path, url=f"http://127.0.0.1:{server.port}/", run="touch new", after="1s")
-    assert (ended.returncode, ended.stdout.count("\n")) == (0, 1)
+    assert (ended.returncode, ended.stdout.count("\n")) == (0, 2)

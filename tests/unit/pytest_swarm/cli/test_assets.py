@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cli.main import main
+from tests.printed import unwrapped
 from tests.unit.pytest_swarm.cli.visited_server import Answer, visited_server
 
 PAGE = """<script src="/app.{version}.js?key=secret"></script>
@@ -79,7 +80,8 @@ def test_a_script_that_the_old_version_lacks_is_a_loss_of_its_own_kind(capfd: py
     assert len(set(re.findall(r'"/app\.[12]\.js\?[0-9a-f]{8}"', records))) == 2
     assert "secret" not in records
     output, said = capfd.readouterr()
-    assert f", missing 3 times\n{note}\n" in output
+    assert ", missing 3 times\n" in output
+    assert f"warning: {note}\n" in said
     # No request for the page itself was lost.
     assert "clients with" not in output
     assert "; the page's assets; no other host is contacted\n" in said
@@ -94,8 +96,8 @@ def test_a_tab_that_was_left_open_lacks_the_old_script_for_good(capfd: pytest.Ca
     assert 1 <= run["kinds"]["http-error-missing-old-file"] <= gone <= 5
     assert run["lost"] == gone
     assert status == 1
-    expected = "pages that were opened before the deploy could not load these assets until the end: /app.1.js\n"
-    assert expected in capfd.readouterr().out
+    expected = "pages that were opened before the deploy could not load these assets until the end: /app.1.js fix "
+    assert expected in unwrapped(capfd.readouterr().out)
 
 
 @pytest.mark.soak

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import json
+import re
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -12,12 +13,14 @@ from xml.etree import ElementTree
 
 import pytest
 
+from pytest_swarm.analysis.advice import Cause
+from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.release import ReleaseAudit, ReleaseCode, ReleasedService
 from pytest_swarm.cli import deployment
-from pytest_swarm.cli.check import check, verdict_lines
+from pytest_swarm.cli.check import check
 from pytest_swarm.cli.check_config import check_config
 from pytest_swarm.cli.main import _parser
 from pytest_swarm.cli.reporting import FAILED, UNPROVEN, Reporter
@@ -29,10 +32,12 @@ from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack.translation import BadStack
+from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.rollouts import books, load_run
+from tests.unit.pytest_swarm.verdicts import conclusion_of
 
 ENGINE = "Docker's swarm mode (Docker 26.1.5)"
-BY = f"web was updated to shop:2 by {ENGINE} in 10.0 s"
+UNKNOWN = "Requests were lost, and this run does not show why"
 CRASH = "the update ended as paused: update paused due to failure of task z9ld"
 WEB = Audits(release=ReleaseAudit(services=(ReleasedService("web", "shop:1", "shop:2"),)))
 USE_PATH = Message("use {use.path}")
@@ -41,7 +46,9 @@ USE_PATH = Message("use {use.path}")
 def result_of(fates: dict[int, str], *findings: RunFinding, failure: str = "") -> Result:
     """An update that loses these of 300 requests."""
     ledger, update = books(300, fates)
-    return dataclasses.replace(load_run(ledger, [update], findings=findings), change=ChangeOutcome(failure), audits=WEB)
+    run = load_run(ledger, [update], findings=findings)
+    service = dataclasses.replace(run.service, engine="docker", engine_title=DockerSwarm().title_on("26.1.5+dfsg1"))
+    return dataclasses.replace(run, change=ChangeOutcome(failure), audits=WEB, service=service)
 
 
 def arguments(*more: str, command: str = "check") -> Any:
@@ -56,61 +63,88 @@ def run_check(outcome: Result | Exception, *options: str) -> tuple[int, Reporter
 
     args = arguments(*options)
     config, session_options = check_config(args)
-    reporter = Reporter("check", session_options, Console(Progress(None)), args.junitxml)
-    cluster = SimpleNamespace(engine=DockerSwarm(), docker_version="26.1.5+dfsg1")
-    service = SimpleNamespace(cluster=cluster, kept_connections=lambda since: "")
+    reporter = Reporter("check", session_options, Console(Progress(None)), args.junitxml, config.dialect)
+    service = SimpleNamespace(kept_connections=lambda since: "")
     deployed: Any = SimpleNamespace(service=service, measure=measure, release=None, hint="", is_restored=True)
     return check(contextlib.nullcontext(deployed), config, reporter), reporter
 
 
 @pytest.mark.parametrize(
-    ("outcome", "status", "lines"),
+    ("outcome", "status", "header", "titles", "totals", "warnings"),
     [
-        (result_of({}), 0, [f"{BY}: 0 of 300 lost in 1 update"]),
+        (result_of({}), 0, ("PASSED", "safe", "not tested"), [], "0 of 300 lost in 1 update.", ""),
         (
             result_of({}, Code.SAME_VERSION(version="4")),
             0,
-            [f"{BY}: 0 of 300 lost in 1 update; all responses still name version 4"],
+            ("PASSED", "safe", "not tested    (1 warning above)"),
+            [],
+            "0 of 300 lost.",
+            "warning: all responses still name version 4\n",
         ),
-        (result_of({150: "reset"}), FAILED, [f"{BY}: 1 of 300 lost"]),
+        (
+            result_of({150: "reset"}),
+            FAILED,
+            ("FAILED", "unsafe", "not tested"),
+            [f"1. {UNKNOWN} (1 lost)"],
+            "1 of 300 lost.",
+            "",
+        ),
         (
             result_of({}, Code.SERVICE_NOT_REACHED(service="web", advice=USE_PATH)),
             UNPROVEN,
-            [f"{BY}: unproven: no request reached web; use --path (0 of 300 lost)"],
+            ("UNPROVEN", "unproven", "unproven"),
+            ["1. No request reached web; use --path"],
+            "0 of 300 lost.",
+            "",
         ),
         (
             result_of({150: "reset"}, Code.NO_TASK_REPLACED()),
             UNPROVEN,
-            [f"{BY}: unproven: the update replaced no task: this image was already running (1 of 300 lost)"],
+            ("UNPROVEN", "unproven", "unproven"),
+            ["1. The update replaced no task: this image was already running", f"2. {UNKNOWN} (1 lost)"],
+            "1 of 300 lost.",
+            "",
         ),
         (
             result_of({150: "reset", 151: "reset"}, failure=CRASH),
             FAILED,
-            [f"the update of web to shop:2 by {ENGINE} failed after 10.0 s: 2 of 300 lost so far", CRASH],
-        ),
-        (
-            InvalidRun(Message("/?path=x returns 404; {use_it}", use_it=USE_PATH)),
-            FAILED,
-            ["/?path=x returns 404; use --path"],
+            ("FAILED", "unsafe", "not tested"),
+            ["1. The update failed", f"2. {UNKNOWN} (2 lost)"],
+            "2 of 300 lost so far.",
+            "",
         ),
     ],
-    ids=["passed", "caveat", "lost", "unproven", "unproven and lost", "crashed", "no successful response"],
+    ids=["passed", "caveat", "lost", "unproven", "unproven and lost", "crashed"],
 )
-def test_the_verdict_and_the_status(capsys: pytest.CaptureFixture[str], outcome, status: int, lines: list[str]) -> None:
+def test_the_verdict_and_the_status(
+    capsys: pytest.CaptureFixture[str], outcome, status, header, titles, totals, warnings
+) -> None:
     found, reporter = run_check(outcome)
 
-    printed = capsys.readouterr()
-    assert found == status
-    assert [line for line in printed.out.splitlines() if not line.startswith(("written: ", "scope: "))] == lines
-    assert ("\nscope: 1 route, not logged in, no writes" in printed.out) == isinstance(outcome, Result)
-    assert ("would have been detected" in printed.err) == (status == 0)
+    output, errors = capsys.readouterr()
+    lines, (word, rollout, rollback) = output.splitlines(), header
+    assert (found, errors) == (status, warnings)
+    assert lines[0] == f"{word}  shop:1 -> shop:2    rollout: {rollout}    rollback: {rollback}"
+    assert [line for line in lines if re.match(r"\d\. ", line)] == titles
+    assert f"{totals} Tested 1 route, no writes, not logged in." in lines
+    assert (CRASH in output) == bool(outcome.change.failure)
     assert reporter.session.any_failed is bool(status)
-    assert Path("swarm-report/summary.json").exists() == isinstance(outcome, Result)
+    (run,) = json.loads(Path("swarm-report/summary.json").read_text())["runs"]
+    assert run["conclusion"]["facts"] == [f"on {ENGINE}: update 10.0 s", "the release changes web"]
+    assert any("would have been detected" in each for each in run["conclusion"]["notes"]) == (status == 0)
+
+
+def test_a_check_without_a_successful_response_has_no_result(capsys: pytest.CaptureFixture[str]) -> None:
+    status, reporter = run_check(InvalidRun(Message("/?path=x returns 404; {use_it}", use_it=USE_PATH)))
+
+    assert capsys.readouterr().out == "INVALID\n\n1. /?path=x returns 404; use --path\n"
+    assert (status, reporter.session.any_failed) == (FAILED, True)
+    assert not Path("swarm-report/summary.json").exists()
 
 
 def test_an_invalid_run_fails(capsys: pytest.CaptureFixture[str]) -> None:
     assert run_check(result_of({}, Code.CONTROL_UNUSED()))[0] == FAILED
-    assert capsys.readouterr().out.startswith("invalid run: the control target")
+    assert re.match(r"INVALID .*\n\n1\. The control target", capsys.readouterr().out)
 
 
 @pytest.mark.parametrize(("fates", "failures"), [({}, "0"), ({150: "reset"}, "1")])
@@ -121,7 +155,7 @@ def test_the_result_is_written_as_junit(fates: dict[int, str], failures: str) ->
     assert suite is not None
     assert suite.get("failures") == failures
     assert suite.find("testcase[@classname='check']//property[@name='swarm.load1.lost']").get("value") == failures
-    assert [each.get("message") for each in suite.iter("failure")] == [f"{BY}: 1 of 300 lost"] * int(failures)
+    assert [each.get("message") for each in suite.iter("failure")] == ["1 of 300 lost"] * int(failures)
 
 
 def test_a_regression_against_the_baseline_fails_and_is_not_saved(capsys: pytest.CaptureFixture[str]) -> None:
@@ -170,32 +204,40 @@ def test_two_versions_side_by_side_need_two_replicas() -> None:
 
 
 @pytest.mark.parametrize(
-    ("failure", "text"),
-    [("", " and rolled back to shop:1 in 1.0 s: "), (CRASH, ", and the rollback to shop:1 failed ")],
+    ("failure", "rollback", "titles"), [("", "safe", []), (CRASH, "unsafe", ["The rollback failed"])]
 )
-def test_the_verdict_includes_the_rollback(failure: str, text: str) -> None:
+def test_the_verdict_includes_the_rollback(failure: str, rollback: str, titles: list[str]) -> None:
     operations = (Operation("update", 0.0, 1.0), Operation("rollback", 6.0, 7.0))
     result = dataclasses.replace(result_of({}, failure=failure), operations=operations)
 
-    assert f" by swarmd in 1.0 s{text}" in verdict_lines(result, check_config(arguments())[0], "swarmd")[0]
+    conclusion = conclusion_of(result)
+
+    assert (conclusion.subject, conclusion.safety) == ("shop:1 -> shop:2", {"rollout": "safe", "rollback": rollback})
+    assert conclusion.facts == (f"on {ENGINE}: update 1.0 s, rollback 1.0 s", "the release changes web")
+    assert [each.title for each in problems_of(result)] == titles
 
 
 @pytest.mark.parametrize(
-    ("names", "failure", "text"),
+    ("names", "failure", "titles"),
     [
-        (["migration", "update"], "", "web, worker and cache were updated to shop:2 by swarmd in 1.0 s: 0 of 300"),
-        (["failed migration"], CRASH, "the migration failed after 10.0 s, so no service was updated: 0 of 300"),
-        (["migration", "failed update"], CRASH, "the update of web, worker and cache to shop:2 by swarmd failed "),
-        (["migration"], "", "only the migration ran, in 10.0 s: 0 of 300"),
+        (["migration", "update"], "", []),
+        (["failed migration"], CRASH, ["The migration failed, so no service was updated"]),
+        (["migration", "failed update"], CRASH, ["The update failed"]),
+        (["migration"], "", []),
     ],
 )
-def test_the_verdict_names_the_whole_release(names: list[str], failure: str, text: str) -> None:
+def test_the_verdict_names_the_whole_release(names: list[str], failure: str, titles: list[str]) -> None:
     changed = [ReleasedService(name, "shop:1", "shop:2") for name in ("web", "worker")]
     audits = Audits(release=ReleaseAudit(services=(*changed, ReleasedService("cache", None, "redis:7"))))
-    operations = tuple(Operation(name, 0.0, 1.0) for name in names)
+    operations = tuple(Operation(name, 0.0, 1.0, has_failed=name.startswith("failed")) for name in names)
     result = dataclasses.replace(result_of({}, failure=failure), operations=operations, audits=audits)
 
-    assert verdict_lines(result, check_config(arguments())[0], "swarmd")[0].startswith(text)
+    conclusion = conclusion_of(result)
+
+    assert (conclusion.subject, conclusion.totals[:13]) == ("shop:1 -> shop:2", "0 of 300 lost")
+    steps = ", ".join(f"{name} 1.0 s" for name in names)
+    assert conclusion.facts == (f"on {ENGINE}: {steps}", "the release changes web, worker and cache")
+    assert [each.title for each in problems_of(result)] == titles
 
 
 @pytest.mark.parametrize(
@@ -220,7 +262,7 @@ def test_an_unclear_release_is_a_usage_error(words: str, message: str) -> None:
     [(ReleaseCode.MIGRATION_NOT_RUN(service="migrate", image="shop:1"), True), (Code.NO_TASK_REPLACED(), False)],
 )
 def test_a_missing_migration_does_not_hide_the_causes(finding: RunFinding, is_shown: bool) -> None:
-    causes: Any = ("the cause",)
-    result = dataclasses.replace(result_of({150: "reset"}, finding), causes=causes)
+    result = result_of({150: "reset"}, finding)
+    result = dataclasses.replace(result, causes=(Finding(Cause.STOPPED_BUSY, 1, (), "", losses=result.ledger.losses),))
 
-    assert ("the cause" in verdict_lines(result, check_config(arguments())[0], "swarmd")) == is_shown
+    assert (Cause.STOPPED_BUSY.code in [each.code for each in problems_of(result)]) == is_shown

@@ -12,6 +12,7 @@ import pytest
 
 from pytest_swarm.load import overload
 from pytest_swarm.measure import service_target
+from tests.printed import unwrapped
 from tests.unit.pytest_swarm.cli.test_existing_service import NEW, Manager
 from tests.unit.pytest_swarm.fake_engine import engine_at
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
@@ -41,9 +42,10 @@ def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Manager
 def test_a_given_rate_that_overloads_stops_the_release(manager: Manager, capsys: pytest.CaptureFixture[str]) -> None:
     assert manager.run("check --rate 20") != 0
 
-    (line,) = capsys.readouterr().out.splitlines()
-    assert "the load of 20 per second overloads the application before the release" in line
-    assert "use --rate " in line
+    header, problem = capsys.readouterr().out.split("\n\n")
+    assert header == "UNPROVEN  nothing was updated"
+    assert "the load of 20 per second overloads the application before the release" in unwrapped(problem)
+    assert "use --rate " in unwrapped(problem)
     assert manager.changes == []
 
 
@@ -54,4 +56,4 @@ def test_the_default_rate_is_lowered(manager: Manager, capsys: pytest.CaptureFix
     (run,) = json.loads(Path("report/summary.json").read_text())["runs"]
     assert "rate-lowered" in [each["code"] for each in run["findings"]]
     assert (run["lost"], manager.images) == (0, [NEW])
-    assert "the rate was lowered from 20 to " in capsys.readouterr().out
+    assert "warning: the rate was lowered from 20 to " in capsys.readouterr().err

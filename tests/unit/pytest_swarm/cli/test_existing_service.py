@@ -20,6 +20,7 @@ from pytest_swarm.measure import release_change
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.providers.existing import connect
 from pytest_swarm.runtime.progress import Progress
+from tests.printed import unwrapped
 from tests.unit.pytest_swarm.fake_engine import engine_at
 
 OLD = f"registry.test/shop:latest@sha256:{'a' * 64}"
@@ -223,4 +224,4 @@ def test_the_log_of_a_failed_update_has_no_secrets_and_no_control_characters(
 
     assert manager.run("check -H X-Shop:lynx-hides -d pin=mole-digs --path /?k=hare-runs") == 1
 
-    assert "ends:\n    production: * * *\ufffd\n    got *, *, *; token=*\n" in capsys.readouterr().out
+    assert unwrapped(capsys.readouterr().out).endswith("ends: production: * * *\ufffd got *, *, *; token=*")

@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from pytest_swarm.cli.main import main
+from tests.printed import unwrapped
 from tests.unit.pytest_swarm.cli.visited_server import Answer, VisitedServer, visited_server
 
 
@@ -100,8 +101,10 @@ def test_each_cut_is_counted_once(capfd: pytest.CaptureFixture[str]) -> None:
     assert server.seen["/cable?token=secret"] == 17
     assert status == 1
     output, said = capfd.readouterr()
-    assert "7 of 10 WebSockets were cut: 4 closed-1001, 1 dropped, 2 reset; longest disconnection: " in output
-    assert "over budget: websockets_cut: allowed 6, seen 7\n" in output
+    assert "7 of 10 WebSockets were cut: 4 closed-1001, 1 dropped, 2 reset; longest disconnection: " in unwrapped(
+        output
+    )
+    assert "limit websockets_cut: allowed 6, seen 7 " in unwrapped(output)
     assert "; 10 WebSockets to /cable; no other host is contacted\n" in said
     assert "secret" not in output + said
     assert "7 of 10 cut: 4 closed-1001, 1 dropped, 2 reset" in Path("swarm-report/report.html").read_text()
@@ -116,7 +119,7 @@ def test_websockets_that_stay_open_are_no_loss(certificate: Path, capfd: pytest.
     assert status == 0
     assert {dict(each)["origin"] for each in server.handshakes} == {f"https://127.0.0.1:{server.port}"}
     assert the_run()["websockets"]["kinds"] == {}
-    assert "\nall 10 WebSockets stayed open\n" in capfd.readouterr().out
+    assert "\nall 10 WebSockets stayed open" in capfd.readouterr().out
 
 
 class Impatient:
@@ -158,10 +161,11 @@ def test_what_a_server_always_does_is_not_the_update_s_fault(capfd: pytest.Captu
     with visited_server(respond) as server, contextlib.closing(Impatient(server)):
         status = watch(server.port, "--loss-budget", "lost=0,websockets_cut=0")
 
-    output = capfd.readouterr().out
-    assert "\nall 10 WebSockets stayed open\nthe server closes WebSockets after about 0." in output
-    assert "s (closed-4408), and did so before the deploy, too: these " in output
-    assert "it may expect a message, which --websocket-message and " in output
+    assert "\nall 10 WebSockets stayed open" in capfd.readouterr().out
+    _, closes, codes, *_ = the_run()["conclusion"]["facts"]
+    assert closes.startswith("the server closes WebSockets after about 0.")
+    assert "s (closed-4408), and did so before the deploy, too: these " in closes
+    assert "it may expect a message, which --websocket-message and " in codes
     assert status == 0
 
 
@@ -172,7 +176,8 @@ def test_a_server_gets_the_message_that_it_waits_for(capfd: pytest.CaptureFixtur
 
     assert impatient.texts == [b"-- secret"] * 10
     output, said = capfd.readouterr()
-    assert "\nall 10 WebSockets stayed open\np99 latency: " in output
+    assert "\nall 10 WebSockets stayed open" in output
+    assert not [each for each in the_run()["conclusion"]["facts"] if "close" in each]
     assert status == 0
     assert "secret" not in output + said
     assert not [path for path in Path("swarm-report").rglob("*") if path.is_file() and "secret" in path.read_text()]

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cli.main import main
+from tests.printed import unwrapped
 from tests.unit.pytest_swarm.cli.visited_server import Answer, visited_server
 
 KEY = "OpenSesameQuietly"
@@ -43,7 +44,7 @@ def test_assets_that_browsers_reject_since_the_deploy_are_lost(capfd: pytest.Cap
     deploy = "touch new; for _ in $(seq 600); do [ -e again ] && break; sleep 0.1; done"
     status, run, seen = watch(script, "--assets", "-H", f"X-Key: {KEY}", deploy=deploy)
 
-    output = capfd.readouterr().out
+    output = unwrapped(*capfd.readouterr())
     assert (status, list(run["kinds"])) == (1, ["http-error-rejected"])
     # The load may end between the two scripts of a visit.
     assert 2 * seen["/app.mjs"] - run["lost"] in (0, 1)
@@ -77,12 +78,12 @@ def test_all_assets_of_a_long_page_take_turns(capfd: pytest.CaptureFixture[str])
     assert run["lost"] == 0
     note = "the page exceeds the limit of 2000 assets: the others were not requested"
     assert note in run["unproven"]
-    assert note in capfd.readouterr().out
+    assert f"warning: {note}" in unwrapped(capfd.readouterr().err)
 
 
 def test_another_value_is_a_change_but_no_proof_of_an_update(capfd: pytest.CaptureFixture[str]) -> None:
     watch(lambda _: (200, "application/json", json.dumps({"offer": "hats" if Path("new").exists() else "socks"})))
 
-    output = capfd.readouterr().out
+    output = unwrapped(*capfd.readouterr())
     assert "the only detected change is in the response bodies" in output
     assert 'changed for clients: / has another value in "offer"' in output

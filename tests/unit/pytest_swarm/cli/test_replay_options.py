@@ -10,6 +10,7 @@ from xml.etree import ElementTree
 import pytest
 
 from pytest_swarm.cli.main import main
+from tests.printed import unwrapped
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 
 TESTS = """
@@ -41,16 +42,19 @@ def test_watch_replays_only_safe_requests_and_reports_each_route(capfd: pytest.C
         url = f"http://127.0.0.1:{port}"
         status = main(["watch", *options, f"{url}/", f"{url}/about", "--", "touch", "deployed"])
 
-    printed = capfd.readouterr().out
+    printed = unwrapped(capfd.readouterr().out)
     assert (status, writes) == (1, ["/pay"])
-    assert "1 of 3 routes fails on the new version: GET /account, 500, `no session for *`" in printed
+    assert "1. The new version returns errors" in printed
+    assert " fails GET /account returns 500 instead of 200 " in printed
+    assert printed.count("no session for *") == 1
+    assert "Replayed in 1 combination: 3 routes" in printed
     assert "1 recorded writes were not replayed: --allow-writes allows that" in printed
     cases = ElementTree.parse("junit.xml").findall(".//testcase[@classname='watch.routes']")
     assert {each.get("name"): len(each) for each in cases} == {"GET /": 0, "GET /about": 0, "GET /account": 1}
     (run,) = json.loads(Path("swarm-report/summary.json").read_text())["runs"]
     assert run["lost"] > 0
     assert run["audits"]["replay"]["routes"][2]["cells"] == {"new": "failed"}
-    assert '<td class="failed">' in Path("swarm-report/report.html").read_text()
+    assert '<td class="failed" title="failed">' in Path("swarm-report/report.html").read_text()
     written = b"".join(each.read_bytes() for each in Path("swarm-report").rglob("*") if each.is_file())
     assert b"cookie-word" not in written
     assert b"otter" not in written

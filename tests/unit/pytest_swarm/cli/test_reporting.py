@@ -52,7 +52,7 @@ def test_a_failed_route_is_a_failure_only_beyond_the_budget(allowed: int, counts
     result = dataclasses.replace(load_run(ledger, []), audits=Audits(replay=replay), verdicts=verdicts)
 
     reports = reporter()
-    status = reports.write(reports.record(result, exit_status(result, if_invalid=1), ["verdict"]))
+    status = reports.write(reports.record(result, exit_status(result, if_invalid=1)))
 
     assert (status, len(messages("failure")), len(messages("skipped"))) == counts
 

@@ -23,6 +23,7 @@ import pytest_swarm.load.generator
 import pytest_swarm.load.settings
 from pytest_swarm.cli.main import main
 from pytest_swarm.load.launcher import ProcessLauncher
+from tests.printed import unwrapped
 from tests.until import wait_until
 
 PAGE = {"Content-Type": "text/html"}
@@ -132,9 +133,9 @@ def test_a_loss_with_a_good_status_is_undone_while_the_deploy_runs(old, new, cap
     assert status == 1
     assert not Path("new").exists()
     assert not Path("too-late").exists()
-    output = capfd.readouterr().out
-    assert "`sh` was undone: " in output
-    assert "warning" not in output
+    output, errors = capfd.readouterr()
+    assert re.search(r"`sh` in [0-9.]+ s, then undone", output)
+    assert "no response had shown a new version" not in unwrapped(output, errors)
 
 
 def test_background_steps_of_a_finished_script_end_before_the_undo_but_services_stay():
@@ -157,7 +158,7 @@ def test_an_undo_before_any_new_version_gets_a_warning(capfd):
 
     output, errors = capfd.readouterr()
     assert errors.startswith("warning: if the budget breaks before the deploy has replaced anything")
-    assert "warning: no response had shown a new version yet" in output
+    assert "warning: no response had shown a new version before the undo" in errors
     assert "not saved: only a passing run becomes baseline main" in output
     assert not Path(".swarm/main.json").exists()
 
@@ -168,9 +169,11 @@ def test_quiet_keeps_what_changed_for_clients(capfd):
 
     output, errors = capfd.readouterr()
     # On a busy machine, slower responses are a change too.
-    assert '/ has the title "Store" instead of "Shop"' in output.partition("\nchanged for clients: ")[2]
+    assert (
+        '/ has the title "Store" instead of "Shop"' in unwrapped(errors).partition("warning: changed for clients: ")[2]
+    )
     assert "latency:" not in output
-    assert errors == ""
+    assert all(line.startswith(("warning: ", "  ")) for line in errors.splitlines())
 
 
 @pytest.fixture
@@ -203,7 +206,9 @@ def test_a_failed_load_generator_is_reported_at_once_and_the_deploy_continues(nu
     (violation,) = the_run()["violations"]
     assert reason in violation
     assert the_run()["sent"] > 0
-    assert reason in capfd.readouterr().out.partition("\n")[0]
+    header, problem, _ = capfd.readouterr().out.split("\n\n", 2)
+    assert header.startswith("INVALID ")
+    assert reason in unwrapped(problem)
     assert ElementTree.parse("junit").find("testsuite/testcase/failure") is not None
 
 
@@ -214,8 +219,8 @@ def test_a_deploy_that_outlasts_the_load_names_the_limit(monkeypatch, capfd):
         assert main(arguments(url, "sleep 8; touch done")) == 6
 
     assert Path("done").exists()
-    output = capfd.readouterr().out
-    assert "the load generator reached its time limit of 6 s" in output
+    output = unwrapped(capfd.readouterr().out)
+    assert "load generator reached its time limit of 6 s" in output
     assert "--rate" not in output
 
 
@@ -243,7 +248,7 @@ def test_a_cancelled_job_forwards_each_signal_once_and_reports_before_the_deploy
 
     assert process.returncode == 130
     assert Path("signals").read_text() == "INT\nTERM\n"
-    assert re.search(r"which may be half done: [1-9]\d* of \d+ lost so far", Path("output").read_text())
+    assert re.search(r"and may be half done .* [1-9]\d* of \d+ lost so far", unwrapped(Path("output").read_text()))
 
 
 def test_an_undo_outlives_a_cancelled_job():

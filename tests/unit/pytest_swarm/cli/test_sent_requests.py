@@ -16,8 +16,8 @@ import pytest
 
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm.verdict.clients import keep_alive_lines
 from pytest_swarm.cli.main import main
+from pytest_swarm.verdict.clients import keep_alive_lines
 from swarm_loadgen.http_client import Settings, SingleShotClient
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.request import Request

@@ -13,6 +13,7 @@ import pytest
 
 import pytest_swarm.measure.url_target
 from pytest_swarm.cli.main import main
+from tests.printed import unwrapped
 from tests.unit.pytest_swarm.cli.test_held import once_begun, the_run
 from tests.unit.pytest_swarm.scripted_server import on_a_thread
 
@@ -99,8 +100,8 @@ def test_each_stream_that_is_cut_is_counted_once(capfd: pytest.CaptureFixture[st
     assert status == 1
     assert server.most_open < 30
     output, said = capfd.readouterr()
-    assert "\n4 of 10 streams were cut: 1 dropped, 2 ended, 1 reset; longest disconnection: " in output
-    assert "over budget: streams_cut: allowed 3, seen 4\n" in output
+    assert " 4 of 10 streams were cut: 1 dropped, 2 ended, 1 reset; longest disconnection: " in unwrapped(output)
+    assert "limit streams_cut: allowed 3, seen 4 " in unwrapped(output)
     assert (
         "note: /events is an endless stream: 10 clients hold it, and 2 requests per second check that it opens\n"
         in said
@@ -117,5 +118,5 @@ def test_any_endless_response_is_a_stream(capfd: pytest.CaptureFixture[str], mon
         status = watch(server.port, "--timeout", "3s", "--after", "3s")
 
     assert (status, the_run()["lost"]) == (0, 0)
-    assert "\nall 10 streams stayed open\n" in capfd.readouterr().out
+    assert "\nall 10 streams stayed open" in capfd.readouterr().out
     assert server.most_open < 30

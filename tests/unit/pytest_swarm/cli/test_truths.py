@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cli.main import main
+from tests.printed import unwrapped
 from tests.unit.pytest_swarm.cli.visited_server import Answer, visited_server
 from tests.unit.pytest_swarm.scripted_server import scripted_server
 
@@ -81,18 +82,24 @@ def test_a_command_that_changes_nothing_proves_nothing(capfd: pytest.CaptureFixt
     with visited_server(lambda _: OK) as server:
         assert watch(server.port, "true") == 6
 
-    headline, advice, *written = capfd.readouterr().out.splitlines()
-    assert headline.endswith(f"unproven: no change was detected (0 of {the_run()['sent']} lost)")
-    assert advice.endswith("raise --after, such as to 60s; if not, let the service send an X-Version header")
+    output, run = unwrapped(capfd.readouterr().out), the_run()
+    assert output.startswith("UNPROVEN ")
+    assert [each["title"] for each in run["problems"]] == ["No change was detected"]
+    assert (
+        f"raise --after, such as to 60s; if not, let the service send an X-Version header. 0 of {run['sent']} lost"
+        in output
+    )
+    # The figures say nothing about a deploy.
+    assert not [each for each in ("in 1 update", "latency", "would have been detected") if each in output]
     # On a busy machine, the latency may really rise.
-    assert [line for line in written if not line.startswith("written: ") and "as long as before" not in line] == []
+    assert [each for each in run["conclusion"]["warnings"] if "as long as before" not in each] == []
 
 
 def test_a_version_that_stays_is_named(capfd: pytest.CaptureFixture[str]) -> None:
     with scripted_server(lambda _: "ok") as server:
         assert watch(server.port, "true") == 6
 
-    assert "raise --after, such as to 60s; all responses name version 7\n" in capfd.readouterr().out
+    assert "raise --after, such as to 60s; all responses name version 7. " in unwrapped(capfd.readouterr().out)
 
 
 def test_a_deploy_that_goes_on_after_the_run_proves_nothing(capfd: pytest.CaptureFixture[str]) -> None:
@@ -101,9 +108,9 @@ def test_a_deploy_that_goes_on_after_the_run_proves_nothing(capfd: pytest.Captur
         # Enough responses are sampled to see both.
         assert watch(server.port, "touch", "new", after="2s") == 6
 
-    output = capfd.readouterr().out
-    assert "both the old and the new version were still responding when the run ended" in output
-    assert "if not, a server has kept the old version\n" in output
+    output = unwrapped(capfd.readouterr().out)
+    assert "1. Both the old and the new version were still responding when the run ended" in output
+    assert "if not, a server has kept the old version. " in output
 
 
 def test_a_hang_is_reported_as_downtime_although_nothing_is_lost(capfd: pytest.CaptureFixture[str]) -> None:
@@ -115,9 +122,10 @@ def test_a_hang_is_reported_as_downtime_although_nothing_is_lost(capfd: pytest.C
     with visited_server(script) as server:
         assert watch(server.port, "sh", "-c", "touch hung; sleep 1.5; rm hung") == 0
 
-    output = capfd.readouterr().out
-    assert "lost in 1 update; downtime: 1." in output.splitlines()[0]
-    assert output.count("downtime: ") == 1
+    output, errors = capfd.readouterr()
+    assert " above)\n0 of " in output
+    assert "\nwarning: downtime: 1." in errors
+    assert (output + errors).count("downtime: ") == 1
 
 
 def test_a_service_that_stays_down_is_reported(capfd: pytest.CaptureFixture[str]) -> None:
@@ -129,10 +137,10 @@ def test_a_service_that_stays_down_is_reported(capfd: pytest.CaptureFixture[str]
     with visited_server(script) as server:
         assert watch(server.port, "touch", "gone", after="1s") == 1
 
-    headline, *details = capfd.readouterr().out.splitlines()
-    assert "; the service was still down when the run ended, after " in headline
-    # The headline has the downtime, so no line repeats it.
-    assert not [line for line in details if line.startswith("downtime: ")]
+    output, errors = capfd.readouterr()
+    assert "the service was still down when the run ended, after " in unwrapped(*output.splitlines()[:12])
+    # The problem has the downtime, so no line repeats it.
+    assert "downtime: " not in output + errors
 
 
 @pytest.mark.parametrize(

@@ -21,6 +21,7 @@ import pytest_swarm.measure.url_target
 from pytest_swarm.analysis.kinds import describe_kind
 from pytest_swarm.cli.main import main
 from pytest_swarm.measure.url_target import KEEP_ALIVE_EVERY
+from tests.printed import unwrapped
 from tests.unit.pytest_swarm.scripted_server import refusing_port, scripted_server
 
 PLANTED = ["reset", "short-body", "error", "close", "wrong-page"] * 4
@@ -57,10 +58,11 @@ def test_each_planted_fault_is_counted_once(tmp_path: Path, capfd: pytest.Captur
     assert run["sent"] == len(server.seen) == sum(server.seen.values())
     assert status == 1
     output = capfd.readouterr().out
-    assert f": 20 of {run['sent']} lost\n" in output
+    assert f"\n20 of {run['sent']} lost. " in output
+    assert [each["lost"] for each in run["problems"]] == [8, 12]
     kinds = ["closed-early-fresh", "http-error-500", "http-error-without-text", "reset-fresh", "truncated-body"]
     assert run["kinds"] == dict.fromkeys(kinds, 4)
-    assert all(f"    4 times /: {describe_kind(kind)}" in output for kind in kinds)
+    assert all(f" 4 times /: {describe_kind(kind)}" in unwrapped(output) for kind in kinds)
 
 
 def test_a_service_that_loses_nothing(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
@@ -76,7 +78,7 @@ def test_a_service_that_loses_nothing(tmp_path: Path, capfd: pytest.CaptureFixtu
     assert (status, again, run["lost"], run["valid"]) == (0, 0, 0, True)
     assert output.startswith("-- -x deployed\n")
     assert "GET http://127.0.0.1:" in said
-    assert "would have been detected with 95% probability\n" in output
+    assert "would have been detected with 95% probability " in unwrapped(output)
     assert "compared with baseline main:" in output
     assert "secret" not in output + said
     reports = [path for path in Path().rglob("*") if path.is_file()]
@@ -99,7 +101,8 @@ def test_refused_requests_are_counted_exactly(tmp_path: Path, capfd: pytest.Capt
 
     run = the_run()
     assert status == 3
-    assert re.search(rf"`sh` failed with status 3 after [0-9.]+ s: {run['lost']} of ", capfd.readouterr().out)
+    expected = rf"`sh` in [0-9.]+ s .*1\. The deploy command failed with status 3 .* {run['lost']} of \d+ lost so far"
+    assert re.search(expected, unwrapped(capfd.readouterr().out))
     lost = {entry["request_id"] for entry in run["losses"]}
     assert run["lost"] == run["sent"] - len(server.answered) > 0
     assert not lost & server.answered

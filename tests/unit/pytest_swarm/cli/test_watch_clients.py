@@ -13,6 +13,7 @@ import pytest
 
 from pytest_swarm.cli.main import main
 from pytest_swarm.measure.url_target import KEEP_ALIVE_EVERY
+from tests.printed import unwrapped
 from tests.unit.pytest_swarm.scripted_server import scripted_server
 
 
@@ -59,8 +60,8 @@ def test_a_request_that_meets_the_end_of_an_idle_connection_is_retried(capfd: py
     assert (status, run["lost"]) == (int(bool(late)), len(late))
     assert {identity for identity, count in seen.items() if count == 2} == closing.closed - late
     assert len(seen) == run["sent"]
-    output = capfd.readouterr().out
-    assert f"\n{5 - len(late)} requests met a keep-alive connection that was closing, and were retried, " in output
+    output = unwrapped(capfd.readouterr().out)
+    assert f" {5 - len(late)} requests met a keep-alive connection that was closing, and were retried, " in output
 
 
 def test_an_in_flight_request_on_a_keep_alive_connection_is_lost(capfd: pytest.CaptureFixture[str]) -> None:
@@ -72,8 +73,8 @@ def test_an_in_flight_request_on_a_keep_alive_connection_is_lost(capfd: pytest.C
     assert set(seen.values()) == {1}
     kept = sum(bool(record.get("keeps")) for record in records())
     assert kept > 20
-    expected = f"lost 3 of {kept}; clients with new ones lost 0 of {len(seen) - kept}\n"
-    assert expected in capfd.readouterr().out
+    expected = f"lost 3 of {kept}; clients with new ones lost 0 of {len(seen) - kept} "
+    assert expected in unwrapped(capfd.readouterr().out)
 
 
 def test_a_post_is_never_retried() -> None:
@@ -89,7 +90,7 @@ def test_keep_alive_is_not_mentioned_if_no_connection_closes(capfd: pytest.Captu
 
     assert (status, run["lost"]) == (0, 0)
     assert set(seen.values()) == {1}
-    assert "keep-alive" not in capfd.readouterr().out
+    assert "keep-alive" not in unwrapped(capfd.readouterr().out, *run["conclusion"]["facts"])
     kept = [record for record in records() if record.get("keeps")]
     assert len(kept) == len(seen) // KEEP_ALIVE_EVERY
     assert sum(record["reused"] for record in kept) >= len(kept) - 4

@@ -58,4 +58,7 @@ def test_a_signal_ends_the_replay_and_the_verdict_is_still_reported(
         status = main(["watch", f"http://127.0.0.1:{port}/", "--visit", "/a", "--after", "500ms", "--", "true"])
 
     assert (status, continued) == (130, [])
-    assert "interrupted after `true` had ended" in capsys.readouterr().out
+    output = capsys.readouterr().out
+    assert output.startswith("INTERRUPTED ")
+    assert " `true` in " in output
+    assert "the interruption came after the command had ended" in output

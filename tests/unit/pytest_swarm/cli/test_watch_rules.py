@@ -19,7 +19,6 @@ from pytest_swarm.analysis.resolution import shortest_seen
 from pytest_swarm.analysis.url_findings import as_sent
 from pytest_swarm.cli.main import _parser
 from pytest_swarm.cli.reporting import exit_status
-from pytest_swarm.cli.watch_verdict import verdict_lines
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.load.host_target import choose_address
 from pytest_swarm.load.rate_selection import rate_for, settle_rate
@@ -36,8 +35,12 @@ from pytest_swarm.report.terminal import run_lines
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.verdict.problems import problems_of
+from pytest_swarm.verdict.text import brief, warnings
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_OLD_ASSET, REFUSED, TIMED_OUT, ClientRecord, Shape
 from swarm_loadgen.targets import BACKOFF_IN_FLIGHT, Pace
+from tests.printed import unwrapped
+from tests.unit.pytest_swarm.verdicts import conclusion_of, evidence
 
 
 def record(due: float, seconds: float = 0.01, fate: str = ANSWERED, *, late: float = 0.0) -> ClientRecord:
@@ -69,7 +72,13 @@ def run_of(records: Sequence[ClientRecord], began: float = 10.0, finished: float
 
 
 def lines_of(result: Result) -> list[str]:
-    return verdict_lines(result, WATCH)
+    """The warnings and the verdict."""
+    problems, conclusion = problems_of(result, WATCH), conclusion_of(result, WATCH)
+    return [each.text for each in (*warnings(conclusion, problems), *brief(conclusion, problems))]
+
+
+def losses_of(result: Result) -> list[str]:
+    return [text for each in problems_of(result) for text in evidence(each, "lost")]
 
 
 def status_of(result: Result) -> int:
@@ -114,10 +123,15 @@ def test_losses_are_reported_by_kind_and_in_time() -> None:
     run = run_of(records)
     lines = lines_of(run)
     assert lines == [
-        "http://shop/ was updated by `./deploy.sh` in 10.0 s: 4 of 250 lost",
-        "lost requests, with times since the command began:",
-        "    4 times /: connection refused, from 2.0 s to 7.0 s",
-        "downtime: 300 ms, from 2.4 s after the command began",
+        "FAILED  http://shop/  `./deploy.sh` in 10.0 s",
+        "",
+        "1. The service was unavailable or dropped requests during the deploy (4 lost)",
+        "   lost     4 times /: connection refused, from 2.0 s to 7.0 s",
+        "   down     downtime: 300 ms, from 2.4 s after the command began",
+        "   fix      Start the new version first, switch to it when it is ready, and shut the old one down",
+        "            gracefully.",
+        "",
+        "4 of 250 lost. Tested 1 route, no writes, not logged in.",
         "p99 latency: 10 ms before, 10 ms during, 10 ms after",
     ]
     assert status_of(run) == 1
@@ -128,8 +142,11 @@ def test_a_new_text_alone_is_not_called_an_update() -> None:
     """Such as news, which change by themselves."""
     records = [dataclasses.replace(record(n / 10), imprint=f"0.{n > 120}..") for n in range(250)]
     run = run_of(records)
-    said = "0 of 250 lost; the only detected change is in the response bodies"
-    assert lines_of(run)[0] == f"http://shop/, `./deploy.sh` in 10.0 s: {said}"
+    assert lines_of(run)[:3] == [
+        "warning: the only detected change is in the response bodies",
+        "PASSED  http://shop/  `./deploy.sh` in 10.0 s    (1 warning above)",
+        "0 of 250 lost. Tested 1 route, no writes, not logged in.",
+    ]
     # The reports have the caveat, too.
     summary = summarize_run(run)
     assert summary.verdict == dict(properties_of([run]))["swarm.load1.verdict"] == run.verdict()
@@ -140,19 +157,21 @@ def test_higher_latency_alone_is_no_evidence_of_a_deploy() -> None:
     """A busy machine causes it too."""
     records = [dataclasses.replace(record(n / 10, 0.01 if n < 100 else 0.3), shape=Shape()) for n in range(250)]
     run = run_of(records)
-    assert "takes more than 3 times as long as before" in "\n".join(lines_of(run))
+    assert "takes more than 3 times as long as before" in unwrapped(*lines_of(run))
     assert status_of(run) == 6
 
 
-def test_the_headline_has_what_went_wrong_with_the_undo() -> None:
+def test_the_first_problems_are_what_went_wrong_with_the_undo() -> None:
     run = run_of(
         [record(n / 10) for n in range(250)],
         exit_status=3,
         has_survived=True,
         undo=Undo("./back.sh", [], 21.0, 21.0, 22.0, "failed with status 4"),
     )
-    headline = lines_of(run)[0]
-    assert "; its undo failed with status 4; the deploy could not be ended before the undo" in headline
+    undo, survived, command = (each.title for each in problems_of(run))
+    assert undo.startswith("The undo failed with status 4")
+    assert survived.startswith("The deploy could not be ended before the undo")
+    assert command == "The deploy command failed with status 3"
 
 
 def reconnecting(**fields: Any) -> list[ClientRecord]:
@@ -173,38 +192,38 @@ def reconnecting(**fields: Any) -> list[ClientRecord]:
 @pytest.mark.parametrize(
     ("fields", "status", "message"),
     [
-        ({}, 0, "0 of 250 lost; the only detected change is that all connections were replaced"),
+        ({}, 0, "warning: the only detected change is that all connections were replaced"),
         ({"version": "4.2"}, 6, "all responses name version 4.2"),
-        ({"cached": True}, 6, "unproven: a cache served all responses since the deploy began"),
+        ({"cached": True}, 6, "1. A cache served all responses since the deploy began"),
     ],
 )
 def test_new_connections_alone_are_not_called_an_update(fields: dict[str, Any], status: int, message: str) -> None:
     records = reconnecting(**fields)
     run = run_of(records)
-    said = "\n".join(lines_of(run))
-    assert message in said
-    assert "was updated" not in said
+    output = unwrapped(*lines_of(run))
+    assert message in output
+    assert "0 of 250 lost. " in output
     assert status_of(run) == status
 
 
 def test_a_new_server_with_the_old_version_is_not_called_an_update() -> None:
     records = [dataclasses.replace(record(n / 10), version="4.2", task=f"web.{n > 120}") for n in range(250)]
     run = run_of(records)
-    assert lines_of(run)[0].endswith(": 0 of 250 lost; all responses still name version 4.2")
+    assert lines_of(run)[0] == "warning: all responses still name version 4.2"
+    assert conclusion_of(run).totals.startswith("0 of 250 lost. ")
 
 
 def test_a_request_that_was_open_when_the_command_began_was_lost_to_it() -> None:
     waited = [record(9.0, 1.3, fate=REFUSED), record(10.5, fate=REFUSED)]
     answered = [record(n / 10) for n in range(250) if n not in (90, 105)]
-    lines = lines_of(run_of(sorted([*answered, *waited], key=lambda each: each.scheduled)))
-    assert "    2 times /: connection refused, from 0.0 s to 0.5 s" in lines
+    run = run_of(sorted([*answered, *waited], key=lambda each: each.scheduled))
+    assert losses_of(run) == ["2 times /: connection refused, from 0.0 s to 0.5 s"]
 
 
 def test_losses_begin_when_the_first_lost_request_was_sent() -> None:
     """Not when its client gave up."""
     records = [record(n / 10, *((5.0, TIMED_OUT) if 120 <= n < 130 and n % 2 else ())) for n in range(250)]
-    lines = lines_of(run_of(records))
-    assert "    5 times /: connect timeout, from 2.1 s to 7.9 s" in lines
+    assert losses_of(run_of(records)) == ["5 times /: connect timeout, from 2.1 s to 7.9 s"]
 
 
 def test_many_old_assets_hide_no_other_loss() -> None:
@@ -212,10 +231,9 @@ def test_many_old_assets_hide_no_other_loss() -> None:
     files = [dataclasses.replace(record(15 + n / 100), path=f"/{'abcdefgh'[n % 8]}.js", **gone) for n in range(40)]
     pages = [record(n / 10, fate=REFUSED if n == 120 else ANSWERED) for n in range(250)]
     records = [dataclasses.replace(each, request_id=f"w-{n:04}") for n, each in enumerate([*files, *pages])]
-    lines = lines_of(run_of(records))
-    assert lines[2:4] == [
-        "    once /: connection refused, at 2.0 s",
-        "    40 times asset of the previous page not found",
+    assert [line for line in lines_of(run_of(records)) if line.startswith("   lost")] == [
+        "   lost     40 times asset of the previous page not found",
+        "   lost     once /: connection refused, at 2.0 s",
     ]
 
 
@@ -223,14 +241,16 @@ def test_a_gap_that_begins_with_the_command_begins_after_it() -> None:
     records = [record(n / 10 - 0.03) for n in range(250) if not 101 <= n < 104]
     for each in records:
         each.version = "1" if each.scheduled < 10 else "2"
-    lines = lines_of(run_of(records))
-    assert "downtime: 400 ms, from 0.0 s after the command began" in lines
+    assert "downtime: 400 ms, from 0.0 s after the command began" in unwrapped(*lines_of(run_of(records)))
 
 
 def test_an_address_that_always_loses_something_proves_nothing() -> None:
     run = run_of([record(n / 10, fate=REFUSED if n % 50 == 0 else ANSWERED) for n in range(250)])
     assert "unproven: 2 of 100 requests were lost before the deploy began" in run.verdict()
-    assert "    5 times /: connection refused, from -10.0 s to 10.0 s" in lines_of(run)
+    assert losses_of(run) == [
+        "3 times /: connection refused, from 0.0 s to 10.0 s",
+        "2 times /: connection refused, from -10.0 s to -5.0 s",
+    ]
     assert status_of(run) == 6
 
 
@@ -341,4 +361,4 @@ def test_the_interval_between_requests_is_no_downtime() -> None:
     slow = dataclasses.replace(run, settings=dataclasses.replace(run.settings, rate=2.0))
 
     assert any(line.startswith("downtime: 500 ms") for line in lines_of(run))
-    assert not any("downtime: " in line for line in lines_of(slow))
+    assert not any("downtime: " in line for line in (*lines_of(slow), *conclusion_of(slow).facts))

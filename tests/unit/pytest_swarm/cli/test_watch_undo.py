@@ -12,6 +12,7 @@ import pytest
 from pytest_swarm.cli.main import main
 from pytest_swarm.measure import undo_command
 from pytest_swarm.measure.process import RunningCommand
+from tests.printed import unwrapped
 from tests.unit.pytest_swarm.scripted_server import scripted_server
 from tests.until import wait_until
 
@@ -44,7 +45,7 @@ def test_a_bad_update_is_ended_and_undone(capfd: pytest.CaptureFixture[str]) -> 
     assert Path("ran").read_text() == "x\n"
     assert not Path("next-step").exists()
     assert operations() == ["update", "undo"]
-    assert re.search(r"/: `sh` was undone: [1-9]\d* of \d+ lost\b", output)
+    assert re.search(r"/ `sh` in [0-9.]+ s, then undone .* [1-9]\d* of \d+ lost\b", unwrapped(output))
     assert re.search(r"\nthe service recovered [0-9.]+ s after the budget broke; users were affected for ", output)
     assert "note: the budget broke (lost: allowed 0, seen " in said
 
@@ -53,8 +54,10 @@ def test_an_update_that_fails_only_later_is_undone_too(capfd: pytest.CaptureFixt
     status = watch("false", "(sleep 0.3; touch bad) > /dev/null 2>&1 &")
 
     assert status == 1
-    output = capfd.readouterr().out
-    assert "`sh` broke its budget, and its undo failed: " in output
+    output = unwrapped(capfd.readouterr().out)
+    assert "1. The undo failed with status 1, so the deploy was not rolled back" in output
+    assert "the budget broke " in output
+    assert "then undone" not in output
     assert "`false` failed with status 1 after " in output
     assert "the service has not recovered: " in output
 
@@ -82,7 +85,7 @@ def test_the_wait_for_the_last_responses_is_no_gap() -> None:
 def test_an_undo_that_never_ends_is_ended(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setattr(undo_command, "TIMEOUT_SECONDS", 0.2)
     assert watch("sleep 620", "touch bad") == 1
-    assert "; `sleep` timed out and was terminated after " in capfd.readouterr().out
+    assert "; `sleep` timed out and was terminated after " in unwrapped(capfd.readouterr().out)
 
 
 @pytest.mark.parametrize(

@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cli.main import main
+from tests.printed import unwrapped
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 
 BEGUN = Path("begun")
@@ -72,7 +73,7 @@ def test_each_planted_fate_is_counted_once(capfd: pytest.CaptureFixture[str]) ->
     counts = {"acknowledged": len(fates) - 3, "lost": 3, "vanished": 1, "late": 1, "duplicated": 1, "unread": 0}
     assert run["audits"]["writes"].items() >= {**counts, "unacknowledged": 2, "unknown": 1}.items(), output
     assert (status, run["sent"], run["lost"]) == (1, len(fates), 3)
-    assert f"; 3 of {len(fates) - 3} acknowledged writes lost, 1 late, 1 duplicated" in output
+    assert f": 3 of {len(fates) - 3} acknowledged writes lost, 1 late, 1 duplicated" in output
     assert "2 never appeared and 1 had been read before" in Path("swarm-report/report.html").read_text()
 
 
@@ -103,7 +104,7 @@ def test_a_migration_of_a_copy_loses_writes(template: str, capfd: pytest.Capture
     assert (status, the_run()["lost"]) == (1, 0)
     assert len(lost) > 10
     assert f"{len(lost)} of {len(acknowledged)} acknowledged writes lost" in output
-    assert "a migration on a copy" in output
+    assert "a migration on a copy" in unwrapped(output)
 
 
 @pytest.mark.soak
@@ -191,4 +192,5 @@ def test_a_backlog_of_jobs_is_late_but_not_lost() -> None:
 @pytest.mark.soak
 def test_202_without_reading_back_proves_acceptance_only(capfd: pytest.CaptureFixture[str]) -> None:
     assert watch(lambda _: (202, {}, "")) == 0
-    assert "202, which proves acceptance only: check that the work was done with --read-back" in capfd.readouterr().out
+    warnings = unwrapped(capfd.readouterr().err)
+    assert "202, which proves acceptance only: check that the work was done with --read-back" in warnings

@@ -41,7 +41,7 @@ def test_a_run_that_breaks_its_budget_fails_with_its_losses(tmp_path: Path, monk
     lines = str(failure.value).splitlines()
     assert lines[0] == "the loss budget is broken: refused: allowed 0, seen 1"
     assert lines[1] == "1 of 1 lost"
-    assert lines[-1].strip().startswith("load1-000001: connection refused after 1.000 s in phase steady")
+    assert any(line.startswith("load1-000001: connection refused after 1.000 s in phase steady") for line in lines[-2:])
 
 
 def test_a_run_beside_which_the_control_target_failed_is_invalid(stage: Stage) -> None:

@@ -14,12 +14,14 @@ from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService
 from pytest_swarm.audits.replay import ReplayAudit
+from pytest_swarm.cli.main import _parser
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure import release_change
 from pytest_swarm.measure.release_change import ReleaseChange, ReleaseSteps
-from pytest_swarm.measure.release_scope import scope_line
 from pytest_swarm.stack.release import MigrationFailed
-from tests.unit.pytest_swarm.rollouts import books
+from pytest_swarm.verdict.model import Conclusion
+from tests.unit.pytest_swarm.rollouts import books, load_run
+from tests.unit.pytest_swarm.verdicts import conclusion_of
 
 STEPS = ["migrate", "update", "rollback"]
 
@@ -66,24 +68,30 @@ def ledger_of(*requests: str) -> Ledger:
     return dataclasses.replace(ledger, entries=tuple(entries))
 
 
+def conclusion_of_check(ledger: Ledger, settings: LoadSettings) -> Conclusion:
+    run = dataclasses.replace(load_run(ledger, []), settings=settings, audits=Audits(release=ReleaseAudit()))
+    return conclusion_of(run, _parser().parse_args(["check", "compose.yml"]).dialect)
+
+
 @pytest.mark.parametrize(
     ("requests", "settings", "expected"),
     [
-        (["GET /", "GET /app.js"], {}, "1 route, not logged in, no writes; --explore --login tests the other pages"),
-        (["GET /", "GET /"], {"headers": {"Authorization": "x"}}, "1 route, logged in, no writes"),
-        (["POST /a", "POST /a"], {}, "1 route, not logged in, 2 writes"),
-        (["GET /a/1", "GET /a/2?b=c", "PUT /a/1"], {"locustfile": Path("a.py")}, "2 routes, login unknown, 1 write"),
+        (["GET /", "GET /app.js"], {}, "1 route, no writes, not logged in"),
+        (["GET /", "GET /"], {"headers": {"Authorization": "x"}}, "1 route, no writes, logged in"),
+        (["POST /a", "POST /a"], {}, "1 route, 2 writes, not logged in"),
+        (["GET /a/1", "GET /a/2?b=c", "PUT /a/1"], {"locustfile": Path("a.py")}, "2 routes, 1 write, login unknown"),
     ],
 )
 def test_the_scope_counts_routes_and_writes(requests: list[str], settings: dict[str, Any], expected: str) -> None:
-    line = scope_line(ledger_of(*requests), LoadSettings(**settings))
+    conclusion = conclusion_of_check(ledger_of(*requests), LoadSettings(**settings))
 
-    assert line.startswith(f"scope: {expected}")
-    assert ("--read-back" in line) == ("--explore" in expected)
+    assert conclusion.totals.endswith(f" Tested {expected}.")
+    is_minimal = expected == "1 route, no writes, not logged in"
+    assert [each in str(conclusion.notes) for each in ("--explore --login", "--run", "--read-back")] == [is_minimal] * 3
 
 
 def test_no_option_is_suggested_beside_losses_or_other_checks() -> None:
-    assert "--" not in scope_line(books(20, {15: "reset"})[0], LoadSettings())
+    assert "--" not in str(conclusion_of_check(books(20, {15: "reset"})[0], LoadSettings()).notes)
 
 
 @pytest.mark.parametrize(("old_image", "severity"), [(None, "caveat"), ("redis:7", "unproven")])

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 import pytest
 
+from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.replay import Combination, Outcome, ReplayAudit
 from pytest_swarm.replay.control import establish_control
 from pytest_swarm.replay.matrix import Matrix
@@ -13,6 +14,7 @@ from pytest_swarm.replay.messages import Request, Response
 from pytest_swarm.replay.replayer import Attempt, Replayer, Routing
 from pytest_swarm.replay.steps import steps_of
 from swarm_loadgen.masking import Mask
+from tests.unit.pytest_swarm.verdicts import audited, conclusion_of
 
 FAILED, SKIPPED, CHANGED = Outcome.FAILED, Outcome.SKIPPED, Outcome.CHANGED
 ORIGIN = "https://shop.example"
@@ -158,4 +160,4 @@ def test_a_graphql_query_is_no_write() -> None:
 
     audit = ReplayAudit(old="1", new="2", combinations=[Combination.NEW], routes=routes, failures=[], excluded=[])
 
-    assert "replayed 2 routes (1 write, " in str(audit.lines()[0])
+    assert "Replayed in 1 combination: 2 routes, 1 write, " in conclusion_of(audited(Audits(replay=audit))).totals

@@ -19,6 +19,7 @@ from pytest_swarm.report.github import SUMMARY_BYTES_MAX, annotations_of, append
 from pytest_swarm.report.model import Drawing, RunSummary
 from pytest_swarm.report.page import Chapter
 from pytest_swarm.report.summary import summarize_run
+from tests.printed import unwrapped
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import load_run
 
@@ -36,7 +37,7 @@ def summarized(*runs: Result) -> list[RunSummary]:
 
 
 def test_a_good_run_is_a_row() -> None:
-    text = step_summary(summarized(run()), None)
+    text = step_summary(summarized(run(), run()), None)
     header, _, row = text.splitlines()[2:5]
 
     assert [cell.strip() for cell in header.split("|")][1:5] == ["", "test", "sent", "lost"]
@@ -46,11 +47,16 @@ def test_a_good_run_is_a_row() -> None:
     assert "<details" not in text
 
 
+def test_the_only_run_has_its_verdict_above_the_table() -> None:
+    assert "<pre>\nPASSED  shop:1\n0 of 1 lost" in step_summary(summarized(run()), None).partition("###")[0]
+
+
 def test_a_bad_run_is_unfolded_with_its_losses() -> None:
     text = step_summary(summarized(run("reset", violations=["too thin"])), None)
 
     assert "❌" in text
-    assert "invalid: too thin\nover budget: lost: allowed 0, seen 1\nonce /: connection reset" in text
+    assert "<pre> INVALID shop:1 1. too thin 2. " in unwrapped(text)
+    assert "(1 lost) lost once /: connection reset" in unwrapped(text)
 
 
 HOSTILE = "![x](https://evil/y.png) `a` *b* _c_ <img src=z> | ``` \n</pre> # d"
@@ -103,8 +109,9 @@ def test_a_broken_budget_is_annotated_at_its_test() -> None:
     (annotation,) = error_commands(annotations_of([run(), run("reset", scenario="test_it[100%]")]))
     assert annotation.startswith(
         "::error file=tests/test_shop.py,line=7,title=loss budget broken::"
-        "test_it[100%25] load1: lost: allowed 0, seen 1%0A1 of 1 lost%0Asent 1 = 1 reset%0A"
+        "test_it[100%25] load1: lost: allowed 0, seen 1%0A1 of 1 lost%0A"
     )
+    assert "%0Asent 1 = 1 reset%0A" in annotation
     assert error_commands(annotations_of([run("reset", violations=["too thin"])]))[0].startswith(
         "::error file=tests/test_shop.py,line=7,title=invalid load::test_it[a|b] load1: too thin%0A"
     )

@@ -2,24 +2,28 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
+import dataclasses
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
+from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.baseline import compare, parse_tolerances
-from pytest_swarm.report.model import BootSeconds, CauseSummary, ClassCounts, FailureSummary, Summary
+from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.report.model import BootSeconds, ClassCounts, FailureSummary, Summary
+from pytest_swarm.report.summary import summarize_run
 from pytest_swarm.report.terminal import (
     WIDTH,
-    cause_lines,
     comparison_lines,
     failure_lines,
     regression_lines,
+    run_lines,
     run_table,
     summary_lines,
 )
 from pytest_swarm.session.outcome import summarize
+from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
 from tests.unit.pytest_swarm.drawings import a_loss
 from tests.unit.pytest_swarm.rollouts import session_of
 
@@ -41,7 +45,8 @@ def widest(lines: Any) -> int:
 @NAMES
 @pytest.mark.parametrize("count", [0, 1_234_567])
 def test_the_summary_fits_the_width(name: str, count: int) -> None:
-    cause = CauseSummary("", 1, [], "", "", message="a task was stopped " * 9)
+    text = "a task was stopped " * 9
+    problem = Problem(code="", title=text, lost=count, evidence=(Evidence("lost", text),), fix=text)
     summary = summary_of(
         *(f"test_shop.py::{name}[run{number}]" for number in (1, 2)),
         classes=ClassCounts(*[count] * 9),
@@ -50,7 +55,8 @@ def test_the_summary_fits_the_width(name: str, count: int) -> None:
         longest_gap_seconds=3599.0,
         p99_seconds=120.0,
         operations_seconds=3599.0,
-        causes=[cause],
+        problems=[problem],
+        conclusion=Conclusion(result=Word.UNPROVEN, totals=text, facts=(text,), warnings=(text,), notes=(text,)),
         gaps=["no task was replaced"],
         verdict="unproven: " + "no task was replaced; " * 9,
     )
@@ -84,7 +90,8 @@ def test_a_long_name_is_above_its_row() -> None:
 
 
 def test_paths_are_not_wrapped() -> None:
-    summary = summary_of("test_shop.py::test_it", unproven=[f"the locustfile failed in {LONG_PATH} at its start"])
+    conclusion = Conclusion(result=Word.FAILED, warnings=(f"the locustfile failed in {LONG_PATH} at its start",))
+    summary = summary_of("test_shop.py::test_it", conclusion=conclusion)
     failure = FailureSummary("test_it", LONG_PATH, [], "")
 
     assert LONG_PATH in "\n".join(summary_lines(summary))
@@ -106,9 +113,10 @@ def test_the_comparison_fits_the_width_and_omits_zero_classes(name: str) -> None
 
 
 def test_a_cause_is_shown_by_its_message() -> None:
-    run: Any = SimpleNamespace(causes=[SimpleNamespace(count=2, cause="the cause", message="the message")])
+    run = a_loss()
+    run = dataclasses.replace(run, causes=(Finding(Cause.STOPPED_BUSY, 1, (), "", losses=run.ledger.losses),))
 
-    assert cause_lines(run) == ["2 lost because the message"]
+    assert "1. A task was stopped with in-flight requests (1 lost)" in run_lines(summarize_run(run))
 
 
 def test_the_table_names_the_engines_if_they_differ() -> None:

@@ -12,6 +12,7 @@ import pytest
 
 from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import OF_A_RELEASE, Combination, Outcome
 from pytest_swarm.audits.replay import ReplayAudit
 from pytest_swarm.load.settings import LoadSettings
@@ -23,10 +24,12 @@ from pytest_swarm.skew.backend import CopyFailed
 from pytest_swarm.skew.control import Visit, recording
 from pytest_swarm.skew.plan import Choices, Layout
 from pytest_swarm.skew.stages import Stages
+from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.replay.shop import NOT_NULL, PASSWORD, Database, running, visit
 from tests.unit.pytest_swarm.skew.loopback import WORKLOAD, Loopback, check_release
+from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
 
-Check = Callable[..., tuple[ReplayAudit, LoadSettings, Database]]
+Check = Callable[..., tuple[Audits, LoadSettings, Database]]
 WITHOUT_OTHER_SERVICES = [each for each in OF_A_RELEASE if each not in ("new-web", "updated", "old-web")]
 
 
@@ -48,7 +51,7 @@ def check() -> Check:
             with recording(stages, WORKLOAD, recorder := Recorder(Scope(allow_writes))) as base_url:
                 visit(base_url, logs_in=logs_in)
             audits, workload = check_release(stages, Visit(recorder, 0.0), Choices(rollback=True))
-        return audits.replay, workload, database
+        return audits, workload, database
 
     return run
 
@@ -62,10 +65,11 @@ def codes(audit: ReplayAudit) -> list[str]:
 
 
 def test_a_safe_release_passes_on_all_routes_that_repeat(check: Check) -> None:
-    audit, workload, _ = check()
+    audits, workload, _ = check()
+    audit = audits.replay
 
     assert audit.combinations == WITHOUT_OTHER_SERVICES
-    assert (audit.headline(), codes(audit), audit.is_logged_in) == ("", [], True)
+    assert (problems_of(audited(audits)), codes(audit), audit.is_logged_in) == ([], [], True)
     assert audit.metrics() == {"routes_failed": 0, "assets_missing": 0}
     assert {outcome for row in audit.routes for outcome in row.cells.values()} == {Outcome.PASSED}
     # These need a new session, the id of a new order, and a user name that is not taken.
@@ -79,23 +83,27 @@ def test_a_safe_release_passes_on_all_routes_that_repeat(check: Check) -> None:
 
 
 def test_a_write_that_the_old_version_cannot_make_is_named_with_its_exception(check: Check) -> None:
-    audit, workload, database = check("required column")
+    audits, workload, database = check("required column")
+    audit = audits.replay
 
     alternating = {each for each in failures(audit) if each[1].startswith("alternating")}
     assert len(alternating) == 1
     on_old = ("old", "old-writes", "old-restarted", "rolled-back")
     assert failures(audit) - alternating == {("POST /orders", each) for each in on_old}
-    where = "on shop:1 after the migration of shop:2"
-    assert audit.headline() == f"1 of 9 routes fails {where}: POST /orders, 500, `{NOT_NULL}: (*, *)`"
+    (problem,) = problems_of(audited(audits))
+    assert (len(audit.routes), evidence(problem, "fails")) == (9, ["POST /orders returns 500 instead of 201"])
+    assert evidence(problem, "when")[0].startswith("on old after the migration")
+    assert [each.partition(": ")[2] for each in evidence(problem, "log")] == [f"{NOT_NULL}: (*, *)"]
     assert audit.causes() == {("POST", "/orders", 500): Cause.OLD_VERSION_MIGRATED}
     (read,) = (row for row in audit.routes if row.route == "/orders/*")
     assert read.cells[Combination.OLD] is Outcome.SKIPPED
-    shown = json.dumps(msgspec.to_builtins(audit)) + repr(workload)
+    shown = json.dumps(msgspec.to_builtins([audit, problem])) + repr(workload)
     assert not [each for each in (PASSWORD, "private-item", *database.sessions) if each in shown]
 
 
 def test_the_old_version_reads_what_the_new_one_wrote(check: Check) -> None:
-    audit, *_ = check("new format")
+    audits, *_ = check("new format")
+    audit = audits.replay
 
     assert {each for each in failures(audit) if "alternating" not in each[1]} == {("GET /orders/*", "new-writes")}
     assert audit.failures[0].exception == "ValueError: unknown format of *"
@@ -103,14 +111,18 @@ def test_the_old_version_reads_what_the_new_one_wrote(check: Check) -> None:
 
 
 def test_a_route_that_fails_beside_a_second_task_is_a_failure(check: Check) -> None:
-    audit, *_ = check("second task")
+    audits, *_ = check("second task")
+    audit = audits.replay
 
-    where = "1 of 9 routes fails on a second task of shop:1"
-    assert audit.headline() == f"{where}: GET /orders/*, 500, `OperationalError: database is locked`"
+    (problem,) = problems_of(audited(audits))
+    assert (len(audit.routes), evidence(problem, "fails")) == (9, ["GET /orders/* returns 500 instead of 200"])
+    assert evidence(problem, "when")[0].startswith("on a second task of old")
+    assert [each.partition(": ")[2] for each in evidence(problem, "log")] == ["OperationalError: database is locked"]
 
 
 def test_a_route_that_no_copy_can_serve_is_named_and_sent_to_the_updated_stack(check: Check) -> None:
-    audit, *_ = check("second task", has_overlap=False)
+    audits, *_ = check("second task", has_overlap=False)
+    audit = audits.replay
 
     assert "not-on-copies" in codes(audit)
     assert ("GET /orders/*", "updated") in failures(audit)
@@ -118,9 +130,12 @@ def test_a_route_that_no_copy_can_serve_is_named_and_sent_to_the_updated_stack(c
 
 
 def test_an_old_version_that_cannot_start_again_fails_all_routes(check: Check) -> None:
-    audit, *_ = check("no restart")
+    audits, *_ = check("no restart")
+    audit = audits.replay
 
-    assert audit.headline() == "shop:1 cannot start again after shop:2: unknown revision"
+    (problem,) = problems_of(audited(audits))
+    assert problem.title.startswith("The old version cannot start after the release has begun")
+    assert evidence(problem, "log") == ["old: unknown revision"]
     assert audit.metrics()["routes_failed"] == len(audit.routes)
 
 
@@ -128,9 +143,12 @@ def test_an_old_version_that_cannot_start_again_fails_all_routes(check: Check) -
     ("fault", "response"), [("renamed script", "404"), ("fallback page", "200 with another type of content")]
 )
 def test_a_script_that_the_new_version_lacks_has_its_own_limit(check: Check, fault: str, response: str) -> None:
-    audit, *_ = check(fault)
+    audits, *_ = check(fault)
+    audit = audits.replay
 
-    assert audit.headline() == f"shop:2 lacks 1 asset that pages of shop:1 load: GET /app.js, {response}"
+    (problem,) = problems_of(audited(audits))
+    assert problem.title == "Pages of the old version load scripts or stylesheets that the new version lacks"
+    assert evidence(problem, "fails") == [f"GET /app.js, {response}"]
     assert audit.metrics() == {"routes_failed": 0, "assets_missing": 1}
 
 
@@ -144,33 +162,40 @@ def test_a_script_that_the_new_version_lacks_has_its_own_limit(check: Check, fau
     ],
 )
 def test_what_is_not_version_skew_raises_no_alarm(check: Check, fault: str, notes: list[str]) -> None:
-    audit, *_ = check(fault)
+    audits, *_ = check(fault)
+    audit = audits.replay
 
-    assert (audit.headline(), codes(audit)) == ("", notes)
+    assert (problems_of(audited(audits)), codes(audit)) == ([], notes)
     assert Combination.NEW in audit.combinations
     assert all(each.severity is Severity.NOTE for each in audit.findings())
 
 
 def test_a_quota_is_not_judged_if_no_other_version_can_be_compared(check: Check) -> None:
-    audit, *_ = check("quota", "exclusive lock")
+    audits, *_ = check("quota", "exclusive lock")
+    audit = audits.replay
 
     assert not audit.failures
     reason = "it reports a quota, which earlier requests may have used up"
-    assert f"not judged: POST /orders returns 400 instead of 201: {reason}" in audit.lines()
+    assert f"not judged: POST /orders returns 400 instead of 201: {reason}" in conclusion_of(audited(audits)).notes
     assert not audit.doubts()
 
 
 def test_a_route_that_both_versions_reject_is_not_shown_as_passed(check: Check) -> None:
-    audit, *_ = check("quota")
+    audits, *_ = check("quota")
 
-    assert "not judged: POST /orders returns 400 instead of 201 on both versions" in audit.lines()
+    assert (
+        "not judged: POST /orders returns 400 instead of 201 on both versions" in conclusion_of(audited(audits)).notes
+    )
 
 
 def test_a_changed_response_is_shown_without_failing(check: Check) -> None:
-    audit, *_ = check("renamed member")
+    audits, *_ = check("renamed member")
+    audit = audits.replay
 
     assert not audit.failures
-    assert 'changed for clients: GET /orders/* lacks "item" in its JSON on shop:2' in audit.lines()
+    assert (
+        'changed for clients: GET /orders/* lacks "item" in its JSON on new' in conclusion_of(audited(audits)).warnings
+    )
 
 
 def test_redirects_to_the_login_prove_nothing(check: Check) -> None:

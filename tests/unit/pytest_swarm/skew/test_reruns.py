@@ -32,8 +32,11 @@ from pytest_swarm.skew.evidence import Evidence, Kind, Symptom
 from pytest_swarm.skew.plan import Choices, Layout
 from pytest_swarm.skew.stages import Stages
 from pytest_swarm.skew.tally import Tally
+from pytest_swarm.verdict.problems import problems_of
+from pytest_swarm.verdict.scope import untested_by_tests
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 from tests.unit.pytest_swarm.skew.loopback import WORKLOAD, Loopback, check_release
+from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
 
 TOKEN = "otter-swims-far-1234"
 JSON = {"Content-Type": "application/json"}
@@ -161,15 +164,20 @@ def check(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Audits]]:
         yield run
 
 
+def notes_of(audits: Audits) -> tuple[str, ...]:
+    return conclusion_of(audited(audits)).notes
+
+
 ALL_SERVICES = {"workers": ("worker",), "back_ends": ("api",)}
 
 
 def test_a_safe_release_runs_the_tests_once_in_each_combination(check: Callable[..., Audits]) -> None:
     audits = check("", layout=ALL_SERVICES)
 
-    assert audits.skew.lines() == ["reran 2 tests in 11 version combinations: none failed"]
+    assert "Reran 2 tests in 11 combinations: " in conclusion_of(audited(audits)).totals
+    assert not list(untested_by_tests(audits.skew))
     assert audits.skew.test_runs == 5 + 11
-    assert not audits.headlines()
+    assert not problems_of(audited(audits))
     assert not any(audits.metrics().values())
     assert {(row.route, *set(row.cells.values())) for row in audits.replay.routes} == {
         (route, Outcome.PASSED) for route in ("/", "/notes", "/notes/*")
@@ -197,7 +205,7 @@ def test_the_pattern_names_the_cause(check: Callable, fault: str, cause: str, wo
     assert (problem.cause, problem.combinations[0], words in problem.message) == (cause, first, True)
     assert [(each.name, each.message) for each in problem.tests] == [("note_is_saved", "assert False, *")]
     assert TOKEN not in json.dumps(msgspec.to_builtins(audits))
-    assert len(audits.headlines()) == 1
+    assert [each.code for each in problems_of(audited(audits))] == [cause]
 
 
 def test_versions_that_cannot_read_each_other_have_two_problems(check: Callable[..., Audits]) -> None:
@@ -210,7 +218,9 @@ def test_versions_that_cannot_read_each_other_have_two_problems(check: Callable[
 
 
 def test_the_last_requests_show_which_version_served_them(check: Callable[..., Audits]) -> None:
-    assert "        after new POST /notes 201; old GET /-/pages/* 404" in check("moved page").skew.lines()
+    (problem,) = problems_of(audited(check("moved page")))
+
+    assert evidence(problem, "requests") == ["new POST /notes 201; old GET /-/pages/* 404"]
 
 
 def test_an_application_that_migrates_as_it_starts_is_started_before_the_old_one_runs(check: Callable) -> None:
@@ -222,9 +232,11 @@ def test_an_application_that_migrates_as_it_starts_is_started_before_the_old_one
 def test_a_server_error_fails_even_if_no_test_asserts_on_it(check: Callable[..., Audits]) -> None:
     audits = check("unasserted error")
 
-    where = "on notes:1 after the migration of notes:2"
-    assert audits.headlines() == [f"1 of 3 routes fails {where}: GET /, 500, `LookupError: unasserted error for *`"]
-    assert audits.metrics()["tests_failed"] == 0
+    (problem,) = problems_of(audited(audits))
+    assert evidence(problem, "fails") == ["GET / returns 500 instead of 200"]
+    assert evidence(problem, "when")[0].startswith("on old after the migration")
+    assert [each.partition(": ")[2] for each in evidence(problem, "log")] == ["LookupError: unasserted error for *"]
+    assert (audits.metrics()["tests_failed"], audits.metrics()["routes_failed"]) == (0, 1)
 
 
 @pytest.mark.parametrize(
@@ -245,10 +257,10 @@ def test_an_error_that_only_a_log_shows_fails_the_release(check: Callable, fault
 
 @pytest.mark.parametrize("layout", [{}, ALL_SERVICES])
 def test_an_error_that_the_new_version_logs_alone_is_only_quoted(check: Callable, layout: dict) -> None:
-    skew = check("noisy new", layout=layout).skew
+    audits = check("noisy new", layout=layout)
 
-    assert not skew.problems
-    assert skew.lines()[-1].endswith("new web logged: ImportError: no optional accelerator")
+    assert not audits.skew.problems
+    assert any(each.endswith("new web logged: ImportError: no optional accelerator") for each in notes_of(audits))
 
 
 def test_an_allowed_route_also_allows_its_test_and_its_exception(check: Callable[..., Audits]) -> None:
@@ -266,10 +278,10 @@ def test_a_flaky_test_is_named_and_raises_no_alarm(check: Callable[..., Audits],
     def flaky(base_url: str) -> bool:
         return next(runs) not in failing_runs
 
-    skew = check("", note_is_saved, flaky).skew
+    audits = check("", note_is_saved, flaky)
 
-    assert not skew.problems
-    assert "flaky, so a failure that did not recur was ignored: flaky" in skew.lines()
+    assert not audits.skew.problems
+    assert "flaky, so a failure that did not recur was ignored: flaky" in notes_of(audits)
 
 
 def test_a_test_that_fails_one_time_in_five_almost_never_counts() -> None:
@@ -286,12 +298,13 @@ def test_a_test_that_fails_one_time_in_five_almost_never_counts() -> None:
 
 
 def test_a_test_that_fails_between_two_old_tasks_is_not_split(check: Callable[..., Audits]) -> None:
-    skew = check("local state").skew
+    audits = check("local state")
 
+    skew = audits.skew
     assert not skew.problems
     assert skew.tests[0].cells[Combination.NEW] is Outcome.PASSED
     assert skew.tests[0].cells[Combination.NEW_WRITES] is Outcome.SKIPPED
-    assert "not judged, because it fails between two tasks of the old version" in skew.lines()[1]
+    assert "not judged, because it fails between two tasks of the old version" in "\n".join(notes_of(audits))
 
 
 def test_a_test_that_uses_up_a_quota_is_not_blamed_on_the_release(check: Callable[..., Audits]) -> None:
@@ -337,7 +350,7 @@ def test_a_server_error_that_does_not_recur_is_named(check: Callable[..., Audits
     audits = check("one error")
 
     assert not audits.skew.problems
-    assert "not judged: GET / returns 500 instead of 200 in old, but not in every run" in audits.replay.lines()
+    assert "not judged: GET / returns 500 instead of 200 in old, but not in every run" in notes_of(audits)
 
 
 def test_an_optional_address_that_looks_like_a_known_route_does_not_fail(check: Callable[..., Audits]) -> None:
@@ -358,7 +371,7 @@ def test_tests_that_do_not_repeat_are_replayed(check: Callable[..., Audits]) -> 
     alone, beside = check("dropped column", once()), check("dropped column", once(), home_is_requested)
 
     assert (alone.skew.methods, beside.skew.methods) == ((Method.REPLAY,), (Method.RERUN, Method.REPLAY))
-    assert "the tests' requests were replayed, because 1 of the tests passes only once" in beside.skew.lines()
+    assert "the tests' requests were replayed, because 1 of the tests passes only once" in notes_of(beside)
     assert alone.metrics()["routes_failed"] == beside.metrics()["routes_failed"] == 1
     with pytest.raises(NothingRecorded, match="no test passes twice"):
         check("", once(), method=Method.RERUN)
@@ -374,9 +387,9 @@ def test_slow_tests_are_replayed(check: Callable[..., Audits]) -> None:
 
 
 def test_combinations_that_are_left_out_are_named(check: Callable[..., Audits]) -> None:
-    skew = check("", combinations=(Combination.OLD, Combination.NEW_WRITES), rollback=False).skew
+    audits = check("", combinations=(Combination.OLD, Combination.NEW_WRITES), rollback=False)
 
-    assert skew.combinations == ("old", "new-writes")
+    assert audits.skew.combinations == ("old", "new-writes")
     left_out = "new, old-writes, alternating-old, alternating-new, old-restarted"
-    assert skew.lines()[-1] == f"not tested, because --combinations leaves it out: {left_out}"
+    assert f"not tested, because --combinations leaves it out: {left_out}" in notes_of(audits)
     assert check.backend.steps == ["start old", "migrate", "start new", "update"]
