@@ -292,7 +292,7 @@ def test_ctrl_c_ends_an_undo():
                 output += chunk
 
     assert process.returncode == 130
-    assert b"`touch` was interrupted after " in output
+    assert "`touch` was interrupted after " in unwrapped(output.decode())
 
 
 @pytest.mark.parametrize("is_undoing", [pytest.param(False, marks=pytest.mark.soak), True])
