@@ -13,6 +13,7 @@ from pytest_swarm.audits.base import Audit
 from pytest_swarm.audits.combinations import Combination, Outcome
 
 SKIPS_ITSELF = "is skipped on the old version"
+NOT_IN_RELEASE = "the release has no such services, or the recording no write"
 
 CauseCode = Literal["second-task", "migration", "restart", "new-data", "old-data", "services", "address", "new-version"]
 

@@ -6,8 +6,6 @@ import os
 import time
 from pathlib import Path
 
-from msgspec import structs
-
 from pytest_swarm.host.entry_point import INTERRUPTED, UsageError
 from pytest_swarm.host.error_format import format_error
 from pytest_swarm.host.writable import write_problem
@@ -19,9 +17,8 @@ from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.session.reports import write_reports
 from pytest_swarm.session.session import Session, has_regressed, load_baseline
-from pytest_swarm.verdict.conclusion import conclude
+from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
-from pytest_swarm.verdict.problems import problems_of
 from pytest_swarm.verdict.text import brief, quiet, warnings
 
 _LOGS = "logs"
@@ -63,11 +60,12 @@ class Reporter:
         session.runs.append(result)
         for name, figures in figures_in(properties_of([result])).items():
             session.figures[f"{result.config.scenario} {name}"] = figures
-        status = status or FAILED if has_regressed(session) else status
+        session.fails_on_baseline = has_regressed(session)
+        status = status or FAILED if session.fails_on_baseline else status
         session.any_failed = session.has_failed = status != PASSED
         if session.has_failed:
             self.console.stop_being_quiet()
-        self._print_verdict(result, has_regressed=session.has_failed and result.status is Status.PASSED)
+        self._print_verdict(result)
         return status
 
     def unproven(self, message: str) -> int:
@@ -86,12 +84,8 @@ class Reporter:
         self.console.result(brief(Conclusion(result=word, subject=subject), [problem], logs=logs))
         return status
 
-    def _print_verdict(self, result: Result, *, has_regressed: bool) -> None:
-        problems = problems_of(result, self.session.dialect)
-        conclusion = conclude(result, problems, self.session.dialect)
-        if has_regressed and conclusion.result is Word.PASSED:
-            conclusion = structs.replace(conclusion, result=Word.FAILED, safety={})
-            problems.append(Problem(code="regression", title="The run is worse than its baseline, as listed below"))
+    def _print_verdict(self, result: Result) -> None:
+        conclusion, problems = verdict_of(result, self.session.dialect, has_regressed=self.session.fails_on_baseline)
         for line in warnings(conclusion, problems):
             self.console.alert(line)
         logs = result.config.results / _LOGS

@@ -16,13 +16,13 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
-from pytest_swarm.verdict.conclusion import conclude
+from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.outcome import SURVIVED as SURVIVED
 from pytest_swarm.verdict.outcome import ChangeOutcome as ChangeOutcome
 from pytest_swarm.verdict.outcome import ServiceInfo as ServiceInfo
 from pytest_swarm.verdict.outcome import Status as Status
 from pytest_swarm.verdict.outcome import Undo as Undo
-from pytest_swarm.verdict.problems import problems_of, titles_beyond_losses
+from pytest_swarm.verdict.problems import titles_beyond_losses
 from pytest_swarm.verdict.text import explanation
 
 Location = tuple[str, int]
@@ -116,8 +116,7 @@ class Result:
 
     def explain(self, dialect: Dialect = KEYWORDS) -> str:
         """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""
-        problems, ledger = problems_of(self, dialect), self.ledger
-        conclusion = conclude(self, problems, dialect)
+        (conclusion, problems), ledger = verdict_of(self, dialect), self.ledger
         doubts = [each for each in self.findings if each.severity in (Severity.INVALID, Severity.UNPROVEN)]
         # The first line has the doubts.
         shown = [each for each in problems if each.fix or each.code not in {one.code for one in doubts}]

@@ -42,8 +42,7 @@ from pytest_swarm.report.model import (
     WebSocketsSummary,
 )
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
-from pytest_swarm.verdict.conclusion import conclude
-from pytest_swarm.verdict.problems import problems_of
+from pytest_swarm.verdict.conclusion import verdict_of
 from swarm_loadgen.record import CLASSES
 
 if TYPE_CHECKING:
@@ -64,10 +63,12 @@ def write_summary(directory: Path, summary: Summary) -> Path:
     return path
 
 
-def summarize_run(run: Result, dialect: Dialect = KEYWORDS, *, is_expected: bool = False) -> RunSummary:
+def summarize_run(
+    run: Result, dialect: Dialect = KEYWORDS, *, is_expected: bool = False, has_regressed: bool = False
+) -> RunSummary:
     ledger, config, violations = run.ledger, run.config, run.messages(Severity.INVALID)
     groups = group_losses(ledger.losses)[:_GROUPS_LISTED]
-    problems = problems_of(run, dialect)
+    conclusion, problems = verdict_of(run, dialect, has_regressed=has_regressed)
     return RunSummary(
         **_target_fields(run),
         scenario=name_with_file(config.scenario),
@@ -118,7 +119,7 @@ def summarize_run(run: Result, dialect: Dialect = KEYWORDS, *, is_expected: bool
         gaps=run.messages(Severity.UNPROVEN) or msgspec.UNSET,
         status=run.status.value,
         problems=problems,
-        conclusion=conclude(run, problems, dialect),
+        conclusion=conclusion,
         expected=is_expected or msgspec.UNSET,
         audits=run.audits if run.audits.present() else msgspec.UNSET,
         findings=[FindingSummary(each.code, each.severity.value, str(each)) for each in run.findings] or msgspec.UNSET,

@@ -122,7 +122,7 @@ def entry_hints(cluster: Cluster) -> list[str]:
         "the cluster was kept; enter a node with",
         *(f"  docker exec -it {node.container_name} bash" for node in cluster.nodes),
         f"or drive it from here: DOCKER_HOST=unix://{socket} docker node ls",
-        f"and remove it with: pytest-swarm-cleanup {cluster.owner.run}",
+        f"and remove it with: swarm-rollout clean {cluster.owner.run}",
     ]
 
 

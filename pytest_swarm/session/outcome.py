@@ -23,7 +23,12 @@ def summarize(session: Session) -> Summary:
         schema_version=SCHEMA_VERSION,
         created=time.time(),
         clusters=[summarize_cluster(cluster) for cluster in session.clusters.values()],
-        runs=[summarize_run(run, session.dialect, is_expected=session.expects(run)) for run in session.runs],
+        runs=[
+            summarize_run(
+                run, session.dialect, is_expected=session.expects(run), has_regressed=session.fails_on_baseline
+            )
+            for run in session.runs
+        ],
         failures=[summarize_failure(archive) for archive in session.failure_archives],
     )
 

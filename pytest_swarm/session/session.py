@@ -43,6 +43,7 @@ class Session:
     baseline_format: int = baseline_store.FORMAT
     baseline_docker_version: str = ""
     comparison: Comparison | None = None
+    fails_on_baseline: bool = False  # whether the only run of a command has regressed
     any_failed: bool = False  # whether a test or a run has failed so far; decides `--keep on-failure`
     has_failed: bool = False
     """Whether the exit status is not 0; set before the reports are written."""

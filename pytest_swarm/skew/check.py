@@ -8,6 +8,7 @@ import time
 
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import OF_A_RELEASE, Combination
+from pytest_swarm.audits.skew import NOT_IN_RELEASE
 from pytest_swarm.replay import asset_check
 from pytest_swarm.replay.proxy import serving
 from pytest_swarm.replay.suite import run_suite
@@ -80,7 +81,7 @@ class Check:
             if name in self._control.combinations:
                 coverage.untested[name] = "--combinations leaves it out"
             elif name in self._choices.combinations != OF_A_RELEASE:
-                coverage.untested[name] = "the release has no such services, or the recording no write"
+                coverage.untested[name] = NOT_IN_RELEASE
             return
         self._stages.advance(stage_of(combination))
         started = time.monotonic()

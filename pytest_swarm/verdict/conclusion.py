@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from msgspec import structs
+
 from pytest_swarm.analysis.budget import format_figure
 from pytest_swarm.analysis.findings import Code, FindingKind, Severity
 from pytest_swarm.analysis.phases import ROLLBACK, is_named
@@ -12,11 +14,12 @@ from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.audits.release import ReleaseCode
 from pytest_swarm.audits.replay import ReplayCode
 from pytest_swarm.audits.services import ServicesFinding
+from pytest_swarm.audits.skew import NOT_IN_RELEASE
 from pytest_swarm.runtime.messages import Dialect, Message
 from pytest_swarm.verdict import clients, deploy, scope
 from pytest_swarm.verdict.model import Conclusion, Problem, Safety, Step, Word
 from pytest_swarm.verdict.outcome import Measured, Status
-from pytest_swarm.verdict.problems import OVER_BUDGET, unexplained_changes
+from pytest_swarm.verdict.problems import OVER_BUDGET, problems_of, unexplained_changes
 from pytest_swarm.verdict.skew_problems import step_of
 from pytest_swarm.verdict.stack_problems import WRITES_DISTURBED, WRITES_LOST
 from pytest_swarm.verdict.wording import Versions, capitalized, counted, listed
@@ -39,6 +42,16 @@ _ONLY_ACCEPTED = Message(
     "the writes got 202, but were found at once: if a read only shows that the job is queued, name the text of a "
     "finished one with {use.read_back_contains}"
 )
+
+
+def verdict_of(run: Measured, dialect: Dialect, *, has_regressed: bool = False) -> tuple[Conclusion, list[Problem]]:
+    """`has_regressed` says that the run's command fails because of its baseline."""
+    problems = problems_of(run, dialect)
+    conclusion = conclude(run, problems, dialect)
+    if has_regressed and conclusion.result is Word.PASSED:
+        regression = Problem(code="regression", title="The run is worse than its baseline")
+        return structs.replace(conclusion, result=Word.FAILED, safety={}), [*problems, regression]
+    return conclusion, problems
 
 
 def conclude(run: Measured, problems: Sequence[Problem], dialect: Dialect) -> Conclusion:
@@ -82,6 +95,9 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
     is_suspect = any(each.code in _UNTIMED and each.affects and not each.is_allowed for each in problems)
     if has_doubts or is_suspect:
         return Safety.UNPROVEN
+    untested = run.audits.skew.untested if run.audits.skew else {}
+    if any(step_of(each) is step and reason != NOT_IN_RELEASE for each, reason in untested.items()):
+        return Safety.PARTLY_TESTED
     return Safety.WITHIN_BUDGET if own else Safety.SAFE
 
 

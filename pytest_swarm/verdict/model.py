@@ -21,6 +21,7 @@ class Safety(enum.StrEnum):
     UNSAFE = "unsafe"
     WITHIN_BUDGET = "within budget"
     UNPROVEN = "unproven"
+    PARTLY_TESTED = "partly tested"
     NOT_TESTED = "not tested"
 
 

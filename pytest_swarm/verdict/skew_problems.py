@@ -88,7 +88,7 @@ def _add_assets(draft: Draft, replay: ReplayAudit) -> None:
     first, *others = replay.missing_assets
     draft.add("fails", f"{first}" + (f", and {counted(len(others), 'more asset')}" if others else ""))
     draft.add("when", "on new, for pages that are loading or still open")
-    draft.add("assets", ", ".join(each.path for each in others))
+    draft.add("assets", listed((each.path for each in others), most=5))
     draft.fix += _CDN
     draft.keys.add("assets_missing")
 

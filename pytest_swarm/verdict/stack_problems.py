@@ -95,7 +95,7 @@ def _failed_step(run: Measured) -> Draft:
     else:
         name, age = (ROLLBACK, "old") if is_rollback else ("update", "new")
         fix = f"Make the {age} version start and pass its healthcheck: the saved log has its output."
-        draft = Draft(Rank.STEP, f"{name}-failed", f"The {name} failed", fix)
+        draft = Draft(Rank.STEP, f"{name}-incomplete", f"The {name} failed", fix)
     draft.steps = {Step.ROLLBACK if is_rollback else Step.ROLLOUT}
     if migration:
         draft.add("task", f"new {migration.service}: {migration.failure}, after {migration.seconds:.1f} s")

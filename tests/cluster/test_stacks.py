@@ -368,7 +368,7 @@ def test_a_second_check_on_the_same_cluster_finds_nothing_of_the_first(tmp_path:
             result = check(str(tmp_path), tmp_path, "--update", "web=stack-shop:2", "--reuse", name, "--nodes", "1")
 
             assert result.returncode == 0, result.stdout + result.stderr
-            clusters += re.findall("pytest-swarm-cleanup (.*)", result.stdout)
+            clusters += re.findall("swarm-rollout clean (.*)", result.stdout)
         assert clusters[0] == clusters[1]
     finally:
         assert main.main(["cluster", "rm", name]) == 0

@@ -84,7 +84,7 @@ TWO_TESTS = """
 """
 
 FIRST_IS_GONE = ("removed service first", "stopped watching first")
-KEPT = "*and remove it with: pytest-swarm-cleanup *"
+KEPT = "*and remove it with: swarm-rollout clean *"
 
 
 class Project:

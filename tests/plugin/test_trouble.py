@@ -126,7 +126,7 @@ def test_a_report_that_finds_no_room_fails_the_session(pytester: pytest.Pytester
     # A kept cluster is told all the same.
     result.stdout.fnmatch_lines(
         [
-            "and remove it with: pytest-swarm-cleanup *",
+            "and remove it with: swarm-rollout clean *",
             f"some reports were not written: {full_disk}/summary.json: No space left on device; free some disk space*",
         ]
     )

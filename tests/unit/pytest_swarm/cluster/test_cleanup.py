@@ -198,7 +198,7 @@ def test_the_run_of_another_machine_is_listed_and_kept_unless_named(
     assert output.err.splitlines() == [
         "run 0badcafe is kept: it is a persistent cluster; remove it with: swarm-rollout cluster rm 0badcafe",
         "run 0cafe000 is kept: process 1 is not visible from here: it belongs to another machine or container, or ran "
-        "before a restart; if the cluster is unused, remove it with: pytest-swarm-cleanup 0cafe000",
+        "before a restart; if the cluster is unused, remove it with: swarm-rollout clean 0cafe000",
     ]
     assert folder.exists()
 

@@ -63,7 +63,7 @@ def test_one_of_another_kind_is_refused_with_what_differs() -> None:
 
     assert str(error.value) == (
         "the cluster dev has nodes 2 instead of 4, image node:0 instead of node:1: "
-        "remove it (pytest-swarm-cleanup 0badcafe) or use another name"
+        "remove it (swarm-rollout clean 0badcafe) or use another name"
     )
 
 

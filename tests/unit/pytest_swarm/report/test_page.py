@@ -179,7 +179,7 @@ def test_a_command_prints_everything_but_the_figures(
     assert annotation.startswith("::error ")
     assert saved == "not saved: there is no valid run to save as baseline main"
     assert hints[1] == "  docker exec -it swarm-1-n1 bash"
-    assert hints[-1].endswith("pytest-swarm-cleanup k3id8")
+    assert hints[-1].endswith("swarm-rollout clean k3id8")
 
 
 def test_only_classes_that_occur_can_be_filtered(tmp_path: Path) -> None:

@@ -72,6 +72,7 @@ def test_one_dropped_column_is_one_problem() -> None:
         "",
         "120 of 350 lost. Replayed in 11 combinations: 3 routes, 1 write, not logged in.",
         "on this project's orchestrator: migration 5.0 s, update 5.0 s, rollback 5.0 s",
+        "the release changes web and worker",
         "Report: swarm-report/report.html",
     ]
     assert warned(run) == ["warning: a schema change can break the old version: table sessions was dropped"]
@@ -144,7 +145,7 @@ def test_a_failed_migration_quotes_its_exception() -> None:
         (release(Audits(), (Cause.NEW_VERSION_BROKEN, range(160, 280))), ("unsafe", "safe")),
         (release(Audits(), (Cause.NO_WAY_BACK, range(300, 350))), ("safe", "unsafe")),
         (release(Audits(), (Cause.STOPPED_BUSY, range(160, 162)), budget="lost=2"), ("within budget", "safe")),
-        (release(budget="p99=1ms"), ("unsafe", "safe")),
+        (release(budget="p99=1ms"), ("unsafe", "unproven")),
         (dataclasses.replace(release(), findings=(Code.NO_TASK_REPLACED(),)), ("unproven", "unproven")),
     ],
 )
@@ -178,11 +179,11 @@ def test_a_pass_takes_five_lines_and_names_its_limits() -> None:
     run = release(Audits(replay=audits["replay"], skew=skew, schema=SchemaAudit(changes=(UNUSED,))))
 
     assert printed(run) == [
-        "PASSED  shop:1 -> shop:2    rollout: safe    rollback: safe    (1 warning above)",
+        "PASSED  shop:1 -> shop:2    rollout: partly tested    rollback: safe    (1 warning above)",
         "0 of 350 lost in 2 updates. Replayed in 11 combinations: 3 routes, no writes, not logged in.",
         "note: this result does not apply to Docker's swarm mode: test that with --engine=docker",
         "note: flaky, so a failure that did not recur was ignored: test_cart",
-        "Report: swarm-report/report.html (3 more notes)",
+        "Report: swarm-report/report.html (4 more notes)",
     ]
     assert "test that with --swarm-engine=docker" in run.explain()
 
