@@ -32,5 +32,8 @@ def test_the_breaking_release_fails_and_the_corrected_one_passes() -> None:
     assert result.returncode == 0, result.stdout + result.stderr
     breaking, corrected = run_in(SHOP / "swarm-report"), run_in(SHOP / "swarm-report/corrected")
     assert breaking["status"] == "over-budget"
-    assert "migration" in [each["cause"] for each in breaking["audits"]["skew"]["problems"]]
-    assert (corrected["status"], corrected["audits"]["skew"]["problems"]) == ("passed", [])
+    assert [each["code"] for each in breaking["problems"]] == ["migration"]
+    assert (corrected["status"], corrected["problems"]) == ("passed", [])
+    starts = ("FAILED", "PASSED", "1. ", "   log ", "   fix ")
+    sample = [each for each in (CHECKOUT / "README.md").read_text().splitlines() if each.startswith(starts)]
+    assert (len(sample), set(sample) - set(result.stdout.splitlines())) == (len(starts), set())
