@@ -1,1 +1,1 @@
-"""Swarm mode's objects as frozen data, and the table of a task's states. Pure; imports no other layer."""
+"""Swarm mode's objects as immutable data, and the task state machine. Pure; imports no other layer."""

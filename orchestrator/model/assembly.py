@@ -1,6 +1,6 @@
 """Reassembles a node's assignments from the leader's deltas.
 
-Agents do this with the deltas that they receive. For an agent without delta support, the leader does it.
+Each agent reassembles the deltas that it receives. The leader does so on behalf of agents without delta support.
 """
 
 from collections.abc import Mapping
@@ -16,15 +16,15 @@ from orchestrator.model.task import Task
 
 
 class LostDifference(Exception):
-    """Something that the leader has sent is missing here."""
+    """The agent has missed a delta that the leader sent."""
 
 
 class _Names(Struct):
-    """The names of one service on one network."""
+    """The DNS records of one service on one network."""
 
     services: list[NamedService] = field(default_factory=list)
     tasks: list[tuple[str, NamedTask]] = field(default_factory=list)
-    """With their task ids."""
+    """(task id, DNS record) pairs."""
 
 
 class _Service(Struct):
@@ -32,11 +32,11 @@ class _Service(Struct):
     facts: Facts
     balanced: BalancedService | None
     names: Mapping[str, _Names]
-    """By network id."""
+    """Keyed by network id."""
 
 
 class Assembly(Struct, eq=False):
-    """All that one agent was told in a session."""
+    """The assignments that one agent has accumulated during a session."""
 
     node_id: str
     address: str
@@ -47,15 +47,15 @@ class Assembly(Struct, eq=False):
     _down: tuple[str, ...] = ()
     _tasks: dict[str, Task] = field(default_factory=dict)
     _names: dict[str, NetworkNames] = field(default_factory=dict)
-    """By network id, without clients. Dropped when a service there has changed."""
+    """Cache of DNS zones by network id, without clients. An entry is invalidated when one of its services changes."""
     _rest: Assignments | None = None
 
     def take(self, difference: Difference) -> Assignments:
-        """The assignments as they are now. Raises `LostDifference`: only a new session helps."""
+        """Apply a delta and return the complete assignments. Raises `LostDifference`, which requires a new session."""
         for change in difference.services:
-            self._take_service(change)
+            self._apply_service(change)
         if difference.nodes is not None:
-            self._take_nodes(difference.nodes)
+            self._apply_nodes(difference.nodes)
         for task_id in difference.gone_tasks:
             self._tasks.pop(task_id, None)
         self._tasks.update((task.id, task) for task in difference.tasks)
@@ -74,7 +74,7 @@ class Assembly(Struct, eq=False):
         services = sum(service.version for service in self._services.values())
         return self._nodes + services + sum(task.version for task in self._tasks.values())
 
-    def _take_service(self, change: ServiceChange) -> None:
+    def _apply_service(self, change: ServiceChange) -> None:
         known = self._services.pop(change.service_id, None)
         if change.since and (known is None or known.version != change.since):
             raise LostDifference(f"an earlier change of service {change.service_id} is missing")
@@ -86,7 +86,7 @@ class Assembly(Struct, eq=False):
         for network_id in (*names, *(known.names if known else ())):
             self._names.pop(network_id, None)
 
-    def _take_nodes(self, change: NodesChange) -> None:
+    def _apply_nodes(self, change: NodesChange) -> None:
         if change.since not in (0, self._nodes):
             raise LostDifference("an earlier change of the nodes is missing")
         if not change.since:
@@ -105,15 +105,15 @@ class Assembly(Struct, eq=False):
             revision=revision,
             peers=self._others,
             services=tuple(service for service in balanced if service is not None),
-            names=tuple(replace(self._names_on(names), clients=names.clients) for names in own.names),
+            names=tuple(replace(self._zone_of(names), clients=names.clients) for names in own.names),
             down=self._down,
         )
 
-    def _names_on(self, names: NetworkNames) -> NetworkNames:
+    def _zone_of(self, names: NetworkNames) -> NetworkNames:
         if names.network_id not in self._names:
-            here = [found for each in self._services.values() if (found := each.names.get(names.network_id))]
-            services = [named for found in here for named in found.services]
-            tasks = [item for found in here for item in found.tasks]
+            on_network = [found for each in self._services.values() if (found := each.names.get(names.network_id))]
+            services = [named for found in on_network for named in found.services]
+            tasks = [item for found in on_network for item in found.tasks]
             self._names[names.network_id] = replace(
                 names,
                 services=tuple(sorted(services, key=lambda named: named.name)),

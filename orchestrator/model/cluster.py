@@ -9,14 +9,14 @@ from orchestrator.model.network import DEFAULT_DATA_PATH_PORT
 
 DEFAULT_ADDRESS_POOLS = ("10.0.0.0/8",)
 DEFAULT_SUBNET_SIZE = 24
-"""Prefix length of the networks cut from the address pools."""
+"""Prefix length of the subnets that are allocated from the address pools."""
 SHORTEST_HEARTBEAT_S = 0.1
 
 
 class ClusterSpec(Struct, frozen=True):
-    """`docker swarm update` settings. Durations in seconds; defaults are swarm mode's.
+    """`docker swarm update` settings. Durations are in seconds; defaults are swarm mode's.
 
-    Of those for the consensus only `snapshot_interval` has an effect. The others are kept for the tools that set them.
+    `snapshot_interval` is the only Raft setting with an effect. The others are stored for the tools that set them.
     """
 
     name: str = "default"
@@ -31,18 +31,18 @@ class ClusterSpec(Struct, frozen=True):
     heartbeat_tick: int = 1
     auto_lock_managers: bool = False
     force_rotate: int = 0
-    """Whenever this number changes, the user wants a new root certificate."""
+    """A change of this counter requests a root CA rotation."""
     signing_certificate: str = ""
-    """PEM of the root the user chose; its key is in `Cluster` alone."""
+    """PEM of the root CA certificate that the user supplied. Its key is stored only in `Cluster`."""
 
     @property
     def beat(self) -> float:
-        """Seconds between heartbeats. Docker accepts periods of nanoseconds; we raise them to a usable minimum."""
+        """Seconds between heartbeats. Docker accepts periods of nanoseconds, so a usable minimum is enforced."""
         return max(self.heartbeat_period, SHORTEST_HEARTBEAT_S)
 
 
 class RootRotation(Struct, frozen=True):
-    """The next root. It becomes the cluster's as soon as every node has a certificate that it issued."""
+    """A pending root CA rotation. It completes once every node has a certificate issued by the new root."""
 
     __repr__ = shown_without("ca_key")
 
@@ -51,15 +51,15 @@ class RootRotation(Struct, frozen=True):
     ca_key: str
     """PEM."""
     cross_signed: str
-    """PEM of the new root, signed by the old one. Nodes that trust the old root accept the new one by it."""
+    """PEM of the new root, cross-signed by the old root, so that nodes that trust the old root accept the new one."""
     digest: str
-    """The hash by which join tokens name the root."""
+    """The hash that identifies the root in join tokens."""
     issuer_public_key: str
-    """As in `NodeTrust`, of the new root."""
+    """The new root's public key, encoded as in `NodeTrust`."""
 
 
 class Cluster(Struct, frozen=True):
-    """The one cluster record."""
+    """The singleton cluster object."""
 
     __repr__ = shown_without("ca_key", "unlock_key")
 
@@ -68,26 +68,26 @@ class Cluster(Struct, frozen=True):
     ca_certificate: str = ""
     """PEM of the root certificate."""
     ca_key: str = ""
-    """PEM of the root key: never leaves the managers."""
+    """PEM of the root CA key, which never leaves the managers."""
     worker_token: str = ""
     manager_token: str = ""
     gossip_keys: tuple[GossipKey, ...] = ()
-    """At most two, the one to seal with first; `control/gossip_keys.py` rotates them."""
+    """At most two keys; the first is the primary, used for encryption. `control/gossip_keys.py` rotates them."""
     default_address_pools: tuple[str, ...] = ()
-    """Where networks get their subnets from; empty = `DEFAULT_ADDRESS_POOLS`."""
+    """The pools from which subnets are allocated; empty = `DEFAULT_ADDRESS_POOLS`."""
     subnet_size: int = DEFAULT_SUBNET_SIZE
     data_path_port: int = DEFAULT_DATA_PATH_PORT
     unlock_key: str = ""
-    """What managers' keys are sealed under on their disks; "" while they are not."""
+    """The key that encrypts the managers' keys at rest; "" while autolock is off."""
     rotation: RootRotation | None = None
-    """None while the root is not being replaced."""
+    """None unless a root CA rotation is in progress."""
     has_had_ingress: bool = False
-    """Whether the mesh's network was ever made. It is made once: a user who removes it may want none."""
+    """Whether the ingress network was ever created. It is not recreated, because a user may remove it on purpose."""
     created_at: float = 0.0
     updated_at: float = 0.0
     version: int = 0
 
     @property
     def issuer_certificate(self) -> str:
-        """PEM of the root that issues new certificates: the next root, if the root is being replaced."""
+        """PEM of the root that issues new certificates: the new root during a rotation."""
         return self.rotation.ca_certificate if self.rotation else self.ca_certificate

@@ -1,45 +1,45 @@
-"""The state of a manager's consensus, for troubleshooting."""
+"""A manager's Raft status, for troubleshooting."""
 
 from msgspec import Struct
 
 
 class PeerStatus(Struct, frozen=True):
-    """Another manager, as this one sees it."""
+    """This manager's view of a Raft peer."""
 
     address: str
-    """ "address:port" of its consensus."""
+    """The peer's Raft address, as "address:port"."""
     connected: bool
     answered: bool
-    """As leader: whether it has answered recently enough to count for the leader's majority."""
+    """Leader only: whether the peer has responded recently enough to count towards the quorum."""
     next_index: int
-    """As leader: the next entry to send to it."""
+    """Leader only: the index of the next entry to send to the peer."""
     match_index: int
-    """As leader: the last entry it is known to have."""
+    """Leader only: the index of the last entry known to be replicated on the peer."""
 
 
 class ConsensusStatus(Struct, frozen=True):
-    """This manager."""
+    """The Raft status of the local manager."""
 
     address: str
     leads: bool
     leader: str
-    """ "address:port"; empty when it knows none."""
+    """The leader's "address:port"; empty if no leader is known."""
     term: int
     commit_index: int
     applied_index: int
     first_index: int
-    """The log's first entry: what came before is in the snapshot."""
+    """The index of the first log entry. Earlier entries are compacted into the snapshot."""
     last_index: int
     state_index: int
-    """Batches applied and not refused."""
+    """The number of batches that were applied successfully."""
     state_digest: str
-    """A hash over all of them. If it differs between managers with the same `state_index`, one of them is wrong."""
+    """A hash of the applied batches. Managers with the same `state_index` and different digests have diverged."""
     state_level: int
-    """Which changes all managers understand (`state/levels.py`)."""
+    """The feature level that all managers support (`state/levels.py`)."""
     state_damage: str
-    """Why the state cannot be used; empty while all is well."""
+    """Why the state is unusable; empty if it is intact."""
     is_ready: bool
-    """Whether it has once caught up with a leader since it started."""
+    """Whether this manager has caught up with a leader at least once since it started."""
     election_in: float
-    """Seconds until it stands for election if it hears nothing."""
+    """Seconds until the election timeout expires."""
     peers: tuple[PeerStatus, ...]

@@ -21,16 +21,16 @@ class Mount(Struct, frozen=True):
     read_only: bool = False
     consistency: str = ""
     options: str = ""
-    """Docker's BindOptions, VolumeOptions or TmpfsOptions as JSON text, for the engine. Read `volume_options`."""
+    """Docker's BindOptions, VolumeOptions or TmpfsOptions as JSON text, for the engine. See `volume_options`."""
 
     @property
     def volume_options(self) -> VolumeOptions:
-        """How the engine makes the volume; the defaults for other types of mounts. Raises `InvalidArgument`."""
+        """The options for creating the volume; the defaults for other mount types. Raises `InvalidArgument`."""
         return read_volume_options(self.options) if self.type == "volume" else VolumeOptions()
 
 
 class HealthConfig(Struct, frozen=True):
-    """A healthcheck, in seconds. None = the image's own value."""
+    """A healthcheck. Durations are in seconds; None inherits the image's value."""
 
     test: tuple[str, ...] = ()
     interval: float | None = None
@@ -41,7 +41,7 @@ class HealthConfig(Struct, frozen=True):
 
     @property
     def is_disabled(self) -> bool:
-        """`--no-healthcheck`."""
+        """Whether the healthcheck is disabled (`--no-healthcheck`)."""
         return self.test[:1] == ("NONE",)
 
 
@@ -55,7 +55,8 @@ class FileReference(Struct, frozen=True):
     gid: str = "0"
     mode: int = 0o444
     runtime: bool = False
-    """Configs: used by the engine itself (a credential spec), not mounted; `target` is then empty."""
+    """Configs only: whether the engine uses the config (a credential spec) without mounting it. `target` is then
+    empty."""
 
 
 class DNSConfig(Struct, frozen=True):
@@ -75,7 +76,7 @@ class Ulimit(Struct, frozen=True):
 
 
 class ContainerSpec(Struct, frozen=True):
-    """What the container is made of."""
+    """The configuration of a task's container."""
 
     image: str
     labels: Labels = ()
@@ -89,7 +90,7 @@ class ContainerSpec(Struct, frozen=True):
     user: str = ""
     groups: tuple[str, ...] = ()
     privileges: str = ""
-    """Docker's Privileges as JSON text. Read `security`."""
+    """Docker's Privileges as JSON text. `security` has the parsed form."""
     tty: bool = False
     open_stdin: bool = False
     read_only: bool = False
@@ -110,14 +111,14 @@ class ContainerSpec(Struct, frozen=True):
     ulimits: tuple[Ulimit, ...] = ()
     oom_score_adj: int = 0
     registry_auth: str = ""
-    """The client's X-Registry-Auth header, for pulling the image; a secret, never shown."""
+    """The client's X-Registry-Auth header, for pulling the image. It is a credential, so the API never returns it."""
 
     @property
     def security(self) -> Privileges:
-        """The `privileges` as data. Raises `InvalidArgument`."""
+        """The parsed `privileges`. Raises `InvalidArgument`."""
         return read_privileges(self.privileges)
 
     @property
     def stop_grace_period_in_force(self) -> float:
-        """The grace period; swarm mode's default if the user gave none."""
+        """The effective grace period: swarm mode's default unless the user set one."""
         return DEFAULT_STOP_GRACE_PERIOD_S if self.stop_grace_period is None else self.stop_grace_period

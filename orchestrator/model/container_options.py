@@ -1,6 +1,6 @@
-"""Docker's options for volumes and security, read from the JSON text that the state keeps.
+"""Docker's volume and security options, parsed from the JSON text that the state stores.
 
-The options remain text in journals, snapshots and assignments, because nodes of other versions use that format. All
+The options remain text in the Raft log, snapshots and assignments, because nodes of other versions use that format. All
 other code reads the fields below.
 """
 
@@ -14,12 +14,12 @@ from msgspec import Struct
 from orchestrator.model.errors import InvalidArgument
 from orchestrator.model.labels import Labels
 
-_KEPT_TEXTS = 1024
-"""How many texts stay parsed. The scheduler reads the same few again and again."""
+_CACHE_SIZE = 1024
+"""Size of the parse caches. The scheduler repeatedly reads the same few texts."""
 
 
 class VolumeOptions(Struct, frozen=True):
-    """Docker's VolumeOptions: how the engine makes a volume that does not exist yet."""
+    """Docker's VolumeOptions: how the engine creates a volume that does not exist yet."""
 
     labels: Labels = ()
     driver: str = ""
@@ -28,9 +28,11 @@ class VolumeOptions(Struct, frozen=True):
     subpath: str = ""
 
     def as_text(self) -> str:
-        """Docker's JSON; what says nothing is left out."""
-        driver = _given(Name=self.driver, Options=dict(self.driver_options))
-        options = _given(Labels=dict(self.labels), DriverConfig=driver, NoCopy=self.no_copy, Subpath=self.subpath)
+        """Serialize to Docker's JSON, omitting empty fields."""
+        driver = _without_empty(Name=self.driver, Options=dict(self.driver_options))
+        options = _without_empty(
+            Labels=dict(self.labels), DriverConfig=driver, NoCopy=self.no_copy, Subpath=self.subpath
+        )
         return json.dumps(options, sort_keys=True, separators=(",", ":"))
 
 
@@ -50,16 +52,16 @@ class Privileges(Struct, frozen=True):
     selinux: SELinuxContext = SELinuxContext()
     seccomp_mode: str = ""
     seccomp_profile: str = ""
-    """In base64; only for the mode "custom"."""
+    """The base64-encoded profile; only for the mode "custom"."""
     app_armor_mode: str = ""
     no_new_privileges: bool = False
     has_credential_spec: bool = False
-    """Whether it names Windows credentials."""
+    """Whether a Windows credential spec is set."""
 
 
-@lru_cache(_KEPT_TEXTS)
+@lru_cache(_CACHE_SIZE)
 def read_volume_options(text: str) -> VolumeOptions:
-    """The options of a volume; "" gives the defaults. Raises `InvalidArgument`."""
+    """Parse volume options; "" yields the defaults. Raises `InvalidArgument`."""
     options = read_object(text, "mount options")
     driver = options.get("DriverConfig") or {}
     return VolumeOptions(
@@ -71,9 +73,9 @@ def read_volume_options(text: str) -> VolumeOptions:
     )
 
 
-@lru_cache(_KEPT_TEXTS)
+@lru_cache(_CACHE_SIZE)
 def read_privileges(text: str) -> Privileges:
-    """The security options; "" gives the defaults. Raises `InvalidArgument`."""
+    """Parse security options; "" yields the defaults. Raises `InvalidArgument`."""
     options = read_object(text, "privileges")
     selinux, seccomp = options.get("SELinuxContext") or {}, options.get("Seccomp") or {}
     return Privileges(
@@ -93,7 +95,7 @@ def read_privileges(text: str) -> Privileges:
 
 
 def read_object(text: str, what: str) -> dict[str, Any]:
-    """The JSON object in the text, an empty one for "". Raises `InvalidArgument`, which says `what` is wrong."""
+    """Parse a JSON object; "" yields an empty one. Raises `InvalidArgument`, whose message names `what`."""
     if not text:
         return {}
     try:
@@ -109,5 +111,5 @@ def _labels(value: Mapping[str, str] | None) -> Labels:
     return tuple(sorted((value or {}).items()))
 
 
-def _given(**fields: object) -> dict[str, object]:
+def _without_empty(**fields: object) -> dict[str, object]:
     return {name: value for name, value in fields.items() if value}

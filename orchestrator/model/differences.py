@@ -15,29 +15,29 @@ from orchestrator.model.replacing import replace
 Key = tuple[str, ...]
 Fact = BalancedService | Endpoint | NamedService | NamedTask
 Facts = Mapping[Key, Fact]
-"""All that nodes are told of one service:
+"""The records that nodes receive about one service, by key:
 
-- ("service",): the service for balancers, without its endpoints
-- (one of `PLACES`, task id): an endpoint
-- ("name", network id): what the service's name means on that network
-- ("task", network id, task id): the names of a task on that network
+- ("service",): the load-balanced service, without its endpoints
+- (one of `ENDPOINT_FIELDS`, task id): an endpoint
+- ("name", network id): the service's DNS record on that network
+- ("task", network id, task id): a task's DNS record on that network
 """
 
 SERVICE, NAME, TASK = "service", "name", "task"
-PLACES = ("endpoints", "draining", "lingering")
-"""The fields of `BalancedService` that have endpoints."""
+ENDPOINT_FIELDS = ("endpoints", "draining", "lingering")
+"""The fields of `BalancedService` that hold endpoints."""
 
 
 class ServiceChange(Struct, frozen=True):
-    """What has changed in the facts of one service."""
+    """A delta of one service's records."""
 
     service_id: str
     version: int = 0
-    """Of the facts with this change. 0: the service no longer concerns the node."""
+    """The version of the records after this delta. 0: the service is no longer relevant to the node."""
     since: int = 0
-    """The version that this builds upon. 0: these are all facts."""
+    """The base version that this delta applies to. 0: the delta is a full snapshot."""
     service: BalancedService | None = None
-    """These four are new or changed facts; None and absent ones are as before."""
+    """This field and the next three hold new or changed records. Records that are absent are unchanged."""
     endpoints: tuple[tuple[str, Endpoint], ...] = ()
     names: tuple[tuple[str, NamedService], ...] = ()
     tasks: tuple[tuple[str, str, NamedTask], ...] = ()
@@ -45,17 +45,17 @@ class ServiceChange(Struct, frozen=True):
 
 
 class NodesChange(Struct, frozen=True):
-    """What has changed among the nodes."""
+    """A delta of the node list."""
 
     version: int
     since: int = 0
-    """As in `ServiceChange`."""
+    """The base version, as in `ServiceChange`."""
     peers: tuple[Peer, ...] = ()
-    """New and changed ones. The node itself is among them."""
+    """New and changed peers, including the receiving node."""
     gone: tuple[str, ...] = ()
-    """Ids of nodes that are no peers any more."""
+    """Ids of nodes that are no longer peers."""
     down: tuple[str, ...] = ()
-    """Ids of all nodes that are down, in order."""
+    """Sorted ids of all nodes that are down."""
 
 
 def facts_of(
@@ -63,19 +63,19 @@ def facts_of(
     names: Iterable[tuple[str, NamedService]],
     tasks: Iterable[tuple[str, str, NamedTask]],
 ) -> Facts:
-    """The facts of a service. `service` is None if no balancer needs it."""
+    """Build a service's records. `service` is None if no load balancer needs it."""
     facts: dict[Key, Fact] = {}
     if service is not None:
         facts[(SERVICE,)] = replace(service, endpoints=(), draining=(), lingering=())
-        for place in PLACES:
-            facts.update(((place, endpoint.task_id), endpoint) for endpoint in getattr(service, place))
+        for field in ENDPOINT_FIELDS:
+            facts.update(((field, endpoint.task_id), endpoint) for endpoint in getattr(service, field))
     facts.update(((NAME, network_id), named) for network_id, named in names)
     facts.update(((TASK, network_id, task_id), named) for network_id, task_id, named in tasks)
     return facts
 
 
 def networks_of(facts: Facts) -> frozenset[str]:
-    """Ids of the networks on which the service or a task of it is reached."""
+    """Ids of the networks on which the service or one of its tasks is reachable."""
     found: dict[str, None] = {}
     for key, fact in facts.items():
         if isinstance(fact, BalancedService):
@@ -90,41 +90,43 @@ def networks_of(facts: Facts) -> frozenset[str]:
 def difference(
     service_id: str, version: int, after: Facts, before: Facts | None = None, since: int = 0
 ) -> ServiceChange:
-    """What leads from `before` (of the version `since`) to `after`. Without `before`: all of `after`."""
+    """The delta from `before` (at version `since`) to `after`; without `before`, a full snapshot of `after`."""
     known = before or {}
-    news = {key: fact for key, fact in after.items() if known.get(key) != fact}
-    service = news.get((SERVICE,))
+    changed = {key: fact for key, fact in after.items() if known.get(key) != fact}
+    service = changed.get((SERVICE,))
     return ServiceChange(
         service_id,
         version,
         since,
         service if isinstance(service, BalancedService) else None,
-        tuple((key[0], fact) for key, fact in news.items() if isinstance(fact, Endpoint)),
-        tuple((key[1], fact) for key, fact in news.items() if isinstance(fact, NamedService)),
-        tuple((key[1], key[2], fact) for key, fact in news.items() if isinstance(fact, NamedTask)),
+        tuple((key[0], fact) for key, fact in changed.items() if isinstance(fact, Endpoint)),
+        tuple((key[1], fact) for key, fact in changed.items() if isinstance(fact, NamedService)),
+        tuple((key[1], key[2], fact) for key, fact in changed.items() if isinstance(fact, NamedTask)),
         tuple(key for key in known if key not in after),
     )
 
 
 def applied(change: ServiceChange, before: Facts) -> Facts:
-    """The facts after the change."""
+    """Apply a delta and return the resulting records."""
     facts = {key: fact for key, fact in before.items() if key not in change.gone} if change.since else {}
     if change.service is not None:
         facts[(SERVICE,)] = change.service
-    facts.update(((place, endpoint.task_id), endpoint) for place, endpoint in change.endpoints)
+    facts.update(((field, endpoint.task_id), endpoint) for field, endpoint in change.endpoints)
     facts.update(((NAME, network_id), named) for network_id, named in change.names)
     facts.update(((TASK, network_id, task_id), named) for network_id, task_id, named in change.tasks)
     return facts
 
 
 def balanced_in(facts: Facts) -> BalancedService | None:
-    """The service with its endpoints in order, as balancers need it."""
+    """Rebuild the load-balanced service from its records, with its endpoints sorted by task id."""
     service = facts.get((SERVICE,))
     if not isinstance(service, BalancedService):
         return None
-    found: dict[str, list[Endpoint]] = {place: [] for place in PLACES}
+    found: dict[str, list[Endpoint]] = {field: [] for field in ENDPOINT_FIELDS}
     for key, fact in facts.items():
         if isinstance(fact, Endpoint):
             found[key[0]].append(fact)
-    serving, draining, lingering = (tuple(sorted(found[place], key=lambda each: each.task_id)) for place in PLACES)
+    serving, draining, lingering = (
+        tuple(sorted(found[field], key=lambda each: each.task_id)) for field in ENDPOINT_FIELDS
+    )
     return replace(service, endpoints=serving, draining=draining, lingering=lingering)

@@ -6,12 +6,12 @@ LABEL_NODE_ID = "com.docker.swarm.node.id"
 LABEL_SERVICE_ID = "com.docker.swarm.service.id"
 LABEL_SERVICE_NAME = "com.docker.swarm.service.name"
 LABEL_TASK = "com.docker.swarm.task"
-"""Always empty."""
+"""The value of this label is always empty."""
 LABEL_TASK_ID = "com.docker.swarm.task.id"
-"""On every container of a task: the agent finds them by it."""
+"""Set on every task container; the agent finds its containers by this label."""
 LABEL_TASK_NAME = "com.docker.swarm.task.name"
 LABEL_NETWORK_ID = "com.docker.swarm.network.id"
-"""On every bridge network of a node that carries a network of the cluster."""
+"""Set on every local bridge network that implements a cluster network."""
 LABEL_NETWORK_NAME = "com.docker.swarm.network.name"
 
 # Networks --------------------------------------------------------------------------------------------------
@@ -22,11 +22,11 @@ OPTION_VNI = "com.docker.network.driver.overlay.vxlanid_list"
 OVERLAY_MTU_BYTES = 1450
 """1500 less the 50 bytes of a VXLAN header over IPv4 (RFC 7348, section 5)."""
 PREDEFINED_NETWORKS = ("bridge", "host", "none", "default")
-"""Names that every engine takes for networks of its own."""
+"""Network names that every engine reserves."""
 RESOLVER_FILE = "/etc/resolv.conf"
-"""Where a container looks for its name servers."""
+"""The path of a container's resolver configuration."""
 
-# Refusals --------------------------------------------------------------------------------------------------
+# Error messages --------------------------------------------------------------------------------------------
 
 NOT_IN_SWARM = (
     'This node is not a swarm manager. Use "docker swarm init" or "docker swarm join" to connect this node to swarm '

@@ -1,30 +1,30 @@
 """Errors that reject a request to change or read the cluster.
 
-Messages match Docker's; `api/errors.py` alone knows the HTTP status of each class.
+Messages match Docker's; only `api/errors.py` knows the HTTP status of each class.
 """
 
 
 class ClusterError(Exception):
-    """Base of every refusal; `str(error)` is one line fit for the user."""
+    """Base class of request errors; `str(error)` is a one-line message for the user."""
 
 
 class InvalidArgument(ClusterError):
-    """The request itself is wrong, whatever the cluster's state (HTTP 400)."""
+    """The request is invalid regardless of the cluster state (HTTP 400)."""
 
 
 class BadConstraint(InvalidArgument):
-    """An unreadable placement constraint. Swarm mode answers it as an unknown error (HTTP 500)."""
+    """A malformed placement constraint. Swarm mode reports it as an unknown error (HTTP 500)."""
 
 
 class WrongKey(ClusterError):
-    """The unlock key is not this cluster's (HTTP 401)."""
+    """The unlock key does not belong to this cluster (HTTP 401)."""
 
     def __init__(self) -> None:
         super().__init__("swarm could not be unlocked: invalid key provided")
 
 
 class JoinRefused(ClusterError):
-    """A manager refused to admit a node (HTTP 400). What the node itself refuses first is an `InvalidArgument`."""
+    """A manager rejected a join request (HTTP 400). Errors that the joining node detects are `InvalidArgument`."""
 
 
 class NotFound(ClusterError):
@@ -32,22 +32,22 @@ class NotFound(ClusterError):
 
 
 class AlreadyExists(ClusterError):
-    """Another object holds the name (HTTP 409)."""
+    """Another object already has the name (HTTP 409)."""
 
 
 class FailedPrecondition(ClusterError):
-    """A valid request that the present state does not allow: an object in use, a stale version (HTTP 400 or 409)."""
+    """A valid request that the current state does not allow: an object in use, a stale version (HTTP 400 or 409)."""
 
 
 class OutOfSequence(FailedPrecondition):
-    """The caller's version of the object is not the current one."""
+    """The caller's version of the object is stale."""
 
     def __init__(self) -> None:
         super().__init__("update out of sequence")
 
 
 class Forbidden(ClusterError):
-    """The operation is not allowed on this object at all (HTTP 403)."""
+    """The operation is never allowed on this object (HTTP 403)."""
 
 
 class NotSupported(ClusterError):
@@ -55,11 +55,11 @@ class NotSupported(ClusterError):
 
 
 class Unavailable(ClusterError):
-    """The node cannot serve it now: no leader, not a manager, not in a swarm (HTTP 503)."""
+    """The node cannot serve the request now: no leader, not a manager, or not in a swarm (HTTP 503)."""
 
 
 class NoLeader(Unavailable):
-    """No majority of managers can decide or answer; the text is swarmkit's."""
+    """No quorum of managers is available. The message is swarmkit's."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -69,11 +69,11 @@ class NoLeader(Unavailable):
 
 
 class LostLeadership(Unavailable):
-    """The leader was lost during the request, which may or may not take effect; the text is swarmkit's."""
+    """Leadership was lost during the request, which may or may not take effect. The message is swarmkit's."""
 
     def __init__(self) -> None:
         super().__init__("raft: failed to process the request: node lost leader status")
 
 
 class TransitionRefused(ClusterError):
-    """The transition table does not allow a proposed change. The whole batch is refused."""
+    """The transition table does not allow a proposed change. The whole batch is rejected."""

@@ -1,7 +1,7 @@
-"""Secrets and configs: small files that the cluster keeps, and mounts into the tasks that reference them.
+"""Secrets and configs: small files that the cluster stores, and mounts into the tasks that reference them.
 
-A secret's payload is in the replicated state only as ciphertext; its key never is (`manager/secret_vault.py`). Sizes
-and texts are swarmkit's (`manager/controlapi/{secret,config}.go`).
+The replicated state holds a secret's payload only as ciphertext, and never holds its key (`manager/secret_vault.py`).
+Size limits and messages are swarmkit's (`manager/controlapi/{secret,config}.go`).
 """
 
 from enum import StrEnum
@@ -12,20 +12,20 @@ from orchestrator.model.hiding import shown_without
 from orchestrator.model.labels import Labels
 
 TEMPLATING_DRIVER = "golang"
-"""The only one that swarm mode has."""
+"""The only templating driver that swarm mode supports."""
 MAX_SECRET_BYTES = 500 * 1024
 MAX_CONFIG_BYTES = 1000 * 1024
 
 
 class FileKind(StrEnum):
-    """Secret or config, in Docker's words."""
+    """Secret or config, spelled as in Docker's messages."""
 
     SECRET = "secret"
     CONFIG = "config"
 
 
 class Secret(Struct, frozen=True):
-    """A file whose content only tasks that name it can see."""
+    """A file whose content is visible only to the tasks that reference it."""
 
     __repr__ = shown_without("sealed")
 
@@ -35,14 +35,14 @@ class Secret(Struct, frozen=True):
     """The payload, encrypted under the managers' key."""
     labels: Labels = ()
     templating: str = ""
-    """The template language of the content, which each task gets filled in for itself; empty = no template."""
+    """The templating driver, which expands the content separately for each task; empty = no templating."""
     created_at: float = 0.0
     updated_at: float = 0.0
     version: int = 0
 
 
 class ConfigObject(Struct, frozen=True):
-    """A file that every client of the managers can see."""
+    """A file whose content is visible to every API client."""
 
     __repr__ = shown_without("data")
 
@@ -51,18 +51,18 @@ class ConfigObject(Struct, frozen=True):
     data: bytes
     labels: Labels = ()
     templating: str = ""
-    """As of `Secret`."""
+    """The templating driver, as in `Secret`."""
     created_at: float = 0.0
     updated_at: float = 0.0
     version: int = 0
 
 
 class FilePayload(Struct, frozen=True):
-    """The content of a secret or config on its way to a node that is about to start a task with it."""
+    """The content of a secret or config, sent to a node that is about to start a task that references it."""
 
     __repr__ = shown_without("data")
 
     object_id: str
     data: bytes
     templating: str = ""
-    """As of `Secret`."""
+    """The templating driver, as in `Secret`."""

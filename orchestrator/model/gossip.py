@@ -5,34 +5,34 @@ from msgspec import Struct
 from orchestrator.model.network import Peer
 
 GOSSIP_PORT = 7946
-"""UDP port of every node. Docker's own number."""
+"""The UDP port for gossip on every node, as in Docker."""
 
 
 class GossipKey(Struct, frozen=True):
-    """One key of the cluster, as managers keep it."""
+    """A gossip encryption key, as managers store it."""
 
     secret: str
-    """At least 256 random bits as text. The actual key is derived from it."""
+    """At least 256 random bits as text, from which the encryption key is derived."""
     made_at: float
-    """Seconds since the epoch."""
+    """Creation time, in seconds since the epoch."""
 
 
 class Keyring(Struct, frozen=True):
-    """The keys as nodes hold them: in memory only."""
+    """A node's gossip keys, held only in memory."""
 
     cluster_id: str = ""
     secrets: tuple[str, ...] = ()
-    """Datagrams are sealed with the first and opened with any. Empty = no node probes."""
+    """The first key encrypts datagrams; any key decrypts them. Empty = probing is disabled."""
 
 
 class GossipConfiguration(Struct, frozen=True):
-    """All that one node needs to probe the others, never a difference."""
+    """The complete configuration that a node needs to probe its peers, never a delta."""
 
     node_id: str
     address: str
-    """IPv4 address where this node listens and from which it sends."""
+    """The IPv4 address on which this node listens and from which it sends."""
     keyring: Keyring
     members: tuple[Peer, ...]
     """All other nodes of the cluster."""
     in_use: bool = True
-    """Whether this node has a task, or sends to one: only then does it matter how soon a death is known."""
+    """Whether this node runs a task or routes traffic to one. Fast failure detection matters only in that case."""

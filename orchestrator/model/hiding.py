@@ -1,4 +1,4 @@
-"""Objects that keep secrets out of logs and tracebacks."""
+"""Keeps secrets out of logs and tracebacks."""
 
 from collections.abc import Callable
 
@@ -6,7 +6,7 @@ from msgspec import Struct
 
 
 def shown_without(*hidden: str) -> Callable[[Struct], str]:
-    """A `__repr__` that leaves these fields out."""
+    """Return a `__repr__` that omits the given fields."""
 
     def shown(self: Struct) -> str:
         fields = (f"{name}={getattr(self, name)!r}" for name in self.__struct_fields__ if name not in hidden)

@@ -1,6 +1,6 @@
 """Parses the service labels that select and configure the HTTP ingress for published ports.
 
-`swarm.ingress` is for all ports of the service, `swarm.ingress.8080` for one.
+`swarm.ingress` applies to all ports of the service, `swarm.ingress.8080` to one.
 """
 
 from collections.abc import Sequence
@@ -17,33 +17,33 @@ HOLD_LABEL = "swarm.ingress.hold"
 RETRY_LABEL = "swarm.ingress.retry"
 REUSE_LABEL = "swarm.ingress.reuse"
 DEFAULT_HOLD_S = 30.0
-LONGEST_HOLD_S = 60.0
-_WAYS = ("http", "mesh")
+MAX_HOLD_S = 60.0
+_INGRESS_TYPES = ("http", "mesh")
 _SAFE = "safe"
 
 
 class HttpPort(Struct, frozen=True):
-    """A published port that speaks HTTP."""
+    """A published port that is served by the HTTP ingress."""
 
     published_port: int
     hold: float = DEFAULT_HOLD_S
-    """For how many seconds a request may wait for a task."""
+    """How many seconds a request may be queued while no task is available."""
     retries_safe: bool = False
-    """Whether a request with a safe method is sent again if its task dies."""
+    """Whether a request with a safe method is retried if its task dies."""
     reuses_safe: bool = False
-    """Whether requests with a safe method share open connections to the tasks."""
+    """Whether requests with a safe method reuse keep-alive connections to the tasks."""
 
 
 def http_ports(labels: Labels, ports: Sequence[PortConfig]) -> tuple[HttpPort, ...]:
-    """The ports that the labels give to the HTTP ingress, in the order of `ports`.
+    """The ports that the labels assign to the HTTP ingress, in the order of `ports`.
 
-    Raises `InvalidArgument` for an unreadable label.
+    Raises `InvalidArgument` for a malformed label.
     """
     given = {name: value for name, value in labels if name == LABEL or name.startswith(f"{LABEL}.")}
     hold = _hold(given.pop(HOLD_LABEL, ""))
-    retries_safe, reuses_safe = (_is_for_safe(name, given.pop(name, "")) for name in (RETRY_LABEL, REUSE_LABEL))
+    retries_safe, reuses_safe = (_is_set_to_safe(name, given.pop(name, "")) for name in (RETRY_LABEL, REUSE_LABEL))
     for name, value in given.items():
-        if value not in _WAYS:
+        if value not in _INGRESS_TYPES:
             raise InvalidArgument(f'invalid label {name}={value}: use "http" or "mesh"')
         if name != LABEL and not name.removeprefix(f"{LABEL}.").isdecimal():
             known = f"{LABEL}, {HOLD_LABEL}, {RETRY_LABEL}, {REUSE_LABEL} or {LABEL}.<published port>"
@@ -56,7 +56,7 @@ def http_ports(labels: Labels, ports: Sequence[PortConfig]) -> tuple[HttpPort, .
     )
 
 
-def _is_for_safe(name: str, value: str) -> bool:
+def _is_set_to_safe(name: str, value: str) -> bool:
     if value not in ("", _SAFE):
         raise InvalidArgument(f'invalid label {name}={value}: use "{_SAFE}", or remove the label')
     return value == _SAFE
@@ -64,6 +64,6 @@ def _is_for_safe(name: str, value: str) -> bool:
 
 def _hold(text: str) -> float:
     hold = parse_duration(text) if text else DEFAULT_HOLD_S
-    if not 0 < hold <= LONGEST_HOLD_S:
+    if not 0 < hold <= MAX_HOLD_S:
         raise InvalidArgument(f"invalid label {HOLD_LABEL}={text}: it must be more than 0s and at most 60s")
     return hold

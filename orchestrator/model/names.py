@@ -3,58 +3,57 @@
 from msgspec import Struct
 
 TTL_S = 1
-"""Seconds for which a client may keep an answer. DNS has only whole seconds, and at 0 some resolvers ask twice."""
+"""TTL of DNS responses. DNS TTLs are whole seconds, and with a TTL of 0 some resolvers query twice."""
 _WHOLE_SECOND_S = 1.0
-"""Resolvers that count in whole seconds may keep an answer this much longer than its TTL: nginx notes time() + TTL and
-uses the answer until time() has passed that (ngx_resolver.c)."""
+"""Resolvers with a one-second clock may cache a response this much longer than its TTL: nginx stores time() + TTL and
+uses the response until time() exceeds that value (ngx_resolver.c)."""
 NAMES_REST_S = TTL_S + _WHOLE_SECOND_S + 0.5
-"""How long after the last answer with its address a withdrawn task must stay. In the last half second its node notices
-and reports a client that has just connected (`agent/network_rules.FLOW_POLL_INTERVAL_S`)."""
+"""How long a withdrawn task must keep running after the last DNS response with its address. The extra half second lets
+its node detect and report a client that has just connected (`agent/network_rules.FLOW_POLL_INTERVAL_S`)."""
 
 
 class NamedService(Struct, frozen=True):
-    """A service on one network."""
+    """The DNS records of a service on one network."""
 
     name: str
     virtual_address: str
-    """What the name resolves to; empty when it resolves to the tasks themselves (dnsrr)."""
+    """The address that the service name resolves to; empty if it resolves to the task addresses (dnsrr)."""
     addresses: tuple[str, ...]
-    """What `tasks.<name>` resolves to, ordered by task id: its serving tasks on ready nodes or, while there are none,
-    those that are starting."""
+    """The addresses that `tasks.<name>` resolves to, ordered by task id: the serving tasks on ready nodes or, while
+    there are none, the starting tasks."""
     aliases: tuple[str, ...] = ()
-    """Further names of the service on this network."""
+    """Additional names of the service on this network."""
 
 
 class NamedTask(Struct, frozen=True):
-    """A task's own place on one network."""
+    """The DNS records of a task on one network."""
 
     name: str
-    """`web.1.<task id>`."""
+    """The task's full name: `web.1.<task id>`."""
     address: str
     aliases: tuple[str, ...] = ()
-    """Names that only the task has, and not, or no longer, its service."""
+    """Aliases that the task has but its service does not, or no longer does."""
     hostnames: tuple[str, ...] = ()
-    """The container's own names, once it exists: its short id, and its hostname."""
+    """The container's short id and hostname, once the container exists."""
     is_leaving: bool = False
-    """It is withdrawn. Only its address still resolves to its name, for logs of open connections."""
+    """Whether the task is withdrawn. Only its reverse lookup then remains, for the logs of open connections."""
     node_id: str = ""
-    """Where it runs."""
 
 
 class NameClient(Struct, frozen=True):
-    """A task of this node, as a client of the name server."""
+    """A local task, as a client of the node's DNS server."""
 
     task_id: str
     address: str
-    """The address that its queries come from."""
+    """The source address of the task's queries."""
     nameservers: tuple[str, ...] = ()
-    """The user's own resolvers (`--dns`) for names outside the cluster; empty = the node's."""
+    """The user's upstream resolvers (`--dns`) for names outside the cluster; empty = the node's resolvers."""
     is_confined: bool = False
-    """All its networks are internal. It cannot reach the outside, and cannot resolve outside names."""
+    """Whether all of the task's networks are internal, so that it can neither reach nor resolve external hosts."""
 
 
 class NetworkNames(Struct, frozen=True):
-    """All names of one network, as one node needs them."""
+    """The DNS zone of one network, for one node."""
 
     network_id: str
     network_name: str
@@ -63,4 +62,4 @@ class NetworkNames(Struct, frozen=True):
     tasks: tuple[NamedTask, ...] = ()
     """Ordered by task id."""
     clients: tuple[NameClient, ...] = ()
-    """The node's own tasks on the network, ordered by task id."""
+    """The node's local tasks on the network, ordered by task id."""

@@ -11,14 +11,14 @@ from orchestrator.model.labels import Labels
 from orchestrator.model.names import NetworkNames
 from orchestrator.model.service import PortConfig
 
-# Arithmetic on IPv4 subnets as the cluster writes them: "10.0.1.0/24". Pure.
+# Arithmetic on IPv4 subnets in CIDR notation: "10.0.1.0/24". Pure.
 
-_REMEMBERED = 4096
+_CACHE_SIZE = 4096
 
 
-@lru_cache(_REMEMBERED)
+@lru_cache(_CACHE_SIZE)
 def subnet_of(text: str) -> IPv4Network:
-    """The subnet. Raises `ValueError` for anything else."""
+    """Parse a subnet in CIDR notation. Raises `ValueError` if the text is malformed."""
     return IPv4Network(text)
 
 
@@ -27,7 +27,7 @@ def overlaps(one: str, other: str) -> bool:
 
 
 def is_ipv4(text: str) -> bool:
-    """Whether the text is an IPv4 address as the cluster writes them."""
+    """Whether the text is an IPv4 address in canonical form."""
     try:
         return str(IPv4Address(text)) == text
     except AddressValueError:
@@ -38,7 +38,7 @@ INGRESS_NETWORK_NAME = "ingress"
 DEFAULT_DATA_PATH_PORT = 4789
 """UDP port of VXLAN (RFC 7348)."""
 FIRST_VNI = 4096
-"""Docker numbers overlay VXLANs from here."""
+"""The first VNI that Docker allocates to overlay networks."""
 
 
 class Network(Struct, frozen=True):
@@ -47,7 +47,8 @@ class Network(Struct, frozen=True):
     id: str
     name: str
     subnet: str
-    """For example "10.0.0.0/24". No task gets its first address: in Docker it is the gateway's."""
+    """For example "10.0.0.0/24". The first address is never allocated to a task, because Docker uses it as the
+    gateway."""
     vni: int
     """VXLAN network identifier."""
     driver: str = "overlay"
@@ -57,46 +58,47 @@ class Network(Struct, frozen=True):
     labels: Labels = ()
     options: Labels = ()
     gateway: str = ""
-    """The gateway that the user asked for. It is shown and never given out; each node has its own gateway."""
+    """The gateway that the user requested. It is displayed but never allocated; each node has its own gateway."""
     address_range: str = ""
-    """The part of the subnet that tasks and virtual addresses come from; empty = all of it."""
+    """The range from which task and virtual addresses are allocated; empty = the whole subnet."""
     reserved_addresses: Labels = ()
-    """(host name, address) that the user gave as `--aux-address`. They are shown and never given out."""
+    """(hostname, address) pairs from `--aux-address`. They are displayed but never allocated."""
     last_address: str = ""
-    """The address given out last. The search for the next begins after it, so a freed one rests as long as possible."""
+    """The most recently allocated address. Allocation continues after it, to delay the reuse of freed addresses."""
     removing: bool = False
-    """Removed by the user. Nodes carry it until its last task has ended, but its name is free again."""
+    """Whether the user removed the network. Its name is free again, but nodes keep it until its last task
+    terminates."""
     created_at: float = 0.0
     updated_at: float = 0.0
     version: int = 0
 
 
 class Endpoint(Struct, frozen=True):
-    """A task as balancers see it."""
+    """A task as a load balancer backend."""
 
     task_id: str
     task_name: str
     node_id: str
     address: str
-    """Its address on the mesh's network; empty when it is not on it."""
+    """The task's address on the ingress network; empty if it is not attached to that network."""
     addresses: tuple[tuple[str, str], ...] = ()
-    """(network id, address) on every network it is on, that of the mesh included."""
+    """(network id, address) for each of the task's networks, including the ingress network."""
     deviating_ports: tuple[tuple[str, int, int], ...] = ()
-    """(protocol, published port, target port) of ports that the task has with another target than its service has now;
-    target 0 = the task does not have the port. All other ports equal the service's."""
+    """(protocol, published port, target port) for ports whose target on this task differs from the service's current
+    target. Target 0 = the task does not have the port. All other ports equal the service's."""
 
     @property
     def all_addresses(self) -> tuple[str, ...]:
-        """Every address of the task, each once."""
+        """The task's addresses, without duplicates."""
         own = (self.address,) if self.address else ()
         return tuple(dict.fromkeys((*own, *(address for _, address in self.addresses))))
 
     def address_on(self, network_id: str) -> str | None:
-        """Its address on that network; None when it is not on it."""
+        """The task's address on the network; None if it is not attached to it."""
         return dict(self.addresses).get(network_id)
 
     def target_of(self, port: PortConfig) -> int | None:
-        """The task's own port behind the service's published one; None when the task does not have it."""
+        """The task's target port for the service's published port; None if the task does not have it."""
         for protocol, published, target in self.deviating_ports:
             if (protocol, published) == (port.protocol, port.published_port):
                 return target or None
@@ -104,29 +106,30 @@ class Endpoint(Struct, frozen=True):
 
 
 class BalancedService(Struct, frozen=True):
-    """One service as a node's balancer needs it."""
+    """A service's load balancer configuration."""
 
     service_id: str
     service_name: str
     ports: tuple[PortConfig, ...]
-    """Ingress-mode ports, numbers allocated."""
+    """Ingress-mode ports, with their allocated numbers."""
     endpoints: tuple[Endpoint, ...]
-    """Ordered by task id. New connections go to these."""
+    """The endpoints that receive new connections, ordered by task id."""
     draining: tuple[Endpoint, ...] = ()
-    """Withdrawn but still running. They get no new connections; conntrack entries of closed ones must go."""
+    """Withdrawn endpoints that still run. They receive no new connections, and the conntrack entries of their closed
+    connections must be deleted."""
     virtual_addresses: tuple[tuple[str, str], ...] = ()
-    """(network id, address), ordered: what the service's name resolves to on that network. An address by which only
-    draining tasks are still reached stays as long as they do."""
+    """Sorted (network id, VIP) pairs: what the service name resolves to on each network. A VIP that only draining tasks
+    still use is retained until they finish draining."""
     lingering: tuple[Endpoint, ...] = ()
-    """They get no new connections, and nobody waits for them: they were told to stop and have not ended as far as
-    known, or their node is silent. Their answers may still arrive. A task in none of the three lists has ended, and so
-    have its flows."""
+    """Endpoints that receive no new connections and are not being drained: they were ordered to stop and are not known
+    to have terminated, or their node is unresponsive. Their responses may still arrive. A task in none of the three
+    lists has terminated, and its flows have ended."""
     http_ports: tuple[HttpPort, ...] = ()
-    """Those of `ports` that go through the HTTP ingress."""
+    """The subset of `ports` that the HTTP ingress serves."""
 
 
 class AttachedNetwork(Struct, frozen=True):
-    """A network as one node carries it."""
+    """A cluster network to which a node is attached."""
 
     network_id: str
     name: str
@@ -137,7 +140,7 @@ class AttachedNetwork(Struct, frozen=True):
     internal: bool = False
     attachable: bool = False
     attachment_range: str = ""
-    """Attachable networks: the addresses ("10.0.1.248/29") that containers started by hand on this node may have."""
+    """Attachable networks only: the address range ("10.0.1.248/29") for standalone containers on this node."""
     ingress: bool = False
     labels: Labels = ()
     options: Labels = ()
@@ -145,21 +148,21 @@ class AttachedNetwork(Struct, frozen=True):
 
 
 class Peer(Struct, frozen=True):
-    """Another node, as the far end of a tunnel."""
+    """Another node, as a VXLAN tunnel endpoint."""
 
     node_id: str
     address: str
     data_path: str = ""
-    """The address that tunnels to it use; empty = `address`."""
+    """The peer's data path address, which tunnels use; empty = `address`."""
 
 
 def others(peers: Iterable[Peer], node_id: str, address: str) -> tuple[Peer, ...]:
-    """The peers of the node with this id and address: all that are not itself, under an older id neither."""
+    """The peers without the node that has this id and address, and without its entries under earlier ids."""
     return tuple(peer for peer in peers if peer.node_id != node_id and peer.address != address)
 
 
 class NetworkConfiguration(Struct, frozen=True):
-    """All that one node's data plane should have at `revision`, never a difference."""
+    """The complete desired state of one node's data plane at `revision`, never a delta."""
 
     revision: int = 0
     networks: tuple[AttachedNetwork, ...] = ()
@@ -167,8 +170,8 @@ class NetworkConfiguration(Struct, frozen=True):
     """All other nodes of the cluster, ordered by node id."""
     services: tuple[BalancedService, ...] = field(default=())
     names: tuple[NetworkNames, ...] = ()
-    """The names of the networks that this node carries, except the mesh's own, ordered by network id."""
+    """The DNS zones of the node's networks, except the ingress network, ordered by network id."""
     data_path_port: int = DEFAULT_DATA_PATH_PORT
     """UDP port of the tunnels, the same on every node."""
     down: tuple[str, ...] = ()
-    """Ids of the nodes that the managers have declared down, in order."""
+    """Sorted ids of the nodes that the managers have declared down."""

@@ -9,18 +9,18 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import Resources
 
 MANAGEMENT_PORT = 2377
-"""TCP port of every manager: joins, sessions and forwarded API requests, all over TLS. Docker's own number."""
+"""Every manager's TLS port for joins, sessions and forwarded API requests, as in Docker."""
 
 
 class NodeRole(StrEnum):
-    """Whether the node keeps the cluster's state."""
+    """Whether the node replicates the cluster state."""
 
     WORKER = "worker"
     MANAGER = "manager"
 
 
 class Availability(StrEnum):
-    """What the scheduler may do with the node."""
+    """Whether the scheduler may assign tasks to the node."""
 
     ACTIVE = "active"
     PAUSE = "pause"
@@ -28,7 +28,7 @@ class Availability(StrEnum):
 
 
 class NodeState(StrEnum):
-    """Whether the node is up, as far as the managers know."""
+    """The node's liveness, as observed by the managers."""
 
     UNKNOWN = "unknown"
     DOWN = "down"
@@ -45,14 +45,14 @@ class Reachability(StrEnum):
 
 
 class NodeTrust(Struct, frozen=True):
-    """Which root a node trusts, and who issued its certificate; all empty when unknown."""
+    """The root CA that a node trusts, and the issuer of its certificate. All fields are empty if unknown."""
 
     root: str = ""
-    """PEM of the root certificate it trusts."""
+    """PEM of the trusted root certificate."""
     issuer_subject: str = ""
-    """Subject of the issuer of its own certificate; base64 of the DER bytes."""
+    """Subject of the issuer of the node's certificate, as base64-encoded DER."""
     issuer_public_key: str = ""
-    """Public key of that issuer; base64 of the DER bytes."""
+    """Public key of that issuer, as base64-encoded DER."""
 
 
 class NodeDescription(Struct, frozen=True):
@@ -68,11 +68,11 @@ class NodeDescription(Struct, frozen=True):
     """(type, name) of the engine's plugins, for example ("Log", "json-file")."""
     trust: NodeTrust = NodeTrust()
     data_path: str = ""
-    """IPv4 address that overlay networks use to reach it; empty = its advertised one."""
+    """The IPv4 address for overlay network traffic; empty = the advertised address."""
 
 
 class NodeSpec(Struct, frozen=True):
-    """What the operator wants of a node."""
+    """The desired state of a node, set by the operator."""
 
     role: NodeRole = NodeRole.WORKER
     availability: Availability = Availability.ACTIVE
@@ -81,40 +81,40 @@ class NodeSpec(Struct, frozen=True):
 
 
 class Node(Struct, frozen=True):
-    """A node as the cluster keeps it."""
+    """A node in the replicated state."""
 
     id: str
     spec: NodeSpec
     description: NodeDescription
     address: str
-    """IPv4 address other nodes reach it at."""
+    """The node's advertised IPv4 address."""
     management_port: int = MANAGEMENT_PORT
-    """Where it listens for the other nodes while it is a manager."""
+    """The port on which the node listens for other nodes while it is a manager."""
     role: NodeRole = NodeRole.WORKER
-    """The role it has now; follows `spec.role`."""
+    """The node's current role, which converges to `spec.role`."""
     state: NodeState = NodeState.UNKNOWN
     message: str = ""
     reachability: Reachability = Reachability.UNKNOWN
     """Managers only."""
     is_leaving: bool = False
-    """It is leaving the swarm, or has left. It gets no tasks, and once down it never comes back."""
+    """Whether the node is leaving or has left the swarm. It receives no tasks, and never returns once it is down."""
     is_shutting_down: bool = False
-    """Its machine goes down, or is down, for a while: it gets no tasks until its agent is back."""
+    """Whether the node's host is shutting down or temporarily off. It receives no tasks until its agent reconnects."""
     gateways: tuple[tuple[str, str], ...] = ()
     """(network id, address of this node's bridge on that network)."""
     attachment_ranges: tuple[tuple[str, str], ...] = ()
-    """(network id, subnet) for attachable networks: the addresses that this node's engine gives out."""
+    """(network id, subnet) for attachable networks: the address ranges that this node's engine allocates from."""
     created_at: float = 0.0
     updated_at: float = 0.0
     version: int = 0
 
     @property
     def management_address(self) -> str:
-        """ "address:port" that other nodes reach it at while it is a manager."""
+        """The "address:port" at which other nodes reach this node while it is a manager."""
         return f"{self.address}:{self.management_port}"
 
     def without_network(self, network_id: str) -> "Node":
-        """The node without its addresses on that network."""
+        """A copy of the node without its addresses on the network."""
         return replace(
             self,
             gateways=tuple(pair for pair in self.gateways if pair[0] != network_id),
@@ -127,7 +127,7 @@ class Node(Struct, frozen=True):
 
     @property
     def has_left(self) -> bool:
-        """Whether it has left the swarm: it never comes back."""
+        """Whether the node has left the swarm permanently."""
         return self.is_leaving and self.state is NodeState.DOWN
 
     @property
@@ -138,15 +138,15 @@ class Node(Struct, frozen=True):
 
     @property
     def sheds_tasks(self) -> bool:
-        """Whether tasks that are here must move to other nodes."""
+        """Whether the node's tasks must be rescheduled on other nodes."""
         return self.is_leaving or self.is_shutting_down or self.spec.availability is Availability.DRAIN
 
     @property
     def shown_state(self) -> NodeState:
-        """Whether it is up for users: not while its machine shuts down, though the node still serves until then."""
+        """The state that the API reports: down while the host shuts down, although the node still serves traffic."""
         return NodeState.DOWN if self.is_shutting_down else self.state
 
     @property
     def certified_role(self) -> NodeRole:
-        """The role for its certificate: manager from the promotion on until the demotion is complete."""
+        """The role in the node's certificate: manager from the start of a promotion to the end of a demotion."""
         return NodeRole.MANAGER if NodeRole.MANAGER in (self.spec.role, self.role) else NodeRole.WORKER

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    # The type checker knows the fields of structs, too, but checks the arguments of this function only.
+    # mypy knows the fields of structs too, but checks the arguments only for `dataclasses.replace`.
     from dataclasses import replace as replace  # noqa: TID251
 else:
     from msgspec.structs import replace
@@ -11,11 +11,11 @@ else:
 __all__ = ["STAMPS", "replace", "same_but"]
 
 STAMPS = ("version", "updated_at")
-"""The fields that every write of an object of the cluster changes."""
+"""The fields that change on every write of a cluster object."""
 
 
 def same_but(before: object | None, after: object | None, *names: str) -> bool:
-    """Whether both are there, and the same but for these fields."""
+    """Whether both objects exist and are equal except for the named fields."""
     if before is None or after is None:
         return False
     changed = {name: getattr(after, name) for name in names}

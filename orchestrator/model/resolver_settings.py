@@ -1,4 +1,4 @@
-"""resolv.conf(5): which name servers a C library queries and how, as data and as the text of the file. Pure."""
+"""Parses and renders resolv.conf(5), which configures the C library's DNS resolver. Pure."""
 
 import ipaddress
 from collections.abc import Iterable
@@ -6,13 +6,13 @@ from collections.abc import Iterable
 from msgspec import Struct
 
 MAX_NAMESERVERS = 3
-"""A C library reads no more (resolv.conf(5), MAXNS)."""
+"""The C library ignores further name servers (resolv.conf(5), MAXNS)."""
 _NO_DOMAIN = (".",)
-"""Docker's notation for an empty search list, without the node's own domains."""
+"""Docker's notation for an empty search list that does not inherit the node's domains."""
 
 
 class ResolverSettings(Struct, frozen=True):
-    """The settings in such a file."""
+    """The settings in a resolv.conf."""
 
     nameservers: tuple[str, ...] = ()
     search: tuple[str, ...] = ()
@@ -20,7 +20,7 @@ class ResolverSettings(Struct, frozen=True):
 
 
 def read_resolver_file(text: str) -> ResolverSettings:
-    """The settings in a file: the first three name servers that are addresses, and the last search list."""
+    """Parse a resolv.conf, keeping the first three name servers that are IP addresses and the last search list."""
     nameservers: list[str] = []
     search: tuple[str, ...] = ()
     options: list[str] = []
@@ -36,10 +36,10 @@ def read_resolver_file(text: str) -> ResolverSettings:
 
 
 def resolver_file(own: ResolverSettings, node: ResolverSettings) -> str:
-    """The file of a container that asks `own.nameservers`.
+    """Render the resolv.conf of a container that queries `own.nameservers`.
 
-    Without a search list or options of its own, the container gets the node's, as from the engine. As there, `web` is
-    looked up before `web.<search domain>` unless an option says otherwise.
+    As with the engine, a container without its own search list or options inherits the node's, and `web` is looked up
+    before `web.<search domain>` unless an option overrides that.
     """
     lines = [f"nameserver {address}" for address in own.nameservers[:MAX_NAMESERVERS]]
     search = own.search or node.search
@@ -53,10 +53,10 @@ def resolver_file(own: ResolverSettings, node: ResolverSettings) -> str:
 
 
 def passing_on(options: Iterable[str]) -> list[str]:
-    """The options with which the engine's own resolver, 127.0.0.11, passes on names without a dot.
+    """The options with which the engine's embedded resolver, 127.0.0.11, forwards single-label names.
 
-    It answers them itself, with nothing, if `ndots` is set (moby's `libnetwork/resolver.go`). Without any option it
-    takes the node's, so there is always one: this is the C library's default.
+    If `ndots` is set, that resolver returns an empty response for them (moby's `libnetwork/resolver.go`). Without any
+    option it inherits the node's, so the result is never empty: the fallback is the C library's default.
     """
     return [option for option in options if not option.startswith("ndots:")] or ["attempts:2"]
 

@@ -1,8 +1,8 @@
 """A service's desired state: what to run, how many, where, and how to update it.
 
 The container spec is in `container.py`. Durations are seconds (float), memory is bytes, CPU is nano-CPUs (1e9 = one
-core), as in Docker's own objects. Optional sections are None when the user left them out, so the API returns exactly
-what it was given.
+core), as in Docker's objects. Optional sections are None if the user omitted them, so the API returns exactly what it
+received.
 """
 
 from collections import Counter
@@ -21,7 +21,7 @@ DEFAULT_MONITOR_S = 5.0
 
 
 class ServiceMode(StrEnum):
-    """What decides the number of tasks."""
+    """How the number of tasks is determined."""
 
     REPLICATED = "replicated"
     GLOBAL = "global"
@@ -30,7 +30,7 @@ class ServiceMode(StrEnum):
 
 
 class RestartCondition(StrEnum):
-    """When a task that ended is replaced."""
+    """When a terminated task is replaced."""
 
     NONE = "none"
     ON_FAILURE = "on-failure"
@@ -46,14 +46,14 @@ class FailureAction(StrEnum):
 
 
 class UpdateOrder(StrEnum):
-    """Which of a slot's two tasks goes first."""
+    """Whether an update stops the old task or starts the new task first."""
 
     STOP_FIRST = "stop-first"
     START_FIRST = "start-first"
 
 
 class UpdateState(StrEnum):
-    """Progress of an update, by Docker's names."""
+    """The state of an update, with Docker's names."""
 
     UPDATING = "updating"
     PAUSED = "paused"
@@ -69,7 +69,7 @@ class UpdateState(StrEnum):
 
     @property
     def is_paused(self) -> bool:
-        """Whether it waits for the user after a failure."""
+        """Whether the update is paused after a failure, until the user intervenes."""
         return self in (UpdateState.PAUSED, UpdateState.ROLLBACK_PAUSED)
 
 
@@ -88,7 +88,7 @@ class PublishMode(StrEnum):
 
 
 class PortConfig(Struct, frozen=True):
-    """One published port; `published_port` 0 asks the allocator for one of 30000-32767 (ingress)."""
+    """A published port. In ingress mode, `published_port` 0 requests a dynamic port from 30000-32767."""
 
     target_port: int
     published_port: int = 0
@@ -98,19 +98,19 @@ class PortConfig(Struct, frozen=True):
 
     @property
     def key(self) -> str:
-        """What two services cannot share: "80/tcp"."""
+        """The port and protocol, which two services cannot share: "80/tcp"."""
         return f"{self.published_port}/{self.protocol}"
 
 
 class EndpointSpec(Struct, frozen=True):
-    """How the service is reached."""
+    """A service's endpoint mode and published ports."""
 
     mode: EndpointMode = EndpointMode.VIP
     ports: tuple[PortConfig, ...] = ()
 
 
 def added_up(amounts: Iterable[tuple[str, int]]) -> tuple[tuple[str, int], ...]:
-    """One amount per kind of generic resource."""
+    """Sum the amounts of each kind of generic resource."""
     totals: Counter[str] = Counter()
     for kind, amount in amounts:
         totals[kind] += amount
@@ -118,23 +118,23 @@ def added_up(amounts: Iterable[tuple[str, int]]) -> tuple[tuple[str, int], ...]:
 
 
 class Resources(Struct, frozen=True):
-    """Amounts of a node's resources; `generic` are (kind, count) of those the engine does not know."""
+    """Amounts of node resources. `generic` has (kind, count) of resources that the engine does not manage."""
 
     nano_cpus: int = 0
     memory_bytes: int = 0
     pids: int = 0
     generic: tuple[tuple[str, int], ...] = ()
     named: tuple[tuple[str, str], ...] = ()
-    """(kind, name) of individual generic resources, such as certain GPUs. No node satisfies a reservation of one: like
-    swarmkit's, the scheduler only gives out amounts."""
+    """(kind, name) of named generic resources, such as specific GPUs. No node satisfies a reservation for one, because
+    the scheduler allocates only by count, as swarmkit's does."""
 
     def generic_count(self, kind: str) -> int:
-        """How many there are of a generic kind, with or without names."""
+        """The number of generic resources of this kind, both discrete and named."""
         return dict(self.generic).get(kind, 0) + sum(kind == named_kind for named_kind, _ in self.named)
 
 
 class RestartPolicy(Struct, frozen=True):
-    """When and how often an ended task is replaced. Defaults are swarm mode's."""
+    """When and how often a terminated task is replaced. Defaults are swarm mode's."""
 
     condition: RestartCondition = RestartCondition.ANY
     delay: float | None = None
@@ -142,11 +142,11 @@ class RestartPolicy(Struct, frozen=True):
     max_attempts: int = 0
     """0 = no limit."""
     window: float | None = None
-    """Seconds over which attempts are counted; 0 and None = for ever."""
+    """The window in which attempts are counted, in seconds; 0 and None = unbounded."""
 
     @property
     def delay_in_force(self) -> float:
-        """The delay; swarm mode's default if the user gave none."""
+        """The effective delay: swarm mode's default unless the user set one."""
         return DEFAULT_RESTART_DELAY_S if self.delay is None else self.delay
 
 
@@ -154,7 +154,7 @@ class Placement(Struct, frozen=True):
     """Where tasks may run."""
 
     constraints: tuple[str, ...] = ()
-    """As written, for example "node.role==worker"; parsed in `control/constraints.py`."""
+    """Unparsed expressions such as "node.role==worker"; `control/constraints.py` parses them."""
     spread: tuple[str, ...] = ()
     """`--placement-pref spread=` descriptors, outermost first."""
     max_replicas: int = 0
@@ -163,7 +163,7 @@ class Placement(Struct, frozen=True):
 
 
 class NetworkReference(Struct, frozen=True):
-    """A network a task is to join."""
+    """A network that a task attaches to."""
 
     network_id: str
     aliases: tuple[str, ...] = ()
@@ -171,14 +171,14 @@ class NetworkReference(Struct, frozen=True):
 
 
 class LogDriver(Struct, frozen=True):
-    """The engine's log driver of the container."""
+    """The engine's log driver for the container."""
 
     name: str = ""
     options: Labels = ()
 
 
 class TaskSpec(Struct, frozen=True):
-    """The template every task of the service is made from."""
+    """The template for all tasks of a service."""
 
     container: ContainerSpec
     limits: Resources | None = None
@@ -191,25 +191,25 @@ class TaskSpec(Struct, frozen=True):
 
 
 class UpdateConfig(Struct, frozen=True):
-    """How fast and how carefully tasks are replaced. Defaults are swarm mode's."""
+    """The pace and failure handling of a rolling update. Defaults are swarm mode's."""
 
     parallelism: int = 1
     """Slots replaced at a time; 0 = all at once."""
     delay: float = 0.0
     failure_action: FailureAction = FailureAction.PAUSE
     monitor: float | None = None
-    """Seconds after a task runs during which its failure counts against the update; None = `DEFAULT_MONITOR_S`."""
+    """For how many seconds after a task starts its failure counts against the update; None = `DEFAULT_MONITOR_S`."""
     max_failure_ratio: float = 0.0
     order: UpdateOrder = UpdateOrder.STOP_FIRST
 
     @property
     def monitor_in_force(self) -> float:
-        """The monitoring period; swarm mode's default if the user gave none."""
+        """The effective monitoring period: swarm mode's default unless the user set one."""
         return DEFAULT_MONITOR_S if self.monitor is None else self.monitor
 
 
 class ServiceSpec(Struct, frozen=True):
-    """Everything the user asks of a service."""
+    """The desired state of a service, set by the user."""
 
     name: str
     task: TaskSpec
@@ -227,22 +227,22 @@ class ServiceSpec(Struct, frozen=True):
 
     @property
     def is_job(self) -> bool:
-        """Whether tasks run to completion instead of for ever."""
+        """Whether tasks run to completion instead of indefinitely."""
         return self.mode in (ServiceMode.REPLICATED_JOB, ServiceMode.GLOBAL_JOB)
 
     @property
     def desired_replicas(self) -> int:
-        """Tasks a replicated service wants."""
+        """The desired number of tasks of a replicated service."""
         return 1 if self.replicas is None else self.replicas
 
     @property
     def ports(self) -> tuple[PortConfig, ...]:
-        """Published ports as asked for."""
+        """The published ports as requested, before allocation."""
         return self.endpoint.ports if self.endpoint else ()
 
 
 class UpdateStatus(Struct, frozen=True):
-    """How the running or last update stands."""
+    """The status of the current or most recent update."""
 
     state: UpdateState
     started_at: float
@@ -253,14 +253,14 @@ class UpdateStatus(Struct, frozen=True):
 
 
 class Service(Struct, frozen=True):
-    """A service as the cluster keeps it."""
+    """A service in the replicated state."""
 
     id: str
     spec: ServiceSpec
     spec_version: int
     """Identifies the task template. A changed template gets a new number; a rollback restores the old one."""
     previous_spec: ServiceSpec | None = None
-    """Where a rollback leads: the last spec that asked for another version."""
+    """The rollback target: the most recent spec that described a different version."""
     previous_spec_version: int = 0
     update_status: UpdateStatus | None = None
     ports: tuple[PortConfig, ...] = ()
@@ -268,15 +268,15 @@ class Service(Struct, frozen=True):
     virtual_addresses: tuple[tuple[str, str], ...] = ()
     """(network id, "address/prefix length") per network in VIP mode."""
     job_iteration: int = 0
-    """Jobs: raised by every update, each of which runs the job again."""
+    """Jobs only: incremented by every update, each of which reruns the job."""
     job_executed_at: float = 0.0
-    """Jobs: when the present iteration began, seconds since the epoch."""
+    """Jobs only: when the current iteration began, in seconds since the epoch."""
     created_at: float = 0.0
     updated_at: float = 0.0
     version: int = 0
-    """Raised by what users change, not by what the cluster notes. So no update comes too late because of the latter."""
+    """Incremented only by user changes, so that the cluster's own status writes never put an update out of sequence."""
     repeated_spec: ServiceSpec | None = None
-    """The spec before the last update, if that asked for the same version again."""
+    """The spec before the last update, if that update redeployed the same version."""
 
     @property
     def name(self) -> str:
@@ -284,39 +284,39 @@ class Service(Struct, frozen=True):
 
     @property
     def held_ports(self) -> list[PortConfig]:
-        """The published ports that its spec names, and those it was given where the spec leaves the choice.
+        """The published ports that the spec requests explicitly, and those allocated for its dynamic ports.
 
-        A spec counts from its commit on; numbers given for an earlier spec do not.
+        A spec reserves its ports as soon as it is committed; ports allocated for an earlier spec are not included.
         """
-        open_ports = [port for port in self.spec.ports if not port.published_port]
-        given = [port for port in self.ports if replace(port, published_port=0) in open_ports]
-        return [port for port in (*self.spec.ports, *given) if port.published_port]
+        dynamic_ports = [port for port in self.spec.ports if not port.published_port]
+        allocated = [port for port in self.ports if replace(port, published_port=0) in dynamic_ports]
+        return [port for port in (*self.spec.ports, *allocated) if port.published_port]
 
     @property
     def update_in_force(self) -> UpdateConfig:
-        """How its running update or rollback is to go."""
+        """The config that governs the current update or rollback."""
         is_rollback = self.update_status is not None and self.update_status.state is UpdateState.ROLLBACK_STARTED
         return default_update_config(self.spec.rollback if is_rollback else self.spec.update)
 
     @property
     def last_spec(self) -> ServiceSpec | None:
-        """The spec before the last update, whatever that changed: Docker's `PreviousSpec`."""
+        """The spec before the last update, even a no-op update: Docker's `PreviousSpec`."""
         return self.repeated_spec or self.previous_spec
 
 
 def default_update_config(config: UpdateConfig | None) -> UpdateConfig:
-    """The config that applies: swarm mode's defaults if the user gave none."""
+    """The effective config: swarm mode's defaults unless the user set one."""
     return config if config is not None else UpdateConfig()
 
 
 def default_restart_policy(policy: RestartPolicy | None) -> RestartPolicy:
-    """The policy that applies: swarm mode's defaults if the user gave none."""
+    """The effective policy: swarm mode's defaults unless the user set one."""
     return policy if policy is not None else RestartPolicy()
 
 
-# Swarm mode's defaults for what a service's user left out.
+# Swarm mode's defaults for the fields that a service spec omits.
 #
-# They are shown with `insertDefaults`. A template that spells them out counts as the same template.
+# The API returns them with `insertDefaults`. A template that sets them explicitly equals one that omits them.
 
 
 def with_defaults(spec: ServiceSpec) -> ServiceSpec:

@@ -1,4 +1,4 @@
-"""The messages between an agent and its manager, and what managers remember of them."""
+"""The messages between an agent and its manager, and the session state that managers derive from them."""
 
 from enum import Enum, auto
 
@@ -12,30 +12,30 @@ from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.node import MANAGEMENT_PORT, Availability, NodeDescription, NodeRole, NodeTrust
 from orchestrator.model.task import Task, TaskStatus
 
-# The messages between a manager and a node that wants to join.
+# The messages between a manager and a joining node.
 
 SWARM_CONNECT_TIMEOUT_S = 20.0
-"""How long a node waits until a manager admits it or renews its certificate: moby's `swarmConnectTimeout`."""
+"""Timeout for joining and for certificate renewal: moby's `swarmConnectTimeout`."""
 
 
 class JoinRequest(Struct, frozen=True):
-    """A node asks to join the swarm."""
+    """A node's request to join the swarm."""
 
     token: str
     certificate_request: str
     """PEM of a certificate signing request. Its subject is ignored: the manager chooses the identity."""
     description: NodeDescription
     address: str
-    """IPv4 address at which other nodes are to reach this one."""
+    """The node's advertised IPv4 address."""
     availability: Availability = Availability.ACTIVE
     management_port: int = MANAGEMENT_PORT
-    """The port that it will listen on as a manager."""
+    """The port on which the node will listen as a manager."""
     level: int = 1
-    """The latest changes that it understands (`state/levels.py`). Who does not say it understands the first level."""
+    """The highest feature level that the node supports (`state/levels.py`). A node that omits it supports level 1."""
 
 
 class JoinReply(Struct, frozen=True):
-    """The node is a member now."""
+    """The response to a successful join or renewal."""
 
     __repr__ = shown_without("secrets_key")
 
@@ -43,37 +43,37 @@ class JoinReply(Struct, frozen=True):
     cluster_id: str
     role: NodeRole
     certificate: str
-    """PEM. It contains the node id and the role."""
+    """PEM of the node's certificate, which contains its id and role."""
     ca_certificate: str
     managers: tuple[str, ...]
     """Addresses ("10.1.2.3:2377") of all managers."""
     secrets_key: str = ""
-    """For managers only: the key that seals secrets (`manager/secret_vault.py`); never replicated."""
+    """For managers only: the key that encrypts secrets (`manager/secret_vault.py`). It is never replicated."""
     raft_peers: tuple[str, ...] = ()
     """For managers only: addresses of the other members of the Raft group."""
 
 
 class RenewRequest(Struct, frozen=True):
-    """A member asks for a new certificate, with the role that it is to have now. The answer is a `JoinReply`."""
+    """A member's request for a new certificate with its current role. The response is a `JoinReply`."""
 
     certificate_request: str
     """PEM, as in `JoinRequest`."""
 
 
 REDIRECT_HEADER = "X-Swarm-Leader"
-"""HTTP header in which a follower names the leader: "address:port"."""
+"""The HTTP header in which a follower returns the leader's "address:port"."""
 
 Flows = tuple[tuple[str, int], ...]
-"""(task id, open connections) of withdrawn tasks that the node has connections to; absent = none."""
+"""(task id, number of open connections) for withdrawn tasks. Tasks to which the node has no connections are absent."""
 
 
 class MemoryUse(Struct, frozen=True):
-    """What a node says of its memory while tasks are withdrawn. All numbers are bytes."""
+    """The memory usage that a node reports while tasks are withdrawn, in bytes."""
 
     free: int
-    """What other processes could take."""
+    """The memory available to other processes."""
     used: Flows = ()
-    """(task id, memory) of the node's own withdrawn tasks."""
+    """(task id, memory) of the node's local withdrawn tasks."""
 
 
 class Hello(Struct, frozen=True):
@@ -85,25 +85,25 @@ class Hello(Struct, frozen=True):
     revision: int = 0
     flows: Flows = ()
     statuses: tuple[tuple[str, TaskStatus], ...] = ()
-    """(task id, status) of all tasks that the agent still knows: a new leader may have missed reports."""
+    """(task id, status) of all tasks that the agent still tracks, because a new leader may have missed reports."""
     takes_differences: bool = False
-    """Whether the agent understands `Difference`. Older ones are sent `Assignments` only."""
+    """Whether the agent supports deltas (`Difference`). Older agents receive only full `Assignments`."""
     subnets: tuple[str, ...] = ()
-    """The networks that the node's interfaces are on, without the cluster's: "192.168.1.0/24"."""
+    """The subnets of the node's interfaces, excluding cluster networks: "192.168.1.0/24"."""
     level: int = 1
-    """As in `JoinRequest`, should the node become a manager."""
+    """The feature level, as in `JoinRequest`, in case the node becomes a manager."""
     is_shutting_down: bool = False
-    """Whether the node's machine shuts down, and its tasks are to go elsewhere first."""
+    """Whether the node's host is shutting down, so that its tasks must be rescheduled first."""
     counts_askers: bool = False
-    """Whether `flows` also has tasks whose address a client may still have from the node's name server."""
+    """Whether `flows` includes tasks whose address a client may have cached from the node's DNS server."""
     counts_all_askers: bool = False
-    """Whether that is also true of tasks whose clients repeat their requests (`swarm.drain-idle=0s`)."""
+    """Whether `counts_askers` also covers tasks whose clients retry their requests (`swarm.drain-idle=0s`)."""
 
 
 class Heartbeat(Struct, frozen=True):
-    """The node is alive. Says which configuration its data plane has applied.
+    """A node's liveness signal, with the revision that its data plane has applied.
 
-    Sent every heartbeat period, and at once when `revision` or `flows` change.
+    The agent sends one every heartbeat period, and immediately when `revision` or `flows` change.
     """
 
     revision: int
@@ -111,9 +111,9 @@ class Heartbeat(Struct, frozen=True):
     flows: Flows = ()
     """Measured after `revision` was applied."""
     memory: MemoryUse | None = None
-    """Only while tasks are withdrawn."""
+    """Set only while tasks are withdrawn."""
     resolved: tuple[str, ...] | None = None
-    """Ids of the tasks in `flows` that a recent DNS response named, sorted. None = unknown: any of them."""
+    """Sorted ids of the tasks in `flows` that appeared in a recent DNS response. None = unknown, so possibly all."""
 
 
 class StatusReport(Struct, frozen=True):
@@ -123,7 +123,7 @@ class StatusReport(Struct, frozen=True):
 
 
 class Certified(Struct, frozen=True):
-    """The node has a new certificate, or trusts another root."""
+    """Reports that the node has a new certificate or trusts a different root CA."""
 
     trust: NodeTrust
 
@@ -132,54 +132,54 @@ class Assignments(Struct, frozen=True):
     """All tasks and networks of a node."""
 
     tasks: tuple[Task, ...]
-    """Every task of the node. The agent obeys its `ordered_state`, and erases tasks that are absent."""
+    """Every task of the node. The agent follows each task's `ordered_state`, and removes tasks that are absent."""
     network: NetworkConfiguration
     heartbeat_period: float
     managers: tuple[str, ...]
     """Addresses ("10.1.2.3:2377") of all managers, to connect to when this session ends."""
     certified_role: NodeRole | None = None
-    """The role for the node's certificate; None leaves it as it is."""
+    """The role for the node's certificate; None = unchanged."""
     role: NodeRole | None = None
-    """The node's present role. It is a manager only once it takes part in the consensus."""
+    """The node's current role. A node is a manager only once it has joined the Raft group."""
     secrets: tuple[FilePayload, ...] = ()
-    """The secrets of tasks that are yet to be started; in clear, over mutual TLS."""
+    """The secrets of tasks that have not started yet, as plaintext over mutual TLS."""
     configs: tuple[FilePayload, ...] = ()
     """The configs of the same tasks."""
     trust: NodeTrust | None = None
-    """The root for the node to trust, and the issuer for its certificate; None leaves both as they are."""
+    """The root CA for the node to trust, and the issuer for its certificate; None = both unchanged."""
     term: int = 0
-    """The sender's term as leader. Every message has it, so that no agent obeys a deposed leader."""
+    """The sender's Raft term. Every manager message has one, so that agents reject a deposed leader."""
     keyring: Keyring = field(default_factory=Keyring)
-    """Seals the probes among nodes; their members are the network's peers."""
+    """The keys that encrypt gossip probes. The gossip members are `network.peers`."""
     may_shut_down: bool | None = None
-    """Whether the node has said that its machine shuts down, and has no tasks any more. None: these managers move no
-    tasks for that."""
+    """Whether the node has announced a host shutdown and has no tasks left. None: these managers do not reschedule
+    tasks for a shutdown."""
 
 
 class Difference(Struct, frozen=True):
-    """What has changed in a node's assignments since the last message of its session. The first one has everything.
+    """A delta of a node's assignments since the session's previous message. The first delta is a full snapshot.
 
-    It has only those services that are reached on a network the node carries, or at a published port.
+    It includes only services that are reachable on one of the node's networks or on a published port.
     """
 
     revision: int
-    """Of the network, as in `NetworkConfiguration`."""
+    """The network revision, as in `NetworkConfiguration`."""
     checksum: int
-    """The sum of the versions of all services, tasks and of the nodes that the agent has with this difference. If it
-    has another sum, one was lost: it begins another session, and is sent everything."""
+    """The sum of the versions of the agent's services, tasks and node list after this delta. A mismatch means that a
+    delta was lost: the agent then opens a new session, and receives a full snapshot."""
     services: tuple[ServiceChange, ...] = ()
     nodes: NodesChange | None = None
     tasks: tuple[Task, ...] = ()
-    """New and changed tasks of the node. One whose status alone has changed is not sent: the agent knows it."""
+    """The node's new and changed tasks. A change of status alone is not sent, because the agent reported it."""
     gone_tasks: tuple[str, ...] = ()
-    """Ids of tasks to erase."""
+    """Ids of tasks to remove."""
     rest: Assignments | None = None
-    """All else that the assignments contain, if any of it has changed."""
+    """The remaining fields of the assignments, if any of them changed."""
     term: int = 0
 
 
 class LogRequest(Struct, frozen=True):
-    """Ask the agent for a task's log; the frames come back as `LogFrame`s under the same number."""
+    """Requests a task's log from the agent, which responds with `LogFrame`s that have the same `number`."""
 
     number: int
     task_id: str
@@ -190,17 +190,17 @@ class LogRequest(Struct, frozen=True):
     tail: str = "all"
     timestamps: bool = False
     details: bool = False
-    """Whether each line comes with the details that the log driver adds."""
+    """Whether each line includes the details that the log driver adds."""
     term: int = 0
 
 
 LOG_WINDOW_FRAMES = 64
-"""How many frames of a log an agent may send before the reader has read them. Limits what a slow reader costs in
-memory."""
+"""The flow-control window of a log: how many unread frames an agent may send. It bounds the memory that a slow reader
+costs."""
 
 
 class LogCredit(Struct, frozen=True):
-    """The agent may send this many more frames of the log. A slow reader must not hold up the session."""
+    """Flow-control credit for more frames of a log, so that a slow reader does not block the session."""
 
     number: int
     frames: int
@@ -208,34 +208,34 @@ class LogCredit(Struct, frozen=True):
 
 
 class LogCancel(Struct, frozen=True):
-    """The log has no reader any more."""
+    """Cancels a log that no longer has a reader."""
 
     number: int
     term: int = 0
 
 
 class LogFrame(Struct, frozen=True):
-    """A piece of a task's log."""
+    """A chunk of a task's log."""
 
     number: int
     stream: int = 1
     """1 = stdout, 2 = stderr, as in Docker's multiplexed streams."""
     data: str = ""
-    """Bytes decoded as latin-1, which keeps every byte."""
+    """The bytes decoded as latin-1, which is lossless."""
     end: bool = False
     error: str = ""
-    """Only with `end`: why some or all of the log could not be read."""
+    """Set only with `end`: why some or all of the log could not be read."""
 
 
 class AttachedRequest(Struct, frozen=True):
-    """Ask the agent which networks have containers that are not tasks; answered by `Attached` of the same number."""
+    """Requests the networks that have standalone containers. The response is `Attached` with the same `number`."""
 
     number: int
     term: int = 0
 
 
 class Attached(Struct, frozen=True):
-    """Containers that users attached to the node's networks by hand."""
+    """The standalone containers that are attached to the node's networks."""
 
     number: int
     containers: tuple[tuple[str, str], ...] = ()
@@ -247,41 +247,41 @@ ManagerMessage = Assignments | Difference | LogRequest | LogCredit | LogCancel |
 
 
 class Machine(Enum):
-    """What the machine of a silent node answers to a connection."""
+    """The result of a TCP probe of an unresponsive node's host."""
 
     SILENT = auto()
-    """Nothing: it is gone or cut off."""
+    """No response: the host is down or partitioned."""
     CONNECTS = auto()
-    """Its daemon listens, but may stand still."""
+    """The daemon accepts connections, but may be hung."""
     REFUSES = auto()
-    """It runs, without the daemon."""
+    """Connection refused: the host is up, but the daemon is not running."""
 
 
 class NodeObservation(Struct, frozen=True):
-    """What the leader knows of a node, in memory. It is not replicated: each leader learns it again."""
+    """The leader's in-memory view of a node. It is not replicated: each new leader rebuilds it."""
 
     last_heard: float
-    """Seconds since the epoch, by the leader's clock."""
+    """When the node's last message arrived, in seconds since the epoch by the leader's clock."""
     revision: int = 0
     flows: Flows = field(default=())
     period: float = 0.0
-    """The heartbeat period that it had then, in seconds; 0 = the cluster's present setting."""
+    """The node's heartbeat period at that time, in seconds; 0 = the cluster's current setting."""
     machine: Machine | None = None
-    """What its machine answers since the node fell silent; None when it is not asked."""
+    """The result of probing the host since the node became unresponsive; None if it is not being probed."""
     lacks_daemon: bool = False
-    """Its daemon has ended and has not been heard since: its containers go on."""
+    """Whether the node's daemon has exited and has not reconnected. Its containers keep running."""
     subnets: tuple[str, ...] = ()
-    """The networks that its interfaces are on, as in its last `Hello`."""
+    """The subnets of the node's interfaces, from its last `Hello`."""
     counts_askers: bool = False
-    """As in its last `Hello`."""
+    """From the node's last `Hello`."""
     counts_all_askers: bool = False
-    """As in its last `Hello`."""
+    """From the node's last `Hello`."""
     memory: MemoryUse | None = None
-    """As in its last heartbeat."""
+    """From the node's last heartbeat."""
     resolved: tuple[str, ...] | None = None
-    """As in its last heartbeat."""
+    """From the node's last heartbeat."""
 
     @property
     def still_balances(self) -> bool:
-        """Whether it is silent, but its machine runs: its balancers send to the tasks that they knew."""
+        """Whether the node is unresponsive but its host is up, so its load balancers still route to stale endpoints."""
         return self.machine in (Machine.CONNECTS, Machine.REFUSES)

@@ -34,42 +34,43 @@ class TaskState(IntEnum):
 
     @property
     def is_terminal(self) -> bool:
-        """Whether the task has ended. Its container has, too, or is about to be stopped: `TaskStatus.still_runs`."""
+        """Whether the task has terminated. Its container may still be about to stop: see `TaskStatus.still_runs`."""
         return self > TaskState.RUNNING
 
 
 class EndpointState(StrEnum):
-    """Whether the balancers and name servers of the nodes send clients to a task.
+    """Whether the nodes' load balancers and DNS servers route clients to a task.
 
-    This is separate from the task's state: a draining task may run long after the last node has stopped sending to it.
+    This is independent of the task state: a draining task may run long after the last node stopped routing to it.
     """
 
     ABSENT = "absent"
-    """Not ready yet: no balancer has sent to it."""
+    """The task is not ready yet, and no load balancer has routed to it."""
     SERVING = "serving"
-    """In every node's balancers and names."""
+    """The task is in every node's load balancers and DNS records."""
     WITHDRAWING = "withdrawing"
-    """Removed from them at `Task.withdrawn_revision`, though some live node may not know yet."""
+    """The task was withdrawn at `Task.withdrawn_revision`, which some live nodes may not have applied yet."""
     DRAINING = "draining"
-    """Every live node has acknowledged that revision. Older connections may still be open."""
+    """Every live node has acknowledged that revision. Existing connections may still be open."""
     RELEASED = "released"
-    """No node sends to it, and its connections are closed or out of time. The container may be stopped."""
+    """No node routes to the task, and its connections are closed or the drain timed out. The container may be
+    stopped."""
 
     @property
     def is_leaving(self) -> bool:
-        """Whether nobody new is sent to the task, while older connections may still be open."""
+        """Whether the task receives no new connections, while existing ones may still be open."""
         return self in (EndpointState.WITHDRAWING, EndpointState.DRAINING)
 
 
 UNSERVED = "none"
-"""In `TaskStatus.host_ports`, the protocol of a port on which nothing listens.
+"""The placeholder protocol in `TaskStatus.host_ports` for a port on which nothing listens.
 
-Earlier versions take such a port for one on which earlier tasks listened, so they wait for it as they always did.
+Earlier versions treat such a port as one on which previous tasks listened, so they still wait for it.
 """
 
 
 class TaskStatus(Struct, frozen=True):
-    """The node's latest report or, before the task has a node, what the managers say."""
+    """The node's latest report or, before the task is assigned, the status that the managers set."""
 
     state: TaskState = TaskState.NEW
     message: str = "created"
@@ -80,74 +81,74 @@ class TaskStatus(Struct, frozen=True):
     process_id: int = 0
     exit_code: int | None = None
     host_ports: tuple[tuple[str, int, int], ...] = ()
-    """Host-mode ports in use on the node: (protocol, target port, published port). 0 is no published port: the
-    task listens there (`listens_on`) or, if the protocol is `UNSERVED`, nothing does (`unserved`)."""
+    """Host-mode ports in use on the node: (protocol, target port, published port). Published port 0 marks an entry for
+    a port on which the task listens (`listens_on`) or, with the protocol `UNSERVED`, does not (`unserved`)."""
     still_runs: bool = False
-    """Whether the task ended because it was unhealthy: its container still runs and answers."""
+    """Whether the task failed its healthcheck while its container still runs and serves requests."""
 
     @property
     def is_unplaceable(self) -> bool:
-        """Whether the scheduler has found no node for it."""
+        """Whether the scheduler found no suitable node for the task."""
         return self.state is TaskState.PENDING and bool(self.error)
 
     @property
     def is_up(self) -> bool:
-        """Whether its container was up when the node last reported."""
+        """Whether the task's container was running at the node's last report."""
         return self.state is TaskState.RUNNING or self.still_runs
 
     @property
     def is_in_hand(self) -> bool:
-        """Whether its node has yet to end it. An unhealthy task has failed, and may be answering its last requests."""
+        """Whether the node has yet to stop the task. An unhealthy task has failed, but may have in-flight requests."""
         return self.still_runs or TaskState.ASSIGNED <= self.state <= TaskState.RUNNING
 
     @property
     def listens_on(self) -> tuple[int, ...]:
-        """TCP ports on which it accepts connections; until it is ready, those of the tasks before it."""
+        """The TCP ports on which the task listens; until it is ready, those of its predecessors."""
         return tuple(port for protocol, port, published in self.host_ports if not published and protocol != UNSERVED)
 
     @property
     def unserved(self) -> tuple[int, ...]:
-        """Published TCP ports on which it does not listen; until it is ready, those on which no task before it did.
+        """Published TCP ports on which the task does not listen; until it is ready, those on which no predecessor did.
 
-        Nothing is known of a published port that is neither here nor in `listens_on`: clients may expect a server.
+        A published port that is neither here nor in `listens_on` is in an unknown state: clients may expect a server.
         """
         return tuple(port for protocol, port, _ in self.host_ports if protocol == UNSERVED)
 
     def listening_on(self, ports: Iterable[int], unserved: Iterable[int] = ()) -> "TaskStatus":
-        """The same status with other such ports."""
+        """A copy of the status with new values for `listens_on` and `unserved`."""
         published = (port for port in self.host_ports if port[2])
         found = (*(("tcp", port, 0) for port in ports), *((UNSERVED, port, 0) for port in unserved))
         return replace(self, host_ports=(*published, *found))
 
     @property
     def without_published_ports(self) -> "TaskStatus":
-        """The status of a task that has ended. The tasks after it are still to know where it listened."""
+        """The status for a terminated task. It retains the listening ports, which the task's successors need."""
         return replace(self, host_ports=tuple(port for port in self.host_ports if not port[2]))
 
 
 class NetworkAttachment(Struct, frozen=True):
-    """A task's place on one network."""
+    """A task's attachment to one network."""
 
     network_id: str
     address: str
     """IPv4 address without prefix, for example "10.0.0.7"."""
     aliases: tuple[str, ...] = ()
     virtual_address: str = ""
-    """The service's virtual address on the network, without prefix. Clients may use it until the task ends, even if the
-    service has left the network or is gone."""
+    """The service's VIP on the network, without prefix. Clients may use it until the task terminates, even if the
+    service has left the network or was removed."""
 
 
 class Task(Struct, frozen=True):
-    """One attempt at filling a slot of a replicated service, or a node's place of a global one."""
+    """One attempt to run a slot of a replicated service, or a global service's instance on one node."""
 
     id: str
     service_id: str
     service_name: str
     slot: int
-    """Counted from 1; 0 for a task of a global service, which is identified by its node."""
+    """Numbered from 1; 0 for a task of a global service, which is identified by its node."""
     spec: TaskSpec
     spec_version: int
-    """The service's `spec_version` when the task was made. If they are equal, the task is up to date."""
+    """The service's `spec_version` when the task was created. The task is up to date while the two are equal."""
     node_id: str = ""
     desired_state: TaskState = TaskState.RUNNING
     status: TaskStatus = field(default_factory=TaskStatus)
@@ -157,23 +158,24 @@ class Task(Struct, frozen=True):
     withdrawn_at: float = 0.0
     """When the withdrawal began, seconds since the epoch."""
     confirmed_at: float = 0.0
-    """When the last live node had acknowledged the withdrawal, seconds since the epoch."""
+    """When the last live node acknowledged the withdrawal, seconds since the epoch."""
     cut_off: int = 0
-    """How many connections it still had when its drain ran out of time."""
+    """The number of connections that were still open when the drain timed out."""
     labels: Labels = ()
-    """The service's labels when the task was made, with the `swarm.*` switches."""
+    """The service's labels when the task was created, including the `swarm.*` settings."""
     ports: tuple[PortConfig, ...] = ()
-    """The service's published ports when the task was made."""
+    """The service's published ports when the task was created."""
     claims: tuple[tuple[str, str], ...] = ()
-    """(kind, name or number) of the node's generic resources that belong to this task."""
+    """(kind, name or count) of the node's generic resources that are assigned to this task."""
     job_iteration: int | None = None
     """Jobs: the iteration that this task belongs to."""
     state_since: float = 0.0
     """When the observed state last changed, seconds since the epoch by the leader's clock."""
     running_since: float = 0.0
-    """When it was first seen running, seconds since the epoch by the leader's clock; 0 = never."""
+    """When the task was first observed running, seconds since the epoch by the leader's clock; 0 = never."""
     not_before: float = 0.0
-    """When a prepared replacement may start, seconds since the epoch; 0 = when the slot's previous task has ended."""
+    """When a prepared replacement may start, seconds since the epoch; 0 = once the slot's previous task has
+    terminated."""
     restarts: tuple[float, ...] = ()
     """When earlier tasks of the slot were restarted. Kept only if the restart policy limits the attempts."""
     created_at: float = 0.0
@@ -182,17 +184,18 @@ class Task(Struct, frozen=True):
 
     @property
     def is_released(self) -> bool:
-        """Whether the managers let its node stop it: `control/withdrawal.py` says who decides what about that."""
+        """Whether the managers allow the node to stop the task. `control/withdrawal.py` describes the protocol."""
         return self.endpoint is EndpointState.RELEASED
 
     @property
     def ordered_state(self) -> TaskState:
-        """The desired state that the node gets. A stop is withheld until the endpoint is released."""
+        """The desired state that is sent to the node. A shutdown is withheld until the endpoint is released."""
         return self.desired_state if self.is_wanted or self.is_released else TaskState.RUNNING
 
     @property
     def is_gone(self) -> bool:
-        """Whether it has ended and its endpoint is released. Its addresses are then free, and it may be removed."""
+        """Whether the task is terminal and its endpoint released. Its addresses are then free, and it may be
+        removed."""
         return self.status.state.is_terminal and self.is_released
 
     @property
@@ -207,15 +210,15 @@ class Task(Struct, frozen=True):
 
     @property
     def published_targets(self) -> list[int]:
-        """Its own TCP ports that are published, sorted."""
+        """The sorted target ports of the task's published TCP ports."""
         return sorted({port.target_port for port in self.ports if port.protocol == "tcp"})
 
     @property
     def is_wanted(self) -> bool:
-        """Whether the cluster still wants it to run, be made ready to run, or (jobs) run to completion."""
+        """Whether the task's desired state is ready, running or (for jobs) complete."""
         return self.desired_state <= TaskState.COMPLETE
 
     @property
     def is_live(self) -> bool:
-        """Whether it is wanted and has not ended."""
+        """Whether the task is desired to run and has not terminated."""
         return self.is_wanted and not self.status.state.is_terminal

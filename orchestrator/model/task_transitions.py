@@ -1,7 +1,7 @@
-"""The state transitions of a task as a table, with who may make each of them.
+"""The task state machine: the allowed transitions and their owners.
 
 Follows swarmkit's `design/tla/Tasks.tla`: no transition goes backwards, and each state has one owner. `apply` calls
-`check_transition` before it changes a task's observed state; nothing else may decide it.
+`check_transition` before it changes a task's observed state; no other code validates transitions.
 """
 
 from enum import StrEnum
@@ -11,34 +11,33 @@ from orchestrator.model.task import TaskState
 
 
 class Owner(StrEnum):
-    """Who may make a transition."""
+    """The component that may make a transition."""
 
     ALLOCATOR = "allocator"
     SCHEDULER = "scheduler"
     AGENT = "agent"
     LIVENESS = "liveness"
-    """The managers themselves, if a task's node will never report again, or never got the task."""
+    """The managers, if a task's node will never report again or never received the task."""
 
 
 _S = TaskState
 _AGENT_STATES = (_S.ASSIGNED, _S.ACCEPTED, _S.PREPARING, _S.READY, _S.STARTING, _S.RUNNING)
-_ENDED = (_S.COMPLETE, _S.SHUTDOWN, _S.FAILED)
+_TERMINAL = (_S.COMPLETE, _S.SHUTDOWN, _S.FAILED)
 
 
-def _agent_arrows(source: TaskState) -> dict[TaskState, Owner]:
-    onward = [state for state in _AGENT_STATES if state > source]
-    # A task that fails before it was started is rejected; after that it has failed.
-    ends = _ENDED if source >= _S.STARTING else (*_ENDED, _S.REJECTED)
-    return dict.fromkeys((*onward, *ends), Owner.AGENT)
+def _agent_transitions(source: TaskState) -> dict[TaskState, Owner]:
+    later = [state for state in _AGENT_STATES if state > source]
+    # A task that fails before it starts is REJECTED; a later failure is FAILED.
+    ends = _TERMINAL if source >= _S.STARTING else (*_TERMINAL, _S.REJECTED)
+    return dict.fromkeys((*later, *ends), Owner.AGENT)
 
 
 TRANSITIONS: dict[TaskState, dict[TaskState, Owner]] = {
     _S.NEW: {_S.PENDING: Owner.ALLOCATOR},
     _S.PENDING: {_S.ASSIGNED: Owner.SCHEDULER},
-    **{source: _agent_arrows(source) for source in _AGENT_STATES},
+    **{source: _agent_transitions(source) for source in _AGENT_STATES},
 }
-"""The allowed transitions with their owners. A report may skip states: of several quick changes the agent sends only
-the last."""
+"""The allowed transitions with their owners. A report may skip states, because the agent coalesces rapid changes."""
 
 _BY_LIVENESS = {
     **dict.fromkeys((_S.NEW, _S.PENDING), (_S.SHUTDOWN,)),

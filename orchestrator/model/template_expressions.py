@@ -1,4 +1,4 @@
-"""The expressions between `{{` and `}}`: the part of Go's `text/template` that only looks up values. Pure.
+"""Evaluates the expressions between `{{` and `}}`: the subset of Go's `text/template` that looks up values. Pure.
 
 It supports text, fields, function calls, parentheses, pipes and comments, but no conditions, loops or variables.
 """
@@ -11,18 +11,18 @@ from msgspec import Struct
 from orchestrator.model.errors import InvalidArgument
 
 Value = str | Mapping[str, str]
-"""Text, or labels by name."""
+"""A string, or a map of labels."""
 Function = Callable[[tuple[Value, ...]], str]
-"""Raises `InvalidArgument` for arguments it does not take."""
+"""A template function. It raises `InvalidArgument` for invalid arguments."""
 
 MAX_DEPTH = 20
-"""Of nested parentheses."""
+"""The maximum nesting depth of parentheses."""
 
 _SHOWN_CHARACTERS = 40
 """How much of an unclosed placeholder the error message shows."""
 _SPACE = " \t\r\n"
-"""What Go's `text/template` trims."""
-# Each alternative matches a text in only one way, so the time stays linear.
+"""The whitespace that Go's `text/template` trims."""
+# Each alternative is unambiguous, so matching takes linear time.
 _TOKEN = re.compile(
     r"""(?P<space>[ \t\r\n]+)|(?P<quoted>"(?:[^"\\\n]|\\.)*")|`(?P<raw>[^`]*)`"""
     r"""|(?P<field>(?:\.[A-Za-z_]\w*)+)|(?P<name>[A-Za-z_]\w*)|(?P<sign>[()|])"""
@@ -30,7 +30,7 @@ _TOKEN = re.compile(
 _COMMENT = re.compile(r"[ \t\r\n]?/\*.*?\*/(?:(?=}})|[ \t\r\n](?=-}}))", re.DOTALL)
 _ESCAPE = re.compile(r"""\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|(.))""")
 _SURROGATES = range(0xD800, 0xE000)
-"""These are not characters by themselves: a text with one cannot be encoded."""
+"""Lone surrogates are not characters: a string that contains one cannot be encoded."""
 _ESCAPED = dict(zip('abfnrtv\\"', '\a\b\f\n\r\t\v\\"', strict=True))
 
 
@@ -38,24 +38,24 @@ class Placeholder(Struct, frozen=True):
     """One `{{...}}`, as tokens."""
 
     source: str
-    """As written, without the braces and trim markers."""
+    """The source text, without the braces and trim markers."""
     tokens: tuple[tuple[str, str], ...]
-    """(kind, text), without spaces; `quoted` and `raw` both come as "text"."""
+    """(kind, text) pairs, without whitespace. `quoted` and `raw` tokens both have the kind "text"."""
 
     def value(self, values: Mapping[str, Value], functions: Mapping[str, Function]) -> str:
-        """The text for it. Raises `InvalidArgument` for unknown values and functions."""
-        reader = _Reader(self.tokens, values, functions)
+        """Evaluate the placeholder. Raises `InvalidArgument` for unknown values and functions."""
+        evaluator = _Evaluator(self.tokens, values, functions)
         try:
-            found = reader.pipeline()
+            found = evaluator.pipeline()
         except LookupError:
             found = None
-        if not isinstance(found, str) or reader.position < len(self.tokens):
+        if not isinstance(found, str) or evaluator.position < len(self.tokens):
             raise _unknown(self.source)
         return found
 
 
-class _Reader(Struct):
-    """Evaluates tokens from left to right. Raises `LookupError` at a token that is not allowed there."""
+class _Evaluator(Struct):
+    """Evaluates tokens from left to right. Raises `LookupError` at an unexpected token."""
 
     tokens: tuple[tuple[str, str], ...]
     values: Mapping[str, Value]
@@ -64,7 +64,7 @@ class _Reader(Struct):
     depth: int = 0
 
     def pipeline(self) -> Value:
-        """Each call gets the value of the one before it as its last argument."""
+        """Evaluate a pipeline: each command receives the previous command's value as its last argument."""
         value = self._command(())
         while self._is_next("|"):
             self.position += 1
@@ -114,9 +114,10 @@ class _Reader(Struct):
 
 
 def pieces(text: str) -> Iterator[tuple[str, Placeholder | None]]:
-    """(literal text, the placeholder after it). The last has none, nor does a comment. Raises `InvalidArgument`.
+    """Yield (literal text, following placeholder) pairs. Raises `InvalidArgument`.
 
-    `{{- ` and ` -}}` trim the text beside them. The text is read in one pass, however many braces and spaces it has.
+    The placeholder is None for a comment and in the last pair. `{{- ` and ` -}}` trim adjacent whitespace. The text is
+    scanned in one pass, however many braces and spaces it has.
     """
     position, trims_right = 0, False
     while (opening := text.find("{{", position)) >= 0:
@@ -132,7 +133,7 @@ def pieces(text: str) -> Iterator[tuple[str, Placeholder | None]]:
 
 
 def _placeholder(text: str, opening: int, start: int) -> tuple[Placeholder | None, int]:
-    """The placeholder that begins at `start`, and where it ends: at `}}`, or at `-}}` after a space."""
+    """Parse the placeholder at `start`, and return it with its end position: at `}}`, or at `-}}` after a space."""
     if comment := _COMMENT.match(text, start):
         return None, comment.end()
     tokens: list[tuple[str, str]] = []
@@ -140,7 +141,7 @@ def _placeholder(text: str, opening: int, start: int) -> tuple[Placeholder | Non
     while not _ends_at(text, position):
         found = _TOKEN.match(text, position)
         if found is None:
-            raise _unreadable(text, opening, start, position)
+            raise _syntax_error(text, opening, start, position)
         position = found.end()
         if found.lastgroup != "space":
             tokens.append(_token(found))
@@ -170,7 +171,7 @@ def _unescaped(found: re.Match[str]) -> str:
     return _ESCAPED[found[3]]
 
 
-def _unreadable(text: str, opening: int, start: int, position: int) -> InvalidArgument:
+def _syntax_error(text: str, opening: int, start: int, position: int) -> InvalidArgument:
     closing = text.find("}}", position)
     if closing < 0:
         return InvalidArgument(f'template: unclosed placeholder in "{text[opening : opening + _SHOWN_CHARACTERS]}"')

@@ -22,30 +22,30 @@ _Lookup = Callable[[str], str]
 
 
 def expand_template(text: str, task: Task, node: NodeDescription, lookups: Mapping[str, _Lookup] | None = None) -> str:
-    """`text` with swarm mode's placeholders filled in, such as `{{.Task.Slot}}` or `{{index .Service.Labels "x"}}`.
+    """Expand swarm mode's placeholders in `text`, such as `{{.Task.Slot}}` or `{{index .Service.Labels "x"}}`.
 
-    `lookups` are functions that it may call, each with one argument: `{{env "HOME"}}`. Raises `InvalidArgument` for a
+    `lookups` are additional one-argument template functions: `{{env "HOME"}}`. Raises `InvalidArgument` for a
     placeholder that swarm mode's template context does not have.
     """
     if "{{" not in text:
         return text
     values = _template_values(task, node)
-    functions = {**_FUNCTIONS, **{name: _of_one_word(name, lookup) for name, lookup in (lookups or {}).items()}}
+    functions = {**_FUNCTIONS, **{name: _unary_function(name, lookup) for name, lookup in (lookups or {}).items()}}
     return "".join(
         literal + (placeholder.value(values, functions) if placeholder else "") for literal, placeholder in pieces(text)
     )
 
 
-def _of_one_word(name: str, lookup: _Lookup) -> Function:
+def _unary_function(name: str, lookup: _Lookup) -> Function:
     def call(arguments: tuple[Value, ...]) -> str:
-        (word,) = _texts(name, arguments, 1)
-        return lookup(word)
+        (argument,) = _string_arguments(name, arguments, 1)
+        return lookup(argument)
 
     return call
 
 
-def _texts(name: str, arguments: tuple[Value, ...], count: int | None = None) -> list[str]:
-    """The arguments, which must be text: `count` of them, or at least one. Raises `InvalidArgument`."""
+def _string_arguments(name: str, arguments: tuple[Value, ...], count: int | None = None) -> list[str]:
+    """Check that the arguments are `count` strings (by default, at least one). Raises `InvalidArgument`."""
     texts = [argument for argument in arguments if isinstance(argument, str)]
     if len(texts) < len(arguments) or (not texts if count is None else len(texts) != count):
         raise InvalidArgument(
@@ -58,26 +58,26 @@ def _index(arguments: tuple[Value, ...]) -> str:
     labels, *keys = arguments or ("",)
     if isinstance(labels, str):
         raise InvalidArgument("template: wrong arguments for index: it takes .Service.Labels and the name of a label")
-    return labels.get(_texts("index", tuple(keys), 1)[0], "")
+    return labels.get(_string_arguments("index", tuple(keys), 1)[0], "")
 
 
 def _join(arguments: tuple[Value, ...]) -> str:
-    separator, *texts = _texts("join", arguments)
+    separator, *texts = _string_arguments("join", arguments)
     return separator.join(texts)
 
 
 _FUNCTIONS: Mapping[str, Function] = {
     "index": _index,
     "join": _join,
-    "print": lambda arguments: "".join(_texts("print", arguments)),
+    "print": lambda arguments: "".join(_string_arguments("print", arguments)),
 }
 
 
 def expand_container(task: Task, node: NodeDescription) -> ContainerSpec:
-    """The task's container with the placeholders filled in where swarm mode does: in hostname, variables and mounts.
+    """The task's container spec with templates expanded where swarm mode does: hostname, environment and mounts.
 
-    Raises `InvalidArgument`, which names the place in swarmkit's words (`template/expand.go`), and also for a hostname
-    that is too long for Linux.
+    Raises `InvalidArgument` with swarmkit's name for the field (`template/expand.go`), and also for a hostname that is
+    too long for Linux.
     """
     container = task.spec.container
     with _expanding("mounts"):
@@ -123,10 +123,10 @@ def _expand_values(pairs: Labels, task: Task, node: NodeDescription) -> Labels:
 def expand_payload(
     payload: FilePayload, task: Task, node: NodeDescription, payloads: Mapping[str, FilePayload]
 ) -> bytes:
-    """The content that the task gets: a template is filled in, anything else unchanged.
+    """The content that the task receives: expanded if the payload is a template, otherwise unchanged.
 
-    A template may use the task's variables (`{{env "A"}}`, empty if there is none) and, by their targets, its other
-    secrets and configs, which are inserted unchanged. Raises `InvalidArgument`.
+    A template may use the task's environment (`{{env "A"}}`, empty if unset) and, by their targets, its other secrets
+    and configs, which are inserted unchanged. Raises `InvalidArgument`.
     """
     if not payload.templating:
         return payload.data

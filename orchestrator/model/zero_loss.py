@@ -15,8 +15,8 @@ DEFAULT_DRAIN_IDLE_S = 5.0
 DEFAULT_READINESS_TIMEOUT_S = 120.0
 
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
-_LONGEST_DURATION = 64
-"""In characters. The time to find the parts grows with the square of the length."""
+_MAX_DURATION_LENGTH = 64
+"""The maximum length of a duration, in characters. Parsing time is quadratic in the length."""
 _UNIT_SECONDS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
@@ -24,33 +24,33 @@ class ZeroLossSwitches(Struct, frozen=True):
     """The safeguards of a service. All are on by default."""
 
     readiness: bool = True
-    """`swarm.readiness`: a task gets requests only once it accepts connections or is healthy."""
+    """`swarm.readiness`: a task receives requests only once it accepts connections or is healthy."""
     withdraw: bool = True
-    """`swarm.withdraw`: a task stops only after every live node has taken it out of its balancers."""
+    """`swarm.withdraw`: a task stops only after every live node has removed it from its load balancers."""
     drain: bool = True
     """`swarm.drain`: a withdrawn task stops only when its connections are closed."""
     drain_timeout: float = DEFAULT_DRAIN_TIMEOUT_S
     """`swarm.drain-timeout`: seconds after which open connections no longer keep a task running."""
     readiness_timeout: float = DEFAULT_READINESS_TIMEOUT_S
-    """`swarm.readiness-timeout`: how many seconds a started task may take to accept connections. After that it reports
-    what it waits for, and its update pauses or rolls back."""
+    """`swarm.readiness-timeout`: how many seconds a started task may take to accept connections. The task then reports
+    what it is waiting for, and its update pauses or rolls back."""
     drain_idle: float = DEFAULT_DRAIN_IDLE_S
-    """`swarm.drain-idle`: seconds of silence after an answer, after which a connection keeps no task running."""
+    """`swarm.drain-idle`: idle seconds after a response, after which a connection no longer keeps a task running."""
     early_start: bool = True
-    """`swarm.early-start`: a stop-first update may start a task beside an old one that only waits for its clients."""
+    """`swarm.early-start`: a stop-first update may start a task while the old one is only waiting for its clients."""
 
     @property
     def repeats_requests(self) -> bool:
-        """Whether the service's clients repeat what they sent on a connection that was closed without an answer."""
+        """Whether the service's clients retry a request whose connection was closed without a response."""
         return not self.drain_idle
 
 
 def parse_duration(text: str) -> float:
-    """Seconds of a Go-style duration such as "1m30s" or "500ms".
+    """Parse a Go-style duration such as "1m30s" or "500ms" into seconds.
 
-    Raises `InvalidArgument` for anything else.
+    Raises `InvalidArgument` if the text is malformed.
     """
-    parts = _DURATION.findall(text) if len(text) <= _LONGEST_DURATION else []
+    parts = _DURATION.findall(text) if len(text) <= _MAX_DURATION_LENGTH else []
     if not parts or "".join(number + unit for number, unit in parts) != text:
         raise InvalidArgument(f'invalid duration "{text}": use a value such as 500ms, 30s or 1m30s')
     return sum(float(number) * _UNIT_SECONDS[unit] for number, unit in parts)
@@ -68,7 +68,7 @@ def _seconds(labels: dict[str, str], name: str, default: float) -> float:
 
 
 def switches_of(labels: Labels) -> ZeroLossSwitches:
-    """The safeguards that a service's labels ask for. Raises `InvalidArgument` for an unreadable value."""
+    """The safeguards that a service's labels configure. Raises `InvalidArgument` for a malformed value."""
     given = dict(labels)
     return ZeroLossSwitches(
         readiness=_is_on(given, "swarm.readiness"),

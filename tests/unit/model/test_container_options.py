@@ -1,4 +1,4 @@
-"""Docker's JSON text as fields, and back."""
+"""Parsing and serialization of Docker's volume and security options."""
 
 import pytest
 
@@ -13,7 +13,7 @@ from orchestrator.model.container_options import Privileges, VolumeOptions, read
         VolumeOptions((("a", "1"),), "local", (("device", "/x"),), subpath="in/here"),
     ],
 )
-def test_volume_options_come_back(options: VolumeOptions) -> None:
+def test_volume_options_round_trip(options: VolumeOptions) -> None:
     assert read_volume_options(options.as_text()) == options
 
 
@@ -26,5 +26,5 @@ def test_volume_options_come_back(options: VolumeOptions) -> None:
         ("", False),
     ],
 )
-def test_credential_specs_are_found_however_the_text_is_written(text: str, *, has_one: bool) -> None:
+def test_credential_spec_detection_ignores_json_formatting(text: str, *, has_one: bool) -> None:
     assert read_privileges(text) == Privileges(has_credential_spec=has_one)

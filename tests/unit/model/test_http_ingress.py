@@ -1,4 +1,4 @@
-"""Which ports a service's labels give to the HTTP ingress."""
+"""The service labels that assign ports to the HTTP ingress."""
 
 import pytest
 
@@ -13,7 +13,7 @@ def test_without_a_label_no_port_is_http() -> None:
     assert http_ports((("com.example", "http"),), PORTS) == ()
 
 
-def test_one_label_is_for_all_tcp_ports_of_the_mesh() -> None:
+def test_service_wide_label_applies_to_all_tcp_ingress_ports() -> None:
     on_the_node = PortConfig(82, 8082, publish_mode=PublishMode.HOST)
     found = http_ports((("swarm.ingress", "http"),), (*PORTS, on_the_node))
     assert found == (HttpPort(8080, DEFAULT_HOLD_S), HttpPort(8081, DEFAULT_HOLD_S))
@@ -29,12 +29,12 @@ def test_the_hold_is_a_duration() -> None:
     assert http_ports(labels, PORTS) == (HttpPort(8080, 5.0),)
 
 
-def test_safe_requests_are_retried_if_the_label_says_so() -> None:
+def test_retry_label_enables_retries_of_safe_requests() -> None:
     labels = (("swarm.ingress.8080", "http"), ("swarm.ingress.retry", "safe"))
     assert http_ports(labels, PORTS) == (HttpPort(8080, retries_safe=True),)
 
 
-def test_safe_requests_share_connections_if_the_label_says_so() -> None:
+def test_reuse_label_enables_connection_reuse_for_safe_requests() -> None:
     labels = (("swarm.ingress.8080", "http"), ("swarm.ingress.reuse", "safe"))
     assert http_ports(labels, PORTS) == (HttpPort(8080, reuses_safe=True),)
 
@@ -52,6 +52,6 @@ def test_safe_requests_share_connections_if_the_label_says_so() -> None:
         ("swarm.ingress.reuse", "all"),
     ],
 )
-def test_an_unreadable_label_is_refused(name: str, value: str) -> None:
+def test_malformed_label_is_rejected(name: str, value: str) -> None:
     with pytest.raises(InvalidArgument, match="invalid"):
         http_ports(((name, value),), PORTS)

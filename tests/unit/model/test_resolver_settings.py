@@ -1,4 +1,4 @@
-"""What is read from a resolv.conf, and what is written into one."""
+"""Parsing and rendering of resolv.conf."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from orchestrator.model.resolver_settings import ResolverSettings, read_resolver
 NODE = ResolverSettings(("192.0.2.1",), ("corp.example",), ("timeout:2",))
 
 
-def test_a_file_is_read_as_a_resolver_reads_it() -> None:
+def test_parsing_matches_the_c_library() -> None:
     text = (
         "# made by hand\ndomain x\nsearch a.example b.example\nnameserver 127.0.0.11\nnameserver nonsense\n\n"
         "nameserver\nnameserver fd00::1\nnameserver 1.1.1.1\nnameserver 2.2.2.2\noptions rotate\noptions ndots:1\n"
@@ -30,9 +30,9 @@ def test_a_file_is_read_as_a_resolver_reads_it() -> None:
         ),
     ],
 )
-def test_what_a_container_does_not_say_is_the_nodes(own: ResolverSettings, lines: list[str]) -> None:
+def test_unset_settings_are_inherited_from_the_node(own: ResolverSettings, lines: list[str]) -> None:
     assert resolver_file(own, NODE).splitlines() == lines
 
 
-def test_without_any_settings_only_the_dots_are_set() -> None:
+def test_empty_settings_render_only_ndots() -> None:
     assert resolver_file(ResolverSettings(), ResolverSettings()) == "options ndots:0\n"

@@ -1,4 +1,4 @@
-"""The table of a task's life."""
+"""The task state machine."""
 
 import itertools
 
@@ -48,10 +48,10 @@ def test_allowed(before: TaskState, after: TaskState, owner: Owner) -> None:
         (S.SHUTDOWN, S.ORPHANED, Owner.LIVENESS),
     ],
 )
-def test_refused(before: TaskState, after: TaskState, owner: Owner) -> None:
+def test_rejected(before: TaskState, after: TaskState, owner: Owner) -> None:
     with pytest.raises(TransitionRefused):
         check_transition(before, after, owner)
 
 
-def test_nothing_leaves_an_end() -> None:
+def test_terminal_states_have_no_transitions() -> None:
     assert not any(state.is_terminal for state in TRANSITIONS)

@@ -13,8 +13,8 @@ from orchestrator.model.service import TaskSpec
 from orchestrator.model.task import Task
 from orchestrator.model.templates import expand_payload, expand_template
 
-AT_ONCE_S = 1.0
-"""A hundred times as long as it takes; a pattern that tries again from every brace takes minutes."""
+MAX_CPU_TIME_S = 1.0
+"""CPU time limit: 100 times the normal duration. A pattern that backtracks from every brace takes minutes."""
 
 NODE = NodeDescription("host-1", "aarch64", "linux")
 CONTAINER = ContainerSpec(
@@ -51,7 +51,7 @@ PAYLOADS = {"s1": FilePayload("s1", b"pa55 {{.Task.ID}}"), "c1": FilePayload("c1
         ("x {{- .Task.Slot -}} y", "x2y"),
         ("x {{- .Task.Slot }} y", "x2 y"),
         ("x {{ .Task.Slot -}}\n\t{{- .Task.Slot -}} ", "x 22"),
-        # How a template of the program's own gets through to it.
+        # Escaping passes the application's own templates through.
         ('{{"{{"}}x', "{{x"),
         ('{{"{{.Names}}"}}', "{{.Names}}"),
         ("{{`}}`}}", "}}"),
@@ -105,14 +105,14 @@ def test_bad_templates(text: str) -> None:
         *('{{"' * 100_000, "{{" + '"\\"' * 50_000, "{{" + ".a" * 100_000, "{{/* */}}" * 20_000 + "{{"),
     ],
 )
-def test_a_bad_template_of_any_length_is_refused_at_once(text: str) -> None:
+def test_long_invalid_template_is_rejected_quickly(text: str) -> None:
     began = time.process_time()
     with pytest.raises(InvalidArgument, match="template"):
         expand_template(text, TASK, NODE)
-    assert time.process_time() - began < AT_ONCE_S
+    assert time.process_time() - began < MAX_CPU_TIME_S
 
 
-def test_a_global_task_has_its_node_for_a_slot() -> None:
+def test_global_task_slot_is_its_node_id() -> None:
     assert expand_template("{{.Task.Slot}}", replace(TASK, slot=0), NODE) == "node-id"
 
 
@@ -121,25 +121,25 @@ def test_a_global_task_has_its_node_for_a_slot() -> None:
     [
         (b"{{.Service.Name}} on {{.Node.Hostname}}", b"web on host-1"),
         (b'{{env "A"}}|{{env "B"}}|{{env "BARE"}}|{{env "NONE"}}', b"first|x=y||"),
-        # What is put in is put in as it is.
+        # Inserted content is not expanded again.
         (b'{{ secret "password" }} {{config "/etc/conf"}}', b"pa55 {{.Task.ID}} color=red"),
         (b"\xff{{.Task.Slot}}\x00", b"\xff2\x00"),
     ],
 )
-def test_contents(text: bytes, expanded: bytes) -> None:
+def test_payload_templates(text: bytes, expanded: bytes) -> None:
     assert expand_payload(FilePayload("x", text, "golang"), TASK, NODE, PAYLOADS) == expanded
 
 
-def test_what_is_no_template_is_left_alone() -> None:
+def test_payload_without_templating_is_unchanged() -> None:
     assert expand_payload(FilePayload("x", b"{{nonsense"), TASK, NODE, {}) == b"{{nonsense"
 
 
 @pytest.mark.parametrize("text", [b'{{secret "other"}}', b"{{if .Task.ID}}x{{end}}", b"{{.Task.ID"])
-def test_bad_contents(text: bytes) -> None:
+def test_invalid_payload_templates(text: bytes) -> None:
     with pytest.raises(InvalidArgument, match="template"):
         expand_payload(FilePayload("x", text, "golang"), TASK, NODE, PAYLOADS)
 
 
-def test_settings_know_no_functions() -> None:
+def test_payload_functions_are_unavailable_in_container_settings() -> None:
     with pytest.raises(InvalidArgument, match="template"):
         expand_template('{{env "A"}}', TASK, NODE)

@@ -1,4 +1,4 @@
-"""The switches users write as labels."""
+"""The labels that configure the zero-loss safeguards."""
 
 import pytest
 
@@ -14,7 +14,7 @@ def test_durations(text: str, seconds: float) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "30", "s", "-5s", "5 s", "1d", "5sx"])
-def test_what_is_no_duration(text: str) -> None:
+def test_invalid_durations(text: str) -> None:
     with pytest.raises(InvalidArgument, match="invalid duration"):
         parse_duration(text)
 
@@ -33,6 +33,6 @@ def test_each_switch() -> None:
     assert switches_of((*labels, ("swarm.withdraw", "off"))) == ZeroLossSwitches(False, False, False, 5.0, 120.0, 0.0)
 
 
-def test_a_switch_is_on_or_off() -> None:
+def test_switch_accepts_only_on_or_off() -> None:
     with pytest.raises(InvalidArgument, match=r'invalid label swarm\.drain=no: use "on" or "off"'):
         switches_of((("swarm.drain", "no"),))
