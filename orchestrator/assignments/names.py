@@ -1,9 +1,9 @@
 """Derives each network's DNS records from the state, always as complete zones.
 
-A name resolves to a task only while the task serves on a ready node. Balancers use the same rule, so one revision takes
-a withdrawn task out of both, and a node's acknowledgement covers both. While none of a service's tasks serves, its
-names resolve to those that are starting: the members of a database must find one another by `tasks.<service>` before
-they can be healthy. The ingress network has no DNS names, as in swarm mode.
+A name resolves to a task only while the task serves on a ready node. Load balancers use the same rule, so one revision
+removes a withdrawn task from both, and a node's acknowledgement covers both. While none of a service's tasks serves,
+its names resolve to the starting tasks: the members of a database must discover one another through `tasks.<service>`
+before they can become healthy. The ingress network has no DNS names, as in swarm mode.
 """
 
 from collections.abc import Iterable, Mapping
@@ -18,29 +18,31 @@ from orchestrator.model.templates import expand_template
 from orchestrator.state.cluster_state import ClusterState
 
 _SHORT_ID_LENGTH = 12
-"""The length of a container's id where people, or the container itself, read it (moby's `pkg/stringid`)."""
+"""The length of a container's short id, which is also its default hostname (moby's `pkg/stringid`)."""
 
 
 def with_clients(state: ClusterState, node: Node, names: Mapping[str, NetworkNames]) -> tuple[NetworkNames, ...]:
-    """The names of the networks that the node carries, by network id, with its own tasks as those who may ask."""
-    carried = [names[network_id] for network_id, _ in sorted(node.gateways) if network_id in names]
-    if not carried:
+    """The DNS zones of the node's networks, ordered by network id, with the node's local tasks as their clients."""
+    zones = [names[network_id] for network_id, _ in sorted(node.gateways) if network_id in names]
+    if not zones:
         return ()
-    own = sorted((task for task in state.tasks_on_node(node.id) if _is_here(task)), key=lambda task: task.id)
-    clients = [(task, all(network.internal for network in state.networks_of(task))) for task in own]
-    return tuple(_asked_by(each, clients) for each in carried)
+    local = sorted(
+        (task for task in state.tasks_on_node(node.id) if _may_have_container(task)), key=lambda task: task.id
+    )
+    clients = [(task, all(network.internal for network in state.networks_of(task))) for task in local]
+    return tuple(_with_local_clients(each, clients) for each in zones)
 
 
 def names_of_service(
     state: ClusterState, service_id: str
 ) -> tuple[list[tuple[str, NamedService]], list[tuple[str, str, NamedTask]]]:
-    """What the service has on each network but the mesh's: (network id, service), and (network id, task id, task)."""
+    """The service's DNS records outside the ingress network: (network id, service) and (network id, task id, task)."""
     service = state.services.get(service_id)
     services = _named_services(state, service) if service else []
     tasks = [
         (attachment.network_id, task.id, _named_task(state, task, attachment))
         for task in state.tasks_of_service(service_id)
-        if _is_here(task)
+        if _may_have_container(task)
         for attachment in task.attachments
         if _has_names(state, attachment.network_id)
     ]
@@ -52,11 +54,11 @@ def _has_names(state: ClusterState, network_id: str) -> bool:
     return network is not None and not network.ingress
 
 
-def _asked_by(names: NetworkNames, own: list[tuple[Task, bool]]) -> NetworkNames:
-    """`own`: the node's tasks, and whether they are confined."""
+def _with_local_clients(names: NetworkNames, local: list[tuple[Task, bool]]) -> NetworkNames:
+    """Add the DNS clients to a zone. `local` pairs each local task with whether all its networks are internal."""
     clients = (
         NameClient(task.id, attachment.address, _nameservers(task), is_confined)
-        for task, is_confined in own
+        for task, is_confined in local
         for attachment in task.attachments
         if attachment.network_id == names.network_id
     )
@@ -64,13 +66,13 @@ def _asked_by(names: NetworkNames, own: list[tuple[Task, bool]]) -> NetworkNames
 
 
 def _named_services(state: ClusterState, service: Service) -> list[tuple[str, NamedService]]:
-    """(network id, the service there) for each network its spec names or a serving task of it is still on."""
+    """(network id, DNS record) for each network that the spec references or that a serving task is still on."""
     tasks = sorted(state.tasks_of_service(service.id), key=lambda task: task.id)
-    starting = _addresses(task for task in tasks if _starts(state, task))
+    starting = _addresses(task for task in tasks if _is_starting(state, task))
     addresses: dict[str, list[str]] = {
         reference.network_id: starting.get(reference.network_id, []) for reference in service.spec.task.networks
     }
-    addresses |= _addresses(task for task in tasks if _serves(state, task))
+    addresses |= _addresses(task for task in tasks if _is_serving(state, task))
     virtual = _virtual_addresses(service)
     aliases = _service_aliases(service)
     return [
@@ -91,15 +93,19 @@ def _addresses(tasks: Iterable[Task]) -> dict[str, list[str]]:
 def _named_task(state: ClusterState, task: Task, attachment: NetworkAttachment) -> NamedTask:
     service = state.services.get(task.service_id)
     of_service = _service_aliases(service).get(attachment.network_id, ()) if service else ()
-    own = tuple(alias for alias in attachment.aliases if alias not in of_service) if _serves(state, task) else ()
+    aliases = (
+        tuple(alias for alias in attachment.aliases if alias not in of_service) if _is_serving(state, task) else ()
+    )
     hostnames = _hostnames(state, task)
-    return NamedTask(task.container_name, attachment.address, own, hostnames, task.endpoint.is_leaving, task.node_id)
+    return NamedTask(
+        task.container_name, attachment.address, aliases, hostnames, task.endpoint.is_leaving, task.node_id
+    )
 
 
 def _hostnames(state: ClusterState, task: Task) -> tuple[str, ...]:
-    """The task's own host names. They count before it serves: members of a cluster must find one another to get ready.
+    """The task's hostnames. They resolve before the task serves, because peers must discover each other to get ready.
 
-    Docker gives them as aliases of the container's endpoint (moby's `daemon/container_operations.go`).
+    Docker registers them as aliases of the container's endpoint (moby's `daemon/container_operations.go`).
     """
     node = state.nodes.get(task.node_id)
     if node is None or not task.status.container_id:
@@ -107,7 +113,7 @@ def _hostnames(state: ClusterState, task: Task) -> tuple[str, ...]:
     try:
         given = expand_template(task.spec.container.hostname, task, node.description)
     except InvalidArgument:
-        # There is a container, so the agent has expanded it: it is of a newer version, which knows more templates.
+        # The container exists, so the agent expanded the template: it is a newer version that supports more syntax.
         given = ""
     names = (task.status.container_id[:_SHORT_ID_LENGTH], given)
     return tuple(name for name in names if name)
@@ -129,16 +135,16 @@ def _nameservers(task: Task) -> tuple[str, ...]:
     return dns.nameservers if dns else ()
 
 
-def _serves(state: ClusterState, task: Task) -> bool:
+def _is_serving(state: ClusterState, task: Task) -> bool:
     return task.endpoint is EndpointState.SERVING and state.is_on_ready_node(task)
 
 
-def _starts(state: ClusterState, task: Task) -> bool:
-    """Whether it has a container that is not ready yet."""
-    has_container = bool(task.status.container_id) and _is_here(task)
+def _is_starting(state: ClusterState, task: Task) -> bool:
+    """Whether the task has a container that is not ready yet."""
+    has_container = bool(task.status.container_id) and _may_have_container(task)
     return has_container and task.endpoint is EndpointState.ABSENT and state.is_on_ready_node(task)
 
 
-def _is_here(task: Task) -> bool:
-    """Whether it may have a container on its node: it has not ended, nor been released to be stopped."""
+def _may_have_container(task: Task) -> bool:
+    """Whether the task may have a container on its node: it is assigned, and its endpoint is not released."""
     return task.status.state >= TaskState.ASSIGNED and not task.is_released

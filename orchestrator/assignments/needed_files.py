@@ -10,13 +10,13 @@ from orchestrator.state.cluster_state import ClusterState
 
 
 def secrets_for(state: ClusterState, node_id: str) -> tuple[Secret, ...]:
-    """The node's secrets, ordered by id; one that was removed meanwhile is absent."""
+    """The secrets that the node needs, ordered by id. Secrets that have since been removed are omitted."""
     needed = {reference.object_id for container in _starting(state, node_id) for reference in container.secrets}
     return tuple(state.secrets[object_id] for object_id in sorted(needed) if object_id in state.secrets)
 
 
 def configs_for(state: ClusterState, node_id: str) -> tuple[ConfigObject, ...]:
-    """The node's configs, ordered by id; one that was removed meanwhile is absent."""
+    """The configs that the node needs, ordered by id. Configs that have since been removed are omitted."""
     needed = {reference.object_id for container in _starting(state, node_id) for reference in container.configs}
     return tuple(state.configs[object_id] for object_id in sorted(needed) if object_id in state.configs)
 

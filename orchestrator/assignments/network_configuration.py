@@ -22,7 +22,7 @@ from orchestrator.state.cluster_state import ClusterState
 
 
 def own_networks(state: ClusterState, node: Node) -> NetworkConfiguration:
-    """The part of the node's configuration that no other node has: its networks, and its tasks as clients of names."""
+    """The node-specific part of the configuration: the node's networks, and its tasks as DNS clients."""
     networks = _networks_of(state, node)
     named = {network.network_id: NetworkNames(network.network_id, network.name) for network in networks}
     for network in networks:
@@ -36,25 +36,25 @@ def own_networks(state: ClusterState, node: Node) -> NetworkConfiguration:
 
 
 def down_nodes(state: ClusterState) -> tuple[str, ...]:
-    """Ids of the nodes that are down, in order."""
+    """Sorted ids of the nodes that are down."""
     return tuple(sorted(node.id for node in state.nodes.values() if node.state is NodeState.DOWN))
 
 
 def tasks_for(state: ClusterState, node_id: str) -> tuple[Task, ...]:
-    """Every task of the node, including ended ones: their containers keep the logs."""
+    """Every task of the node, including terminated tasks, whose containers hold their logs."""
     return tuple(task for task in state.tasks_on_node(node_id) if task.status.state >= TaskState.ASSIGNED)
 
 
 def balanced_service(state: ClusterState, service_id: str) -> BalancedService | None:
-    """The service, if it publishes ports in the mesh, has a virtual address or still drains."""
-    service = _reached_service(state, service_id)
+    """The service's load balancer configuration; None unless it has ingress ports, a VIP or draining tasks."""
+    service = _reachable_service(state, service_id)
     return service if service and _is_balanced(service) else None
 
 
 def reached_services(state: ClusterState) -> Iterator[BalancedService]:
-    """All services by id, including those whose tasks are found by name alone."""
+    """All services, ordered by id, including those whose tasks are reachable only through DNS."""
     leaving = (task.service_id for task in (*state.leaving_tasks, *state.stopping_tasks))
-    found = (_reached_service(state, service_id) for service_id in sorted({*state.services, *leaving}))
+    found = (_reachable_service(state, service_id) for service_id in sorted({*state.services, *leaving}))
     return (service for service in found if service is not None)
 
 
@@ -62,14 +62,14 @@ def _is_balanced(service: BalancedService) -> bool:
     return bool(service.ports or service.virtual_addresses or service.draining or service.lingering)
 
 
-def _reached_service(state: ClusterState, service_id: str) -> BalancedService | None:
-    """The service, with the tasks that nodes have connections to or may begin one to; None if there is neither."""
+def _reachable_service(state: ClusterState, service_id: str) -> BalancedService | None:
+    """The service with the tasks that have or may receive connections; None if it is removed and has no such tasks."""
     serving, draining, lingering = list[Task](), list[Task](), list[Task]()
     for task in state.tasks_of_service(service_id):
         if task.endpoint.is_leaving:
             draining.append(task)
         elif task.endpoint is EndpointState.SERVING:
-            # While its node is silent, nobody is sent to it.
+            # No new connections are routed to a task while its node is unresponsive.
             (serving if state.is_on_ready_node(task) else lingering).append(task)
         elif task.is_released and task.status.is_up:
             lingering.append(task)
@@ -93,14 +93,14 @@ def _http_ports(service: Service, ports: tuple[PortConfig, ...]) -> tuple[HttpPo
     try:
         return http_ports(service.spec.labels, ports)
     except InvalidArgument:
-        # The state accepts any labels.
+        # The state does not validate labels.
         return ()
 
 
 def _virtual_addresses(
     state: ClusterState, service: Service | None, tasks: Sequence[Task]
 ) -> tuple[tuple[str, str], ...]:
-    """The service's own, and those by which its older tasks are still reached."""
+    """The service's current VIPs, and those through which its older tasks are still reachable."""
     own = service.virtual_addresses if service else ()
     addresses = [(network_id, address.partition("/")[0]) for network_id, address in own]
     addresses += [
@@ -109,20 +109,20 @@ def _virtual_addresses(
         for attachment in task.attachments
         if attachment.virtual_address
     ]
-    # Nobody asks for a service by name on the mesh's own network.
-    meshes = [network.id for network in state.networks.values() if network.ingress]
-    return tuple(sorted(dict.fromkeys(pair for pair in addresses if pair[0] not in meshes)))
+    # The ingress network has no DNS names, so no client uses a VIP on it.
+    ingress_ids = [network.id for network in state.networks.values() if network.ingress]
+    return tuple(sorted(dict.fromkeys(pair for pair in addresses if pair[0] not in ingress_ids)))
 
 
 def _endpoints(state: ClusterState, tasks: list[Task], ports: tuple[PortConfig, ...]) -> tuple[Endpoint, ...]:
-    """The endpoints of tasks that are on any network, by task id."""
+    """The endpoints of the tasks that are attached to a network, ordered by task id."""
     return tuple(_endpoint(state, task, ports) for task in sorted(tasks, key=lambda task: task.id) if task.attachments)
 
 
 def _endpoint(state: ClusterState, task: Task, ports: tuple[PortConfig, ...]) -> Endpoint:
     addresses = tuple((attachment.network_id, attachment.address) for attachment in task.attachments)
-    on_mesh = dict(addresses).get(state.ingress.id, "") if state.ingress else ""
-    return Endpoint(task.id, task.name, task.node_id, on_mesh, addresses, _deviating_ports(task, ports))
+    ingress_address = dict(addresses).get(state.ingress.id, "") if state.ingress else ""
+    return Endpoint(task.id, task.name, task.node_id, ingress_address, addresses, _deviating_ports(task, ports))
 
 
 def _deviating_ports(task: Task, ports: tuple[PortConfig, ...]) -> tuple[tuple[str, int, int], ...]:
@@ -131,12 +131,12 @@ def _deviating_ports(task: Task, ports: tuple[PortConfig, ...]) -> tuple[tuple[s
 
 
 def _target(task: Task, port: PortConfig) -> int:
-    """The task's port behind the service's published port; 0 when the task does not listen there."""
+    """The task's target port for the service's published port; 0 if the task does not listen on it."""
     own = [other for other in task.ports if other.protocol == port.protocol]
     for other in own:
         if other.publish_mode is PublishMode.INGRESS and other.published_port == port.published_port:
             return other.target_port
-    # The published number may be newer than the task. All that counts is that the task listens on the target port.
+    # The published port may be newer than the task. It is enough that the task listens on the target port.
     return port.target_port if any(other.target_port == port.target_port for other in own) else 0
 
 
@@ -167,7 +167,7 @@ def _attached(network: Network, gateway: str, attachment_range: str) -> Attached
 
 
 def peers(state: ClusterState) -> tuple[Peer, ...]:
-    """All nodes by id, one per address: a machine that joined again has an old entry beside its new one."""
+    """All nodes, ordered by id, one per address: a host that rejoined has a stale entry as well as its new one."""
     by_address: dict[str, Node] = {}
     members = [node for node in state.nodes.values() if node.is_ready or not node.is_leaving]
     for node in sorted(members, key=lambda node: (node.is_ready, node.created_at)):

@@ -1,4 +1,4 @@
-"""Which names a state gives to which node."""
+"""The DNS records that each node receives."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -27,8 +27,8 @@ NET = Network("net1", "webnet", "10.0.1.0/24", 4097)
 MESH = Network("mesh", "ingress", "10.0.0.0/24", 4096, ingress=True)
 
 
-class Named(Scene):
-    """Two nodes on `webnet`, with services whose tasks the test puts where it wants them."""
+class DnsScene(Scene):
+    """A two-node cluster with the network `webnet`, in which tests place tasks explicitly."""
 
     def __init__(self) -> None:
         gateways = (("mesh", "10.0.0.2"), ("net1", "10.0.1.2"))
@@ -62,8 +62,8 @@ class Named(Scene):
         return common_names(self.state)["net1"]
 
 
-def test_a_service_is_its_virtual_address_and_its_serving_tasks() -> None:
-    scene = Named()
+def test_service_resolves_to_its_vip_and_serving_tasks() -> None:
+    scene = DnsScene()
     web = scene.service()
     for number in (5, 4):
         scene.task(web, number)
@@ -74,8 +74,8 @@ def test_a_service_is_its_virtual_address_and_its_serving_tasks() -> None:
     ]
 
 
-def test_round_robin_has_no_virtual_address() -> None:
-    scene = Named()
+def test_dnsrr_service_has_no_vip() -> None:
+    scene = DnsScene()
     scene.service(mode=EndpointMode.DNSRR)
     assert scene.names.services == (NamedService("web", "", (), ("alias",)),)
 
@@ -89,23 +89,23 @@ def test_round_robin_has_no_virtual_address() -> None:
         {"endpoint": EndpointState.RELEASED},
     ],
 )
-def test_only_what_serves_is_named_by_the_service(fields: dict[str, EndpointState]) -> None:
-    scene = Named()
+def test_service_resolves_only_to_serving_tasks(fields: dict[str, EndpointState]) -> None:
+    scene = DnsScene()
     scene.task(scene.service(), 4, **fields)
     assert scene.names.services[0].addresses == ()
     assert all(not task.aliases for task in scene.names.tasks)
 
 
-def test_tasks_of_a_node_that_is_down_are_not_named() -> None:
-    scene = Named()
+def test_tasks_on_a_down_node_do_not_resolve() -> None:
+    scene = DnsScene()
     scene.task(scene.service(), 4)
     with scene.state.transaction():
         scene.state.put(replace(scene.state.node("n1"), state=NodeState.DOWN))
     assert scene.names.services[0].addresses == ()
 
 
-def test_a_leaving_task_keeps_its_reverse_name_until_it_is_released() -> None:
-    scene = Named()
+def test_draining_task_keeps_its_reverse_lookup_until_released() -> None:
+    scene = DnsScene()
     web = scene.service()
     scene.task(web, 4, endpoint=EndpointState.DRAINING)
     scene.task(web, 5, endpoint=EndpointState.RELEASED)
@@ -115,13 +115,13 @@ def test_a_leaving_task_keeps_its_reverse_name_until_it_is_released() -> None:
 CONTAINER_ID = "0123456789abcdef0123456789abcdef"
 
 
-def hostnames(scene: Named) -> list[tuple[str, ...]]:
+def hostnames(scene: DnsScene) -> list[tuple[str, ...]]:
     return [task.hostnames for task in scene.names.tasks]
 
 
 @pytest.mark.parametrize("endpoint", [EndpointState.ABSENT, EndpointState.SERVING])
-def test_a_container_is_found_by_what_it_calls_itself_before_it_serves(endpoint: EndpointState) -> None:
-    scene = Named()
+def test_container_hostnames_resolve_before_the_task_serves(endpoint: EndpointState) -> None:
+    scene = DnsScene()
     container = ContainerSpec("x", hostname="db-{{.Task.Slot}}")
     web = scene.service()
     spec = replace(web.spec.task, container=container)
@@ -132,9 +132,9 @@ def test_a_container_is_found_by_what_it_calls_itself_before_it_serves(endpoint:
 
 
 @pytest.mark.parametrize("mode", list(EndpointMode))
-def test_while_nothing_serves_a_service_is_the_tasks_that_start(mode: EndpointMode) -> None:
-    """A database's members are healthy only once they have found one another."""
-    scene = Named()
+def test_service_resolves_to_starting_tasks_while_none_serves(mode: EndpointMode) -> None:
+    """A database's members become healthy only after they have discovered one another."""
+    scene = DnsScene()
     db = scene.service(mode=mode)
     starting = TaskStatus(TaskState.STARTING, container_id=CONTAINER_ID)
     for number in (5, 4):
@@ -146,8 +146,8 @@ def test_while_nothing_serves_a_service_is_the_tasks_that_start(mode: EndpointMo
     assert list(scene.names.services[0].addresses) == ["10.0.1.5"]
 
 
-def test_without_a_container_there_is_nothing_to_call_itself() -> None:
-    scene = Named()
+def test_task_without_a_container_has_no_hostnames() -> None:
+    scene = DnsScene()
     web = scene.service()
     container = ContainerSpec("x", hostname="{{.No.Such}}")
     status = TaskStatus(TaskState.PREPARING)
@@ -155,8 +155,8 @@ def test_without_a_container_there_is_nothing_to_call_itself() -> None:
     assert hostnames(scene) == [()]
 
 
-def test_a_hostname_that_only_a_newer_agent_can_fill_in_is_no_name() -> None:
-    scene = Named()
+def test_hostname_template_from_a_newer_version_is_skipped() -> None:
+    scene = DnsScene()
     web = scene.service()
     container = ContainerSpec("x", hostname="{{.Not.Yet}}")
     status = TaskStatus(TaskState.RUNNING, container_id=CONTAINER_ID)
@@ -164,8 +164,8 @@ def test_a_hostname_that_only_a_newer_agent_can_fill_in_is_no_name() -> None:
     assert hostnames(scene) == [("0123456789ab",)]
 
 
-def test_the_revision_that_knows_a_container_has_its_names() -> None:
-    scene = Named()
+def test_container_creation_bumps_the_network_revision_once() -> None:
+    scene = DnsScene()
     scene.task(scene.service(), 4, status=TaskStatus(TaskState.PREPARING), endpoint=EndpointState.ABSENT)
     before = scene.state.network_revision
     ready = TaskStatus(TaskState.READY, container_id=CONTAINER_ID)
@@ -177,8 +177,8 @@ def test_the_revision_that_knows_a_container_has_its_names() -> None:
     assert scene.state.network_revision == known
 
 
-def test_a_container_on_the_mesh_alone_has_no_names_to_be_told_of() -> None:
-    scene = Named()
+def test_ingress_only_container_does_not_bump_the_network_revision() -> None:
+    scene = DnsScene()
     on_mesh = (NetworkAttachment("mesh", "10.0.0.4"),)
     preparing = TaskStatus(TaskState.PREPARING)
     scene.task(scene.service(), 4, status=preparing, endpoint=EndpointState.ABSENT, attachments=on_mesh)
@@ -187,8 +187,8 @@ def test_a_container_on_the_mesh_alone_has_no_names_to_be_told_of() -> None:
     assert scene.state.network_revision == before
 
 
-def test_a_node_gets_the_networks_it_carries_and_its_own_askers() -> None:
-    scene = Named()
+def test_node_receives_zones_of_its_networks_with_its_local_clients() -> None:
+    scene = DnsScene()
     web = scene.service()
     container = ContainerSpec("x", dns=DNSConfig(("9.9.9.9",)))
     scene.task(web, 4, spec=replace(web.spec.task, container=container))
@@ -203,7 +203,7 @@ def test_a_node_gets_the_networks_it_carries_and_its_own_askers() -> None:
     ("networks", "is_confined"), [(("inner",), True), (("inner", "net1"), False), (("inner", "mesh"), False)]
 )
 def test_a_task_is_confined_where_all_its_networks_are_internal(networks: tuple[str, ...], is_confined: bool) -> None:
-    scene = Named()
+    scene = DnsScene()
     scene.apply(CreateNetwork(Network("inner", "inner", "10.0.2.0/24", 4098, internal=True)))
     attachments = tuple(NetworkAttachment(network_id, f"10.0.{n}.5") for n, network_id in enumerate(networks))
     scene.task(scene.service(), 5, attachments=attachments)
@@ -212,14 +212,14 @@ def test_a_task_is_confined_where_all_its_networks_are_internal(networks: tuple[
     assert names.clients == (NameClient("task5", "10.0.0.5", is_confined=is_confined),)
 
 
-def test_the_meshs_own_network_has_no_names() -> None:
-    scene = Named()
+def test_ingress_network_has_no_dns_records() -> None:
+    scene = DnsScene()
     scene.task(scene.service(), 4)
     assert list(common_names(scene.state)) == ["net1"]
 
 
-def test_the_revision_that_withdraws_a_task_has_it_out_of_the_names() -> None:
-    scene = Named()
+def test_withdrawal_revision_removes_the_task_from_dns() -> None:
+    scene = DnsScene()
     scene.task(scene.service(), 4)
     before = configuration_for(scene.state, "n1")
     scene.apply(SetDesiredState("task4", TaskState.SHUTDOWN))
@@ -229,8 +229,8 @@ def test_the_revision_that_withdraws_a_task_has_it_out_of_the_names() -> None:
     assert after.names[0].services[0].addresses == ()
 
 
-def withdrawn(scene: Named, **labels: str) -> None:
-    """A task whose withdrawal every node has acknowledged, now."""
+def withdrawn(scene: DnsScene, **labels: str) -> None:
+    """Create a task, withdraw it, and have every node acknowledge the withdrawal."""
     scene.task(scene.service(labels=labels), 4)
     scene.apply(SetDesiredState("task4", TaskState.SHUTDOWN))
     scene.hear()
@@ -238,20 +238,20 @@ def withdrawn(scene: Named, **labels: str) -> None:
     scene.apply(ConfirmWithdrawal("task4"))
 
 
-def test_a_task_with_names_rests_longer_than_an_answer_lives() -> None:
-    scene = Named()
+def test_release_waits_longer_than_the_dns_ttl() -> None:
+    scene = DnsScene()
     withdrawn(scene)
     confirmed = scene.now
     assert reconcile(scene.situation).actions == ()
     assert reconcile(scene.situation).wake_at == confirmed + NAMES_REST_S
-    # Resolvers that count in whole seconds keep an answer up to a second longer.
+    # Resolvers with a one-second clock cache a response up to a second longer.
     assert NAMES_REST_S > TTL_S + 1.0
     scene.now = confirmed + NAMES_REST_S
     assert reconcile(scene.situation).actions == (ReleaseEndpoint("task4"),)
 
 
-def test_where_nodes_count_who_has_looked_it_up_it_rests_no_longer_than_that() -> None:
-    scene = Named()
+def test_release_skips_the_ttl_wait_when_nodes_track_dns_clients() -> None:
+    scene = DnsScene()
     withdrawn(scene)
     scene.hear("n1", flows=(("task4", 1),), counts_askers=True)
     scene.hear("n2", counts_askers=True)
@@ -261,16 +261,16 @@ def test_where_nodes_count_who_has_looked_it_up_it_rests_no_longer_than_that() -
 
 
 @pytest.mark.parametrize("labels", [{"swarm.drain": "off"}, {"swarm.drain-timeout": "2s"}, {"swarm.drain-idle": "0s"}])
-def test_but_not_where_the_drain_does_not_wait_for_them(labels: dict[str, str]) -> None:
-    scene = Named()
+def test_ttl_wait_applies_when_the_drain_does_not_cover_dns_clients(labels: dict[str, str]) -> None:
+    scene = DnsScene()
     withdrawn(scene, **labels)
     confirmed = scene.now
     scene.hear(counts_askers=True)
     assert reconcile(scene.situation).wake_at == confirmed + NAMES_REST_S
 
 
-def test_where_clients_repeat_their_requests_it_rests_only_while_another_node_counts_anybody() -> None:
-    scene = Named()
+def test_with_retrying_clients_ttl_wait_lasts_only_while_another_node_reports_flows() -> None:
+    scene = DnsScene()
     withdrawn(scene, **{"swarm.drain-idle": "0s"})
     confirmed = scene.now
     own = scene.state.task("task4").node_id
@@ -283,9 +283,11 @@ def test_where_clients_repeat_their_requests_it_rests_only_while_another_node_co
 
 
 @pytest.mark.parametrize(("resolved", "is_released"), [((), True), (("task4",), False)])
-def test_a_balanced_connection_is_not_taken_for_a_dns_client(resolved: tuple[str, ...], is_released: bool) -> None:
-    """A proxy reaches a task through its node's balancer when it uses the address of an ended task."""
-    scene = Named()
+def test_load_balanced_connection_is_not_mistaken_for_a_dns_client(
+    resolved: tuple[str, ...], is_released: bool
+) -> None:
+    """A proxy reaches a task through its node's load balancer when it uses the address of a terminated task."""
+    scene = DnsScene()
     withdrawn(scene, **{"swarm.drain-idle": "0s"})
     other = next(node_id for node_id in scene.state.nodes if node_id != scene.state.task("task4").node_id)
     scene.hear(counts_askers=True, counts_all_askers=True)
@@ -293,16 +295,16 @@ def test_a_balanced_connection_is_not_taken_for_a_dns_client(resolved: tuple[str
     assert bool(reconcile(scene.situation).actions) == is_released
 
 
-def test_nor_beside_a_node_of_an_older_version() -> None:
-    scene = Named()
+def test_ttl_wait_applies_with_a_node_of_an_older_version() -> None:
+    scene = DnsScene()
     withdrawn(scene)
     confirmed = scene.now
     scene.hear("n1", counts_askers=True)
     assert reconcile(scene.situation).wake_at == confirmed + NAMES_REST_S
 
 
-def test_nor_while_a_node_is_silent_that_may_have_named_it() -> None:
-    scene = Named()
+def test_ttl_wait_applies_while_a_node_is_unresponsive() -> None:
+    scene = DnsScene()
     withdrawn(scene)
     scene.hear(counts_askers=True)
     scene.now += 60.0
@@ -312,16 +314,16 @@ def test_nor_while_a_node_is_silent_that_may_have_named_it() -> None:
     assert reconcile(scene.situation).wake_at == scene.now + NAMES_REST_S
 
 
-def test_even_one_that_is_not_to_drain() -> None:
-    scene = Named()
+def test_ttl_wait_applies_with_drain_disabled() -> None:
+    scene = DnsScene()
     withdrawn(scene, **{"swarm.drain": "off"})
     assert reconcile(scene.situation).actions == ()
     scene.now += NAMES_REST_S
     assert reconcile(scene.situation).actions == (ReleaseEndpoint("task4"),)
 
 
-def test_a_service_that_asks_for_no_withdrawal_does_not_rest() -> None:
-    scene = Named()
+def test_no_ttl_wait_with_withdrawal_disabled() -> None:
+    scene = DnsScene()
     scene.task(scene.service(labels={"swarm.withdraw": "off"}), 4)
     scene.apply(SetDesiredState("task4", TaskState.SHUTDOWN))
     scene.hear()
@@ -329,8 +331,8 @@ def test_a_service_that_asks_for_no_withdrawal_does_not_rest() -> None:
     assert reconcile(scene.situation).actions == (ReleaseEndpoint("task4"),)
 
 
-def test_the_rest_is_over_before_open_connections_are() -> None:
-    scene = Named()
+def test_open_connections_delay_release_beyond_the_ttl_wait() -> None:
+    scene = DnsScene()
     withdrawn(scene)
     scene.now += NAMES_REST_S
     scene.hear("n1", flows=(("task4", 1),))

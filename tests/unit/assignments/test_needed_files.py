@@ -1,4 +1,4 @@
-"""A node is given the files of tasks it is yet to start, and no others."""
+"""A node receives only the secrets and configs of tasks that it has yet to start."""
 
 import pytest
 
@@ -30,32 +30,32 @@ def scene_with_task() -> Scene:
     return scene
 
 
-def given(scene: Scene, node_id: str) -> list[str]:
+def files_for(scene: Scene, node_id: str) -> list[str]:
     return [
         *(secret.name for secret in secrets_for(scene.state, node_id)),
         *(config.name for config in configs_for(scene.state, node_id)),
     ]
 
 
-def test_only_the_task_s_node_is_given_only_the_task_s_files() -> None:
+def test_only_the_assigned_node_receives_only_referenced_files() -> None:
     scene = scene_with_task()
-    assert given(scene, "n1") == []
+    assert files_for(scene, "n1") == []
     scene.apply(AssignTask("t1", "n1"))
-    assert given(scene, "n1") == ["key", "conf"]
-    assert given(scene, "n2") == []
+    assert files_for(scene, "n1") == ["key", "conf"]
+    assert files_for(scene, "n2") == []
 
 
 @pytest.mark.parametrize("state", [TaskState.STARTING, TaskState.RUNNING, TaskState.FAILED])
-def test_a_task_that_has_its_files_is_not_sent_them_again(state: TaskState) -> None:
+def test_files_are_not_resent_once_the_task_starts(state: TaskState) -> None:
     scene = scene_with_task()
     scene.apply(AssignTask("t1", "n1"))
     scene.report("t1", TaskState.PREPARING)
-    assert given(scene, "n1") == ["key", "conf"]
+    assert files_for(scene, "n1") == ["key", "conf"]
     scene.report("t1", state)
-    assert given(scene, "n1") == []
+    assert files_for(scene, "n1") == []
 
 
-def test_an_unwanted_task_is_given_nothing() -> None:
+def test_shut_down_task_receives_no_files() -> None:
     scene = scene_with_task()
     scene.apply(AssignTask("t1", "n1"), SetDesiredState("t1", TaskState.SHUTDOWN))
-    assert given(scene, "n1") == []
+    assert files_for(scene, "n1") == []

@@ -1,4 +1,4 @@
-"""What each node's data plane and agent are told."""
+"""The configuration that each node's data plane and agent receive."""
 
 import pytest
 
@@ -23,7 +23,7 @@ from tests.builders import Scene, a_node, a_spec
 
 
 def a_scene() -> Scene:
-    """Two nodes with a running task each; nobody has acknowledged anything since."""
+    """Two nodes with one running task each. No node has acknowledged the current revision."""
     scene = Scene([a_node("n1", address="10.9.0.1"), a_node("n2", address="10.9.0.2")])
     scene.create(a_spec(replicas=2, ports=(PortConfig(80, 8080),)))
     decide(scene)
@@ -36,7 +36,7 @@ def decide(scene: Scene) -> None:
     scene.apply(*loop.reconcile(scene.situation).actions)
 
 
-def test_a_node_carries_ingress_and_knows_its_peers() -> None:
+def test_node_has_the_ingress_network_and_its_peers() -> None:
     scene = a_scene()
     configuration = configuration_for(scene.state, "n1")
     (network,) = configuration.networks
@@ -45,7 +45,7 @@ def test_a_node_carries_ingress_and_knows_its_peers() -> None:
     assert configuration.revision == scene.state.network_revision
 
 
-def test_a_machine_that_joined_again_is_one_peer_and_never_its_own() -> None:
+def test_rejoined_host_is_a_single_peer_and_never_its_own() -> None:
     scene = Scene([a_node("z-old", address="10.9.0.1", state=NodeState.DOWN), a_node("n2", address="10.9.0.2")])
     scene.now += 1.0
     scene.apply(AddNode(a_node("n1", address="10.9.0.1")))
@@ -72,13 +72,13 @@ def test_every_node_balances_over_all_serving_tasks() -> None:
         ((PortConfig(8080, 80),), (PortConfig(9090, 80),), (("tcp", 80, 8080),)),
         ((PortConfig(8080),), (PortConfig(9090),), (("tcp", 30000, 8080),)),
         ((PortConfig(8080, 80),), (PortConfig(8080, 80), PortConfig(9090, 90)), (("tcp", 90, 0),)),
-        # It listens there: why not serve under the new number at once?
+        # The task already listens on the target port, so it serves the new published port immediately.
         ((PortConfig(8080, 80),), (PortConfig(8080, 81),), ()),
         ((PortConfig(8080),), (PortConfig(8080, 81),), ()),
         ((PortConfig(8080, 80),), (PortConfig(8080, 80, "udp"),), (("udp", 80, 0),)),
     ],
 )
-def test_while_ports_change_old_tasks_are_sent_to_where_they_listen(
+def test_old_tasks_keep_their_target_ports_during_a_port_change(
     before: tuple[PortConfig, ...], after: tuple[PortConfig, ...], deviating: tuple[tuple[str, int, int], ...]
 ) -> None:
     scene = Scene([a_node("n1")])
@@ -94,7 +94,7 @@ def test_while_ports_change_old_tasks_are_sent_to_where_they_listen(
 
 
 @pytest.mark.parametrize(("value", "ports"), [("http", (HttpPort(80),)), ("unreadable", ())])
-def test_a_label_gives_the_ports_to_the_http_ingress(value: str, ports: tuple[HttpPort, ...]) -> None:
+def test_label_assigns_ports_to_the_http_ingress(value: str, ports: tuple[HttpPort, ...]) -> None:
     scene = Scene([a_node("n1")])
     spec = a_spec(ports=(PortConfig(8080, 80),))
     scene.create(replace(spec, labels=(("swarm.ingress", value),)))
@@ -112,7 +112,7 @@ def test_a_withdrawn_task_drains_and_gets_no_new_connections() -> None:
     assert (len(balanced.endpoints), len(balanced.draining)) == (1, 1)
 
 
-def test_tasks_of_a_dead_node_are_not_balanced_to() -> None:
+def test_tasks_on_a_down_node_get_no_new_connections() -> None:
     scene = a_scene()
     scene.apply(SetNodeState("n1", NodeState.DOWN))
     (balanced,) = balanced_services(scene.state)
@@ -120,7 +120,7 @@ def test_tasks_of_a_dead_node_are_not_balanced_to() -> None:
     assert [endpoint.node_id for endpoint in balanced.lingering] == ["n1"]
 
 
-def test_a_removed_service_drains_on() -> None:
+def test_removed_service_keeps_draining() -> None:
     scene = a_scene()
     scene.apply(RemoveService("web-id"))
     (balanced,) = balanced_services(scene.state)
@@ -128,7 +128,7 @@ def test_a_removed_service_drains_on() -> None:
     assert len(balanced.draining) == 2
 
 
-def test_what_may_be_stopped_lingers_until_it_has_ended() -> None:
+def test_released_task_lingers_until_it_terminates() -> None:
     scene = a_scene()
     first, second = scene.state.tasks_of_service("web-id")
     scene.apply(RemoveService("web-id"))
@@ -145,7 +145,7 @@ def test_what_may_be_stopped_lingers_until_it_has_ended() -> None:
     assert balanced_services(scene.state) == ()
 
 
-def test_a_node_is_told_of_its_own_tasks_history_included() -> None:
+def test_node_receives_its_tasks_including_terminated_ones() -> None:
     scene = a_scene()
     (task,) = tasks_for(scene.state, "n1")
     scene.report(task.id, TaskState.FAILED)
