@@ -15,7 +15,7 @@ MIN_CERTIFICATE_EXPIRY_S = 3600.0
 
 
 def validate_cluster_spec(spec: ClusterSpec) -> None:
-    """Raise `InvalidArgument` for settings that make no sense."""
+    """Raise `InvalidArgument` for out-of-range settings."""
     if spec.node_certificate_expiry < MIN_CERTIFICATE_EXPIRY_S:
         raise InvalidArgument("minimum certificate expiry time is: 1h0m0s")
     if spec.heartbeat_period < 0:
@@ -23,7 +23,7 @@ def validate_cluster_spec(spec: ClusterSpec) -> None:
 
 
 class RotationStep(Enum):
-    """What new settings mean for the root certificate."""
+    """The effect of a settings update on root CA rotation."""
 
     NONE = "none"
     BEGIN = "begin"
@@ -31,10 +31,10 @@ class RotationStep(Enum):
 
 
 def rotation_step(cluster: Cluster, spec: ClusterSpec, signing_key: str) -> RotationStep:
-    """What to do about the root when these settings replace the cluster's. Raises `InvalidArgument`.
+    """Decide how a settings update affects root CA rotation. Raises `InvalidArgument`.
 
     `signing_key` belongs to `spec.signing_certificate`. Behaves as swarmkit's `manager/controlapi/ca_rotation.go`,
-    except that a client may send back the settings as it saw them, without the key.
+    except that a client may resubmit the settings that it read, which lack the key.
     """
     chosen = spec.signing_certificate
     if not chosen:
@@ -53,7 +53,7 @@ def rotation_step(cluster: Cluster, spec: ClusterSpec, signing_key: str) -> Rota
 
 
 def leave_refusal(managers: Sequence[Node] | None) -> str:
-    """Why a manager may leave only by force. `managers` is None when this manager does not run and knows none."""
+    """The error for a manager that leaves without `--force`. `managers` is None if this manager is not running."""
     text = "You are attempting to leave the swarm on a node that is participating as a manager. "
     if managers is None:
         text += "Doing so may lose the consensus of your cluster. "
@@ -77,15 +77,15 @@ def leave_refusal(managers: Sequence[Node] | None) -> str:
 
 
 def check_role_change(node: Node, spec: NodeSpec, managers: Sequence[Node]) -> None:
-    """Raise `FailedPrecondition` when the spec demotes a manager that the others need.
+    """Raise `FailedPrecondition` if the spec demotes the last manager, or one that the quorum needs.
 
-    `managers` are all managers, including the node. Texts are swarmkit's (`manager/controlapi/node.go`).
+    `managers` are all managers, including the node. Messages are swarmkit's (`manager/controlapi/node.go`).
     """
     if node.spec.role is not NodeRole.MANAGER or spec.role is not NodeRole.WORKER:
         return
-    staying = [manager for manager in managers if manager.id != node.id]
-    if not staying:
+    remaining = [manager for manager in managers if manager.id != node.id]
+    if not remaining:
         raise FailedPrecondition(LAST_MANAGER)
-    reachable = sum(manager.reachability is Reachability.REACHABLE for manager in staying)
-    if node.role is NodeRole.MANAGER and 2 * reachable <= len(staying):
+    reachable = sum(manager.reachability is Reachability.REACHABLE for manager in remaining)
+    if node.role is NodeRole.MANAGER and 2 * reachable <= len(remaining):
         raise FailedPrecondition(LOSS_OF_QUORUM)

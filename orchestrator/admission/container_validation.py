@@ -12,12 +12,12 @@ from orchestrator.model.container import ContainerSpec, DNSConfig, FileReference
 from orchestrator.model.errors import InvalidArgument, NotSupported
 
 MAX_IMAGE_LENGTH = 1024
-"""More than any valid reference has: a host, a repository, a tag of 128 characters, a digest."""
+"""Longer than any valid reference: a host, a repository, a 128-character tag and a digest."""
 MAX_REPOSITORY_LENGTH = 255
 """distribution's `RepositoryNameTotalLengthMax`."""
 MIN_HEALTH_DURATION_S = 0.001
 
-# The grammar of an image reference, by distribution's `reference/regexp.go`, in the form users write.
+# The grammar of an image reference in its familiar form, from distribution's `reference/regexp.go`.
 _PATH_PART = r"[a-z0-9]+(?:(?:[._]|__|[-]+)[a-z0-9]+)*"
 _DOMAIN = r"(?:[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])?|\[[a-fA-F0-9:]+\])(?::[0-9]+)?"
 _IMAGE = re.compile(
@@ -29,7 +29,7 @@ _IMAGE_ID = re.compile(r"[0-9a-f]{64}")
 
 
 def validate_references(container: ContainerSpec) -> None:
-    """Raise `InvalidArgument` for the first incomplete secret or config, or the first two with one target."""
+    """Raise `InvalidArgument` for an incomplete secret or config reference, or for two with the same target."""
     _validate_references("secret", container.secrets)
     _validate_references("config", container.configs)
 
@@ -52,14 +52,16 @@ def _validate_references(kind: str, references: Iterable[FileReference]) -> None
 
 
 def validate_container(container: ContainerSpec) -> None:
-    """Raise `InvalidArgument` with the first thing wrong with a container whose templates are filled in, and
-    `NotSupported` for what would be ignored."""
+    """Validate a container spec whose templates are expanded.
+
+    Raises `InvalidArgument` for the first error, and `NotSupported` for settings that would be ignored.
+    """
     if not container.image:
         raise InvalidArgument("ContainerSpec: image reference must be provided")
     _validate_image(container.image)
     if container.stop_grace_period is not None and container.stop_grace_period < 0:
         raise InvalidArgument("ContainerSpec: stop-grace-period cannot be negative")
-    _refuse_unsupported(container)
+    _reject_unsupported(container)
     _validate_mounts(container.mounts)
     _validate_healthcheck(container.healthcheck)
     if container.dns is not None:
@@ -73,7 +75,7 @@ def _validate_image(image: str) -> None:
 
 
 def _validate_dns(dns: DNSConfig) -> None:
-    """Check what the CLI checks (`opts.ValidateIPAddress`), and that no text breaks a line of resolv.conf."""
+    """Apply the CLI's checks (`opts.ValidateIPAddress`), and reject values that would corrupt resolv.conf."""
     for nameserver in dns.nameservers:
         try:
             ip_address(nameserver)
@@ -87,8 +89,8 @@ def _validate_dns(dns: DNSConfig) -> None:
             raise InvalidArgument(f"ContainerSpec: {option!r} is not a valid DNS option")
 
 
-def _refuse_unsupported(container: ContainerSpec) -> None:
-    """Refuse what swarm mode has and these nodes do not: if it were ignored, it would fail later or mislead."""
+def _reject_unsupported(container: ContainerSpec) -> None:
+    """Reject swarm mode features that these nodes lack. Ignoring them would fail later or mislead the user."""
     if container.isolation:
         raise NotSupported(f"isolation '{container.isolation}' is not supported: the nodes run Linux")
     if container.security.has_credential_spec or any(config.runtime for config in container.configs):

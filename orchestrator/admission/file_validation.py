@@ -14,7 +14,7 @@ _MAX_BYTES = {FileKind.SECRET: MAX_SECRET_BYTES, FileKind.CONFIG: MAX_CONFIG_BYT
 
 
 def validate_file(kind: FileKind, name: str, payload: bytes) -> None:
-    """Raise `InvalidArgument` with the first thing wrong."""
+    """Raise `InvalidArgument` for an invalid name or size."""
     if not name:
         raise InvalidArgument("name must be provided")
     if len(name) > MAX_NAME_LENGTH or not _NAME.fullmatch(name):

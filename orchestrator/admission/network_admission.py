@@ -19,75 +19,75 @@ from orchestrator.model.replacing import replace
 from orchestrator.state.cluster_state import ClusterState
 
 SMALLEST_SUBNET = 29
-"""Prefix length. It leaves room for the gateways of a few nodes, a virtual address and a task."""
+"""Prefix length of the smallest subnet with room for a few node gateways, a VIP and a task."""
 
-_REFUSED_OPTIONS = {
+_UNSUPPORTED_OPTIONS = {
     "encrypted": "encrypted overlay networks are not supported",
     OPTION_VNI: "VXLAN identifiers are chosen by the cluster",
 }
-_NOT_FOR_NETWORKS = (
+_SPECIAL_PURPOSE_RANGES = (
     ("this host", IPv4Network("0.0.0.0/8")),
     ("loopback", IPv4Network("127.0.0.0/8")),
     ("multicast", IPv4Network("224.0.0.0/4")),
     ("broadcast and future use", IPv4Network("240.0.0.0/4")),
 )
-"""Addresses that no interface may have (RFC 6890). Engines would make a bridge with any of them."""
+"""Special-purpose ranges that no interface may use (RFC 6890). The engine would create a bridge with any of them."""
 
 
 def admit_network(
     state: ClusterState,
     cluster: Cluster,
-    wish: Network,
+    requested: Network,
     network_id: str,
     node_subnets: Collection[str] = (),
 ) -> Network:
-    """The network as it is to be created. Raises the `ClusterError` for which it cannot be.
+    """Validate a requested network and allocate its id, subnet and VNI. Raises a `ClusterError` if it is rejected.
 
-    `wish` has what the user asked for, and is empty where the cluster chooses.
+    `requested` has the user's settings; the fields that the cluster allocates are empty.
     """
-    validate_name(wish.name)
-    if wish.ingress and wish.attachable:
+    validate_name(requested.name)
+    if requested.ingress and requested.attachable:
         raise InvalidArgument("ingress network cannot be attachable")
-    if wish.ingress and (present := state.ingress) is not None:
+    if requested.ingress and (present := state.ingress) is not None:
         raise AlreadyExists(f"ingress network ({present.id}) is already present")
-    for option, _ in wish.options:
-        if option in _REFUSED_OPTIONS:
-            raise InvalidArgument(_REFUSED_OPTIONS[option])
-    if not re.fullmatch(r"[0-9]{1,9}", mtu := dict(wish.options).get(OPTION_MTU, "0")):
+    for option, _ in requested.options:
+        if option in _UNSUPPORTED_OPTIONS:
+            raise InvalidArgument(_UNSUPPORTED_OPTIONS[option])
+    if not re.fullmatch(r"[0-9]{1,9}", mtu := dict(requested.options).get(OPTION_MTU, "0")):
         raise InvalidArgument(f"invalid MTU value: {mtu}")
-    subnet = _subnet(state, state.networks.values(), cluster, wish, node_subnets)
-    gateway = _address("gateway", wish.gateway, subnet) if wish.gateway else ""
-    _check_reserved(wish.reserved_addresses, subnet, gateway)
-    kept = [gateway] if gateway else []
-    kept += [address for _, address in wish.reserved_addresses]
+    subnet = _subnet(state, state.networks.values(), cluster, requested, node_subnets)
+    gateway = _address("gateway", requested.gateway, subnet) if requested.gateway else ""
+    _check_reserved(requested.reserved_addresses, subnet, gateway)
+    reserved = [gateway] if gateway else []
+    reserved += [address for _, address in requested.reserved_addresses]
     return replace(
-        wish,
+        requested,
         id=network_id,
         subnet=subnet,
         vni=free_vni(state.networks.values()),
         gateway=gateway,
-        address_range=_address_range(wish.address_range, subnet, kept),
+        address_range=_address_range(requested.address_range, subnet, reserved),
     )
 
 
-def is_subnet_leaving(state: ClusterState, cluster: Cluster, wish: Network) -> bool:
-    """Whether only removed networks, whose last tasks have not ended, hold the subnet."""
-    staying = [network for network in state.networks.values() if not network.removing]
-    if len(staying) == len(state.networks):
+def is_subnet_pending_release(state: ClusterState, cluster: Cluster, requested: Network) -> bool:
+    """Whether the subnet is blocked only by removed networks whose last tasks have not terminated."""
+    remaining = [network for network in state.networks.values() if not network.removing]
+    if len(remaining) == len(state.networks):
         return False
     try:
-        _subnet(state, staying, cluster, wish)
+        _subnet(state, remaining, cluster, requested)
     except ClusterError:
         return False
     try:
-        _subnet(state, state.networks.values(), cluster, wish)
+        _subnet(state, state.networks.values(), cluster, requested)
     except ClusterError:
         return True
     return False
 
 
 def check_node_address(state: ClusterState, address: str) -> None:
-    """Raise `InvalidArgument` when a network's subnet holds the address: nobody could reach the node."""
+    """Raise `InvalidArgument` if the address is inside a network's subnet, which would make the node unreachable."""
     for network in state.networks.values():
         if IPv4Address(address) in IPv4Network(network.subnet):
             raise InvalidArgument(
@@ -100,11 +100,11 @@ def _subnet(
     state: ClusterState,
     networks: Collection[Network],
     cluster: Cluster,
-    wish: Network,
+    requested: Network,
     node_subnets: Collection[str] = (),
 ) -> str:
-    """The subnet for the wish beside the `networks`."""
-    if not wish.subnet:
+    """Validate or allocate a subnet for `requested` that does not overlap `networks`."""
+    if not requested.subnet:
         addresses = [node.address for node in state.nodes.values()]
         found = free_subnet(cluster, networks, addresses, node_subnets)
         if found is None:
@@ -113,17 +113,19 @@ def _subnet(
                 "to assign to the network"
             )
         return found
-    subnet = _parse_subnet("subnet", wish.subnet)
+    subnet = _parse_subnet("subnet", requested.subnet)
     if subnet.prefixlen > SMALLEST_SUBNET:
-        raise InvalidArgument(f"invalid subnet {wish.subnet}: an overlay network needs at least a /{SMALLEST_SUBNET}")
-    for use, kept in _NOT_FOR_NETWORKS:
-        if subnet.overlaps(kept):
-            raise InvalidArgument(f"invalid subnet {wish.subnet}: {kept} is reserved for {use}")
+        raise InvalidArgument(
+            f"invalid subnet {requested.subnet}: an overlay network needs at least a /{SMALLEST_SUBNET}"
+        )
+    for use, reserved in _SPECIAL_PURPOSE_RANGES:
+        if subnet.overlaps(reserved):
+            raise InvalidArgument(f"invalid subnet {requested.subnet}: {reserved} is reserved for {use}")
     for node in state.nodes.values():
         if node.address and IPv4Address(node.address) in subnet:
             raise InvalidArgument(
-                f"invalid subnet {wish.subnet}: node {node.description.hostname} has the address {node.address} and "
-                "would become unreachable"
+                f"invalid subnet {requested.subnet}: node {node.description.hostname} has the address "
+                f"{node.address} and would become unreachable"
             )
     others = [network for network in networks if overlaps(str(subnet), network.subnet)]
     if others and all(network.removing for network in others):
@@ -143,7 +145,7 @@ def _address_range(text: str, subnet: str, taken: Iterable[str]) -> str:
     whole = IPv4Network(subnet)
     if not part.subnet_of(whole):
         raise InvalidArgument(f"no matching subnet for range {text}")
-    # No node has the first address: by Docker's custom it is the gateway's.
+    # The first host address is never allocated: by Docker's convention it is the gateway's.
     ends = (whole[0], whole[1], whole[-1])
     unusable = {*ends, *map(IPv4Address, taken)}
     if part.num_addresses <= len(unusable) and unusable.issuperset(part):

@@ -18,7 +18,7 @@ from orchestrator.state.ports import port_conflicts
 
 
 def admit_service(state: ClusterState, spec: ServiceSpec, service: Service | None = None) -> None:
-    """Raise the `ClusterError` that keeps the spec from becoming a new service, or the next spec of `service`."""
+    """Raise a `ClusterError` if the spec is not admissible for a new service, or as an update of `service`."""
     _check_networks(state, spec)
     if service is not None:
         if service.spec.mode is not spec.mode:
@@ -31,7 +31,7 @@ def admit_service(state: ClusterState, spec: ServiceSpec, service: Service | Non
 
 
 def admit_rollback(state: ClusterState, service: Service) -> None:
-    """Raise the `ClusterError` that prevents a rollback: no previous spec, or one that names something removed."""
+    """Raise a `ClusterError` if there is no previous spec, or if it references a removed object."""
     if service.previous_spec is None:
         raise FailedPrecondition(f"service {service.id} does not have a previous spec")
     check_networks_exist(state, service.previous_spec)
@@ -39,7 +39,7 @@ def admit_rollback(state: ClusterState, service: Service) -> None:
 
 
 def _check_networks(state: ClusterState, spec: ServiceSpec) -> None:
-    # In the first milliseconds of a cluster there is no such network yet. That is no reason to refuse.
+    # A new cluster has no ingress network for its first milliseconds, which must not cause a rejection.
     was_removed = state.ingress is None and state.cluster is not None and state.cluster.has_had_ingress
     if was_removed and any(port.publish_mode is PublishMode.INGRESS for port in spec.ports):
         raise FailedPrecondition("service needs ingress network, but no ingress network is present")
@@ -58,11 +58,11 @@ def _check_ports(state: ClusterState, spec: ServiceSpec, service: Service | None
 
 
 def update_actions(state: ClusterState, service: Service, version: int, spec: ServiceSpec) -> tuple[UpdateService, ...]:
-    """The actions of one batch that update the service, so that a rollback leads to the last different version.
+    """The batch that updates the service while keeping the last different version as the rollback target.
 
-    In Docker, the way back after an update that changes nothing, such as a second `stack deploy`, changes nothing
-    either. Here such an update says that it repeats the present version, and the state keeps the way back. A batch of
-    two is refused as `OutOfSequence` if another one is committed first.
+    In Docker, a rollback after a no-op update, such as a second `stack deploy`, is also a no-op. Here such an update is
+    marked as repeating the current version, so the state keeps the rollback target. A two-action batch is rejected with
+    `OutOfSequence` if another batch is committed first.
     """
     update = UpdateService(service.id, version, spec)
     previous = service.previous_spec
@@ -70,29 +70,29 @@ def update_actions(state: ClusterState, service: Service, version: int, spec: Se
         return (update,)
     if state.level >= SINCE["UpdateService.repeats"]:
         return (replace(update, repeats=True),)
-    if not _is_possible(state, service.id, previous):
+    if not _has_valid_references(state, service.id, previous):
         return (update,)
-    # Some manager may be below that level, and always makes the present spec the previous one. So the service first
-    # gets its previous spec again, and with it the batch's number as its version.
+    # A manager below that level always makes the current spec the previous one. So the batch first restores the
+    # previous spec, which sets the service's version to the batch's index.
     return UpdateService(service.id, version, previous), replace(update, version=state.index + 1)
 
 
 def _is_same_version(service: Service, spec: ServiceSpec) -> bool:
-    """Whether the spec equals the present one, or only retries an update that has not succeeded."""
-    before, after = _wish(service.spec), _wish(spec)
+    """Whether the spec equals the current one, or only retries an update that has not succeeded."""
+    before, after = _normalized(service.spec), _normalized(spec)
     status = service.update_status
     if status is not None and (status.state.is_active or status.state.is_paused):
         after = replace(after, task=replace(after.task, force_update=before.task.force_update))
     return before == after
 
 
-def _wish(spec: ServiceSpec) -> ServiceSpec:
-    """The spec with its defaults, and without the credentials for its image."""
+def _normalized(spec: ServiceSpec) -> ServiceSpec:
+    """The spec with defaults filled in, and without registry credentials."""
     full = with_defaults(spec)
     return replace(full, task=replace(full.task, container=replace(full.task.container, registry_auth="")))
 
 
-def _is_possible(state: ClusterState, service_id: str, spec: ServiceSpec) -> bool:
+def _has_valid_references(state: ClusterState, service_id: str, spec: ServiceSpec) -> bool:
     try:
         check_references(state, spec, service_id)
     except ClusterError:

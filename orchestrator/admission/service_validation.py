@@ -32,19 +32,20 @@ MIN_MEMORY_BYTES = 4 * 1024 * 1024
 MAX_NAME_LENGTH = 63
 MAX_PORT = 65535
 MAX_REPLICAS = 10_000
-"""Our own limit. Managers hold every task in memory, so a typo must not exhaust it."""
+"""This orchestrator's own limit. Managers hold every task in memory, which a typo must not exhaust."""
 
-_SPREAD_ANYWAY = ("node.hostname", "node.id")
-"""Tasks are spread over nodes anyway."""
-_AN_ID = "x" * 25
-"""As long as every id."""
+_SPREAD_BY_DEFAULT = ("node.hostname", "node.id")
+"""Spread descriptors that need no warning, because tasks are spread over nodes by default."""
+_PLACEHOLDER_ID = "x" * 25
+"""A placeholder with the length of a real id."""
 
-# There is only one way to match each text. Another `+` is fine for Go's linear matcher, but would take Python for ever.
+# The pattern is unambiguous. Another `+` is fine for Go's linear-time matcher, but would make Python backtrack
+# exponentially.
 _NAME = re.compile(r"[a-zA-Z0-9](?:[-_]*[A-Za-z0-9])*")
 
 
 def validate_service(spec: ServiceSpec) -> None:
-    """Raise `InvalidArgument` with the first thing wrong with the spec, `NotSupported` for what would be ignored."""
+    """Raise `InvalidArgument` for the spec's first error, and `NotSupported` for settings that would be ignored."""
     validate_name(spec.name)
     _validate_task(spec.task)
     validate_container(_example(spec))
@@ -61,13 +62,13 @@ def validate_service(spec: ServiceSpec) -> None:
 
 
 def warnings_for(spec: ServiceSpec) -> list[str]:
-    """What the spec asks for without effect: swarm mode accepts unknown placement preferences, and ignores them."""
-    asked = spec.task.placement.spread if spec.task.placement else ()
+    """Warnings for settings without effect: swarm mode accepts unknown placement preferences, and ignores them."""
+    descriptors = spec.task.placement.spread if spec.task.placement else ()
     return [
         f"placement preference 'spread={descriptor}' has no effect: use spread={NODE_LABEL}<label> or "
         f"spread={ENGINE_LABEL}<label>"
-        for descriptor in asked
-        if descriptor not in _SPREAD_ANYWAY and not _names_label(descriptor)
+        for descriptor in descriptors
+        if descriptor not in _SPREAD_BY_DEFAULT and not _names_label(descriptor)
     ]
 
 
@@ -76,7 +77,7 @@ def _names_label(descriptor: str) -> bool:
 
 
 def validate_name(name: str) -> None:
-    """Raise `InvalidArgument` for what no service or network may be called."""
+    """Raise `InvalidArgument` for an invalid service or network name."""
     if not name:
         raise InvalidArgument("meta: name must be provided")
     if not _NAME.fullmatch(name):
@@ -132,8 +133,10 @@ def _validate_constraints(constraints: Iterable[str]) -> None:
 
 
 def _example(spec: ServiceSpec) -> ContainerSpec:
-    """The container of a task with the shortest possible names. What is wrong there is wrong in every task."""
-    example = Task(_AN_ID, _AN_ID, spec.name, 1, spec.task, 1, node_id=_AN_ID, labels=spec.labels)
+    """The expanded container spec of a task with the shortest possible names. An error in it affects every task."""
+    example = Task(
+        _PLACEHOLDER_ID, _PLACEHOLDER_ID, spec.name, 1, spec.task, 1, node_id=_PLACEHOLDER_ID, labels=spec.labels
+    )
     return expand_container(example, NodeDescription("n"))
 
 

@@ -16,12 +16,12 @@ _Item = TypeVar("_Item", bound=Hashable)
 
 
 def in_known_order(spec: ServiceSpec, *known: ServiceSpec | None) -> ServiceSpec:
-    """The spec; a list that differs from a `known` spec's in its order alone takes that order."""
+    """A copy of the spec in which each list that is a permutation of a `known` spec's list has that list's order."""
     others = [other for other in known if other is not None]
     task = replace(
         spec.task,
         container=_container(spec.task.container, [other.task.container for other in others]),
-        networks=_like(spec.task.networks, (other.task.networks for other in others), _network_key),
+        networks=_in_matching_order(spec.task.networks, (other.task.networks for other in others), _network_key),
         placement=_placement(spec.task, [other.task for other in others]),
     )
     return replace(spec, task=task, endpoint=_endpoint(spec, others))
@@ -30,46 +30,48 @@ def in_known_order(spec: ServiceSpec, *known: ServiceSpec | None) -> ServiceSpec
 def _container(container: ContainerSpec, others: list[ContainerSpec]) -> ContainerSpec:
     return replace(
         container,
-        mounts=_like(container.mounts, (other.mounts for other in others)),
-        env=_like(container.env, (other.env for other in others), name=_variable_name),
-        hosts=_like(container.hosts, (other.hosts for other in others), name=_host_names),
-        groups=_like(container.groups, (other.groups for other in others)),
-        secrets=_like(container.secrets, (other.secrets for other in others)),
-        configs=_like(container.configs, (other.configs for other in others)),
-        capability_add=_like(container.capability_add, (other.capability_add for other in others)),
-        capability_drop=_like(container.capability_drop, (other.capability_drop for other in others)),
-        ulimits=_like(container.ulimits, (other.ulimits for other in others), name=lambda limit: (limit.name,)),
+        mounts=_in_matching_order(container.mounts, (other.mounts for other in others)),
+        env=_in_matching_order(container.env, (other.env for other in others), name=_variable_name),
+        hosts=_in_matching_order(container.hosts, (other.hosts for other in others), name=_host_names),
+        groups=_in_matching_order(container.groups, (other.groups for other in others)),
+        secrets=_in_matching_order(container.secrets, (other.secrets for other in others)),
+        configs=_in_matching_order(container.configs, (other.configs for other in others)),
+        capability_add=_in_matching_order(container.capability_add, (other.capability_add for other in others)),
+        capability_drop=_in_matching_order(container.capability_drop, (other.capability_drop for other in others)),
+        ulimits=_in_matching_order(
+            container.ulimits, (other.ulimits for other in others), name=lambda limit: (limit.name,)
+        ),
     )
 
 
 def _placement(task: TaskSpec, others: list[TaskSpec]) -> Placement | None:
-    """Preferences stay as they are: the first of them is the outermost."""
+    """Reorder constraints and platforms. Preferences keep their order, because the first is the outermost."""
     if task.placement is None:
         return None
     known = [other.placement for other in others if other.placement is not None]
     return replace(
         task.placement,
-        constraints=_like(task.placement.constraints, (other.constraints for other in known)),
-        platforms=_like(task.placement.platforms, (other.platforms for other in known)),
+        constraints=_in_matching_order(task.placement.constraints, (other.constraints for other in known)),
+        platforms=_in_matching_order(task.placement.platforms, (other.platforms for other in known)),
     )
 
 
 def _endpoint(spec: ServiceSpec, others: list[ServiceSpec]) -> EndpointSpec | None:
     if spec.endpoint is None:
         return None
-    return replace(spec.endpoint, ports=_like(spec.endpoint.ports, (other.ports for other in others)))
+    return replace(spec.endpoint, ports=_in_matching_order(spec.endpoint.ports, (other.ports for other in others)))
 
 
-def _like(
+def _in_matching_order(
     items: tuple[_Item, ...],
     others: Iterable[tuple[_Item, ...]],
     key: Callable[[_Item], Hashable] = lambda item: item,
     *,
     name: Callable[[_Item], tuple[str, ...]] | None = None,
 ) -> tuple[_Item, ...]:
-    """The first of the others that has the same items, else the items unchanged.
+    """The first of `others` that is a permutation of `items`; otherwise `items`.
 
-    If two items share a `name`, one wins by its place, so the order matters and stays.
+    If two items share a `name`, their position decides which takes precedence, so the order is preserved.
     """
     names = [text for item in items for text in name(item)] if name else []
     if len(names) != len(set(names)):

@@ -11,7 +11,7 @@ from typing import Any
 
 from aiohttp import web
 
-from orchestrator.admission.network_admission import admit_network, is_subnet_leaving
+from orchestrator.admission.network_admission import admit_network, is_subnet_pending_release
 from orchestrator.api import requests
 from orchestrator.api.backend import ClusterBackend
 from orchestrator.api.context import CONTEXT
@@ -187,7 +187,7 @@ async def _wait_for_leaving(cluster: ClusterBackend, wish: Network) -> None:
 
     def is_subnet_held() -> bool:
         record = cluster.state.cluster
-        return record is not None and is_subnet_leaving(cluster.state, record, wish)
+        return record is not None and is_subnet_pending_release(cluster.state, record, wish)
 
     await _wait_while(cluster, is_name_held, NAME_DEADLINE_S)
     await _wait_while(cluster, is_subnet_held, SUBNET_DEADLINE_S)

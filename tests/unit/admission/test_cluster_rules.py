@@ -1,4 +1,4 @@
-"""When a manager may leave, and in which words it may not."""
+"""The error messages for a manager that leaves without `--force`."""
 
 import pytest
 

@@ -20,6 +20,6 @@ def test_names(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["-a", "a-", "a b", "x" * 65, "a\n"])
-def test_names_that_are_none(name: str) -> None:
+def test_invalid_names(name: str) -> None:
     with pytest.raises(InvalidArgument, match="invalid name"):
         validate_file(FileKind.SECRET, name, b"x")

@@ -1,4 +1,4 @@
-"""Which subnets and addresses a network may have. `api/handlers/test_networks.py` has what its user is told."""
+"""Validation of a network's subnet and addresses. `api/handlers/test_networks.py` covers the API responses."""
 
 import pytest
 
@@ -11,11 +11,11 @@ from tests.builders import Scene, a_node
 SUBNET = "10.7.0.0/24"
 
 
-def admitted(**wish: object) -> Network:
-    """In a cluster of one node, which has the address 10.9.0.1."""
+def admitted(**settings: object) -> Network:
+    """Admit a network in a cluster whose only node has the address 10.9.0.1."""
     scene = Scene([a_node("n1")])
-    asked = Network("", "webnet", **{"subnet": "", "vni": 0, **wish})  # type: ignore[arg-type]
-    return admit_network(scene.state, Cluster("c"), asked, "w")
+    requested = Network("", "webnet", **{"subnet": "", "vni": 0, **settings})  # type: ignore[arg-type]
+    return admit_network(scene.state, Cluster("c"), requested, "w")
 
 
 @pytest.mark.parametrize(
@@ -30,38 +30,38 @@ def admitted(**wish: object) -> Network:
         ("10.7.0.0/30", "an overlay network needs at least a /29"),
     ],
 )
-def test_subnets_that_no_network_can_have(subnet: str, message: str) -> None:
+def test_invalid_subnets(subnet: str, message: str) -> None:
     with pytest.raises(InvalidArgument, match=f"invalid subnet {subnet}: {message}"):
         admitted(subnet=subnet)
 
 
 @pytest.mark.parametrize(
-    "wish",
+    "settings",
     [
         {"gateway": "10.7.0.0"},
         {"gateway": "10.7.0.255"},
         {"reserved_addresses": (("nas", "10.7.0.0"),)},
     ],
 )
-def test_the_ends_of_a_subnet_are_no_addresses(wish: dict[str, object]) -> None:
+def test_network_and_broadcast_addresses_are_rejected(settings: dict[str, object]) -> None:
     with pytest.raises(InvalidArgument, match=r"it is the first or the last address of 10\.7\.0\.0/24"):
-        admitted(subnet=SUBNET, **wish)
+        admitted(subnet=SUBNET, **settings)
 
 
 @pytest.mark.parametrize(
-    "wish",
+    "settings",
     [
         {"gateway": "10.7.0.9", "reserved_addresses": (("nas", "10.7.0.9"),)},
         {"reserved_addresses": (("nas", "10.7.0.9"), ("printer", "10.7.0.9"))},
     ],
 )
-def test_an_address_is_kept_once(wish: dict[str, object]) -> None:
+def test_duplicate_reserved_address_is_rejected(settings: dict[str, object]) -> None:
     with pytest.raises(Forbidden, match=r"auxiliary address 10\.7\.0\.9: Address already in use"):
-        admitted(subnet=SUBNET, **wish)
+        admitted(subnet=SUBNET, **settings)
 
 
 @pytest.mark.parametrize(
-    "wish",
+    "settings",
     [
         {"address_range": "10.7.0.0/31"},
         {"address_range": "10.7.0.255/32"},
@@ -69,12 +69,12 @@ def test_an_address_is_kept_once(wish: dict[str, object]) -> None:
         {"address_range": "10.7.0.8/31", "reserved_addresses": (("a", "10.7.0.8"), ("b", "10.7.0.9"))},
     ],
 )
-def test_a_range_without_a_free_address_is_refused(wish: dict[str, object]) -> None:
+def test_range_without_a_free_address_is_rejected(settings: dict[str, object]) -> None:
     with pytest.raises(InvalidArgument, match="it has no address for tasks"):
-        admitted(subnet=SUBNET, **wish)
+        admitted(subnet=SUBNET, **settings)
 
 
-def test_what_can_be_is_kept_as_asked() -> None:
+def test_valid_ipam_settings_are_preserved() -> None:
     network = admitted(
         subnet=SUBNET, gateway="10.7.0.254", address_range="10.7.0.8/31", reserved_addresses=(("nas", "10.7.0.8"),)
     )

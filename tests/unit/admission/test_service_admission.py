@@ -1,4 +1,4 @@
-"""What may enter the cluster as it is now."""
+"""Service admission against the current cluster state."""
 
 from orchestrator.admission.service_admission import admit_service
 from orchestrator.model.service import PortConfig
@@ -6,8 +6,8 @@ from orchestrator.state.actions import AllocateService, UpdateService
 from tests.builders import Scene, a_spec
 
 
-def test_a_port_that_an_update_gave_up_is_free_at_once() -> None:
-    """As when the batch is applied: before the allocator has looked at the service again."""
+def test_port_released_by_an_update_is_free_immediately() -> None:
+    """The port is free once the batch is applied, before the allocator has processed the service again."""
     scene = Scene()
     shop = scene.create(a_spec("shop", ports=(PortConfig(80, 8080),)))
     scene.apply(AllocateService(shop.id, shop.spec.ports))

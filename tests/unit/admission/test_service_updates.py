@@ -1,4 +1,4 @@
-"""Updates that change nothing, and where a rollback leads after them."""
+"""No-op updates, and the rollback target after them."""
 
 from orchestrator.admission.service_admission import update_actions
 from orchestrator.model.replacing import replace
@@ -30,7 +30,7 @@ def image_after_rollback(rollout: Rollout) -> str:
     return rollout.service.spec.task.container.image
 
 
-def test_after_an_update_that_changes_nothing_the_good_version_is_still_there() -> None:
+def test_noop_update_preserves_the_rollback_target() -> None:
     rollout = a_broken_update()
     version = rollout.service.spec_version
     for _ in range(2):
@@ -43,7 +43,7 @@ def test_after_an_update_that_changes_nothing_the_good_version_is_still_there() 
     assert [task.spec.container.image for task in rollout.tasks() if task.is_live] == ["web:1"] * 3
 
 
-def test_new_credentials_and_another_try_are_no_other_version() -> None:
+def test_new_credentials_and_forced_retry_preserve_the_rollback_target() -> None:
     rollout = a_broken_update()
     spec = rollout.service.spec
     container = replace(spec.task.container, registry_auth="new")
@@ -53,13 +53,13 @@ def test_new_credentials_and_another_try_are_no_other_version() -> None:
     assert image_after_rollback(rollout) == "web:1"
 
 
-def test_what_differs_is_the_way_back() -> None:
+def test_changed_spec_replaces_the_rollback_target() -> None:
     rollout = a_broken_update()
     assert update(rollout, replace(rollout.service.spec, replicas=5)) == 1
     assert image_after_rollback(rollout) == "broken"
 
 
-def test_a_previous_version_that_is_not_possible_any_more_does_not_stop_the_update() -> None:
+def test_inadmissible_previous_spec_does_not_block_the_update() -> None:
     rollout = a_broken_update(ports=(PortConfig(80, 8080),))
     assert update(rollout, replace(rollout.service.spec, endpoint=None)) == 1
     rollout.scene.apply(CreateService(a_service(a_spec("other", ports=(PortConfig(80, 8080),)))))

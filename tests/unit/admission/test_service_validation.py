@@ -1,4 +1,4 @@
-"""What a service spec may say, in swarmkit's words where it may not."""
+"""Service spec validation, with swarmkit's error messages."""
 
 from typing import Any
 
@@ -52,17 +52,17 @@ def with_ports(*ports: PortConfig, mode: EndpointMode = EndpointMode.VIP) -> Ser
         "EXAMPLE.com/x",
     ],
 )
-def test_images_that_are_fine(image: str) -> None:
+def test_valid_images(image: str) -> None:
     validate_service(with_container(image=image))
 
 
 @pytest.mark.parametrize(
     "image", ["NGINX", "a b", ":1", "nginx:", "nginx@sha256:12", "-x", "x//y", "http://x/y", "a" * 256, "0f" * 32]
 )
-def test_images_that_are_not(image: str) -> None:
-    with pytest.raises(InvalidArgument) as refused:
+def test_invalid_images(image: str) -> None:
+    with pytest.raises(InvalidArgument) as raised:
         validate_service(with_container(image=image))
-    assert str(refused.value) == f'ContainerSpec: "{image}" is not a valid repository/tag'
+    assert str(raised.value) == f'ContainerSpec: "{image}" is not a valid repository/tag'
 
 
 @pytest.mark.parametrize(
@@ -83,7 +83,7 @@ def test_images_that_are_not(image: str) -> None:
         replace(SPEC, mode=ServiceMode.REPLICATED_JOB, max_concurrent=2, total_completions=0),
     ],
 )
-def test_specs_that_are_fine(spec: ServiceSpec) -> None:
+def test_valid_specs(spec: ServiceSpec) -> None:
     validate_service(spec)
 
 
@@ -195,18 +195,18 @@ def test_specs_that_are_fine(spec: ServiceSpec) -> None:
         ),
     ],
 )
-def test_specs_that_are_not(spec: ServiceSpec, message: str) -> None:
-    with pytest.raises(InvalidArgument) as refused:
+def test_invalid_specs(spec: ServiceSpec, message: str) -> None:
+    with pytest.raises(InvalidArgument) as raised:
         validate_service(spec)
-    assert str(refused.value).startswith(message)
+    assert str(raised.value).startswith(message)
 
 
-def test_a_hostname_as_long_as_linux_takes_is_fine() -> None:
+def test_hostname_of_maximum_length_is_valid() -> None:
     validate_service(with_container(hostname="h" * 63 + "{{.Task.Slot}}"))
 
 
 @pytest.mark.parametrize("descriptor", ["node.labels.", "zone", "node.role", ""])
-def test_a_preference_that_spreads_over_nothing_is_taken_with_a_warning(descriptor: str) -> None:
+def test_ineffective_placement_preference_is_accepted_with_a_warning(descriptor: str) -> None:
     spec = with_task(placement=Placement(spread=("node.labels.zone", descriptor)))
     validate_service(spec)
     assert warnings_for(spec) == [
@@ -215,13 +215,13 @@ def test_a_preference_that_spreads_over_nothing_is_taken_with_a_warning(descript
     ]
 
 
-def test_preferences_that_hold() -> None:
+def test_effective_placement_preferences_have_no_warning() -> None:
     assert warnings_for(SPEC) == []
     spread = ("node.hostname", "node.id", "node.labels.zone", "engine.labels.disk")
     assert warnings_for(with_task(placement=Placement(spread=spread))) == []
 
 
-def test_a_negative_limit_of_processes_is_none() -> None:
+def test_negative_pids_limit_is_valid() -> None:
     validate_service(with_task(limits=Resources(pids=-1)))
 
 
@@ -231,6 +231,6 @@ def test_the_mesh_does_not_balance_sctp() -> None:
     validate_service(with_ports(PortConfig(80, protocol="sctp", publish_mode=PublishMode.HOST)))
 
 
-def test_a_constraint_that_cannot_be_read_is_told_apart() -> None:
+def test_malformed_constraint_raises_bad_constraint() -> None:
     with pytest.raises(BadConstraint):
         validate_service(with_task(placement=Placement(constraints=("node.role",))))

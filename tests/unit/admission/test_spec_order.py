@@ -1,4 +1,4 @@
-"""Of which lists another order is no change, and of which it is one."""
+"""Normalization of unordered lists in a service spec."""
 
 from typing import Any
 
@@ -38,15 +38,15 @@ def with_placement(**changes: Any) -> ServiceSpec:
         (a_spec, "ports", (PortConfig(80, 8080), PortConfig(443, 8443))),
     ],
 )
-def test_lists_that_are_sets(build: Any, field: str, items: tuple[Any, ...]) -> None:
-    present, sorted_anew, other = build(**{field: items}), build(**{field: items[::-1]}), build(**{field: items[:1]})
-    assert sorted_anew != present
-    assert in_known_order(sorted_anew, present) == present
-    assert in_known_order(sorted_anew, other, None, present) == present
+def test_unordered_lists_are_normalized(build: Any, field: str, items: tuple[Any, ...]) -> None:
+    present, reordered, other = build(**{field: items}), build(**{field: items[::-1]}), build(**{field: items[:1]})
+    assert reordered != present
+    assert in_known_order(reordered, present) == present
+    assert in_known_order(reordered, other, None, present) == present
     assert in_known_order(other, present) == other
 
 
-def test_aliases_are_a_set_as_well() -> None:
+def test_aliases_are_unordered() -> None:
     present = a_spec(networks=(NetworkReference("n1", ("y", "x")),))
     assert in_known_order(a_spec(networks=(NetworkReference("n1", ("x", "y")),)), present) == present
 
@@ -56,19 +56,19 @@ def test_aliases_are_a_set_as_well() -> None:
     [
         (with_container, "command", ("b", "a")),
         (with_container, "args", ("b", "a")),
-        # The last value of a variable counts, and the first address of a name.
+        # A variable's last value wins, as does a hostname's first address.
         (with_container, "env", ("A=1", "A=2")),
         (with_container, "hosts", ("10.0.0.9 db", "10.0.0.8 db")),
         (with_container, "dns", (DNSConfig(("10.0.0.9", "10.0.0.8")), DNSConfig(("10.0.0.8", "10.0.0.9")))),
         (with_placement, "spread", ("node.labels.zone", "node.labels.rack")),
     ],
 )
-def test_lists_whose_order_means_something(build: Any, field: str, items: tuple[Any, ...]) -> None:
+def test_ordered_lists_are_preserved(build: Any, field: str, items: tuple[Any, ...]) -> None:
     one, other = items if field == "dns" else (items, items[::-1])
     changed = build(**{field: other})
     assert in_known_order(changed, build(**{field: one})) == changed
 
 
-def test_what_has_no_ports_keeps_its_endpoint() -> None:
+def test_endpoint_without_ports_is_preserved() -> None:
     spec = replace(a_spec(), endpoint=EndpointSpec())
     assert in_known_order(spec, a_spec(ports=(PortConfig(80),))) == spec
