@@ -1,4 +1,4 @@
-"""The HTTP application: routes, and the handling that all responses share."""
+"""The HTTP application: its routes, middleware and common response headers."""
 
 import logging
 from collections.abc import Awaitable, Callable
@@ -27,10 +27,10 @@ def create_app(
     *,
     forwards: bool = True,
 ) -> web.Application:
-    """The Docker Engine API for swarm mode.
+    """Create the Docker Engine API application for swarm mode.
 
     `cluster` returns the cluster while this node is a running manager, else None. `forwards` is False for the instance
-    that answers other managers: a request is forwarded at most once.
+    that serves other managers, so that a request is forwarded at most once.
     """
     application = web.Application(middlewares=[refusals, versions], client_max_size=MAX_API_BODY_BYTES)
     application[CONTEXT] = Context(lifecycle, cluster, engine, EngineNetworks(engine), forwards)
@@ -41,13 +41,15 @@ def create_app(
 
 @web.middleware
 async def refusals(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Turn refusals into Docker's JSON, and a bug into one line for the user and a traceback in the log."""
+    """Convert errors to Docker's JSON. An unexpected exception yields a one-line response and a logged traceback."""
     try:
         return await handler(request)
     except (ClusterError, RequestError) as error:
         status, message = answer_to(error)
-        # It is escaped and shortened: it may repeat parts of the request, which may be long or look like log lines.
-        _logger.info("refused: %r", message[:_LOGGED_CHARACTERS], extra={"method": request.method, "status": status})
+        # The message is escaped and truncated, because it may echo request data that is long or resembles log lines.
+        _logger.info(
+            "request rejected: %r", message[:_LOGGED_CHARACTERS], extra={"method": request.method, "status": status}
+        )
         return message_response(status, message)
     except web.RequestPayloadError:
         return message_response(HTTPStatus.BAD_REQUEST, "invalid request body: it does not match the request headers")
@@ -64,7 +66,7 @@ async def refusals(request: web.Request, handler: Handler) -> web.StreamResponse
 
 @web.middleware
 async def versions(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Refuse API versions that we do not support."""
+    """Reject unsupported API versions."""
     version = api_version(request)
     if version > API_VERSION:
         raise BadRequest(
@@ -84,7 +86,7 @@ async def _add_headers(request: web.Request, response: web.StreamResponse) -> No
     response.headers.setdefault("Ostype", "linux")
     response.headers["Server"] = "swarmd (linux)"
     if response.content_length is None and response.status != HTTPStatus.NO_CONTENT:
-        # The node's proxy keeps a connection only if it knows where the answer ends.
+        # The node's proxy can keep a connection alive only if it knows the response's length.
         response.headers["Connection"] = "close"
         response.force_close()
 

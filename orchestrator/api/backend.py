@@ -1,4 +1,4 @@
-"""What the HTTP layer needs from other parts, as narrow Protocols. `daemon.py` passes the implementations.
+"""The narrow Protocols that the HTTP layer needs from other components. `daemon.py` passes the implementations.
 
 `tests/fakes/cluster_backend.py` has fakes.
 """
@@ -22,11 +22,11 @@ from orchestrator.state.actions import Action
 from orchestrator.state.cluster_state import ClusterState
 
 ENGINE_DEADLINE_S = 30.0
-"""For calls that only change the engine's own records."""
+"""Timeout for calls that change only the engine's metadata."""
 
 
 class LocalNodeState(StrEnum):
-    """Whether this node is in a swarm, in Docker's words."""
+    """This node's swarm membership state, with Docker's names."""
 
     INACTIVE = "inactive"
     PENDING = "pending"
@@ -36,7 +36,7 @@ class LocalNodeState(StrEnum):
 
 
 class LocalNode(Struct, frozen=True):
-    """What this node knows about its membership by itself."""
+    """This node's local view of its membership."""
 
     state: LocalNodeState = LocalNodeState.INACTIVE
     node_id: str = ""
@@ -48,7 +48,7 @@ class LocalNode(Struct, frozen=True):
 
 
 class Addresses(Struct, frozen=True, kw_only=True):
-    """A node's addresses as the user wrote them: "0.0.0.0:2377", "eth0", or "" for the default."""
+    """A node's addresses as the user entered them: "0.0.0.0:2377", "eth0", or "" for the default."""
 
     listen: str
     advertise: str = ""
@@ -56,7 +56,7 @@ class Addresses(Struct, frozen=True, kw_only=True):
 
 
 class InitOptions(Struct, frozen=True, kw_only=True):
-    """The options for a new cluster. 0 for ports and sizes, and no pools, mean the default."""
+    """The options for a new cluster. A port or size of 0, and an empty pool list, select the default."""
 
     addresses: Addresses
     spec: ClusterSpec = field(default_factory=ClusterSpec)
@@ -68,21 +68,21 @@ class InitOptions(Struct, frozen=True, kw_only=True):
 
 
 class JoinOptions(Struct, frozen=True, kw_only=True):
-    """Which cluster to join, and how."""
+    """The options for joining a cluster."""
 
     addresses: Addresses
     remote_managers: tuple[str, ...]
-    """"address" or "address:port" of managers to ask."""
+    """The managers to contact, as "address" or "address:port"."""
     token: str
     availability: Availability = Availability.ACTIVE
 
 
 class Lifecycle(Protocol):
-    """Founding, joining and leaving a cluster."""
+    """Initializes, joins and leaves a cluster."""
 
     @property
     def local(self) -> LocalNode:
-        """This node's membership now."""
+        """This node's current membership."""
         ...
 
     @property
@@ -92,92 +92,94 @@ class Lifecycle(Protocol):
 
     @property
     def consensus(self) -> ConsensusStatus | None:
-        """The state of this node's consensus; None when it is no manager."""
+        """This node's Raft status; None if it is not a manager."""
         ...
 
     async def init(self, options: InitOptions) -> str:
-        """Found a cluster and return this node's id. Raises `InvalidArgument` for an address that is not its own."""
+        """Initialize a cluster and return this node's id. Raises `InvalidArgument` for a non-local address."""
         ...
 
     async def join(self, options: JoinOptions) -> None:
-        """Join the cluster of any of the remote managers. Raises a `ClusterError` with the reason when refused."""
+        """Join a cluster through one of the remote managers. Raises a `ClusterError` with the reason if rejected."""
         ...
 
     async def leave(self) -> None:
-        """Leave the cluster. The caller has checked whether a manager may."""
+        """Leave the cluster. The caller has checked that a manager is allowed to leave."""
         ...
 
     async def unlock(self, key: str) -> None:
-        """Open the node's keys with the unlock key, and start.
+        """Decrypt the node's keys with the unlock key, and start the node.
 
-        Raises `InvalidArgument` for a malformed key, `WrongKey` for a wrong one, and as `init` does.
+        Raises `InvalidArgument` for a malformed key, `WrongKey` for a wrong one, and the errors of `init`.
         """
         ...
 
 
 class ClusterBackend(Protocol):
-    """The cluster as one of its managers serves it."""
+    """A manager's interface to the cluster."""
 
     @property
     def state(self) -> ClusterState:
-        """This manager's replica. Only read it."""
+        """This manager's replica of the state. Callers must not modify it."""
         ...
 
     @property
     def is_leader(self) -> bool:
-        """Whether this manager answers itself instead of forwarding."""
+        """Whether this manager is the leader, and so handles requests instead of forwarding them."""
         ...
 
     @property
     def is_followed(self) -> bool:
-        """Whether `is_leader`, and the other managers have said so a moment ago. It may still be wrong."""
+        """Whether this manager is the leader and its followers recently confirmed that. The result may be stale."""
         ...
 
     @property
     def leader_node_id(self) -> str | None:
-        """The id of the leading node, as far as known."""
+        """The leader's node id, if known."""
         ...
 
     @property
     def node_subnets(self) -> frozenset[str]:
-        """The networks that the nodes' interfaces are on, as far as the leader knows. No overlay should have them."""
+        """The subnets of the nodes' interfaces that the leader knows. Overlay networks should not overlap them."""
         ...
 
     @property
     def vault(self) -> SecretVault:
-        """Seals and opens secrets."""
+        """Encrypts and decrypts secrets."""
         ...
 
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
-        """Call back soon after the state or the leader has changed, once for several. Returns the unsubscriber."""
+        """Register a callback for state and leader changes, which are coalesced. Returns a function that
+        unsubscribes."""
         ...
 
     async def find_leader(self, *, follower_reads: bool = False) -> bool:
-        """Whether this manager leads. If so, `state` has everything that was acknowledged before the call.
+        """Return whether this manager is the leader. If so, `state` includes every write acknowledged before the call.
 
-        `follower_reads`: the same holds for the state of a follower. During an election it waits a moment. Raises
-        `Unavailable`: `NoLeader`, or why this follower's state cannot be used.
+        With `follower_reads`, that guarantee also holds on a follower. During an election the call waits briefly.
+        Raises `Unavailable`: `NoLeader`, or the reason why this follower's state is unusable.
         """
         ...
 
     async def propose(self, actions: Sequence[Action]) -> None:
-        """Commit the actions; raises the `ClusterError` with which they were refused, or `Unavailable`."""
+        """Commit the actions. Raises the `ClusterError` with which they were rejected, or `Unavailable`."""
         ...
 
     def new_id(self) -> str:
-        """A fresh id in swarm mode's format."""
+        """Generate an id in swarm mode's format."""
         ...
 
     def new_secret(self) -> str:
-        """The random part of a join token."""
+        """Generate the random part of a join token."""
         ...
 
     def new_unlock_key(self) -> str:
-        """A fresh key to lock managers with, in swarm mode's format."""
+        """Generate an autolock key in swarm mode's format."""
         ...
 
     def new_root(self, certificate: str, key: str) -> RootRotation:
-        """The rotation to this root (PEM), or to a new one if both are empty. Raises `InvalidArgument`."""
+        """Prepare a rotation to this root CA (PEM), or to a generated one if both are empty. Raises
+        `InvalidArgument`."""
         ...
 
     def now(self) -> float:
@@ -185,36 +187,37 @@ class ClusterBackend(Protocol):
         ...
 
     async def forward(self, request: web.Request) -> web.StreamResponse:
-        """Forward the request to the leader, and return its answer.
+        """Forward the request to the leader, and return its response.
 
-        Raises `NoLeader` when there is none, `LostLeadership` when it was lost on the way.
+        Raises `NoLeader` if there is no leader, and `LostLeadership` if leadership is lost while the request is in
+        flight.
         """
         ...
 
     async def ask_leader(self, method: str, path: str, params: Mapping[str, str]) -> Any:
-        """The JSON of the leader's answer. Raises `Unavailable` without a leader, or when it refuses."""
+        """Send a request to the leader, and return the JSON response. Raises `Unavailable` on no leader or an error."""
         ...
 
     def logs(self, requests: Sequence[LogRequest]) -> AsyncIterator[LogFrame]:
-        """The frames of all requested logs as they arrive. A frame has the number of its request.
+        """Stream the frames of all requested logs. Each frame has the `number` of its request.
 
-        Ends when every log has ended. Closing the iterator cancels what is still running.
+        The iterator ends when every log has ended. Closing it cancels the remaining logs.
         """
         ...
 
     async def attached(self, network_id: str) -> Mapping[str, str]:
-        """Hostname -> name of a container on the network that is not a task, for each ready node that has one.
+        """Hostname -> name of a standalone container on the network, for each ready node that has one.
 
-        Raises `Unavailable` when a ready node does not answer. Nodes that are down are not asked.
+        Raises `Unavailable` if a ready node does not respond. Nodes that are down are skipped.
         """
         ...
 
 
 class EngineClient(Protocol):
-    """This node's own container engine, whose answers are merged with ours."""
+    """The node's local container engine, whose responses are merged with those of this API."""
 
     async def get_json(self, path: str) -> dict[str, Any]:
-        """The JSON object of the engine's answer to `GET path`. Raises `Unavailable` when it does not answer."""
+        """Return the engine's JSON response to `GET path`. Raises `Unavailable` if the engine does not respond."""
         ...
 
     async def request(
@@ -225,21 +228,21 @@ class EngineClient(Protocol):
         body: Mapping[str, Any] | None = None,
         deadline_s: float = ENGINE_DEADLINE_S,
     ) -> Any:
-        """The JSON of the engine's answer, None when it is empty.
+        """Return the engine's JSON response; None if its body is empty.
 
-        Raises `EngineRefusal` with the engine's own words and status, `Unavailable` when it does not answer.
+        Raises `EngineRefusal` with the engine's message and status, and `Unavailable` if the engine does not respond.
         """
         ...
 
     @property
     def own_files(self) -> Sequence[str]:
-        """Directories with files that this node mounts into containers by itself."""
+        """The directories of the files that `swarmd` itself mounts into containers."""
         ...
 
     async def resolver_file(self, settings: ResolverSettings) -> str:
-        """The path, for the engine, of a resolv.conf(5) with these settings. Raises `Unavailable`."""
+        """Return the path, as the engine sees it, of a resolv.conf(5) with these settings. Raises `Unavailable`."""
         ...
 
     def stream(self, path: str, params: Mapping[str, str]) -> AbstractAsyncContextManager[AsyncIterator[bytes]]:
-        """The lines of the engine's answer to `GET path` as they come; raises as `request`."""
+        """Stream the lines of the engine's response to `GET path`. Raises the errors of `request`."""
         ...

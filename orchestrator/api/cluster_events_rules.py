@@ -27,7 +27,7 @@ class ClusterEvent(Struct, frozen=True):
 
 
 def event_of(changed: Changed) -> ClusterEvent | None:
-    """The event of a change; None for one that users do not see."""
+    """The event for a change; None if the change is not visible to users."""
     before, after = _visible(changed.before), _visible(changed.after)
     if after is None:
         return None if before is None else _event("remove", before, (), changed.at)
@@ -38,7 +38,7 @@ def event_of(changed: Changed) -> ClusterEvent | None:
 
 
 def _visible(item: Followed | None) -> Followed | None:
-    # Nodes carry a removed network until its last tasks have ended. For users it is gone.
+    # Nodes keep a removed network until its last tasks have terminated, but users no longer see it.
     return None if isinstance(item, Network) and item.removing else item
 
 
@@ -51,45 +51,44 @@ def _name(item: Followed) -> str:
 
 
 def _differences(before: Followed, after: Followed) -> tuple[tuple[str, str], ...] | None:
-    """What an update changed, as attributes; None when only book-keeping did.
+    """The event attributes for an update; None if only internal bookkeeping changed.
 
-    An update that changes nothing is an event too, because a user asked for it. A second `docker stack deploy` makes
-    many.
+    A no-op update is an event too, because a user requested it. A second `docker stack deploy` produces many.
     """
     if isinstance(before, Node) and isinstance(after, Node):
-        return _of_node(before, after)
+        return _node_differences(before, after)
     if isinstance(before, Service) and isinstance(after, Service):
-        return _of_service(before, after)
+        return _service_differences(before, after)
     if isinstance(before, Secret | ConfigObject) and isinstance(after, Secret | ConfigObject):
         return ()
     return None
 
 
-def _of_node(before: Node, after: Node) -> tuple[tuple[str, str], ...] | None:
+def _node_differences(before: Node, after: Node) -> tuple[tuple[str, str], ...] | None:
     pairs = (
         ("availability", before.spec.availability.value, after.spec.availability.value),
         ("role", before.role.value, after.role.value),
         ("state", before.shown_state.value, after.shown_state.value),
         ("reachability", before.reachability.value, after.reachability.value),
     )
-    if _shown(before) == _shown(after) and _kept(before) != _kept(after):
+    if _visible_fields(before) == _visible_fields(after) and _internal_fields(before) != _internal_fields(after):
         return None
-    # A manager's reachability begins and ends with its role, and is then no change by itself.
+    # Reachability is set and cleared along with the manager role, so it is not reported when the role changes.
     is_manager = before.role is after.role
     attributes = [pair for name, old, new in pairs for pair in _pair(name, old, new)]
     return tuple(pair for pair in attributes if is_manager or not pair[0].startswith("reachability"))
 
 
-def _shown(node: Node) -> tuple[object, ...]:
+def _visible_fields(node: Node) -> tuple[object, ...]:
     return (node.spec, node.role, node.shown_state, node.message, node.reachability, node.description)
 
 
-def _kept(node: Node) -> tuple[object, ...]:
-    """What the cluster notes by itself."""
+def _internal_fields(node: Node) -> tuple[object, ...]:
+    """The fields that the cluster maintains internally."""
     return (node.gateways, node.attachment_ranges, node.state)
 
 
-def _of_service(before: Service, after: Service) -> tuple[tuple[str, str], ...] | None:
+def _service_differences(before: Service, after: Service) -> tuple[tuple[str, str], ...] | None:
     is_same = (before.spec, before.update_status, before.ports) == (after.spec, after.update_status, after.ports)
     if is_same and before.virtual_addresses != after.virtual_addresses:
         return None

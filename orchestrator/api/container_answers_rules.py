@@ -1,8 +1,8 @@
 """Rewrites the engine's responses about containers to match the cluster's view.
 
 The engine knows a cluster network as a bridge with a different id, and lists the files that `swarmd` mounts into
-containers. Programs compare a container's network ids with those of `docker network inspect`, and copy its settings to
-a new one.
+containers. Clients compare a container's network ids with those of `docker network inspect`, and copy its settings to a
+new container.
 
 Pure: the engine's JSON in, Docker's JSON out.
 """
@@ -17,24 +17,24 @@ from orchestrator.model.docker import LABEL_NETWORK_ID, LABEL_NETWORK_NAME
 from orchestrator.model.resolver_settings import passing_on
 
 
-class CarriedNetwork(Struct, frozen=True):
-    """A cluster network, and the engine's name for the bridge by which this node carries it."""
+class BridgedNetwork(Struct, frozen=True):
+    """A cluster network, with the engine's name for the local bridge that implements it."""
 
     id: str
     name: str
     bridge_name: str
     gateway: str = ""
-    """Where this node's name server listens on the network."""
+    """The address of this node's DNS server on the network."""
 
 
-Carried = Mapping[str, CarriedNetwork]
-"""By the engine's id."""
+BridgedNetworks = Mapping[str, BridgedNetwork]
+"""Keyed by the engine's network id."""
 
 
-def carried_networks(listed: Iterable[Mapping[str, Any]]) -> dict[str, CarriedNetwork]:
-    """The cluster networks among the engine's."""
+def carried_networks(listed: Iterable[Mapping[str, Any]]) -> dict[str, BridgedNetwork]:
+    """The engine's networks that implement cluster networks, by engine id."""
     return {
-        item["Id"]: CarriedNetwork(item["Labels"][LABEL_NETWORK_ID], _name_of(item), item["Name"], _gateway_of(item))
+        item["Id"]: BridgedNetwork(item["Labels"][LABEL_NETWORK_ID], _name_of(item), item["Name"], _gateway_of(item))
         for item in listed
         if LABEL_NETWORK_ID in (item.get("Labels") or {})
     }
@@ -50,42 +50,44 @@ def _gateway_of(item: Mapping[str, Any]) -> str:
 
 
 def network_ids(container: Mapping[str, Any]) -> list[str]:
-    """The engine's ids of the networks that a container is on."""
+    """The engine's ids of the container's networks."""
     return [str(endpoint.get("NetworkID", "")) for endpoint in _endpoints(container).values() if endpoint]
 
 
-def shown_container(container: Mapping[str, Any], carried: Carried, own_files: Sequence[str]) -> dict[str, Any]:
-    """A container, inspected or listed, with the cluster's networks.
+def rewrite_container(
+    container: Mapping[str, Any], bridged: BridgedNetworks, own_files: Sequence[str]
+) -> dict[str, Any]:
+    """Rewrite a container from an inspect or list response to show the cluster's networks.
 
-    It shows neither mounts of what is in `own_files` nor our name servers.
+    Mounts from `own_files` and the cluster's DNS servers are hidden.
     """
-    shown = dict(container)
+    rewritten = dict(container)
     if endpoints := _endpoints(container):
-        networks = dict(_shown_endpoint(*item, endpoints, carried) for item in endpoints.items())
-        shown["NetworkSettings"] = {**container["NetworkSettings"], "Networks": networks}
+        networks = dict(_rewrite_endpoint(*item, endpoints, bridged) for item in endpoints.items())
+        rewritten["NetworkSettings"] = {**container["NetworkSettings"], "Networks": networks}
     if container.get("Mounts"):
-        shown["Mounts"] = _users(container["Mounts"], own_files)
+        rewritten["Mounts"] = _user_mounts(container["Mounts"], own_files)
     host = dict(container.get("HostConfig") or {})
     if host.get("Mounts"):
-        host["Mounts"] = _users(host["Mounts"], own_files)
-    own_servers = {network.gateway for network in carried.values()}
+        host["Mounts"] = _user_mounts(host["Mounts"], own_files)
+    own_servers = {network.gateway for network in bridged.values()}
     if not own_servers.isdisjoint(host.get("Dns") or ()):
         host["Dns"] = [server for server in host["Dns"] if server not in own_servers]
         if host.get("DnsOptions") == passing_on(()):
             host["DnsOptions"] = []
     if host.get("NetworkMode"):
-        names = {network.bridge_name: network.name for network in carried.values()}
+        names = {network.bridge_name: network.name for network in bridged.values()}
         host["NetworkMode"] = names.get(host["NetworkMode"], host["NetworkMode"])
-    return {**shown, "HostConfig": host} if host else shown
+    return {**rewritten, "HostConfig": host} if host else rewritten
 
 
-def _shown_endpoint(
-    name: str, endpoint: Mapping[str, Any] | None, all_of_them: Mapping[str, Any], carried: Carried
+def _rewrite_endpoint(
+    name: str, endpoint: Mapping[str, Any] | None, endpoints: Mapping[str, Any], bridged: BridgedNetworks
 ) -> tuple[str, Any]:
-    network = carried.get((endpoint or {}).get("NetworkID", ""))
+    network = bridged.get((endpoint or {}).get("NetworkID", ""))
     if endpoint is None or network is None:
         return name, endpoint
-    is_free = network.name not in all_of_them
+    is_free = network.name not in endpoints
     return network.name if is_free else name, {**endpoint, "NetworkID": network.id}
 
 
@@ -93,34 +95,34 @@ def _endpoints(container: Mapping[str, Any]) -> Mapping[str, Any]:
     return (container.get("NetworkSettings") or {}).get("Networks") or {}
 
 
-def _users(mounts: Iterable[Mapping[str, Any]], own_files: Sequence[str]) -> list[Mapping[str, Any]]:
+def _user_mounts(mounts: Iterable[Mapping[str, Any]], own_files: Sequence[str]) -> list[Mapping[str, Any]]:
     ours = tuple(f"{directory}/" for directory in own_files)
     return [mount for mount in mounts if not str(mount.get("Source", "")).startswith(ours)]
 
 
-def engine_filters(filters: str, carried: Carried) -> str:
-    """The filters of a request, which also name the engine's ids of the cluster networks that they name.
+def engine_filters(filters: str, bridged: BridgedNetworks) -> str:
+    """Extend a request's `network` filter with the engine ids of the cluster networks that it matches.
 
-    As in the engine, the beginning of an id is enough. Malformed filters stay as they are: the engine refuses them.
+    As in the engine, an id prefix is enough. Malformed filters are left unchanged for the engine to reject.
     """
     try:
-        read = json.loads(filters)
-        asked = list(read["network"])
+        parsed = json.loads(filters)
+        requested = list(parsed["network"])
     except (ValueError, TypeError, KeyError, RecursionError):
         return filters
     added = [
         engine_id
-        for engine_id, network in carried.items()
-        for text in asked
+        for engine_id, network in bridged.items()
+        for text in requested
         if isinstance(text, str) and (text == network.name or (text and network.id.startswith(text)))
     ]
-    return json.dumps({**read, "network": dict.fromkeys([*asked, *added], True)})
+    return json.dumps({**parsed, "network": dict.fromkeys([*requested, *added], True)})
 
 
-def shown_event(event: Mapping[str, Any], carried: Carried) -> dict[str, Any]:
-    """An event of the engine's, which names the cluster's network instead of the bridge."""
+def rewrite_event(event: Mapping[str, Any], bridged: BridgedNetworks) -> dict[str, Any]:
+    """Rewrite an engine event to reference the cluster network instead of its bridge."""
     actor = event.get("Actor") or {}
-    network = carried.get(actor.get("ID", "")) if event.get("Type") == "network" else None
+    network = bridged.get(actor.get("ID", "")) if event.get("Type") == "network" else None
     if network is None:
         return dict(event)
     attributes = {**(actor.get("Attributes") or {}), "name": network.name, "type": "overlay"}

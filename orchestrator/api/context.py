@@ -11,30 +11,32 @@ from msgspec import Struct, field
 
 from orchestrator.api import errors
 from orchestrator.api.backend import ClusterBackend, EngineClient, Lifecycle, LocalNodeState
-from orchestrator.api.container_answers_rules import Carried, CarriedNetwork, carried_networks
+from orchestrator.api.container_answers_rules import BridgedNetwork, BridgedNetworks, carried_networks
 from orchestrator.model.docker import MANAGER_NOT_READY, NOT_A_MANAGER, NOT_IN_SWARM, SWARM_LOCKED
 from orchestrator.model.errors import NoLeader
 
 API_VERSION = (1, 45)
 MIN_API_VERSION = (1, 24)
-MAX_FOLLOWERS = 256
-MAX_REMEMBERED = 4096
+MAX_STREAM_CLIENTS = 256
+MAX_CACHED_NETWORKS = 4096
 DISCONNECT_CHECK_S = 5.0
-"""How often a silent stream checks whether its client is still connected."""
+"""How often an idle stream checks whether its client is still connected."""
 
 _logger = logging.getLogger(__name__)
 
 
 class Following(Struct):
-    """Counts clients that follow logs and events. Each needs buffers here, and a stream from an engine."""
+    """Counts the clients that follow logs and events. Each needs buffers here, and a stream from an engine."""
 
     count: int = 0
 
     @contextlib.contextmanager
-    def one_more(self) -> Iterator[None]:
-        """Count one more while the block runs. Raises `NotAvailable` when there are too many."""
-        if self.count >= MAX_FOLLOWERS:
-            raise errors.NotAvailable(f"more than {MAX_FOLLOWERS} clients are following logs and events on this node")
+    def slot(self) -> Iterator[None]:
+        """Count a client for the duration of the block. Raises `NotAvailable` if the limit is reached."""
+        if self.count >= MAX_STREAM_CLIENTS:
+            raise errors.NotAvailable(
+                f"more than {MAX_STREAM_CLIENTS} clients are following logs and events on this node"
+            )
         self.count += 1
         try:
             yield
@@ -43,53 +45,53 @@ class Following(Struct):
 
 
 class EngineNetworks(Struct):
-    """Which of the engine's networks carry networks of the cluster, asked of the engine as rarely as possible.
+    """Caches which of the engine's networks implement cluster networks.
 
-    It remembers what it has heard: the engine never gives an id to another network.
+    Entries stay valid, because the engine never reuses a network id.
     """
 
     engine: EngineClient
-    _carried: dict[str, CarriedNetwork] = field(default_factory=dict)
-    _others: set[str] = field(default_factory=set)
-    """Ids of networks that are the engine's own, or gone."""
+    _bridged: dict[str, BridgedNetwork] = field(default_factory=dict)
+    _local_ids: set[str] = field(default_factory=set)
+    """Ids of networks that are local to the engine, or were removed."""
 
-    async def of(self, ids: Iterable[str]) -> Carried:
-        """The cluster networks, at least those among the engine's networks with these ids."""
-        unknown = set(ids) - self._carried.keys() - self._others
+    async def of(self, ids: Iterable[str]) -> BridgedNetworks:
+        """The cached cluster networks, refreshed first if one of these engine ids is unknown."""
+        unknown = set(ids) - self._bridged.keys() - self._local_ids
         if unknown:
-            await self.now()
-            if len(self._others) > MAX_REMEMBERED:
-                self._others.clear()
-            self._others |= unknown - self._carried.keys()
-        return self._carried
+            await self.refresh()
+            if len(self._local_ids) > MAX_CACHED_NETWORKS:
+                self._local_ids.clear()
+            self._local_ids |= unknown - self._bridged.keys()
+        return self._bridged
 
-    async def now(self) -> Carried:
-        """All cluster networks that the node carries now, and earlier ones."""
+    async def refresh(self) -> BridgedNetworks:
+        """Refresh the cache, and return the node's current and former cluster networks."""
         found = carried_networks(await self.engine.request("GET", "/networks"))
-        if len(self._carried) > MAX_REMEMBERED:
-            self._carried.clear()
-        self._carried |= found
-        return self._carried
+        if len(self._bridged) > MAX_CACHED_NETWORKS:
+            self._bridged.clear()
+        self._bridged |= found
+        return self._bridged
 
 
 class Context(Struct, frozen=True):
-    """The application's parts."""
+    """The components that handlers use."""
 
     lifecycle: Lifecycle
     cluster: Callable[[], ClusterBackend | None]
     """The cluster, if this node is a running manager; else None."""
     engine: EngineClient
     engine_networks: EngineNetworks
-    """Which of the engine's networks are the cluster's."""
+    """Maps the engine's networks to the cluster's."""
     forwards: bool = True
-    """False for the application that answers other managers. It never forwards a request again."""
-    following: Following = field(default_factory=Following)
-    """Clients of streams that do not end by themselves."""
+    """False for the application that serves other managers, so that a request is never forwarded twice."""
+    stream_clients: Following = field(default_factory=Following)
+    """Counts the clients of unbounded streams."""
     background: set[asyncio.Task[None]] = field(default_factory=set)
-    """Work that outlives its request, kept here until it ends."""
+    """References to the asyncio tasks that outlive their requests."""
 
     def manager(self) -> ClusterBackend:
-        """The cluster. Raises `NotAvailable`, with the reason, if this node is no running manager."""
+        """Return the cluster. Raises `NotAvailable` with the reason if this node is not a running manager."""
         cluster = self.cluster()
         if cluster is not None:
             return cluster
@@ -101,25 +103,27 @@ class Context(Struct, frozen=True):
         raise errors.NotAvailable(MANAGER_NOT_READY if local.is_manager else NOT_A_MANAGER)
 
     async def forward(self, request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
-        """The leader's answer. Raises `Unavailable` or `NotAvailable` when there is no leader to ask."""
+        """Forward the request to the leader. Raises `Unavailable` or `NotAvailable` if there is no leader."""
         if not self.forwards:
             raise NoLeader
         return await cluster.forward(request)
 
-    async def finish(self, work: Coroutine[Any, Any, None], name: str, patience_s: float, timeout: str) -> None:
-        """Run work that may outlive this request: after `patience_s` it goes on, and `NotAvailable` says `timeout`.
+    async def run_in_background(
+        self, work: Coroutine[Any, Any, None], name: str, timeout_s: float, timeout_message: str
+    ) -> None:
+        """Run `work` as a background task, and wait up to `timeout_s` for its result.
 
-        If nobody waits for it any more, a failure is logged.
+        On timeout, raises `NotAvailable` with `timeout_message`. The task keeps running, and a later failure is logged.
         """
         task = asyncio.create_task(work, name=name)
         self.background.add(task)
-        task.add_done_callback(self._finish)
-        done, _ = await asyncio.wait({task}, timeout=patience_s)
+        task.add_done_callback(self._on_background_done)
+        done, _ = await asyncio.wait({task}, timeout=timeout_s)
         if not done:
-            raise errors.NotAvailable(timeout)
+            raise errors.NotAvailable(timeout_message)
         task.result()
 
-    def _finish(self, task: asyncio.Task[None]) -> None:
+    def _on_background_done(self, task: asyncio.Task[None]) -> None:
         self.background.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             _logger.warning("background work failed: %s", error, extra={"work": task.get_name()})
@@ -134,7 +138,7 @@ def api_version(request: web.Request) -> tuple[int, int]:
     return API_VERSION if major is None or minor is None else (int(major), int(minor))
 
 
-async def client_has_left(request: web.Request) -> None:
-    """Return some time after the client has disconnected. Only what writes notices it by itself."""
+async def wait_for_disconnect(request: web.Request) -> None:
+    """Return once the client has disconnected. This polls, because otherwise only a write detects a disconnect."""
     while request.transport is not None and not request.transport.is_closing():
         await asyncio.sleep(DISCONNECT_CHECK_S)

@@ -10,7 +10,7 @@ from typing import Any
 
 
 class _End(asyncio.Transport):
-    """The transport of one of the two."""
+    """The transport of one of the two protocols."""
 
     def __init__(self, protocol: asyncio.Protocol) -> None:
         super().__init__()
@@ -27,7 +27,7 @@ class _End(asyncio.Transport):
         self.write(b"".join(list_of_data))
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """Nothing is buffered here."""
+        """Do nothing: this transport has no buffer."""
 
     def can_write_eof(self) -> bool:
         return False
@@ -59,7 +59,7 @@ class _End(asyncio.Transport):
 
 
 def connect(first: asyncio.Protocol, second: asyncio.Protocol) -> None:
-    """Connect the two. Closing either end closes both."""
+    """Connect the two protocols. Closing either end closes both."""
     ends = _End(first), _End(second)
     ends[0].other, ends[1].other = ends[1], ends[0]
     for end in ends:

@@ -1,7 +1,7 @@
 """Maps errors to HTTP responses: the only place that knows status codes.
 
-In Docker a cluster error passes two layers, gRPC and HTTP, and its text shows both. The statuses are those of moby's
-`daemon/server/httpstatus`, the codes those of swarmkit's `manager/controlapi`.
+In Docker a cluster error passes through two layers, gRPC and HTTP, and its message shows both. The HTTP statuses follow
+moby's `daemon/server/httpstatus`, and the gRPC codes follow swarmkit's `manager/controlapi`.
 """
 
 from http import HTTPStatus
@@ -10,7 +10,7 @@ from orchestrator.model import errors
 
 
 class RequestError(Exception):
-    """The HTTP layer itself refuses the request."""
+    """The HTTP layer itself rejects the request."""
 
     status = HTTPStatus.BAD_REQUEST
 
@@ -38,7 +38,7 @@ class NotAllowed(RequestError):
 
 
 class EngineRefusal(RequestError):
-    """The node's own engine refused a forwarded request; has its text and status."""
+    """The local engine rejected a forwarded request. The error has the engine's message and status."""
 
     def __init__(self, status: HTTPStatus, message: str) -> None:
         super().__init__(message)
@@ -57,8 +57,8 @@ class NotAvailable(RequestError):
     status = HTTPStatus.SERVICE_UNAVAILABLE
 
 
-# From the most specific class to the most general. The first match counts.
-_ANSWERS: tuple[tuple[type[errors.ClusterError], str, HTTPStatus], ...] = (
+# Ordered from the most specific class to the most general. The first match wins.
+_STATUS_BY_ERROR: tuple[tuple[type[errors.ClusterError], str, HTTPStatus], ...] = (
     (errors.NoLeader, "Unknown", HTTPStatus.INTERNAL_SERVER_ERROR),
     (errors.LostLeadership, "Unknown", HTTPStatus.INTERNAL_SERVER_ERROR),
     (errors.BadConstraint, "Unknown", HTTPStatus.INTERNAL_SERVER_ERROR),
@@ -74,10 +74,10 @@ _ANSWERS: tuple[tuple[type[errors.ClusterError], str, HTTPStatus], ...] = (
 
 
 def answer_to(error: errors.ClusterError | RequestError) -> tuple[HTTPStatus, str]:
-    """The (status, message) that a client gets for the error."""
+    """The HTTP status and message for an error."""
     if isinstance(error, RequestError):
         return error.status, str(error)
-    for kind, code, status in _ANSWERS:
+    for kind, code, status in _STATUS_BY_ERROR:
         if isinstance(error, kind):
             return status, f"rpc error: code = {code} desc = {error}"
     if isinstance(error, errors.Unavailable):

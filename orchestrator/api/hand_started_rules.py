@@ -1,8 +1,8 @@
 """Configures DNS for standalone containers (`docker run`) on the cluster's networks.
 
-The engine's own resolver knows only this node's containers, queries no other server on internal networks, and with some
-options does not forward names without a dot (moby's `libnetwork/resolver.go`). So the container gets a mounted
-resolv.conf, as a task does, in which the cluster's DNS server comes first. The engine's resolver queries it, too.
+The engine's embedded resolver knows only this node's containers, queries no upstream server on internal networks, and
+with some options does not forward single-label names (moby's `libnetwork/resolver.go`). So the container, like a task,
+gets a mounted resolv.conf that lists the cluster's DNS server first. The embedded resolver also queries that server.
 
 Pure: request body in, request body out.
 """
@@ -16,10 +16,12 @@ from orchestrator.model.resolver_settings import ResolverSettings, passing_on
 
 
 def networks_asked(body: Mapping[str, Any]) -> tuple[str, ...]:
-    """Sorted names or ids of the networks in a container-create request, without those that every engine has."""
-    asked = {str(_object(body, "HostConfig").get("NetworkMode", "")), *map(str, _endpoints(body))}
+    """Sorted names or ids of the networks in a container-create request, excluding the predefined networks."""
+    requested = {str(_object(body, "HostConfig").get("NetworkMode", "")), *map(str, _endpoints(body))}
     return tuple(
-        sorted(text for text in asked if text and text not in PREDEFINED_NETWORKS and not text.startswith("container:"))
+        sorted(
+            text for text in requested if text and text not in PREDEFINED_NETWORKS and not text.startswith("container:")
+        )
     )
 
 
@@ -35,32 +37,33 @@ def with_network_names(body: Mapping[str, Any], names: Mapping[str, str]) -> dic
     return changed
 
 
-def networks_joined(body: Mapping[str, Any], carried: Sequence[AttachedNetwork]) -> tuple[AttachedNetwork, ...]:
+def networks_joined(body: Mapping[str, Any], attached: Sequence[AttachedNetwork]) -> tuple[AttachedNetwork, ...]:
     """The cluster's attachable networks that a container-create request joins, by name or id."""
-    asked = set(networks_asked(body))
-    return tuple(n for n in carried if n.attachable and n.gateway and not asked.isdisjoint((n.name, n.network_id)))
+    requested = set(networks_asked(body))
+    return tuple(n for n in attached if n.attachable and n.gateway and not requested.isdisjoint((n.name, n.network_id)))
 
 
 def wrong_addresses(body: Mapping[str, Any], networks: Sequence[AttachedNetwork]) -> list[str]:
-    """The errors of `wrong_address` for all addresses that a container-create request chooses."""
-    shares = {name: network.attachment_range for network in networks for name in (network.name, network.network_id)}
+    """The `wrong_address` errors for all static addresses in a container-create request."""
+    ranges = {name: network.attachment_range for network in networks for name in (network.name, network.network_id)}
     chosen = ((name, _object(_object(_endpoints(body), name), "IPAMConfig")) for name in _endpoints(body))
-    found = (wrong_address(str(ipam.get("IPv4Address") or ""), shares.get(name, "")) for name, ipam in chosen)
+    found = (wrong_address(str(ipam.get("IPv4Address") or ""), ranges.get(name, "")) for name, ipam in chosen)
     return [problem for problem in found if problem]
 
 
-def wrong_address(asked: str, share: str) -> str:
-    """Why the container cannot have the address: outside the node's share of the network, it may be a task's.
+def wrong_address(requested: str, address_range: str) -> str:
+    """The error for an address outside the node's range on the network, which may be allocated to a task.
 
-    Empty if it can, and also without an address or a share, or for a malformed address, which the engine refuses.
+    Returns "" if the address is in range, if there is no address or range, or if the address is malformed, which the
+    engine rejects.
     """
-    if not share or not is_ipv4(asked) or subnet_of(f"{asked}/32").subnet_of(subnet_of(share)):
+    if not address_range or not is_ipv4(requested) or subnet_of(f"{requested}/32").subnet_of(subnet_of(address_range)):
         return ""
-    return f"address {asked} is outside this node's range on the network: choose from {share}"
+    return f"address {requested} is outside this node's range on the network: choose from {address_range}"
 
 
 def has_own_resolver(body: Mapping[str, Any]) -> bool:
-    """Whether the user mounts a resolv.conf. Then that one counts."""
+    """Whether the user mounts a resolv.conf, which then takes precedence."""
     host = _object(body, "HostConfig")
     binds = [str(bind).split(":") for bind in _list(host, "Binds")]
     targets = [parts[1] for parts in binds if len(parts) > 1]
@@ -69,15 +72,16 @@ def has_own_resolver(body: Mapping[str, Any]) -> bool:
 
 
 def resolver_settings(body: Mapping[str, Any], networks: Sequence[AttachedNetwork]) -> ResolverSettings:
-    """The container's resolver settings: our servers, then the user's as a fallback, and the user's options."""
+    """The container's resolver settings: the cluster's DNS servers, the user's as a fallback, and the user's
+    options."""
     host = _object(body, "HostConfig")
     servers = [*(network.gateway for network in networks), *map(str, _list(host, "Dns"))]
     search, options = map(str, _list(host, "DnsSearch")), map(str, _list(host, "DnsOptions"))
     return ResolverSettings(tuple(servers), tuple(search), tuple(options))
 
 
-def with_name_servers(body: Mapping[str, Any], networks: Sequence[AttachedNetwork]) -> dict[str, Any]:
-    """The request with our servers behind the engine's own resolver, for programs that ask that one by its address."""
+def with_dns_servers(body: Mapping[str, Any], networks: Sequence[AttachedNetwork]) -> dict[str, Any]:
+    """Set the cluster's DNS servers as upstreams of the embedded resolver, for programs that query it directly."""
     host = _object(body, "HostConfig")
     if not all(isinstance(host.get(key), list | None) for key in ("Dns", "DnsOptions")):
         return dict(body)
@@ -113,9 +117,9 @@ def lost_settings(body: Mapping[str, Any], networks: Sequence[AttachedNetwork]) 
 
 
 def with_resolver(body: Mapping[str, Any], path: str) -> dict[str, Any]:
-    """The request with that file of the node mounted as the container's resolv.conf.
+    """Mount the node's file at `path` as the container's resolv.conf.
 
-    Read-only: other containers have the same file.
+    The mount is read-only, because other containers share the file.
     """
     host = dict(_object(body, "HostConfig"))
     mount = {"Type": "bind", "Source": path, "Target": RESOLVER_FILE, "ReadOnly": True}
@@ -124,7 +128,7 @@ def with_resolver(body: Mapping[str, Any], path: str) -> dict[str, Any]:
     return {**body, "HostConfig": host}
 
 
-# Values of a wrong type are ignored here. The engine gets them, too, and refuses them.
+# Values of the wrong type are ignored here. They are passed to the engine, which rejects them.
 
 
 def _list(body: Mapping[str, Any], key: str) -> list[Any]:

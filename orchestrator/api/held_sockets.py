@@ -1,13 +1,13 @@
-"""The unix sockets of a node's Docker API, which outlive the daemon that serves them.
+"""The Unix sockets of a node's Docker API, which outlive the daemon that serves them.
 
-The program that starts `swarmd` may create the sockets, and hold them while `swarmd` restarts. Then their files stay
-the same, so a socket that is mounted into a container keeps working, and clients wait for the next `swarmd`. The
-sockets are passed as systemd passes them to its services (sd_listen_fds(3)).
+The supervisor of `swarmd` may create the sockets and keep them open while `swarmd` restarts. The socket files then keep
+their inodes, so a socket that is mounted into a container keeps working, and clients queue for the next `swarmd`. The
+sockets are passed with systemd's socket activation protocol (sd_listen_fds(3)).
 
     python3 -m orchestrator.api.held_sockets COMMAND ...
 
-creates the sockets and executes the command, which then holds them. It imports very little, because the node's start
-waits for it.
+creates the sockets and executes the command, which inherits them. This module has few imports, because it is on the
+critical path of node startup.
 """
 
 import contextlib
@@ -25,23 +25,23 @@ from orchestrator.config import FIRST_HANDED, from_environment
 from orchestrator.model.errors import InvalidArgument
 
 BACKLOG = 1024
-"""How many clients may wait. The kernel may allow fewer (net.core.somaxconn)."""
-REFUSAL_DEADLINE_S = 0.5
+"""The listen backlog. The kernel may cap it (net.core.somaxconn)."""
+REJECT_TIMEOUT_S = 0.5
 _SOCKET_MODE = 0o660
 _SOCKET_GROUP = "docker"
 _SPARE_DESCRIPTOR = 64
 
 
 def make_socket(path: str) -> socket.socket:
-    """A new listening socket, which replaces a stale one. It belongs to the group `docker`, if there is one.
+    """Create a listening socket, replacing a stale one. Its group is `docker`, if that group exists.
 
-    Raises `OSError`, also if somebody answers there.
+    Raises `OSError`, also if another process is listening on the path.
     """
     _remove_stale(path)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         listener.bind(path)
-        # Without the right to change it, the group stays, and nobody gets more access.
+        # Without permission to chown, the group is unchanged, which grants no additional access.
         with contextlib.suppress(KeyError, OSError):
             os.chown(path, -1, grp.getgrnam(_SOCKET_GROUP).gr_gid)
         os.chmod(path, _SOCKET_MODE)
@@ -53,7 +53,7 @@ def make_socket(path: str) -> socket.socket:
 
 
 def _remove_stale(path: str) -> None:
-    """Remove the socket that an ended daemon has left. Raises `OSError` if somebody answers, or if it is no socket."""
+    """Unlink a socket left by a dead daemon. Raises `OSError` if the path is in use or is not a socket."""
     if not os.path.lexists(path):
         return
     if os.path.exists(path) and not stat.S_ISSOCK(os.stat(path).st_mode):
@@ -66,7 +66,7 @@ def _remove_stale(path: str) -> None:
         with contextlib.suppress(FileNotFoundError):
             os.unlink(path)
     except OSError as error:
-        # If many clients wait there already, it is in use, too.
+        # A full backlog also means that the socket is in use.
         raise OSError(f"{path} is in use: {error.strerror}") from error
     else:
         raise OSError(
@@ -75,17 +75,17 @@ def _remove_stale(path: str) -> None:
 
 
 def take_sockets(paths: Sequence[Path], handed: int) -> list[socket.socket]:
-    """All passed sockets, and a new one for each path that none of them has.
+    """Return all inherited sockets, and a new socket for each path that none of them is bound to.
 
-    Raises `InvalidArgument` for a passed one that cannot be used, and `OSError`.
+    Raises `InvalidArgument` for an unusable inherited socket, and `OSError`.
     """
     listeners = _handed_sockets(handed)
     try:
         for listener in listeners:
-            _check_passed(listener)
-        passed = [listener.getsockname() for listener in listeners]
+            _check_inherited(listener)
+        inherited_paths = [listener.getsockname() for listener in listeners]
         for path in paths:
-            if not any(_is_same_file(name, path) for name in passed):
+            if not any(_is_same_file(name, path) for name in inherited_paths):
                 listeners.append(make_socket(str(path)))
     except (InvalidArgument, OSError) as error:
         for listener in listeners:
@@ -95,7 +95,7 @@ def take_sockets(paths: Sequence[Path], handed: int) -> list[socket.socket]:
     return listeners
 
 
-def _check_passed(listener: socket.socket) -> None:
+def _check_inherited(listener: socket.socket) -> None:
     is_stream = (listener.family, listener.type) == (socket.AF_UNIX, socket.SOCK_STREAM)
     if not is_stream or not listener.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
         raise InvalidArgument(
@@ -105,7 +105,7 @@ def _check_passed(listener: socket.socket) -> None:
 
 
 def _is_same_file(name: str, path: Path) -> bool:
-    """Whether both lead to one file: /var/run is a link to /run."""
+    """Whether both paths resolve to the same file: /var/run is a symlink to /run."""
     try:
         return os.path.samefile(name, path)
     except OSError:
@@ -113,34 +113,34 @@ def _is_same_file(name: str, path: Path) -> bool:
 
 
 def refuse_all_waiting(handed: int, reason: str) -> None:
-    """Answer the clients that wait at the passed sockets with an error. What is no such socket is left alone."""
+    """Send an error to the clients queued on the inherited sockets. Unusable descriptors are left untouched."""
     with contextlib.suppress(OSError, InvalidArgument):
         for listener in _handed_sockets(handed):
-            _check_passed(listener)
+            _check_inherited(listener)
             refuse_waiting(listener, reason)
 
 
 def refuse_waiting(listener: socket.socket, reason: str) -> int:
-    """Answer all waiting clients with an error in Docker's format. Returns how many there were."""
-    answer = error_answer("503 Service Unavailable", reason)
+    """Send an error in Docker's format to all queued clients, and return their number."""
+    response = error_response("503 Service Unavailable", reason)
     listener.setblocking(False)
-    refused = 0
-    while refused < BACKLOG:
+    rejected = 0
+    while rejected < BACKLOG:
         try:
             client, _ = listener.accept()
         except BlockingIOError:
             break
-        refused += 1
+        rejected += 1
         with client, contextlib.suppress(OSError):
-            client.settimeout(REFUSAL_DEADLINE_S)
-            # If unread data is left when the connection is closed, the answer is lost.
+            client.settimeout(REJECT_TIMEOUT_S)
+            # Closing a connection with unread data discards the response.
             client.recv(65536)
-            client.sendall(answer)
-    return refused
+            client.sendall(response)
+    return rejected
 
 
-def error_answer(status: str, message: str) -> bytes:
-    """An error in Docker's format, with which a connection ends."""
+def error_response(status: str, message: str) -> bytes:
+    """An HTTP error response in Docker's format, with `Connection: close`."""
     body = json.dumps({"message": message}) + "\n"
     head = f"HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\nConnection: close"
     return f"{head}\r\n\r\n{body}".encode()
@@ -151,8 +151,8 @@ def _handed_sockets(count: int) -> list[socket.socket]:
 
 
 def hold(paths: Sequence[Path], command: list[str]) -> None:
-    """Create the sockets and execute the command, which gets them as descriptors from 3 on. Raises `OSError`."""
-    # Move all to higher numbers first: one socket may have the number that another one needs.
+    """Create the sockets and execute the command, which inherits them from descriptor 3 upwards. Raises `OSError`."""
+    # Move all sockets to high descriptors first, because one may occupy the descriptor that another needs.
     spares = [fcntl.fcntl(make_socket(str(path)).detach(), fcntl.F_DUPFD_CLOEXEC, _SPARE_DESCRIPTOR) for path in paths]
     for number, spare in enumerate(spares):
         os.dup2(spare, FIRST_HANDED + number)
@@ -160,7 +160,7 @@ def hold(paths: Sequence[Path], command: list[str]) -> None:
 
 
 def main(command: list[str]) -> int:
-    """Execute the command. Returns the exit code if that fails."""
+    """Execute the command, or return an exit status if that fails."""
     try:
         if not command:
             raise InvalidArgument("a command is missing")

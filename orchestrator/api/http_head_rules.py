@@ -1,6 +1,6 @@
 """Parses the head of an HTTP/1 message, as far as the proxy needs it.
 
-Pure. It keeps all bytes that it does not have to change.
+Pure. All bytes that need no change are preserved.
 """
 
 import re
@@ -15,17 +15,17 @@ MAX_HEAD_BYTES = 64 * 1024
 _REQUEST_LINE = re.compile(rb"([!#$%&'*+.^_`|~0-9A-Za-z-]+) (\S+) HTTP/1\.[01]")
 _STATUS_LINE = re.compile(rb"HTTP/1\.[01] (\d{3})(?: .*)?")
 _HEADERS = re.compile(rb"(?:[!#$%&'*+.^_`|~0-9A-Za-z-]+:[^\n]*\r\n)*\r\n")
-_OF_THE_END = re.compile(
+_FRAMING_HEADERS = re.compile(
     rb"^(connection|content-length|upgrade|transfer-encoding|expect|trailer):([^\n]*)\r$", re.IGNORECASE | re.MULTILINE
 )
-"""The headers that say how a message ends, and what follows it."""
-_OF_THE_CONNECTION = re.compile(rb"^(?:connection|keep-alive|proxy-connection):[^\n]*\n", re.IGNORECASE | re.MULTILINE)
+"""The headers that determine message framing and connection reuse."""
+_CONNECTION_HEADERS = re.compile(rb"^(?:connection|keep-alive|proxy-connection):[^\n]*\n", re.IGNORECASE | re.MULTILINE)
 _LENGTH = re.compile(rb"[0-9]{1,18}")
 _STATUS_WITHOUT_BODY = (204, 304)
 
 
 class MalformedHead(ValueError):
-    """The text is no head of an HTTP/1 message."""
+    """The bytes are not a valid HTTP/1 message head."""
 
 
 class RequestHead(Struct, frozen=True):
@@ -33,16 +33,16 @@ class RequestHead(Struct, frozen=True):
 
     method: str
     path: str
-    """Without query, scheme and authority."""
+    """The request target without query, scheme and authority."""
     is_upgrade: bool
-    """Whether the client asks for another protocol on this connection (exec, attach, buildkit sessions)."""
+    """Whether the client requests a protocol upgrade (exec, attach, BuildKit sessions)."""
     raw: bytes
     body_bytes: int | None
     """The length of the body, if another request may follow on the connection; else None."""
 
 
 def parse_request_head(raw: bytes) -> RequestHead:
-    """The head of a request, from its first byte to its empty line. Raises `MalformedHead`."""
+    """Parse a request head, including its terminating empty line. Raises `MalformedHead`."""
     first_line, _, headers = raw.partition(b"\r\n")
     match = _REQUEST_LINE.fullmatch(first_line)
     if match is None:
@@ -63,8 +63,8 @@ def parse_request_head(raw: bytes) -> RequestHead:
     )
 
 
-def answer_body_bytes(raw: bytes, method: str) -> int | None:
-    """The length of the body of an answer to this method, if the connection goes on after it; else None.
+def response_body_bytes(raw: bytes, method: str) -> int | None:
+    """The body length of a response to this method; None unless the connection can be reused afterwards.
 
     Raises `MalformedHead`.
     """
@@ -87,26 +87,26 @@ def with_connection_close(raw: bytes) -> bytes:
     """The same head with `Connection: close`. Raises `MalformedHead`."""
     first_line, _, headers = raw.partition(b"\r\n")
     _fields(headers)
-    return b"%s\r\n%sConnection: close%s" % (first_line, _OF_THE_CONNECTION.sub(b"", headers[:-2]), END_OF_HEAD)
+    return b"%s\r\n%sConnection: close%s" % (first_line, _CONNECTION_HEADERS.sub(b"", headers[:-2]), END_OF_HEAD)
 
 
 def _fields(headers: bytes) -> dict[bytes, list[bytes]]:
-    """The values of the headers that say how a message ends, by their names in lower case. Raises `MalformedHead`."""
+    """The values of the framing headers, by lower-case name. Raises `MalformedHead`."""
     if _HEADERS.fullmatch(headers) is None:
         raise MalformedHead("malformed HTTP header")
     fields: dict[bytes, list[bytes]] = {}
-    for name, value in _OF_THE_END.findall(headers):
+    for name, value in _FRAMING_HEADERS.findall(headers):
         fields.setdefault(name.lower(), []).append(value.strip())
     return fields
 
 
 def _body_bytes(fields: Mapping[bytes, Sequence[bytes]], without_length: int | None) -> int | None:
-    """The length that the headers give the body; None if it ends otherwise, or the connection does not go on."""
+    """The declared body length; None if the body is framed otherwise, or the connection is not keep-alive."""
     if not fields:
         return without_length
     lengths = fields.get(b"content-length", ())
-    stays = all(value.lower() == b"keep-alive" for value in fields.get(b"connection", ()))
-    if not stays or fields.keys() - {b"connection", b"content-length"}:
+    is_keep_alive = all(value.lower() == b"keep-alive" for value in fields.get(b"connection", ()))
+    if not is_keep_alive or fields.keys() - {b"connection", b"content-length"}:
         return None
     if not lengths:
         return without_length

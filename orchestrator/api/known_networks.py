@@ -20,26 +20,26 @@ from orchestrator.model.docker import LABEL_NETWORK_ID
 from orchestrator.model.errors import NotSupported, Unavailable
 from orchestrator.model.network import BalancedService, Network
 
-_NODES_OWN = ("bridge", "host")
-"""Each node's own networks that services of swarm mode may join."""
+_NODE_LOCAL = ("bridge", "host")
+"""The node-local networks that services may join in Docker's swarm mode."""
 CARRY_DEADLINE_S = 5.0
-"""For a network that is known in the cluster."""
-UNHEARD_DEADLINE_S = 2.0
-"""For a network that this node may not know yet, because it does not lead."""
+"""How long to wait for a known cluster network to appear in the local engine."""
+UNKNOWN_NETWORK_TIMEOUT_S = 2.0
+"""How long to wait for a network that this node may not know yet, because it is not the leader."""
 _POLL_INTERVAL_S = 0.05
 
 
 class KnownNetworks(Struct, frozen=True):
-    """The cluster's networks that this node knows, and its engine's."""
+    """The cluster networks that this node knows, and its engine's local networks."""
 
     context: Context
     cluster: ClusterBackend | None
     networks: Mapping[str, Network]
-    """By id. On a manager all, on a worker those that it carries."""
+    """Keyed by id: all networks on a manager, only the attached networks on a worker."""
 
     @classmethod
     async def of(cls, request: web.Request) -> "KnownNetworks":
-        """The networks that this node knows. Without a leader, a manager uses the same as a worker."""
+        """The networks that this node knows. Without a leader, a manager falls back to a worker's view."""
         context = request.app[CONTEXT]
         cluster = context.cluster()
         if cluster is not None:
@@ -50,124 +50,124 @@ class KnownNetworks(Struct, frozen=True):
         if cluster is not None:
             found = [network for network in cluster.state.networks.values() if not network.removing]
         else:
-            carried = context.lifecycle.network_configuration.networks
-            found = [network_from_attached(attached) for attached in carried]
+            attachments = context.lifecycle.network_configuration.networks
+            found = [network_from_attached(attached) for attached in attachments]
         return cls(context, cluster, {network.id: network for network in found})
 
     @property
     def is_current(self) -> bool:
-        """Whether the networks are certainly up to date. On a worker they never are."""
+        """False on a manager that fell back to a worker's view. A worker's view is never guaranteed to be current."""
         return self.cluster is not None or self.context.cluster() is None
 
     def find(self, text: str) -> Network | None:
-        """The cluster network of that id, name or id prefix; None if this node knows none."""
+        """The cluster network with that id, name or id prefix; None if this node knows none."""
         try:
             return find_network_in(self.networks, text)
         except ObjectNotFound:
             return None
 
-    async def meant_by(self, text: str, scope: str = "") -> Network | JSONObject | None:
-        """The network of that id or name: the cluster's, or the engine's in the engine's JSON. None without any.
+    async def resolve(self, text: str, scope: str = "") -> Network | JSONObject | None:
+        """Resolve an id or name to a cluster network, or to the JSON of a local network; None if there is no match.
 
-        A full id or name in either takes precedence over an id prefix in the other. `scope` ("swarm", "local") selects
-        one of them. Raises `BadRequest` when several ids match a prefix.
+        A full id or name in either scope takes precedence over an id prefix in the other. `scope` ("swarm", "local")
+        restricts the search. Raises `BadRequest` if several ids match a prefix.
         """
-        of_swarm = scope in ("", "swarm")
-        if of_swarm:
+        in_swarm_scope = scope in ("", "swarm")
+        if in_swarm_scope:
             for network in self.networks.values():
                 if text in (network.id, network.name):
                     return network
-        found = await self.of_engine(text)
-        share_of = ((found or {}).get("Labels") or {}).get(LABEL_NETWORK_ID)
-        if share_of is not None:
-            # The text may be the engine's id for it, which a program may have from the engine itself.
-            return self.networks.get(share_of) if of_swarm else None
+        found = await self.find_in_engine(text)
+        cluster_network_id = ((found or {}).get("Labels") or {}).get(LABEL_NETWORK_ID)
+        if cluster_network_id is not None:
+            # The text may be the id of the network's bridge, which a client can obtain directly from the engine.
+            return self.networks.get(cluster_network_id) if in_swarm_scope else None
         own = found if found is not None and scope in ("", found["Scope"]) else None
         if own is not None and text in (own["Id"], own["Name"]):
             return own
-        begun = self.find(text) if of_swarm else None
-        if own is not None and begun is not None:
+        by_prefix = self.find(text) if in_swarm_scope else None
+        if own is not None and by_prefix is not None:
             raise BadRequest(f"network {text} is ambiguous (2 matches found on ID)")
-        return begun or own
+        return by_prefix or own
 
     async def local(self, params: Mapping[str, str]) -> list[JSONObject]:
-        """The engine's own networks; none in a request that another manager forwarded."""
+        """The engine's local networks; empty for a request that another manager forwarded."""
         if not self.context.forwards:
             return []
         listed: list[JSONObject] = await self.context.engine.request("GET", "/networks", params)
         return [item for item in listed if LABEL_NETWORK_ID not in (item.get("Labels") or {})]
 
-    async def of_engine(self, text: str) -> JSONObject | None:
-        """The engine's network of that id or name, including those that carry cluster networks; None without any."""
+    async def find_in_engine(self, text: str) -> JSONObject | None:
+        """The engine's network with that id or name, including bridges of cluster networks; None if there is none."""
         if not self.context.forwards:
             return None
         try:
             found: JSONObject = await self.context.engine.request("GET", f"/networks/{text}")
-        except EngineRefusal as refusal:
-            if refusal.status != ObjectNotFound.status:
+        except EngineRefusal as error:
+            if error.status != ObjectNotFound.status:
                 raise
             return None
         return found
 
     async def bridge_of(self, network: Network) -> JSONObject | None:
-        """The engine's network by which this node carries the cluster network; None if it does not."""
+        """The local bridge network that implements the cluster network; None if this node is not attached."""
         if not self.context.forwards:
             return None
         filters = f'{{"label":["{LABEL_NETWORK_ID}={network.id}"]}}'
         listed = await self.context.engine.request("GET", "/networks", {"filters": filters})
-        return await self.of_engine(listed[0]["Id"]) if listed else None
+        return await self.find_in_engine(listed[0]["Id"]) if listed else None
 
     async def inspected(self, network: Network, *, verbose: bool) -> JSONObject:
-        """The cluster network with its containers on this node and, if there are any, the other nodes that carry it.
+        """The cluster network with its local containers and, if there are any, the nodes that are attached to it.
 
-        `verbose` adds its services. Docker shows them only on nodes with one of their tasks.
+        `verbose` adds the network's services. Docker shows them only on nodes that run one of their tasks.
         """
         resource: JSONObject = resource_of(network)
-        here = (await self.bridge_of(network) or {}).get("Containers")
-        if here:
-            resource["Containers"] = here
+        containers = (await self.bridge_of(network) or {}).get("Containers")
+        if containers:
+            resource["Containers"] = containers
         addresses: dict[str, str] = {}
         services: Iterable[BalancedService] = self.context.lifecycle.network_configuration.services
         if self.cluster is not None:
             state = self.cluster.state
             addresses = {node.id: node.address for node in state.nodes.values()}
             services = reached_services(state)
-            if here:
+            if containers:
                 resource["Peers"] = peers_of(network.id, state)
         if verbose and (found := services_on(network.id, services, addresses)):
             resource["Services"] = found
         return resource
 
     def is_used(self, network: Network) -> bool:
-        """Whether a service names the network."""
+        """Whether a service references the network."""
         services = self.cluster.state.services.values() if self.cluster is not None else ()
         return any(reference.network_id == network.id for s in services for reference in s.spec.task.networks)
 
 
 def refuse_nodes_own(text: str) -> None:
-    """Raise `NotSupported` for a node's own network, which services can join in Docker but not here."""
-    if text in _NODES_OWN:
+    """Raise `NotSupported` for a node-local network, which services can join in Docker but not here."""
+    if text in _NODE_LOCAL:
         raise NotSupported(f"services on network {text} are not supported: publish ports with mode=host instead")
 
 
-async def names_when_carried(request: web.Request, asked: tuple[str, ...]) -> dict[str, str]:
-    """Asked name or id -> name, for networks of the cluster. Returns when the engine has them, or after a deadline.
+async def names_when_carried(request: web.Request, requested: tuple[str, ...]) -> dict[str, str]:
+    """Wait, with a timeout, until the engine has the requested cluster networks. Returns name or id -> name.
 
-    Nodes carry a new network within moments, but the user's next command may need it sooner. Without the wait, the
-    engine would not find the network, or the container would run without the cluster's names.
+    Nodes attach to a new network quickly, but the user's next command may need it sooner. Without the wait, the engine
+    would not find the network, or the container would run without the cluster's DNS.
 
-    Raises `NotAllowed` for one that containers may not join by hand.
+    Raises `NotAllowed` for a network that is not attachable.
     """
-    found = [(text, await _when_carried(request, text)) for text in asked]
+    found = [(text, await _wait_until_attached(request, text)) for text in requested]
     return {text: network.name for text, network in found if network is not None}
 
 
-async def _when_carried(request: web.Request, text: str) -> Network | None:
-    """The cluster network of that name or id. None if there is none, or if another network here has the name."""
+async def _wait_until_attached(request: web.Request, text: str) -> Network | None:
+    """Wait for the cluster network with that name or id. None if there is none, or a local network has its name."""
     began = asyncio.get_running_loop().time()
     while True:
         known = await KnownNetworks.of(request)
-        network = await known.meant_by(text)
+        network = await known.resolve(text)
         if isinstance(network, dict):
             return None
         if network is not None:
@@ -176,7 +176,7 @@ async def _when_carried(request: web.Request, text: str) -> Network | None:
             if bridge is not None:
                 return network if bridge["Name"] == network.name else None
         waited = asyncio.get_running_loop().time() - began
-        if waited >= (CARRY_DEADLINE_S if network is not None else _unheard_deadline(known)):
+        if waited >= (CARRY_DEADLINE_S if network is not None else _unknown_network_timeout(known)):
             return network
         await asyncio.sleep(_POLL_INTERVAL_S)
 
@@ -189,7 +189,7 @@ def _check_attachable(network: Network, text: str) -> None:
         )
 
 
-def _unheard_deadline(known: KnownNetworks) -> float:
+def _unknown_network_timeout(known: KnownNetworks) -> float:
     is_member = known.context.lifecycle.local.state is LocalNodeState.ACTIVE
     knows_all = known.cluster is not None and known.cluster.is_leader
-    return UNHEARD_DEADLINE_S if is_member and not knows_all else 0.0
+    return UNKNOWN_NETWORK_TIMEOUT_S if is_member and not knows_all else 0.0

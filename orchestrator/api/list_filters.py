@@ -1,7 +1,7 @@
 """The `filters` of list requests: parsing, and how each kind of filter matches.
 
 The engine matches names with Go's regular expressions, which take linear time. Python's may take exponential time, so
-risky patterns are rejected: those with a repeated group, or with more than a few choices in a row.
+risky patterns are rejected: those with a repeated group, or with more than a few quantifiers and alternatives.
 """
 
 import re
@@ -15,24 +15,24 @@ from orchestrator.api.errors import BadRequest
 
 MAX_PATTERN_LENGTH = 1024
 MAX_CHOICES = 3
-"""How many repetitions and alternatives a pattern may have. Each may multiply the time by the length of the name."""
+"""The maximum number of quantifiers and alternatives. Each may multiply the matching time by the name's length."""
 
 _ESCAPED = re.compile(r"\\.|\[\^?\]?[^\]\\]*(?:\\.[^\]\\]*)*\]", re.DOTALL)
-"""Parts that match one character. They contain no operators."""
+"""Escapes and character classes, which match one character and contain no operators."""
 _CHOICE = re.compile(r"[*+?|{]")
 _REPEATED_GROUP = re.compile(r"\)[*+?{]")
 
 
 class TooComplex(ValueError):
-    """The pattern might take very long."""
+    """The pattern could cause catastrophic backtracking."""
 
 
 class Pattern(Struct, frozen=True):
-    """One value of a filter with regular expressions."""
+    """One value of a regular-expression filter."""
 
     text: str
     compiled: re.Pattern[str] | None
-    """None if the text is no valid expression. Then only an equal name matches."""
+    """None if the text is not a valid regular expression, in which case only an equal name matches."""
 
     def is_in(self, name: str) -> bool:
         """Whether the name equals the pattern's text, or contains a match."""
@@ -40,7 +40,7 @@ class Pattern(Struct, frozen=True):
 
 
 def pattern_of(text: str) -> Pattern:
-    """The pattern. Raises `TooComplex`."""
+    """Compile a filter value. Raises `TooComplex`."""
     if len(text) > MAX_PATTERN_LENGTH:
         raise TooComplex("it is too long")
     operators = _ESCAPED.sub("x", text)
@@ -79,7 +79,7 @@ class Filters:
         return not values or text in values
 
     def patterns(self, name: str) -> tuple[Pattern, ...]:
-        """The filter's values as regular expressions. Raises `BadRequest` for one that might take for ever."""
+        """The filter's values as regular expressions. Raises `BadRequest` for one that is too complex."""
         try:
             return tuple(pattern_of(value) for value in self.values(name))
         except TooComplex as error:
@@ -101,7 +101,7 @@ class Filters:
 
 
 def has_label(labels: Mapping[str, str], wanted: str) -> bool:
-    """Whether the label is there: "key" (with any value) or "key=value"."""
+    """Whether the labels match `wanted`: "key" (with any value) or "key=value"."""
     key, _, value = wanted.partition("=")
     return key in labels and value in ("", labels[key])
 

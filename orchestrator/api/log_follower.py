@@ -10,11 +10,11 @@ from orchestrator.model.session import LogFrame, LogRequest
 from orchestrator.model.task import Task, TaskState
 
 QUEUE_FRAMES = 64
-"""When the queue is full, a slow client slows down the nodes that send the logs, and no data piles up here."""
+"""A full queue applies backpressure to the nodes that send the logs, so a slow client cannot exhaust memory."""
 
 
 class LogFollower:
-    """Follows one service until it is removed and its last log has ended, or until this manager no longer leads.
+    """Follows one service until it is removed and its last log has ended, or until this manager loses leadership.
 
     `opened` is called with the number and task of each log before its first frame.
     """
@@ -27,29 +27,29 @@ class LogFollower:
         self._options = options
         self._opened = opened
         self._followed: set[str] = set()
-        """Ids of tasks whose logs have been opened, as far as the state still has them."""
+        """Ids of the tasks whose logs have been opened, limited to tasks that are still in the state."""
         self._opened_logs = 0
         self._pumps: set[asyncio.Task[None]] = set()
-        """The running reads, one for each log that has not ended."""
+        """The reader tasks, one for each log that has not ended."""
         self._failure: BaseException | None = None
-        self._may_have_tasks = True
+        self._may_have_new_tasks = True
         """Whether the service may have tasks that are not followed yet."""
         self._frames: asyncio.Queue[LogFrame | None] = asyncio.Queue(QUEUE_FRAMES)
-        """None only wakes the reader."""
+        """A None item only wakes the consumer."""
 
     async def frames(self) -> AsyncIterator[LogFrame]:
-        """The frames of all logs as they arrive. If a log fails, raises its error."""
-        unsubscribe = self._cluster.subscribe(self._look_again)
+        """Yield the frames of all logs as they arrive. If a log fails, raises its error."""
+        unsubscribe = self._cluster.subscribe(self._on_state_change)
         try:
             self._open_logs(self._options)
-            while not self._is_over():
+            while not self._is_done():
                 frame = await self._frames.get()
                 if frame is not None:
                     yield frame
                 if self._failure is not None:
                     raise self._failure
-                if self._may_have_tasks:
-                    # `--tail` limits what was there at the beginning. What a later task writes is all new.
+                if self._may_have_new_tasks:
+                    # `--tail` applies only to the initial logs. All output of a later task is new.
                     self._open_logs(replace(self._options, tail="all"))
         finally:
             unsubscribe()
@@ -58,24 +58,23 @@ class LogFollower:
                 pump.cancel()
             await asyncio.gather(*pumps, return_exceptions=True)
 
-    def _look_again(self) -> None:
-        """The state has changed."""
-        self._may_have_tasks = True
+    def _on_state_change(self) -> None:
+        self._may_have_new_tasks = True
         self._wake_reader()
 
     def _wake_reader(self) -> None:
-        # A full queue wakes it as well.
+        # A full queue already wakes the consumer.
         with contextlib.suppress(asyncio.QueueFull):
             self._frames.put_nowait(None)
 
-    def _is_over(self) -> bool:
+    def _is_done(self) -> bool:
         if not self._cluster.is_leader:
             return True
-        is_quiet = self._frames.empty() and not self._pumps
-        return is_quiet and self._service_id not in self._cluster.state.services
+        is_idle = self._frames.empty() and not self._pumps
+        return is_idle and self._service_id not in self._cluster.state.services
 
     def _open_logs(self, options: LogRequest) -> None:
-        self._may_have_tasks = False
+        self._may_have_new_tasks = False
         tasks = self._cluster.state.tasks_of_service(self._service_id)
         self._followed.intersection_update(task.id for task in tasks)
         for task in tasks:

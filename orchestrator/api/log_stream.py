@@ -14,7 +14,7 @@ from orchestrator.model.service import LogDriver
 from orchestrator.model.session import LogFrame
 
 MAX_LINE_BYTES = 64 * 1024
-"""A longer line goes out in pieces, so the memory per log stays bounded."""
+"""Longer lines are split, which bounds the memory per log."""
 _INCOMPLETE = "warning: incomplete log stream. some logs could not be retrieved for the following reasons"
 _DETAIL_OPTIONS = ("env", "env-regex", "labels", "labels-regex", "tag")
 _SYSTEM_ERROR = 3
@@ -23,10 +23,10 @@ _HEADER = struct.Struct(">BxxxI")
 
 
 class LogFormat(Struct, frozen=True):
-    """The format that the client asked for."""
+    """The log format that the client requested."""
 
     multiplexed: bool
-    """Each line framed with its stream's number; otherwise raw, as for a terminal."""
+    """Whether each line is framed with its stream number; otherwise the output is raw, as for a TTY."""
     details: bool
     timestamps: bool
     """Whether lines begin with a timestamp."""
@@ -48,7 +48,7 @@ def context_details(node_id: str, service_id: str, task_id: str) -> str:
 
 
 class LogStream:
-    """Feed it frames. It returns the bytes to send."""
+    """Converts log frames into the bytes to send to the client."""
 
     def __init__(self, log_format: LogFormat) -> None:
         self._details: dict[int, bytes] = {}
@@ -58,13 +58,13 @@ class LogStream:
         self._errors: dict[str, None] = {}
 
     def open(self, number: int, details: str, *, annotated: bool = False) -> None:
-        """Prepare for a log. `annotated` says that its lines have details of their own, after any timestamp."""
+        """Register a log. `annotated` means that its lines have their own details, after any timestamp."""
         self._details[number] = details.encode()
         if annotated:
             self._annotated.add(number)
 
     def feed(self, frame: LogFrame) -> bytes:
-        """The bytes of all lines that the frame completes, and at a log's end of its last one."""
+        """Return all lines that the frame completes and, at the end of a log, its unterminated last line."""
         if frame.number not in self._details:
             return b""
         written = b""
@@ -79,7 +79,7 @@ class LogStream:
         return written
 
     def close(self) -> bytes:
-        """The end of the stream: which logs are missing and why, in swarmkit's words; empty if none is."""
+        """Return the trailer that reports missing logs, with swarmkit's message; empty if no log is missing."""
         if not self._errors:
             return b""
         reasons = ", ".join(self._errors)

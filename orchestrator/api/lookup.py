@@ -15,38 +15,38 @@ Item = TypeVar("Item", Node, Service, Task, Network, Secret, ConfigObject)
 
 
 def find_node(state: ClusterState, text: str) -> Node:
-    """The node of that id, hostname or id prefix. Raises `ObjectNotFound`, or `BadRequest` when several fit."""
+    """The node with that id, hostname or id prefix. Raises `ObjectNotFound`, or `BadRequest` if several match."""
     return _find(state.nodes, text, "node", lambda node: node.description.hostname)
 
 
 def find_service(state: ClusterState, text: str) -> Service:
-    """The service of that id, name or id prefix. Raises as `find_node`."""
+    """The service with that id, name or id prefix. Raises the errors of `find_node`."""
     return _find(state.services, text, "service", lambda service: service.name)
 
 
 def find_task(state: ClusterState, text: str) -> Task:
-    """The task of that id, name ("web.1.<id>") or id prefix. Raises as `find_node`."""
+    """The task with that id, name ("web.1.<id>") or id prefix. Raises the errors of `find_node`."""
     return _find(state.tasks, text, "task", lambda task: task.container_name)
 
 
 def find_network(state: ClusterState, text: str) -> Network:
-    """The network of that id, name or id prefix. Raises as `find_node`."""
+    """The network with that id, name or id prefix. Raises the errors of `find_node`."""
     present = {network.id: network for network in state.networks.values() if not network.removing}
     return find_network_in(present, text)
 
 
 def find_network_in(networks: Mapping[str, Network], text: str) -> Network:
-    """As `find_network`, among these networks by id."""
+    """Like `find_network`, but searches `networks`, which is keyed by id."""
     return _find(networks, text, "network", lambda network: network.name)
 
 
 def find_secret(state: ClusterState, text: str) -> Secret:
-    """The secret of that id, name or id prefix. Raises as `find_node`."""
+    """The secret with that id, name or id prefix. Raises the errors of `find_node`."""
     return _find(state.secrets, text, "secret", lambda secret: secret.name)
 
 
 def find_config(state: ClusterState, text: str) -> ConfigObject:
-    """The config of that id, name or id prefix. Raises as `find_node`."""
+    """The config with that id, name or id prefix. Raises the errors of `find_node`."""
     return _find(state.configs, text, "config", lambda config: config.name)
 
 

@@ -1,4 +1,4 @@
-"""Commits the changes of a request, within a deadline."""
+"""Commits the changes of a request, with a timeout."""
 
 import asyncio
 import logging
@@ -8,7 +8,7 @@ from orchestrator.api.backend import ClusterBackend
 from orchestrator.model.errors import TransitionRefused, Unavailable
 from orchestrator.state.actions import Action
 
-DEADLINE_S = 20.0
+TIMEOUT_S = 20.0
 """moby's `swarmRequestTimeout`."""
 MAX_ATTEMPTS = 3
 
@@ -18,16 +18,16 @@ _logger = logging.getLogger(__name__)
 async def propose(cluster: ClusterBackend, actions: Sequence[Action]) -> None:
     """Commit the actions as one batch.
 
-    If a task's progress makes the batch invalid, it is proposed again, at most `MAX_ATTEMPTS` times. Raises the
-    `ClusterError` of a refused batch, and `Unavailable` when it was not committed in time.
+    If a concurrent task transition invalidates the batch, it is retried, for at most `MAX_ATTEMPTS` attempts. Raises
+    the `ClusterError` of a rejected batch, and `Unavailable` on timeout.
     """
     try:
-        async with asyncio.timeout(DEADLINE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             for attempt in range(1, MAX_ATTEMPTS + 1):
                 try:
                     return await cluster.propose(actions)
                 except TransitionRefused as error:
-                    _logger.warning("proposal lost a race: %s", error, extra={"attempt": attempt})
+                    _logger.warning("proposal conflicted with a task transition: %s", error, extra={"attempt": attempt})
     except TimeoutError as error:
         raise Unavailable("rpc error: code = DeadlineExceeded desc = context deadline exceeded") from error
     raise Unavailable("the cluster changed at the same time: please try again")

@@ -14,51 +14,51 @@ from aiohttp import web
 from orchestrator.api.errors import BadRequest
 from orchestrator.api.wire.common import without_none
 
-# Answers in JSON.
+# JSON responses.
 
 Item = TypeVar("Item")
 
-ITEMS_AT_ONCE = 100
-"""Items of a list that are converted without a pause: 10 to 20 ms of work."""
+ITEMS_PER_BATCH = 100
+"""How many list items are converted before yielding to the event loop: 10 to 20 ms of work."""
 
 
 def json_response(value: Any, status: HTTPStatus = HTTPStatus.OK) -> web.Response:
-    """The value, wire structures included, as JSON."""
-    # It ends with a newline, as all of Docker's answers do: Go's encoder adds it.
+    """A JSON response for the value, which may contain wire structs."""
+    # Docker's responses all end with a newline, which Go's encoder adds.
     body = msgspec.json.encode(value) + b"\n"
     return web.Response(body=body, status=status, content_type="application/json")
 
 
 async def list_response(items: Sequence[Item], convert: Callable[[Item], Any]) -> web.Response:
-    """The converted items as a JSON list.
+    """A JSON response with the list of converted items.
 
-    A cluster may have many thousand tasks. Others have their turn in between, for a manager that stands still for half
-    a second may lose its office.
+    A cluster may have thousands of tasks. The conversion yields to the event loop between batches, because a leader
+    that stalls for half a second may lose leadership.
     """
     written = []
-    for first in range(0, len(items), ITEMS_AT_ONCE):
+    for first in range(0, len(items), ITEMS_PER_BATCH):
         if first:
             await asyncio.sleep(0)
-        written += [msgspec.json.encode(convert(item)) for item in items[first : first + ITEMS_AT_ONCE]]
+        written += [msgspec.json.encode(convert(item)) for item in items[first : first + ITEMS_PER_BATCH]]
     return web.Response(body=b"[" + b",".join(written) + b"]\n", content_type="application/json")
 
 
 def message_response(status: HTTPStatus, message: str) -> web.Response:
-    """An error in Docker's format."""
-    # A URL may contain bytes that are no text. If the message repeats them, they must not break the answer.
+    """An error response in Docker's format."""
+    # A URL may contain bytes that are not valid UTF-8. A message that echoes them must still be encodable.
     readable = message.encode(errors="replace").decode()
     return json_response({"message": readable}, status)
 
 
 def empty_response() -> web.Response:
-    """Success without a body."""
+    """A 200 response without a body."""
     return web.Response(status=HTTPStatus.OK)
 
 
 Body = TypeVar("Body", bound=msgspec.Struct)
 
 DEPTH_MAX = 100
-"""How deep a body's objects and arrays may be nested. Those of the Engine API need about ten levels."""
+"""The maximum nesting depth of a body's objects and arrays. The Engine API needs about ten levels."""
 
 _MAX_UINT64 = 2**64 - 1
 _UINT64_DIGITS = 20
@@ -108,9 +108,9 @@ def _is_deep(value: Any) -> bool:
 
 
 def parse_object(value: Any, kind: type[Body]) -> Body:
-    """A decoded JSON value as `kind`: keys in any case, null as absent, unknown keys ignored, as in Go.
+    """Convert decoded JSON to `kind` as Go does: keys are case-insensitive, null is absent, unknown keys are ignored.
 
-    Raises `BadRequest` with the place of a value of the wrong type.
+    Raises `BadRequest` with the path of a value of the wrong type.
     """
     try:
         return msgspec.convert(_go_keys(value, kind), kind)
@@ -118,9 +118,9 @@ def parse_object(value: Any, kind: type[Body]) -> Body:
         raise BadRequest(f"invalid JSON: {_negative_number(str(error), value, kind) or error}") from error
 
 
-def _negative_number(complaint: str, value: Any, kind: Any) -> str:
-    """Go's error for a negative number, such as for replicas below 0; empty for other complaints."""
-    found = re.fullmatch(r"Expected `int` >= 0 - at `\$\.([\w.\[\]]+)`", complaint)
+def _negative_number(message: str, value: Any, kind: Any) -> str:
+    """Go's error message for a negative unsigned number, such as replicas below 0; empty for other errors."""
+    found = re.fullmatch(r"Expected `int` >= 0 - at `\$\.([\w.\[\]]+)`", message)
     if found is None:
         return ""
     number, structure = _go_keys(value, kind), ""
@@ -158,12 +158,12 @@ def _go_keys(value: Any, kind: Any) -> Any:
 
 
 def flag(request: web.Request, name: str) -> bool:
-    """A switch in the query: true unless absent, empty, 0, no, false or none."""
+    """A boolean query parameter: true unless absent, empty, 0, no, false or none."""
     return request.query.get(name, "").strip().lower() not in _FALSE
 
 
 def strict_flag(request: web.Request, name: str) -> bool:
-    """A switch in the query that only takes Go's spellings of a boolean. Raises `BadRequest`."""
+    """A boolean query parameter that accepts only Go's spellings. Raises `BadRequest`."""
     text = request.query.get(name, "")
     if text and text not in _GO_TRUE | _GO_FALSE:
         raise BadRequest(f"invalid value for {name}: {text}")
@@ -171,7 +171,7 @@ def strict_flag(request: web.Request, name: str) -> bool:
 
 
 def object_version(request: web.Request, kind: str) -> int:
-    """The query's `version` of a service, node or swarm. Raises `BadRequest`, in the words of Go's parser."""
+    """The query's `version` of a service, node or swarm. Raises `BadRequest` with the message of Go's parser."""
     text = request.query.get("version", "")
     if not re.fullmatch("[0-9]+", text):
         raise BadRequest(f"invalid {kind} version '{text}': strconv.ParseUint: parsing \"{text}\": invalid syntax")
@@ -181,8 +181,8 @@ def object_version(request: web.Request, kind: str) -> int:
 
 
 def uint64(digits: str) -> int | None:
-    """The number in a text of ASCII digits; None if it exceeds 64 bits."""
+    """Parse a string of ASCII digits; None if the number exceeds 64 bits."""
     significant = digits.lstrip("0") or "0"
-    # Python refuses to convert thousands of digits.
+    # `int()` rejects strings with thousands of digits.
     number = int(significant) if len(significant) <= _UINT64_DIGITS else _MAX_UINT64 + 1
     return number if number <= _MAX_UINT64 else None

@@ -30,14 +30,14 @@ ManagerHandler = Callable[[web.Request, ClusterBackend], Awaitable[web.StreamRes
 
 
 class Route(Struct, frozen=True):
-    """One route. It has exactly one of the handlers."""
+    """A route, with exactly one of the two handlers."""
 
     method: str
     path: str
     any_node: NodeHandler | None = None
-    """Answers on every node."""
+    """A handler that runs on every node."""
     leader: ManagerHandler | None = None
-    """Answers on the leader. Other managers forward the request; workers refuse it."""
+    """A handler that runs on the leader. Followers forward the request; workers reject it."""
 
 
 ROUTES = (
@@ -95,18 +95,18 @@ VERSION_PREFIX = "/v{major:[0-9]{1,9}}.{minor:[0-9]{1,9}}"
 _OURS = re.compile(
     r"(?:/v\d+\.\d+)?/(?:(?:_ping|version|info|events|containers/create|volumes/create|debug/swarm)/?|(?:swarm|nodes|services|tasks|secrets|configs|networks)(?:/.*)?)"
 )
-_DESCRIBED_CONTAINERS = re.compile(r"(?:/v\d+\.\d+)?/containers/(?:[^/]+/)?json/?")
+_CONTAINER_JSON = re.compile(r"(?:/v\d+\.\d+)?/containers/(?:[^/]+/)?json/?")
 _CLUSTER_VOLUME = re.compile(r"(?:/v\d+\.\d+)?/volumes/[^/]+/?")
 """Only cluster volumes can be updated."""
 
 
 def is_swarm_path(method: str, path: str) -> bool:
-    """Whether our API answers the request. All others go to the inner engine.
+    """Whether our API handles the request. All other requests go to the inner engine.
 
-    We answer everything below some paths, including unknown requests: the inner engine is in no swarm, and its answers
-    would mislead. `path` is without its query.
+    Our API handles everything below some paths, including unknown routes: the inner engine is not in a swarm, so its
+    responses would mislead. `path` excludes the query.
     """
-    if method == "GET" and _DESCRIBED_CONTAINERS.fullmatch(path):
+    if method == "GET" and _CONTAINER_JSON.fullmatch(path):
         return True
     if method == "PUT" and _CLUSTER_VOLUME.fullmatch(path):
         return True
@@ -126,23 +126,23 @@ def _handler(route: Route) -> NodeHandler:
         return route.any_node
     if route.leader is None:
         raise ValueError(f"no handler for {route.method} {route.path}")
-    answer = route.leader
-    is_change = route.method != "GET"
+    handle = route.leader
+    is_write = route.method != "GET"
 
     async def on_leader(request: web.Request) -> web.StreamResponse:
         context = request.app[CONTEXT]
         cluster = context.manager()
-        if is_change and cluster.is_followed:
-            # If the change is committed, this manager leads. So it need not ask the others first.
+        if is_write and cluster.is_followed:
+            # A successful commit proves leadership, so a write can skip the quorum check.
             try:
-                return await answer(request, cluster)
+                return await handle(request, cluster)
             except Unavailable:
                 raise
             except (ClusterError, RequestError):
-                # Nothing was changed, and the state may have been old: it is refused only if it is refused again.
+                # Nothing was committed, and the state may have been stale: retry after confirming leadership.
                 pass
         if await cluster.find_leader():
-            return await answer(request, cluster)
+            return await handle(request, cluster)
         return await context.forward(request, cluster)
 
     return on_leader

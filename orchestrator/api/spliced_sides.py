@@ -10,25 +10,25 @@ from orchestrator.api.http_head_rules import (
     END_OF_HEAD,
     MAX_HEAD_BYTES,
     MalformedHead,
-    answer_body_bytes,
+    response_body_bytes,
     response_status,
     with_connection_close,
 )
 
 _BUFFER_BYTES = 1024 * 1024
-"""Data that the receiver has not accepted yet. With more than this, the proxy stops reading from the sender."""
+"""The write buffer's high-water mark. Above it, the proxy stops reading from the sender."""
 
 logger = logging.getLogger(__name__)
 
 
 class Side(asyncio.Protocol):
-    """One end of a spliced connection. It writes what it reads to its peer, as fast as the peer accepts it."""
+    """One end of a spliced connection. It copies what it reads to its peer, with backpressure."""
 
     def __init__(self) -> None:
         self.transport: asyncio.Transport | None = None
         self.peer: Side | None = None
-        self.has_ended = False
-        """Nothing more will be read from here."""
+        self.at_eof = False
+        """Whether this side's input has reached EOF."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports are not subclasses of asyncio's.
@@ -36,42 +36,42 @@ class Side(asyncio.Protocol):
         self.transport.set_write_buffer_limits(high=_BUFFER_BYTES)
 
     def data_received(self, data: bytes) -> None:
-        # If the peer has gone, data is dropped, so that the end of the stream is still noticed.
+        # Without a peer, data is read and discarded, so that EOF is still detected.
         if self.peer is not None:
             self.peer.write(data)
 
     def write(self, data: bytes) -> None:
-        """Write what the other side has read."""
+        """Write data that the peer has read."""
         if self.transport is not None and not self.transport.is_closing():
             self.transport.write(data)
 
     def end_output(self) -> None:
-        """The other side has ended its stream: end this one's output. This side may go on sending."""
+        """Half-close this side after the peer has reached EOF. The remote end may keep sending."""
         transport = self.transport
         if transport is None or transport.is_closing():
             return
-        if self.has_ended or not transport.can_write_eof():
+        if self.at_eof or not transport.can_write_eof():
             transport.close()
         else:
             transport.write_eof()
 
     def eof_received(self) -> bool | None:
-        self.has_ended = True
+        self.at_eof = True
         peer = self.peer
         if peer is None:
             return None
         peer.end_output()
-        # Close when both directions have ended, or if this transport cannot be half open.
-        return not peer.has_ended and self.transport is not None and self.transport.can_write_eof()
+        # Close when both directions have ended, or if this transport does not support half-close.
+        return not peer.at_eof and self.transport is not None and self.transport.can_write_eof()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self.has_ended = True
+        self.at_eof = True
         peer, self.peer = self.peer, None
         if peer is not None:
             peer.peer_lost()
 
     def peer_lost(self) -> None:
-        """The other connection is gone: write what is left, and close."""
+        """Flush and close this side after the peer's connection was lost."""
         self.peer = None
         if self.transport is not None:
             self.transport.close()
@@ -85,49 +85,49 @@ class Side(asyncio.Protocol):
             self.peer.resume_reading()
 
     def resume_reading(self) -> None:
-        """Continue reading, after the receiver has caught up."""
-        if self.transport is not None and not self.transport.is_closing() and not self.has_ended:
+        """Resume reading after the receiver has caught up."""
+        if self.transport is not None and not self.transport.is_closing() and not self.at_eof:
             self.transport.resume_reading()
 
     def abort(self) -> None:
-        """Close the connection at once."""
+        """Close the connection immediately."""
         if self.transport is not None:
             self.transport.abort()
 
 
 class HeadReader(Side):
-    """A backend whose answers begin with heads that are read before they are passed on."""
+    """A backend side that parses each response head before forwarding it."""
 
     def __init__(self) -> None:
         super().__init__()
-        self._collected = bytearray()
-        self.left: float | None = None
-        """How much of the answer has yet to come; None until its head is complete."""
+        self._buffer = bytearray()
+        self.remaining: float | None = None
+        """The number of response bytes that remain; None until the head is complete."""
 
     def data_received(self, data: bytes) -> None:
-        if self.left is None:
-            self._collected += data
-            end = self._collected.find(END_OF_HEAD)
-            if end < 0 and len(self._collected) <= MAX_HEAD_BYTES:
+        if self.remaining is None:
+            self._buffer += data
+            end = self._buffer.find(END_OF_HEAD)
+            if end < 0 and len(self._buffer) <= MAX_HEAD_BYTES:
                 return
             head_bytes = end + len(END_OF_HEAD)
-            head, data = bytes(self._collected[:head_bytes]), bytes(self._collected[head_bytes:])
-            self._collected.clear()
-            head, self.left = self.begun(head)
+            head, data = bytes(self._buffer[:head_bytes]), bytes(self._buffer[head_bytes:])
+            self._buffer.clear()
+            head, self.remaining = self.head_received(head)
             super().data_received(head)
         if data:
             super().data_received(data)
-        self.left -= len(data)
+        self.remaining -= len(data)
 
-    def begun(self, head: bytes) -> tuple[bytes, float]:
-        """The head that the client is to get, and how much follows it."""
+    def head_received(self, head: bytes) -> tuple[bytes, float]:
+        """Return the head to forward to the client, and the number of bytes that follow it."""
         raise NotImplementedError
 
 
 class UpgradeBackend(HeadReader):
-    """The backend of an upgrade request. If it refuses, the client is told that the connection ends."""
+    """The backend side of an upgrade request. If the upgrade is rejected, the response gets `Connection: close`."""
 
-    def begun(self, head: bytes) -> tuple[bytes, float]:
+    def head_received(self, head: bytes) -> tuple[bytes, float]:
         try:
             if response_status(head) != HTTPStatus.SWITCHING_PROTOCOLS:
                 head = with_connection_close(head)
@@ -137,46 +137,47 @@ class UpgradeBackend(HeadReader):
 
 
 class Client(Protocol):
-    """What our own API's end tells the client's."""
+    """The client side's interface to `OwnBackend`."""
 
     @property
-    def is_last_answer(self) -> bool:
-        """Whether the connection ends after this exchange. The client has to know, or its next request is lost."""
+    def is_last_response(self) -> bool:
+        """Whether the connection closes after this exchange. Unless the client is notified, its next request is
+        lost."""
         ...
 
-    def answered(self) -> None:
-        """The answer of this exchange is complete."""
+    def response_complete(self) -> None:
+        """Called when the response of the current exchange is complete."""
         ...
 
-    def end_with_answer(self) -> None:
-        """It does not show where the answer ends: this exchange is the last, and ends when the backend closes."""
+    def close_after_response(self) -> None:
+        """Called for a response of unknown length: this exchange is the last, and ends when the backend closes."""
         ...
 
 
 class OwnBackend(HeadReader):
-    """Our own API's end of an exchange. It sees where an answer ends, so that the next request can follow."""
+    """The backend side for our own API. It tracks where each response ends, so that the connection can be reused."""
 
     def __init__(self, client: Client) -> None:
         super().__init__()
         self._client = client
         self._method = ""
-        """Of the request."""
+        """The method of the current request."""
 
-    def expect_answer(self, method: str) -> None:
-        """The next answer is to a request with this method."""
-        self._method, self.left = method, None
+    def expect_response(self, method: str) -> None:
+        """Prepare for the response to a request with this method."""
+        self._method, self.remaining = method, None
 
     def data_received(self, data: bytes) -> None:
         super().data_received(data)
-        if self.left is not None and self.left <= 0:
-            self._client.answered()
+        if self.remaining is not None and self.remaining <= 0:
+            self._client.response_complete()
 
-    def begun(self, head: bytes) -> tuple[bytes, float]:
+    def head_received(self, head: bytes) -> tuple[bytes, float]:
         try:
-            body_bytes = answer_body_bytes(head, self._method)
+            body_bytes = response_body_bytes(head, self._method)
         except MalformedHead:
             body_bytes = None
         if body_bytes is None:
-            self._client.end_with_answer()
+            self._client.close_after_response()
             return head, math.inf
-        return with_connection_close(head) if self._client.is_last_answer else head, body_bytes
+        return with_connection_close(head) if self._client.is_last_response else head, body_bytes

@@ -26,7 +26,7 @@ _APP_ARMOR_MODES = ("", "default", "disabled")
 
 
 def container_from_wire(container: wire.ContainerSpec) -> ContainerSpec:
-    """A container spec. Raises `BadRequest` for errors that the model cannot represent."""
+    """Convert a container spec. Raises `BadRequest` for invalid values that the model cannot represent."""
     return counterpart(
         container,
         ContainerSpec,
@@ -39,7 +39,7 @@ def container_from_wire(container: wire.ContainerSpec) -> ContainerSpec:
 
 
 def container_to_wire(container: ContainerSpec) -> wire.ContainerSpec:
-    """A container spec, without registry credentials."""
+    """Convert a container spec, omitting registry credentials."""
     return counterpart(
         container,
         wire.ContainerSpec,
@@ -55,7 +55,7 @@ def container_to_wire(container: ContainerSpec) -> wire.ContainerSpec:
 
 
 def _as_text(value: Any) -> str:
-    # It is sorted, so that equal settings give equal texts, whatever the client's order: templates are compared by it.
+    # Keys are sorted so that equal settings serialize identically, because task templates are compared as text.
     return "" if value is None else json.dumps(msgspec.to_builtins(value), sort_keys=True, separators=(",", ":"))
 
 

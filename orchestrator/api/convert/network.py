@@ -14,8 +14,8 @@ from orchestrator.state.cluster_state import ClusterState
 
 @lru_cache(maxsize=256)
 def network_to_wire(network: Network) -> JSONObject:
-    """A network of the cluster, as its tasks show it: a list of tasks has few networks, and each many times."""
-    config = docker_object(subnet=network.subnet, gateway=_shown_gateway(network))
+    """Convert a network as it appears in tasks. Cached, because a task list repeats a few networks many times."""
+    config = docker_object(subnet=network.subnet, gateway=_displayed_gateway(network))
     ipam = docker_object(driver={"Name": "default"}, configs=[config])
     return cluster_object(
         network,
@@ -35,7 +35,7 @@ def network_to_wire(network: Network) -> JSONObject:
 
 
 def wish_from_wire(body: NetworkCreate) -> Network:
-    """The wish in a request. Raises `BadRequest` for options that the cluster's networks do not have."""
+    """The requested network. Raises `BadRequest` for options that cluster networks do not support."""
     if body.driver not in ("", "overlay"):
         raise BadRequest(f"driver {body.driver} is not supported for swarm-scoped networks: use overlay")
     if body.config_only or body.config_from.get("Network"):
@@ -63,14 +63,14 @@ def wish_from_wire(body: NetworkCreate) -> Network:
 
 
 def network_from_attached(attached: AttachedNetwork) -> Network:
-    """A network, as far as a worker that carries it knows."""
-    # Its gateway is this node's own, not one that the user asked for.
+    """A network, with the fields that an attached worker knows."""
+    # The attachment's gateway is this node's bridge address, not a gateway that the user requested.
     return counterpart(attached, Network, id=attached.network_id, gateway="")
 
 
 def resource_of(network: Network) -> JSONObject:
-    """The network as `GET /networks` shows it."""
-    config: JSONObject = {"Subnet": network.subnet, "Gateway": _shown_gateway(network)}
+    """Convert a network to the format of `GET /networks`."""
+    config: JSONObject = {"Subnet": network.subnet, "Gateway": _displayed_gateway(network)}
     if network.address_range:
         config["IPRange"] = network.address_range
     if network.reserved_addresses:
@@ -95,16 +95,16 @@ def resource_of(network: Network) -> JSONObject:
 
 
 def peers_of(network_id: str, state: ClusterState) -> list[JSONObject]:
-    """The nodes that carry the network."""
+    """The nodes that are attached to the network."""
     return [
         {"Name": node.id[:12], "IP": node.address}
         for node in sorted(state.nodes.values(), key=lambda node: node.id)
-        if any(carried == network_id for carried, _ in node.gateways)
+        if any(attached_id == network_id for attached_id, _ in node.gateways)
     ]
 
 
 def services_on(network_id: str, services: Iterable[BalancedService], addresses: Mapping[str, str]) -> JSONObject:
-    """Service name -> its virtual address, ports and tasks there. `addresses` has the nodes' addresses by id."""
+    """Service name -> its VIP, ports and tasks on the network. `addresses` maps node ids to addresses."""
     found = {}
     for service in services:
         tasks = [
@@ -128,5 +128,5 @@ def services_on(network_id: str, services: Iterable[BalancedService], addresses:
     return found
 
 
-def _shown_gateway(network: Network) -> str:
+def _displayed_gateway(network: Network) -> str:
     return network.gateway or str(next(subnet_of(network.subnet).hosts()))

@@ -9,7 +9,7 @@ from orchestrator.model.node import Availability, Node, NodeDescription, NodeRol
 
 
 def spec_from_wire(spec: wire.NodeSpec) -> NodeSpec:
-    """A node spec. Raises `BadRequest`."""
+    """Convert a node spec. Raises `BadRequest`."""
     try:
         role = NodeRole(spec.role.lower())
     except ValueError as error:
@@ -22,7 +22,7 @@ def spec_from_wire(spec: wire.NodeSpec) -> NodeSpec:
 
 
 def node_to_wire(node: Node, leader_node_id: str | None) -> JSONObject:
-    """A node; for managers with their state in the consensus."""
+    """Convert a node, including the Raft status of a manager."""
     manager = docker_object(
         leader=node.id == leader_node_id, reachability=node.reachability, addr=node.management_address
     )
@@ -50,7 +50,7 @@ def _description_to_wire(description: NodeDescription) -> JSONObject:
 
 
 def trust_to_wire(trust: NodeTrust) -> JSONObject:
-    """The certificates of a node."""
+    """Convert a node's trust information to Docker's `TLSInfo`."""
     return docker_object(
         trust_root=trust.root,
         cert_issuer_subject=trust.issuer_subject,

@@ -30,22 +30,21 @@ _CONTAINER = "container"
 
 
 def spec_from_wire(spec: wire.ServiceSpec) -> ServiceSpec:
-    """A service spec. Network targets stay as the user wrote them. Raises `BadRequest`."""
+    """Convert a service spec, leaving network targets unresolved. Raises `BadRequest`."""
     template = spec.task_template or wire.TaskSpec()
     task = template_from_wire(replace(template, networks=template.networks or spec.networks))
     mode = _mode_from_wire(spec.mode or wire.ServiceMode())
-    asked = counterpart(spec, ServiceSpec, task=task, endpoint=None, **mode)
-    return replace(asked, endpoint=where_given(_endpoint_from_wire, spec.endpoint))
+    converted = counterpart(spec, ServiceSpec, task=task, endpoint=None, **mode)
+    return replace(converted, endpoint=where_given(_endpoint_from_wire, spec.endpoint))
 
 
 def spec_to_wire(spec: ServiceSpec) -> wire.ServiceSpec:
-    """A service spec."""
     template = template_to_wire(spec.task, of_service=True)
     return counterpart(spec, wire.ServiceSpec, task_template=template, mode=_mode_to_wire(spec))
 
 
 def service_to_wire(service: Service, status: JSONObject | None = None) -> JSONObject:
-    """A service, with counts of its tasks if the client asked for them."""
+    """Convert a service, including its task counts if the client requested them."""
     spec = spec_to_wire(service.spec)
     return cluster_object(
         service,
@@ -68,7 +67,7 @@ def service_to_wire(service: Service, status: JSONObject | None = None) -> JSONO
 
 
 def _port_from_wire(port: common.PortConfig) -> PortConfig:
-    # Upper or lower case, as in moby.
+    # Case-insensitive, as in moby.
     protocol = port.protocol.lower() or "tcp"
     if protocol not in _PROTOCOLS:
         raise BadRequest(f'invalid port protocol: "{port.protocol}"')
@@ -84,7 +83,7 @@ def _endpoint_from_wire(endpoint: wire.EndpointSpec) -> EndpointSpec:
 
 
 def _mode_from_wire(mode: wire.ServiceMode) -> dict[str, Any]:
-    """The fields of a service spec that say how many tasks there are."""
+    """The fields of a service spec that determine the number of tasks."""
     if sum(part is not None for part in (mode.replicated, mode.global_, mode.replicated_job, mode.global_job)) > 1:
         raise BadRequest("must specify only one service mode")
     if mode.global_ is not None:
@@ -92,9 +91,9 @@ def _mode_from_wire(mode: wire.ServiceMode) -> dict[str, Any]:
     if mode.global_job is not None:
         return {"mode": ServiceMode.GLOBAL_JOB}
     if (job := mode.replicated_job) is not None:
-        at_a_time = 1 if job.max_concurrent is None else job.max_concurrent
-        total = at_a_time if job.total_completions is None else job.total_completions
-        return {"mode": ServiceMode.REPLICATED_JOB, "max_concurrent": at_a_time, "total_completions": total}
+        max_concurrent = 1 if job.max_concurrent is None else job.max_concurrent
+        total = max_concurrent if job.total_completions is None else job.total_completions
+        return {"mode": ServiceMode.REPLICATED_JOB, "max_concurrent": max_concurrent, "total_completions": total}
     replicas = 1 if mode.replicated is None or mode.replicated.replicas is None else mode.replicated.replicas
     return {"mode": ServiceMode.REPLICATED, "replicas": replicas}
 
@@ -121,7 +120,7 @@ def _status_to_wire(status: UpdateStatus) -> JSONObject:
 
 
 def template_from_wire(template: wire.TaskSpec) -> TaskSpec:
-    """A task template. Raises `BadRequest`."""
+    """Convert a task template. Raises `BadRequest`."""
     if template.runtime == "plugin" or template.plugin_spec is not None:
         raise NotSupported("services that install plugins are not supported: only containers run as tasks")
     if template.runtime not in ("", _CONTAINER):
@@ -142,12 +141,12 @@ def template_from_wire(template: wire.TaskSpec) -> TaskSpec:
 
 
 def template_to_wire(template: TaskSpec, *, of_service: bool) -> wire.TaskSpec:
-    """A task template. Only services show the runtime."""
+    """Convert a task template. The runtime is included only for services."""
     return counterpart(
         template,
         wire.TaskSpec,
         container_spec=container_to_wire(template.container),
-        # The object is there without limits and reservations, too: the stock clients always send one.
+        # The object is present even without limits and reservations, because the stock clients always send it.
         resources=counterpart(
             template,
             wire.ResourceRequirements,
@@ -179,7 +178,7 @@ def _placement_to_wire(placement: Placement) -> wire.Placement:
 
 
 def resources_from_wire(resources: common.Resources) -> Resources:
-    """What a task reserves; amounts of one kind are added up."""
+    """Convert a task's reservations, summing the amounts of each kind."""
     amounts = (item.discrete_resource_spec for item in resources.generic_resources)
     names = (item.named_resource_spec for item in resources.generic_resources)
     return counterpart(
@@ -191,13 +190,13 @@ def resources_from_wire(resources: common.Resources) -> Resources:
 
 
 def resources_to_wire(resources: Resources) -> common.Resources:
-    """What a node has or a task reserves."""
+    """Convert a node's resources or a task's reservations."""
     generic = (*map(_amount, resources.generic), *map(_name, resources.named))
     return counterpart(resources, common.Resources, generic_resources=generic)
 
 
 def claims_to_wire(claims: tuple[tuple[str, str], ...]) -> common.GenericResources:
-    """The generic resources that a task got. As in the engine, a number is an amount, never a name."""
+    """Convert a task's assigned generic resources. As in the engine, a number is an amount, never a name."""
     return tuple(
         _amount((kind, int(value))) if value.isascii() and value.isdigit() else _name((kind, value))
         for kind, value in claims

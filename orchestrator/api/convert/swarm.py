@@ -15,9 +15,9 @@ from orchestrator.model.errors import NotSupported
 
 
 def spec_from_wire(spec: wire.SwarmSpec) -> ClusterSpec:
-    """The cluster's settings. A missing value or 0 means the default.
+    """Convert the cluster's settings. A missing value or 0 selects the default.
 
-    Raises `BadRequest` for a wrong value and `NotSupported` for a feature this orchestrator does not have.
+    Raises `BadRequest` for an invalid value, and `NotSupported` for a feature that this orchestrator lacks.
     """
     if spec.name not in ("", "default"):
         raise BadRequest('swarm spec must be named "default"')
@@ -45,13 +45,13 @@ def spec_from_wire(spec: wire.SwarmSpec) -> ClusterSpec:
 
 
 def _normalised(pem: str) -> str:
-    """The PEM in our own format, so that equal certificates are equal texts."""
+    """Normalize the PEM's whitespace, so that equal certificates compare equal as text."""
     lines = [line.strip() for line in pem.splitlines() if line.strip()]
     return "\n".join((*lines, "")) if lines else ""
 
 
 def cluster_to_wire(cluster: Cluster, *, with_tokens: bool) -> JSONObject:
-    """The cluster, on request with its join tokens."""
+    """Convert the cluster object, optionally with its join tokens."""
     tokens = {"JoinTokens": {"Worker": cluster.worker_token, "Manager": cluster.manager_token}}
     return {
         **cluster_object(
@@ -82,7 +82,7 @@ def _spec_to_wire(spec: ClusterSpec) -> wire.SwarmSpec:
 
 @lru_cache(maxsize=8)
 def tls_info(ca_certificate: str, issuer_certificate: str) -> JSONObject:
-    """The root certificate in PEM, and the issuer's subject and public key in base64 of their DER bytes."""
+    """Docker's `TLSInfo`: the root certificate as PEM, and the issuer's subject and public key as base64 DER."""
     if not ca_certificate:
         return {}
     certificate = x509.load_pem_x509_certificate(issuer_certificate.encode())

@@ -11,14 +11,14 @@ from orchestrator.state.cluster_state import ClusterState
 
 
 def task_to_wire(task: Task, state: ClusterState) -> JSONObject:
-    """A task with its networks, which come from `state`."""
-    answer = cluster_object(
+    """Convert a task, looking up its networks in `state`."""
+    converted = cluster_object(
         task,
         spec=template_to_wire(task.spec, of_service=False),
         status=_status_to_wire(task),
         labels={},
         service_id=task.service_id,
-        # Swarm mode counts the slots of services from 1 and those of jobs from 0, to which the CLI adds 1.
+        # Swarm mode numbers service slots from 1 and job slots from 0, to which the CLI adds 1.
         slot=task.slot if task.job_iteration is None else max(task.slot - 1, 0),
         node_id=task.node_id,
         desired_state=state_name(task.desired_state),
@@ -30,12 +30,12 @@ def task_to_wire(task: Task, state: ClusterState) -> JSONObject:
         ],
         job_iteration=None if task.job_iteration is None else docker_object(index=task.job_iteration),
     )
-    # There are no cluster volumes. Docker sends null, too.
-    return {**answer, "Volumes": None}
+    # Cluster volumes are not supported. Docker also sends null.
+    return {**converted, "Volumes": None}
 
 
 def state_name(state: TaskState) -> str:
-    """A task state as Docker writes it."""
+    """Docker's name for a task state."""
     return state.name.lower()
 
 
@@ -59,16 +59,16 @@ def _status_to_wire(task: Task) -> JSONObject:
 
 
 def _error(task: Task) -> str:
-    """The task's error. Swarm mode has no drain, so the text for a drain timeout is our own."""
+    """The task's error. Swarm mode does not drain connections, so the drain timeout message is not Docker's."""
     if not task.cut_off:
         return task.status.error
     connections = "1 connection" if task.cut_off == 1 else f"{task.cut_off} connections"
-    told = f"drain timeout: {connections} cut off"
-    return f"{task.status.error}; {told}" if task.status.error else told
+    message = f"drain timeout: {connections} cut off"
+    return f"{task.status.error}; {message}" if task.status.error else message
 
 
 def _container_status(task: Task) -> JSONObject | None:
-    """The container, empty if the node could not make one: programs rely on it once a node has tried."""
+    """The container status. Clients rely on it once a node has tried to start the task, even without a container."""
     status = task.status
     if not status.container_id and (status.state < TaskState.STARTING or not task.node_id):
         return None

@@ -22,7 +22,7 @@ from orchestrator.state.history import Followed
 
 NANOSECONDS = 1_000_000_000
 _MAX_INT64 = 2**63 - 1
-_COMPLAINTS: dict[type[StrEnum], str] = {
+_ERROR_MESSAGES: dict[type[StrEnum], str] = {
     Availability: 'invalid Availability: "{}"',
     EndpointMode: 'invalid resolution mode: "{}"',
     FailureAction: "unrecognized update failure action {}",
@@ -36,28 +36,30 @@ Converted = TypeVar("Converted")
 Counterpart = TypeVar("Counterpart", bound=Struct)
 
 
-def counterpart(source: Struct, kind: type[Counterpart], **different: Any) -> Counterpart:
-    """The structure of the model for one of Docker's JSON, or the other way round.
+def counterpart(source: Struct, kind: type[Counterpart], **overrides: Any) -> Counterpart:
+    """Convert a wire struct to the corresponding model struct, or the reverse.
 
-    Fields of the same name are taken over, in the units of the other side: seconds for nanoseconds, sorted pairs for
-    maps, enumerations for texts. `different` has the fields for which that is not enough. Raises `BadRequest`.
+    Fields of the same name are copied and converted: seconds and nanoseconds, sorted pairs and maps, enums and strings.
+    `overrides` overrides the fields that need more than that. Raises `BadRequest`.
     """
     for name, convert in _common_fields(type(source), kind):
-        if name not in different:
+        if name not in overrides:
             value = getattr(source, name)
-            different[name] = value if convert is _unchanged else convert(value)
-    return kind(**different)
+            overrides[name] = value if convert is _unchanged else convert(value)
+    return kind(**overrides)
 
 
 @cache
 def _common_fields(source: type[Struct], kind: type[Struct]) -> list[tuple[str, Callable[[Any], Any]]]:
-    """The names that both have, each with what makes the field's value of the one in `source`."""
+    """The field names that both structs have, each with the function that converts the value in `source`."""
     given = {field.name: field.type for field in fields(source)}
-    reads = issubclass(source, WireObject)
-    return [(field.name, _conversion(given[field.name], field, reads)) for field in fields(kind) if field.name in given]
+    from_wire = issubclass(source, WireObject)
+    return [
+        (field.name, _conversion(given[field.name], field, from_wire)) for field in fields(kind) if field.name in given
+    ]
 
 
-def _conversion(given: Any, field: FieldInfo, reads: bool) -> Callable[[Any], Any]:
+def _conversion(given: Any, field: FieldInfo, from_wire: bool) -> Callable[[Any], Any]:
     before, after = _plain(given), _plain(field.type)
     was_optional, is_optional = NoneType in typing.get_args(given), NoneType in typing.get_args(field.type)
     if _is_a(after, StrEnum) and not _is_a(before, StrEnum):
@@ -66,16 +68,16 @@ def _conversion(given: Any, field: FieldInfo, reads: bool) -> Callable[[Any], An
         return lambda values: tuple(counterpart(value, item) for value in values)
     convert = partial(counterpart, kind=after) if _is_a(after, Struct) else _UNITS.get((before, after), _unchanged)
     if was_optional and not is_optional and after != Labels:
-        # As in Go, what is not given is 0.
+        # As in Go, an absent value is the zero value.
         return lambda value: convert(before() if value is None else value)
-    if is_optional and not was_optional and reads:
-        # In such a field of Docker's, 0 says that nothing was given.
+    if is_optional and not was_optional and from_wire:
+        # In such a Docker field, the zero value means unset.
         return lambda value: convert(value) if value else None
     return partial(where_given, convert) if is_optional and convert is not _unchanged else convert
 
 
 def _plain(kind: Any) -> Any:
-    """The type without None and limits."""
+    """The type without None and without constraint annotations."""
     kind = without_none(kind)
     return kind.__origin__ if typing.get_origin(kind) is typing.Annotated else kind
 
@@ -89,7 +91,7 @@ def _unchanged(value: Any) -> Any:
 
 
 def cluster_object(item: Followed | Task | Cluster, **fields: Any) -> JSONObject:
-    """An object of the cluster: what all of them have, then these fields, as in `docker_object`."""
+    """The JSON of a cluster object: the common metadata, followed by `fields` as in `docker_object`."""
     return docker_object(
         id=item.id,
         version=docker_object(index=item.version),
@@ -100,7 +102,7 @@ def cluster_object(item: Followed | Task | Cluster, **fields: Any) -> JSONObject
 
 
 def where_given(convert: Callable[[Given], Converted], value: Given | None) -> Converted | None:
-    """The converted value. None stays None: the user gave no value."""
+    """Convert an optional value. None, which means unset, stays None."""
     return None if value is None else convert(value)
 
 
@@ -110,7 +112,7 @@ def seconds(nanoseconds: int) -> float:
 
 
 def nanoseconds(duration: float) -> int:
-    """A duration in nanoseconds, limited to Go's largest integer."""
+    """A duration in nanoseconds, clamped to Go's int64."""
     return max(-_MAX_INT64, min(round(duration * NANOSECONDS), _MAX_INT64))
 
 
@@ -128,11 +130,11 @@ def labels(pairs: Mapping[str, str] | None) -> Labels:
 
 
 def choice(kind: type[Choice], text: str, default: Choice) -> Choice:
-    """The member with that value; `default` for "". Raises `BadRequest` in Docker's words."""
+    """The enum member with that value; `default` for "". Raises `BadRequest` with Docker's message."""
     try:
         return kind(text) if text else default
     except ValueError as error:
-        raise BadRequest(_COMPLAINTS[kind].format(text)) from error
+        raise BadRequest(_ERROR_MESSAGES[kind].format(text)) from error
 
 
 _UNITS: dict[tuple[Any, Any], Callable[[Any], Any]] = {
@@ -141,4 +143,4 @@ _UNITS: dict[tuple[Any, Any], Callable[[Any], Any]] = {
     (StringMap, Labels): labels,
     (Labels, StringMap): dict,
 }
-"""What is done to a value of the first type where the second is wanted."""
+"""Converters by (source type, target type)."""

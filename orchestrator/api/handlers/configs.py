@@ -46,7 +46,7 @@ async def inspect(request: web.Request, cluster: ClusterBackend) -> web.StreamRe
 
 
 async def update(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
-    """`POST /configs/{id}/update`: only labels can change. `docker stack deploy` also sends the same content again."""
+    """`POST /configs/{id}/update`: only labels can change. `docker stack deploy` also resends the unchanged content."""
     config = find_config(cluster.state, request.match_info["id"])
     version, new_labels = await files.read_new_labels(request, config, FileKind.CONFIG, config.data)
     await propose(cluster, [UpdateConfigLabels(config.id, version, new_labels)])

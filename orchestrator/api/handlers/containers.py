@@ -5,7 +5,7 @@ from http import HTTPStatus
 from aiohttp import web
 
 from orchestrator.api import requests
-from orchestrator.api.container_answers_rules import engine_filters, network_ids, shown_container
+from orchestrator.api.container_answers_rules import engine_filters, network_ids, rewrite_container
 from orchestrator.api.context import CONTEXT
 from orchestrator.api.errors import BadRequest
 from orchestrator.api.hand_started_rules import (
@@ -14,7 +14,7 @@ from orchestrator.api.hand_started_rules import (
     networks_asked,
     networks_joined,
     resolver_settings,
-    with_name_servers,
+    with_dns_servers,
     with_network_names,
     with_resolver,
     wrong_addresses,
@@ -22,32 +22,32 @@ from orchestrator.api.hand_started_rules import (
 from orchestrator.api.known_networks import names_when_carried
 from orchestrator.api.requests import json_response
 
-DEADLINE_S = 900.0
-"""The engine may have to copy the image's files into a new volume, and to wait for the volume's plugin. A list with
-sizes takes as long as the files are many."""
+TIMEOUT_S = 900.0
+"""The engine may have to copy the image's files into a new volume, and wait for the volume plugin. Listing containers
+with their sizes takes time proportional to the number of files."""
 
 
 async def list_containers(request: web.Request) -> web.StreamResponse:
-    """`GET /containers/json`: the engine's answer, in which the cluster's networks have their own ids."""
+    """`GET /containers/json`: the engine's response, rewritten to use the cluster's network ids."""
     context = request.app[CONTEXT]
     query = dict(request.query)
     if "network" in query.get("filters", ""):
-        query["filters"] = engine_filters(query["filters"], await context.engine_networks.now())
-    listed = await context.engine.request("GET", request.rel_url.raw_path, query, None, DEADLINE_S)
-    carried = await context.engine_networks.of(text for container in listed for text in network_ids(container))
-    return json_response([shown_container(container, carried, context.engine.own_files) for container in listed])
+        query["filters"] = engine_filters(query["filters"], await context.engine_networks.refresh())
+    listed = await context.engine.request("GET", request.rel_url.raw_path, query, None, TIMEOUT_S)
+    bridged = await context.engine_networks.of(text for container in listed for text in network_ids(container))
+    return json_response([rewrite_container(container, bridged, context.engine.own_files) for container in listed])
 
 
 async def inspect(request: web.Request) -> web.StreamResponse:
-    """`GET /containers/{id}/json`: as in lists."""
+    """`GET /containers/{id}/json`: the engine's response, rewritten as in `list_containers`."""
     context = request.app[CONTEXT]
-    container = await context.engine.request("GET", request.rel_url.raw_path, dict(request.query), None, DEADLINE_S)
-    carried = await context.engine_networks.of(network_ids(container))
-    return json_response(shown_container(container, carried, context.engine.own_files))
+    container = await context.engine.request("GET", request.rel_url.raw_path, dict(request.query), None, TIMEOUT_S)
+    bridged = await context.engine_networks.of(network_ids(container))
+    return json_response(rewrite_container(container, bridged, context.engine.own_files))
 
 
 async def create(request: web.Request) -> web.StreamResponse:
-    """`POST /containers/create`: the engine's answer. On cluster networks the request gets a mounted resolv.conf."""
+    """`POST /containers/create`: forwarded to the engine, with a mounted resolv.conf on cluster networks."""
     context = request.app[CONTEXT]
     body = await requests.read_object(request)
     body = with_network_names(body, await names_when_carried(request, networks_asked(body)))
@@ -58,7 +58,7 @@ async def create(request: web.Request) -> web.StreamResponse:
     if networks and not has_own_resolver(body):
         body = with_resolver(body, await context.engine.resolver_file(resolver_settings(body, networks)))
     if networks:
-        body = with_name_servers(body, networks)
-    answer = await context.engine.request("POST", "/containers/create", dict(request.query), body, DEADLINE_S)
-    answer["Warnings"] = [*(answer.get("Warnings") or ()), *warnings]
-    return json_response(answer, HTTPStatus.CREATED)
+        body = with_dns_servers(body, networks)
+    response = await context.engine.request("POST", "/containers/create", dict(request.query), body, TIMEOUT_S)
+    response["Warnings"] = [*(response.get("Warnings") or ()), *warnings]
+    return json_response(response, HTTPStatus.CREATED)

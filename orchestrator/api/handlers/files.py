@@ -31,7 +31,7 @@ def matches(item: Secret | ConfigObject, filters: Filters) -> bool:
 
 
 async def read_new(request: web.Request, kind: FileKind) -> tuple[wire.FileSpec, bytes]:
-    """The spec and content of a new file. Raises `BadRequest`, and `NotSupported` for options without effect."""
+    """Read the spec and content of a new file. Raises `BadRequest`, and `NotSupported` for unsupported options."""
     spec = await requests.read_body(request, wire.FileSpec)
     if kind is FileKind.SECRET and spec.driver is not None:
         if not spec.driver.name:
@@ -39,17 +39,17 @@ async def read_new(request: web.Request, kind: FileKind) -> tuple[wire.FileSpec,
         raise NotSupported(
             f"secret driver '{spec.driver.name}' is not supported: only the built-in secret store is available"
         )
-    _refuse_templating(spec, kind)
+    _check_templating(spec, kind)
     return spec, payload_from_wire(spec)
 
 
 async def read_new_labels(
     request: web.Request, item: Secret | ConfigObject, kind: FileKind, payload: bytes
 ) -> tuple[int, Labels]:
-    """The (version, labels) in an update of `item`, whose content is `payload`. Raises for any other change."""
+    """Read (version, labels) from an update of `item`, whose content is `payload`. Raises for any other change."""
     spec = await requests.read_body(request, wire.FileSpec)
     version = _version(request, kind)
-    _refuse_templating(spec, kind)
+    _check_templating(spec, kind)
     is_other_template = spec.templating is not None and templating_of(spec) != item.templating
     if spec.name != item.name or is_other_template or (spec.data and payload_from_wire(spec) != payload):
         raise InvalidArgument("only updates to Labels are allowed")
@@ -57,7 +57,7 @@ async def read_new_labels(
 
 
 def payload_from_wire(spec: wire.FileSpec) -> bytes:
-    """The content. Raises `BadRequest` if it is not base64."""
+    """Decode the content. Raises `BadRequest` if it is not base64."""
     try:
         return base64.b64decode(spec.data.replace("\n", "").replace("\r", ""), validate=True)
     except (binascii.Error, ValueError) as error:
@@ -65,16 +65,16 @@ def payload_from_wire(spec: wire.FileSpec) -> bytes:
 
 
 def secret_to_wire(secret: Secret) -> JSONObject:
-    """A secret without its content."""
-    return _shown(secret, b"")
+    """Convert a secret, without its content."""
+    return _to_wire(secret, b"")
 
 
 def config_to_wire(config: ConfigObject) -> JSONObject:
-    """A config with its content."""
-    return _shown(config, config.data)
+    """Convert a config, with its content."""
+    return _to_wire(config, config.data)
 
 
-def _shown(item: Secret | ConfigObject, data: bytes) -> JSONObject:
+def _to_wire(item: Secret | ConfigObject, data: bytes) -> JSONObject:
     spec = wire.FileSpec(
         name=item.name,
         labels=dict(item.labels),
@@ -85,16 +85,16 @@ def _shown(item: Secret | ConfigObject, data: bytes) -> JSONObject:
 
 
 def removed() -> web.Response:
-    """The answer to a removal."""
+    """The response to a successful removal."""
     return web.Response(status=HTTPStatus.NO_CONTENT)
 
 
 def templating_of(spec: wire.FileSpec) -> str:
-    """The templating driver in the request; empty without one."""
+    """The name of the requested templating driver; empty if there is none."""
     return spec.templating.name if spec.templating is not None else ""
 
 
-def _refuse_templating(spec: wire.FileSpec, kind: FileKind) -> None:
+def _check_templating(spec: wire.FileSpec, kind: FileKind) -> None:
     if spec.templating is not None and spec.templating.name not in ("", TEMPLATING_DRIVER):
         raise NotSupported(f"{kind} templating driver '{spec.templating.name}' is not supported")
 

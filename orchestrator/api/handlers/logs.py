@@ -8,7 +8,7 @@ from aiohttp import web
 
 from orchestrator.api import requests
 from orchestrator.api.backend import ClusterBackend
-from orchestrator.api.context import CONTEXT, api_version, client_has_left
+from orchestrator.api.context import CONTEXT, api_version, wait_for_disconnect
 from orchestrator.api.errors import BadRequest
 from orchestrator.api.log_follower import LogFollower
 from orchestrator.api.log_stream import LogFormat, LogStream, context_details, has_own_details
@@ -24,7 +24,7 @@ _logger = logging.getLogger(__name__)
 
 
 async def service_logs(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
-    """`GET /services/{id}/logs`: the logs of all tasks that have a node."""
+    """`GET /services/{id}/logs`: the logs of all tasks that are assigned to a node."""
     service = find_service(cluster.state, request.match_info["id"])
     log = _Log(request, tty=service.spec.task.container.tty)
     if log.options.follow:
@@ -41,7 +41,7 @@ async def task_logs(request: web.Request, cluster: ClusterBackend) -> web.Stream
 
 
 class _Log:
-    """One answer: the logs of tasks in the format that the request asks for. Raises `BadRequest`."""
+    """One log response, in the requested format. Raises `BadRequest`."""
 
     def __init__(self, request: web.Request, *, tty: bool) -> None:
         self.options = _options(request)
@@ -52,23 +52,23 @@ class _Log:
         self._stream = LogStream(self._format)
 
     def open(self, number: int, task: Task) -> LogRequest:
-        """Prepare for the task's log with that number. Returns the request for the agent."""
+        """Register the task's log under `number`, and return the request for its agent."""
         annotated = self._format.details and has_own_details(task.spec.log_driver)
         self._stream.open(number, context_details(task.node_id, task.service_id, task.id), annotated=annotated)
         return replace(self.options, number=number, task_id=task.id, details=annotated)
 
     async def send(self, frames: AsyncIterator[LogFrame]) -> web.StreamResponse:
-        """Answer with the frames. Raises `NotAvailable` when too many clients follow logs."""
-        with self._request.app[CONTEXT].following.one_more():
+        """Stream the frames to the client. Raises `NotAvailable` if too many clients follow logs."""
+        with self._request.app[CONTEXT].stream_clients.slot():
             return await self._send(frames)
 
     async def _send(self, frames: AsyncIterator[LogFrame]) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": _content_type(self._request, self._format)})
         await response.prepare(self._request)
         try:
-            for duty in await first_ended(self._copy(frames, response), client_has_left(self._request)):
-                if duty:
-                    duty.result()
+            for task in await first_ended(self._copy(frames, response), wait_for_disconnect(self._request)):
+                if task:
+                    task.result()
             await response.write_eof()
         except ConnectionResetError:
             _logger.debug("log client disconnected", extra={"path": self._request.path})
@@ -93,7 +93,7 @@ def _content_type(request: web.Request, log_format: LogFormat) -> str:
 
 
 def _options(request: web.Request) -> LogRequest:
-    """The options in the query, as a request without a task. Raises `BadRequest`."""
+    """Parse the query into a `LogRequest` without a task. Raises `BadRequest`."""
     stdout, stderr = requests.flag(request, "stdout"), requests.flag(request, "stderr")
     if not stdout and not stderr:
         raise BadRequest("Bad parameters: you must choose at least one stream")
@@ -110,7 +110,7 @@ def _options(request: web.Request) -> LogRequest:
 
 
 def _since(text: str) -> float:
-    """Seconds since the epoch. Clients send "seconds.nanoseconds"."""
+    """Parse `since`, which clients send as "seconds.nanoseconds", into seconds since the epoch."""
     if not text:
         return 0.0
     if not re.fullmatch(r"[0-9]{1,12}(\.[0-9]{1,9})?", text):

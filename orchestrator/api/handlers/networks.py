@@ -28,11 +28,11 @@ from orchestrator.model.errors import ClusterError, FailedPrecondition, Forbidde
 from orchestrator.model.network import Network
 from orchestrator.state.actions import CreateNetwork, RemoveNetwork
 
-NAME_DEADLINE_S = 20.0
-SUBNET_DEADLINE_S = 30.0
-"""How long a new network waits for the subnet of a removed one. Clients such as docker-py give up after 60 s."""
+NAME_TIMEOUT_S = 20.0
+SUBNET_TIMEOUT_S = 30.0
+"""How long a new network waits for the subnet of a removed one. Clients such as docker-py time out after 60 s."""
 CREATE_ATTEMPTS = 20
-"""How often to retry when another network was created first."""
+"""The maximum number of attempts when concurrent network creations conflict."""
 FILTERS = ("dangling", "driver", "id", "label", "name", "scope", "type")
 PRUNE_FILTERS = ("label", "label!", "until")
 _UNITS_S = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6, "µs": 1e-6, "ns": 1e-9}
@@ -44,85 +44,85 @@ _logger = logging.getLogger(__name__)
 
 
 async def list_networks(request: web.Request) -> web.StreamResponse:
-    """`GET /networks`: the engine's own and the cluster's."""
+    """`GET /networks`: the engine's local networks and the cluster's networks."""
     filters = filters_of(request, FILTERS)
     kinds = filters.choice("type", ("builtin", "custom"))
     known = await KnownNetworks.of(request)
     found = await known.local(dict(request.query))
     for network in known.networks.values():
         resource = resource_of(network)
-        if _matches(network, filters) and kinds != ("builtin",) and await _is_wanted(known, network, filters):
+        if _matches(network, filters) and kinds != ("builtin",) and await _matches_dangling(known, network, filters):
             found.append(resource)
     return json_response(found)
 
 
 async def inspect(request: web.Request) -> web.StreamResponse:
-    """`GET /networks/{id}`. `scope` chooses the cluster or the engine; `verbose` adds the services on it."""
+    """`GET /networks/{id}`. `scope` selects the cluster or the engine; `verbose` adds the network's services."""
     text, scope = request.match_info["id"], request.query.get("scope", "")
     verbose = requests.flag(request, "verbose")
     known = await KnownNetworks.of(request)
-    network = await known.meant_by(text, scope)
+    network = await known.resolve(text, scope)
     if isinstance(network, dict):
         return json_response(network)
     if scope in ("", "swarm") and not known.is_current:
-        # The network may have been created or removed since, so this node's state may be out of date.
+        # The network may have been created or removed in the meantime, so this node's state may be stale.
         raise NoLeader
     if network is not None:
         return json_response(await known.inspected(network, verbose=verbose))
     if scope in ("", "swarm") and known.cluster is not None and not known.cluster.is_leader and known.context.forwards:
-        # It may have just been created, and this manager may not know it yet.
+        # The network may be so new that this follower has not replicated it yet.
         return await known.context.forward(request, known.cluster)
     if scope == "swarm":
-        # The CLI asks this before it creates a service.
+        # The CLI sends this request before it creates a service.
         refuse_nodes_own(text)
     raise ObjectNotFound(f"network {text} not found")
 
 
 async def create(request: web.Request) -> web.StreamResponse:
-    """`POST /networks/create`: a cluster network, or one of the engine's, by its driver and scope."""
+    """`POST /networks/create`: creates a cluster network or a local one, depending on the driver and scope."""
     body = await requests.read_body(request, wire.NetworkCreate)
     known = await KnownNetworks.of(request)
-    if body.is_of_swarm and not known.is_current:
+    if body.is_swarm_scoped and not known.is_current:
         raise NoLeader
     if any(network.name == body.name for network in known.networks.values()):
         raise Conflict(f"network with name {body.name} already exists")
     context = request.app[CONTEXT]
-    if not body.is_of_swarm:
-        wanted = await requests.read_object(request) if await request.read() else {}
-        answer = await context.engine.request("POST", "/networks/create", None, wanted)
-        return json_response(answer, HTTPStatus.CREATED)
+    if not body.is_swarm_scoped:
+        raw_body = await requests.read_object(request) if await request.read() else {}
+        response = await context.engine.request("POST", "/networks/create", None, raw_body)
+        return json_response(response, HTTPStatus.CREATED)
     if body.name in PREDEFINED_NETWORKS:
         raise NotAllowed(f"operation is not permitted on predefined {body.name} network")
     cluster = context.manager()
-    wish = wish_from_wire(body)
+    requested = wish_from_wire(body)
     named = json.dumps({"name": [f"^{re.escape(body.name)}$"]})
     if body.name and any(item["Name"] == body.name for item in await known.local({"filters": named})):
         raise Conflict(f"network with name {body.name} already exists")
     if not await cluster.find_leader():
         return await context.forward(request, cluster)
-    await _wait_for_leaving(cluster, wish)
-    network_id = await _create(cluster, wish)
+    await _wait_for_removed(cluster, requested)
+    network_id = await _create(cluster, requested)
     return json_response({"ID": network_id, "Id": network_id, "Warning": ""}, HTTPStatus.CREATED)
 
 
-async def _create(cluster: ClusterBackend, wish: Network) -> str:
-    """Commit the network and return its id. Raises `NotAllowed`, and a `ClusterError` when it is refused."""
+async def _create(cluster: ClusterBackend, requested: Network) -> str:
+    """Commit the network and return its id. Raises `NotAllowed`, or the `ClusterError` of a rejection."""
     for attempt in range(1, CREATE_ATTEMPTS + 1):
         record = cluster.state.cluster
         if record is None:
             raise FailedPrecondition("the cluster is not initialized yet")
         try:
-            network = admit_network(cluster.state, record, wish, cluster.new_id(), cluster.node_subnets)
+            network = admit_network(cluster.state, record, requested, cluster.new_id(), cluster.node_subnets)
         except Forbidden as error:
             raise NotAllowed(str(error)) from error
         try:
             await propose(cluster, [CreateNetwork(network)])
         except (Forbidden, FailedPrecondition) as error:
-            # Another network was created first, and has taken what was free. If the user chose it, that is an error.
+            # A concurrent request took the subnet or VNI. If the user specified it, the next attempt fails admission.
             _logger.info(
                 "could not create network, retrying: %s",
                 error,
-                extra={"network": wish.name, "attempt": attempt},
+                extra={"network": requested.name, "attempt": attempt},
             )
         else:
             return network.id
@@ -133,7 +133,7 @@ async def remove(request: web.Request) -> web.StreamResponse:
     """`DELETE /networks/{id}`."""
     text = request.match_info["id"]
     known = await KnownNetworks.of(request)
-    network = await known.meant_by(text)
+    network = await known.resolve(text)
     if isinstance(network, dict):
         await known.context.engine.request("DELETE", f"/networks/{text}")
         return web.Response(status=HTTPStatus.NO_CONTENT)
@@ -170,37 +170,37 @@ async def prune(request: web.Request) -> web.StreamResponse:
     if known.cluster is not None and known.cluster.is_leader:
         deleted += await _prune_cluster(known, known.cluster, filters)
     elif known.cluster is not None and known.context.forwards:
-        answer = await known.cluster.ask_leader("POST", "/networks/prune", dict(request.query))
-        deleted += answer["NetworksDeleted"] or []
+        response = await known.cluster.ask_leader("POST", "/networks/prune", dict(request.query))
+        deleted += response["NetworksDeleted"] or []
     return json_response({"NetworksDeleted": deleted or None})
 
 
-async def _wait_for_leaving(cluster: ClusterBackend, wish: Network) -> None:
-    """Wait while a removed network holds the name or subnet: nodes carry it until its last task has ended.
+async def _wait_for_removed(cluster: ClusterBackend, requested: Network) -> None:
+    """Wait while a removed network holds the name or subnet: nodes keep it until its last task has terminated.
 
-    So `docker stack deploy` can follow `rm` at once. In a node's engine only one network can have the name. If the old
-    one stays for long, the new one gets another name there. It cannot do without its subnet.
+    This lets `docker stack deploy` follow `docker stack rm` immediately. Network names are unique within an engine, so
+    if the old network outlasts the timeout, the new one gets a different name there. The subnet has no such fallback.
     """
 
     def is_name_held() -> bool:
-        return any(network.removing and network.name == wish.name for network in cluster.state.networks.values())
+        return any(network.removing and network.name == requested.name for network in cluster.state.networks.values())
 
     def is_subnet_held() -> bool:
         record = cluster.state.cluster
-        return record is not None and is_subnet_pending_release(cluster.state, record, wish)
+        return record is not None and is_subnet_pending_release(cluster.state, record, requested)
 
-    await _wait_while(cluster, is_name_held, NAME_DEADLINE_S)
-    await _wait_while(cluster, is_subnet_held, SUBNET_DEADLINE_S)
+    await _wait_while(cluster, is_name_held, NAME_TIMEOUT_S)
+    await _wait_while(cluster, is_subnet_held, SUBNET_TIMEOUT_S)
 
 
-async def _wait_while(cluster: ClusterBackend, is_held: Callable[[], bool], deadline_s: float) -> None:
-    """Return when it is free, or after the deadline."""
+async def _wait_while(cluster: ClusterBackend, is_held: Callable[[], bool], timeout_s: float) -> None:
+    """Wait until `is_held` returns False or the timeout expires."""
     if not is_held():
         return
     changed = asyncio.Event()
     unsubscribe = cluster.subscribe(changed.set)
     try:
-        async with asyncio.timeout(deadline_s):
+        async with asyncio.timeout(timeout_s):
             while is_held():
                 changed.clear()
                 await changed.wait()
@@ -212,11 +212,11 @@ async def _wait_while(cluster: ClusterBackend, is_held: Callable[[], bool], dead
 
 async def _prune_cluster(known: KnownNetworks, cluster: ClusterBackend, filters: Filters) -> Sequence[str]:
     deleted = []
-    moments = [until_moment(value, cluster.now()) for value in filters.values("until")]
+    cutoffs = [until_moment(value, cluster.now()) for value in filters.values("until")]
     for network in known.networks.values():
         held = any(has_label(dict(network.labels), value) for value in filters.values("label!"))
-        is_young = any(network.created_at > moment for moment in moments)
-        if network.ingress or held or is_young or not filters.labels("label", network.labels):
+        is_too_new = any(network.created_at > moment for moment in cutoffs)
+        if network.ingress or held or is_too_new or not filters.labels("label", network.labels):
             continue
         try:
             await _check_unattached(cluster, network)
@@ -229,10 +229,10 @@ async def _prune_cluster(known: KnownNetworks, cluster: ClusterBackend, filters:
 
 
 def until_moment(text: str, now: float) -> float:
-    """The time in a prune's filter `until`, in seconds since the epoch, as is `now`: newer objects stay.
+    """Parse a prune's `until` filter into seconds since the epoch, the unit of `now`. Newer objects are kept.
 
-    It may be a duration before now in Go's format ("24h", "1h30m"), seconds since the epoch, or an RFC 3339 time, which
-    may be shortened and is in UTC by default (moby's `api/types/time/timestamp.go`). Raises `BadRequest`.
+    The value is a Go duration before now ("24h", "1h30m"), seconds since the epoch, or an RFC 3339 time, which may be
+    truncated and defaults to UTC (moby's `api/types/time/timestamp.go`). Raises `BadRequest`.
     """
     if _DURATION.fullmatch(text):
         return now - sum(float(number) * _UNITS_S[unit] for number, unit in re.findall(_PART, text))
@@ -251,7 +251,7 @@ async def _attach(request: web.Request, verb: str) -> web.StreamResponse:
     if verb == "connect":
         await names_when_carried(request, (text,))
     known = await KnownNetworks.of(request)
-    network = await known.meant_by(text)
+    network = await known.resolve(text)
     if not isinstance(network, Network):
         await known.context.engine.request("POST", f"/networks/{text}/{verb}", None, body)
         return empty_response()
@@ -266,30 +266,30 @@ async def _attach(request: web.Request, verb: str) -> web.StreamResponse:
 
 def _check_address(body: wire.NetworkConnect, bridge: dict[str, Any]) -> None:
     ipam = body.endpoint_config.ipam_config if body.endpoint_config else None
-    asked = ipam.ipv4_address if ipam else ""
-    share = (bridge["IPAM"]["Config"] or [{}])[0].get("IPRange")
-    if problem := wrong_address(asked or "", share or ""):
+    address = ipam.ipv4_address if ipam else ""
+    address_range = (bridge["IPAM"]["Config"] or [{}])[0].get("IPRange")
+    if problem := wrong_address(address or "", address_range or ""):
         raise BadRequest(problem)
 
 
 async def _check_unattached(cluster: ClusterBackend, network: Network) -> None:
-    """Refuse while a container started by hand is attached on any node."""
+    """Raise `FailedPrecondition` if a standalone container is attached to the network on any node."""
     if not network.attachable:
         return
     for hostname, name in (await cluster.attached(network.id)).items():
         raise FailedPrecondition(f"network {network.id} is in use by container {name} on node {hostname}")
 
 
-async def _is_wanted(known: KnownNetworks, network: Network, filters: Filters) -> bool:
-    """Whether the `dangling` filter lets the network pass."""
-    asked = filters.values("dangling")
-    if not asked:
+async def _matches_dangling(known: KnownNetworks, network: Network, filters: Filters) -> bool:
+    """Whether the network matches the `dangling` filter."""
+    values = filters.values("dangling")
+    if not values:
         return True
-    if any(value.lower() not in ("1", "0", "t", "f", "true", "false") for value in asked):
-        raise BadRequest(f"invalid filter 'dangling={asked[0]}'")
+    if any(value.lower() not in ("1", "0", "t", "f", "true", "false") for value in values):
+        raise BadRequest(f"invalid filter 'dangling={values[0]}'")
     bridge = await known.bridge_of(network)
     used = known.is_used(network) or network.ingress or bool((bridge or {}).get("Containers"))
-    return asked[0].lower() in ("0", "f", "false") if used else asked[0].lower() in ("1", "t", "true")
+    return values[0].lower() in ("0", "f", "false") if used else values[0].lower() in ("1", "t", "true")
 
 
 def _matches(network: Network, filters: Filters) -> bool:
@@ -297,12 +297,12 @@ def _matches(network: Network, filters: Filters) -> bool:
         filters.exact("driver", network.driver)
         and filters.exact("scope", "swarm")
         and filters.labels("label", network.labels)
-        and _is_like(filters, "name", network.name)
-        and _is_like(filters, "id", network.id)
+        and _matches_pattern(filters, "name", network.name)
+        and _matches_pattern(filters, "id", network.id)
     )
 
 
-def _is_like(filters: Filters, name: str, text: str) -> bool:
+def _matches_pattern(filters: Filters, name: str, text: str) -> bool:
     """Match names and ids as the engine does: by equality, or by a regular expression."""
     patterns = filters.patterns(name)
     return not patterns or any(pattern.is_in(text) for pattern in patterns)

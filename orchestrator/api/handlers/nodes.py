@@ -28,7 +28,7 @@ async def list_nodes(request: web.Request, cluster: ClusterBackend) -> web.Strea
         for node in cluster.state.nodes.values()
         if _matches(node, filters)
         and (not roles or node.role.value in roles)
-        # Every node in the state is accepted: that happens when it joins.
+        # Every node in the state was accepted when it joined.
         and (not memberships or "accepted" in memberships)
     ]
     leader = cluster.leader_node_id
@@ -41,7 +41,7 @@ async def inspect(request: web.Request, cluster: ClusterBackend) -> web.StreamRe
 
 
 async def update(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
-    """`POST /nodes/{id}/update`: changes the node's spec. The node's role follows later, by itself."""
+    """`POST /nodes/{id}/update`: changes the node's spec. The node's role is reconciled asynchronously."""
     body = await requests.read_body(request, wire.NodeSpec)
     version = requests.object_version(request, "node")
     spec = spec_from_wire(body)
@@ -56,7 +56,7 @@ async def remove(request: web.Request, cluster: ClusterBackend) -> web.StreamRes
     node = find_node(cluster.state, request.match_info["id"])
     force = requests.flag(request, "force")
     if not force and node.role is NodeRole.WORKER and node.state is not NodeState.DOWN:
-        # A node in state unknown may have just joined, or may be back soon.
+        # A node in the unknown state may have just joined, or may reconnect soon.
         raise FailedPrecondition(f"node {node.id} is not down and can't be removed")
     await propose(cluster, [RemoveNode(node_id=node.id, force=force)])
     return empty_response()

@@ -44,7 +44,7 @@ async def inspect(request: web.Request, cluster: ClusterBackend) -> web.StreamRe
 
 
 async def update(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
-    """`POST /secrets/{id}/update`: only labels can change. `docker stack deploy` also sends the same content again."""
+    """`POST /secrets/{id}/update`: only labels can change. `docker stack deploy` also resends the unchanged content."""
     secret = find_secret(cluster.state, request.match_info["id"])
     payload = cluster.vault.open(secret.id, secret.sealed)
     version, new_labels = await files.read_new_labels(request, secret, FileKind.SECRET, payload)

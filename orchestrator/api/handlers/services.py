@@ -28,11 +28,11 @@ from orchestrator.state.actions import CreateService, RemoveService, RollbackSer
 from orchestrator.state.cluster_state import ClusterState
 
 MAX_ATTEMPTS = 10
-"""An attempt fails only if another batch is committed within the same milliseconds."""
+"""An attempt fails only if another batch is committed within the same few milliseconds."""
 
 
 async def propose_update(cluster: ClusterBackend, service_id: str, version: int, spec: ServiceSpec) -> None:
-    """Update the service if it still has that version. Raises as `propose` does."""
+    """Update the service if it still has that version. Raises the errors of `propose`."""
     for _ in range(MAX_ATTEMPTS):
         service = cluster.state.service(service_id)
         actions = update_actions(cluster.state, service, version, spec)
@@ -41,7 +41,7 @@ async def propose_update(cluster: ClusterBackend, service_id: str, version: int,
         except OutOfSequence:
             if len(actions) == 1 or cluster.state.service(service_id).version != version:
                 raise
-    # The update matters more than a useful rollback.
+    # Committing the update matters more than preserving the rollback target.
     return await propose(cluster, [UpdateService(service_id, version, spec)])
 
 
@@ -62,7 +62,7 @@ _SCIENTISTS = (
 
 
 async def list_services(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
-    """`GET /services`; with `status`, each with the counts of its tasks."""
+    """`GET /services`. With `status`, each service includes its task counts."""
     filters = filters_of(request, FILTERS)
     with_status = requests.strict_flag(request, "status")
     services = [service for service in cluster.state.services.values() if _matches(service, filters)]
@@ -90,7 +90,7 @@ async def create(request: web.Request, cluster: ClusterBackend) -> web.StreamRes
 
 
 async def inspect(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
-    """`GET /services/{id}`. `insertDefaults` fills in what the user left out."""
+    """`GET /services/{id}`. `insertDefaults` fills in the fields that the user omitted."""
     insert_defaults = requests.strict_flag(request, "insertDefaults")
     service = find_service(cluster.state, request.match_info["id"])
     if insert_defaults:
@@ -99,14 +99,14 @@ async def inspect(request: web.Request, cluster: ClusterBackend) -> web.StreamRe
 
 
 async def update(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
-    """`POST /services/{id}/update`: a new spec, or with `rollback=previous` the one before."""
+    """`POST /services/{id}/update`: applies a new spec or, with `rollback=previous`, the previous spec."""
     body = await requests.read_body(request, wire.ServiceSpec)
     version = requests.object_version(request, "service")
     rollback = _is_rollback(request)
     auth_from = _auth_source(request)
     spec = await _with_network_ids(request, spec_from_wire(body), cluster.state)
     service = find_service(cluster.state, request.match_info["id"])
-    auth = _registry_auth(request) or _kept_auth(service, auth_from)
+    auth = _registry_auth(request) or _stored_auth(service, auth_from)
     spec = _with_registry_auth(in_known_order(spec, service.spec, service.previous_spec), auth)
     validate_service(spec)
     admit_service(cluster.state, spec, service)
@@ -127,7 +127,7 @@ async def remove(request: web.Request, cluster: ClusterBackend) -> web.StreamRes
 
 
 def name_for(service_id: str, taken: Container[str]) -> str:
-    """A name for the service of that base-36 id that is not `taken`: "adjective_scientist", as in Docker."""
+    """Derive an "adjective_scientist" name, as in Docker, from a base-36 service id, avoiding `taken` names."""
     number = int(service_id, 36)
     number, adjective = divmod(number, len(_ADJECTIVES))
     scientist = number % len(_SCIENTISTS)
@@ -136,10 +136,10 @@ def name_for(service_id: str, taken: Container[str]) -> str:
 
 
 def status_of(service: Service, state: ClusterState) -> JSONObject:
-    """Running, desired and completed tasks, as swarmkit's `ListServiceStatuses` counts them.
+    """Count running, desired and completed tasks, as swarmkit's `ListServiceStatuses` does.
 
-    Of a job, those of its present iteration.
-    Tasks on a node that is down do not count as running: its last report may be out of date.
+    For a job, only the current iteration counts. Tasks on a node that is down do not count as running, because its last
+    report may be stale.
     """
     tasks = state.tasks_of_service(service.id)
     if service.spec.is_job:
@@ -190,7 +190,7 @@ async def _network_id(request: web.Request, state: ClusterState, text: str) -> s
         return find_network(state, text).id
     except ObjectNotFound:
         refuse_nodes_own(text)
-        own = await (await KnownNetworks.of(request)).of_engine(text)
+        own = await (await KnownNetworks.of(request)).find_in_engine(text)
         if own is None:
             raise
     raise NotAllowed(
@@ -224,8 +224,8 @@ def _auth_source(request: web.Request) -> str:
     return source
 
 
-def _kept_auth(service: Service, source: str) -> str:
-    """The credentials to keep when the client sends none."""
+def _stored_auth(service: Service, source: str) -> str:
+    """The stored credentials, which are reused if the client sends none."""
     if source != "previous-spec":
         return service.spec.task.container.registry_auth
     if service.previous_spec is None:

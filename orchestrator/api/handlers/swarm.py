@@ -29,22 +29,22 @@ from orchestrator.state.actions import (
     UpdateClusterSpec,
 )
 
-JOIN_TIMEOUT = (
+JOIN_TIMEOUT_MESSAGE = (
     "Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use the "
     '"docker info" command to see the current swarm status of your node.'
 )
-LEAVE_TIMEOUT = (
+LEAVE_TIMEOUT_MESSAGE = (
     "Timeout was reached before node left: its tasks are still being moved or drained. The node will leave the swarm "
     'in the background. Use the "docker info" command to see the current swarm status of your node.'
 )
-LEAVE_PATIENCE_S = 45.0
-"""Clients in Python give up after 60 s."""
+LEAVE_TIMEOUT_S = 45.0
+"""Shorter than the 60 s timeout of Python clients."""
 _DATA_PATH_PORTS = range(1024, 49152)
 _MAX_SUBNET_SIZE = 29
 
 
 async def init(request: web.Request) -> web.StreamResponse:
-    """`POST /swarm/init`: found a cluster. Returns the node's id."""
+    """`POST /swarm/init`: initializes a cluster, and returns the node's id."""
     context = request.app[CONTEXT]
     body = await requests.read_body(request, wire.InitRequest)
     is_member = context.lifecycle.local.state is not LocalNodeState.INACTIVE
@@ -65,23 +65,24 @@ async def init(request: web.Request) -> web.StreamResponse:
                 spec=spec,
                 availability=_availability(body.availability),
                 data_path_port=body.data_path_port,
-                # The CLI sends an empty list, and Docker then shows none. Without a list it shows the default.
+                # The CLI sends an empty list, and Docker then shows no pools. If the field is absent, it shows the
+                # default.
                 default_address_pools=DEFAULT_ADDRESS_POOLS
                 if body.default_addr_pool is None
                 else body.default_addr_pool,
                 subnet_size=body.subnet_size,
-                # Without an earlier cluster, force has no effect: a new one is founded.
+                # Without an existing cluster, the flag has no effect: a new cluster is initialized.
                 force_new_cluster=body.force_new_cluster and is_member,
             )
         )
     except InvalidArgument as error:
-        # Docker checks addresses before it asks the cluster, so this error has no gRPC prefix.
+        # Docker validates addresses before it calls swarmkit, so this error has no gRPC prefix.
         raise errors.BadRequest(str(error)) from error
     return json_response(node_id)
 
 
 async def join(request: web.Request) -> web.StreamResponse:
-    """`POST /swarm/join`: join a cluster. If that takes too long, it goes on in the background."""
+    """`POST /swarm/join`: joins a cluster. After a timeout, the join continues in the background."""
     context = request.app[CONTEXT]
     body = await requests.read_body(request, wire.JoinRequest)
     if context.lifecycle.local.state is not LocalNodeState.INACTIVE:
@@ -98,14 +99,16 @@ async def join(request: web.Request) -> web.StreamResponse:
         availability=_availability(body.availability),
     )
     try:
-        await context.finish(context.lifecycle.join(options), "join", SWARM_CONNECT_TIMEOUT_S, JOIN_TIMEOUT)
+        await context.run_in_background(
+            context.lifecycle.join(options), "join", SWARM_CONNECT_TIMEOUT_S, JOIN_TIMEOUT_MESSAGE
+        )
     except InvalidArgument as error:
         raise errors.BadRequest(str(error)) from error
     return empty_response()
 
 
 async def leave(request: web.Request) -> web.StreamResponse:
-    """`POST /swarm/leave`: leave the cluster, a manager only by force. May go on in the background."""
+    """`POST /swarm/leave`: leaves the cluster, possibly in the background. A manager requires `force`."""
     context = request.app[CONTEXT]
     force = requests.flag(request, "force")
     local = context.lifecycle.local
@@ -116,12 +119,12 @@ async def leave(request: web.Request) -> web.StreamResponse:
     if local.is_manager and not force:
         cluster = context.cluster()
         raise errors.NotAvailable(leave_refusal(None if cluster is None else cluster.state.managers))
-    await context.finish(context.lifecycle.leave(), "leave", LEAVE_PATIENCE_S, LEAVE_TIMEOUT)
+    await context.run_in_background(context.lifecycle.leave(), "leave", LEAVE_TIMEOUT_S, LEAVE_TIMEOUT_MESSAGE)
     return empty_response()
 
 
 async def unlock(request: web.Request) -> web.StreamResponse:
-    """`POST /swarm/unlock`: open the manager's sealed keys after a restart."""
+    """`POST /swarm/unlock`: decrypts the manager's keys after a restart."""
     context = request.app[CONTEXT]
     body = await requests.read_body(request, wire.UnlockRequest)
     if context.lifecycle.local.state is not LocalNodeState.LOCKED:
@@ -142,12 +145,12 @@ async def inspect(request: web.Request, cluster: ClusterBackend) -> web.StreamRe
 
 
 async def unlock_key(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
-    """`GET /swarm/unlockkey`: empty while managers are not locked."""
+    """`GET /swarm/unlockkey`: the key is empty while autolock is off."""
     return json_response({"UnlockKey": _record(cluster).unlock_key})
 
 
 async def update(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
-    """`POST /swarm/update`: change the settings, rotate join tokens."""
+    """`POST /swarm/update`: changes the settings and rotates join tokens."""
     body = await requests.read_body(request, wire.SwarmSpec)
     version = requests.object_version(request, "swarm")
     rotate_worker = requests.strict_flag(request, "rotateWorkerToken")
@@ -171,7 +174,7 @@ async def update(request: web.Request, cluster: ClusterBackend) -> web.StreamRes
 
 
 def _lock(cluster: ClusterBackend, record: Cluster, spec: ClusterSpec, *, rotate: bool) -> Iterator[Action]:
-    """The actions for the unlock key under the new settings."""
+    """Yield the actions that set or clear the unlock key for the new settings."""
     if not spec.auto_lock_managers:
         if record.unlock_key:
             yield SetUnlockKey("")
@@ -180,7 +183,7 @@ def _lock(cluster: ClusterBackend, record: Cluster, spec: ClusterSpec, *, rotate
 
 
 def _rotation(cluster: ClusterBackend, record: Cluster, spec: ClusterSpec, key: str) -> Iterator[Action]:
-    """The actions for the root certificate under the new settings."""
+    """Yield the actions that begin or abort a root CA rotation for the new settings."""
     step = rotation_step(record, spec, key)
     if step is RotationStep.BEGIN:
         yield BeginRootRotation(cluster.new_root(spec.signing_certificate, key))
@@ -195,7 +198,7 @@ def _record(cluster: ClusterBackend) -> Cluster:
 
 
 def _next_token(token: str, cluster: ClusterBackend) -> str:
-    """The token with a new secret. The part before it is the digest of the cluster's root."""
+    """The token with a new secret. The part before the secret is the digest of the cluster's root CA."""
     return f"{token.rpartition('-')[0]}-{cluster.new_secret()}"
 
 

@@ -13,7 +13,7 @@ from orchestrator.model.errors import NoLeader
 from orchestrator.state.cluster_state import ClusterState
 
 BUILDER_VERSION = "2"
-"""BuildKit: what the inner engine builds with."""
+"""BuildKit, the builder that the inner engine uses."""
 _TWO_MANAGERS_WARNING = (
     "WARNING: Running Swarm in a two-manager configuration. This configuration provides\n"
     "         no fault tolerance, and poses a high risk to lose control over the cluster.\n"
@@ -23,7 +23,7 @@ _TWO_MANAGERS_WARNING = (
 
 
 async def ping(request: web.Request) -> web.StreamResponse:
-    """`GET`, `HEAD /_ping`. A header has the node's role in the cluster."""
+    """`GET`, `HEAD /_ping`. The `Swarm` header has the node's role in the cluster."""
     headers = {
         "Builder-Version": BUILDER_VERSION,
         "Cache-Control": "no-cache, no-store, must-revalidate",
@@ -34,30 +34,30 @@ async def ping(request: web.Request) -> web.StreamResponse:
 
 
 def swarm_status(local: LocalNode) -> str:
-    """The value of the header `Swarm`, by which the CLI shows or hides commands."""
+    """The value of the `Swarm` header, which the CLI uses to show or hide commands."""
     if local.state is not LocalNodeState.ACTIVE:
         return local.state.value
     return f"{local.state.value}/{'manager' if local.is_manager else 'worker'}"
 
 
 async def version(request: web.Request) -> web.StreamResponse:
-    """`GET /version`: the engine's, with our API version."""
-    answer = await request.app[CONTEXT].engine.get_json("/version")
+    """`GET /version`: the engine's response, with our API version."""
+    response = await request.app[CONTEXT].engine.get_json("/version")
     ours = ".".join(map(str, API_VERSION))
-    answer["ApiVersion"] = ours
-    for component in answer.get("Components") or ():
+    response["ApiVersion"] = ours
+    for component in response.get("Components") or ():
         details = component.get("Details") or {}
         if "ApiVersion" in details:
             details["ApiVersion"] = ours
-    return json_response(answer)
+    return json_response(response)
 
 
 async def info(request: web.Request) -> web.StreamResponse:
-    """`GET /info`: the engine's, with our section `Swarm`."""
+    """`GET /info`: the engine's response, with our `Swarm` section."""
     context = request.app[CONTEXT]
-    answer = await context.engine.get_json("/info")
-    answer["Swarm"] = _swarm_info(context)
-    return json_response(answer)
+    response = await context.engine.get_json("/info")
+    response["Swarm"] = _swarm_info(context)
+    return json_response(response)
 
 
 def _swarm_info(context: Context) -> JSONObject:
@@ -72,11 +72,11 @@ def _swarm_info(context: Context) -> JSONObject:
         "ControlAvailable": cluster is not None,
         "Error": error,
         "RemoteManagers": [{"NodeID": node_id, "Addr": address} for node_id, address in local.managers] or None,
-        **({} if cluster is None or error else _of_cluster(cluster.state)),
+        **({} if cluster is None or error else _cluster_info(cluster.state)),
     }
 
 
-def _of_cluster(state: ClusterState) -> JSONObject:
+def _cluster_info(state: ClusterState) -> JSONObject:
     managers = len(state.managers)
     return docker_object(
         nodes=len(state.nodes),
@@ -87,14 +87,14 @@ def _of_cluster(state: ClusterState) -> JSONObject:
 
 
 async def swarm(request: web.Request) -> web.StreamResponse:
-    """`GET /debug/swarm`: what this node knows by itself, next to dockerd's own `/debug` paths. The format may change.
+    """`GET /debug/swarm`: this node's local state, alongside dockerd's `/debug` paths. The format may change.
 
-    `consensus` is null on workers. `network` is the configuration of this node's balancer and name server.
+    `consensus` is null on workers. `network` is the configuration of this node's load balancer and DNS server.
     """
     lifecycle = request.app[CONTEXT].lifecycle
-    answer = {
+    response = {
         "local": msgspec.to_builtins(lifecycle.local),
         "consensus": msgspec.to_builtins(lifecycle.consensus),
         "network": msgspec.to_builtins(lifecycle.network_configuration),
     }
-    return json_response(answer)
+    return json_response(response)

@@ -16,7 +16,7 @@ _STATE_NAMES = tuple(state_name(state) for state in TaskState)
 
 
 async def list_tasks(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
-    """`GET /tasks`, including ended ones. Filters take services and nodes by id, name or id prefix."""
+    """`GET /tasks`, including terminated tasks. Filters match services and nodes by id, name or id prefix."""
     state = cluster.state
     filters = filters_of(request, FILTERS)
     services = {find_service(state, text).id for text in filters.values("service")}

@@ -35,22 +35,22 @@ class WireObject(Struct, rename=docker_name, omit_defaults=True, kw_only=True):
 
 
 def docker_object(**fields: Any) -> dict[str, Any]:
-    """An object of an answer: fields as in `WireObject`. Those that say nothing are omitted, but for empty objects."""
+    """Build a response object with fields as in `WireObject`. Empty values are omitted, except for empty objects."""
     return {docker_name(name): value for name, value in fields.items() if value or isinstance(value, dict)}
 
 
 @cache
 def without_none(kind: Any) -> Any:
-    """The type of a field's value, if there is one."""
+    """The type without its None alternative."""
     parts = typing.get_args(kind) if typing.get_origin(kind) in (types.UnionType, typing.Union) else (kind,)
     return next(part for part in parts if part is not types.NoneType)
 
 
 Int64 = Annotated[int, Meta(ge=-(2**63), le=2**63 - 1)]
-"""Go's integer. Larger numbers are refused in requests."""
+"""Go's int64. Requests with larger numbers are rejected."""
 UInt32 = Annotated[int, Meta(ge=0, le=2**32 - 1, title="uint32")]
 UInt64 = Annotated[int, Meta(ge=0, le=2**63 - 1, title="uint64")]
-"""Go's unsigned integers, with Go's names. With one negative number, clients written in Go could not read our lists."""
+"""Go's unsigned integers, with Go's names. A single negative value would make a list unreadable for Go clients."""
 JSONObject = dict[str, Any]
 StringMap = dict[str, str]
 

@@ -25,7 +25,7 @@ class BindOptions(WireObject):
 
 
 class VolumeOptions(WireObject):
-    """The volume that is made where there is none."""
+    """The options for creating a volume that does not exist yet."""
 
     no_copy: bool = False
     labels: StringMap = field(default_factory=dict)
@@ -51,7 +51,7 @@ class Mount(WireObject):
 
 
 class HealthConfig(WireObject):
-    """A healthcheck; 0 = the image's value."""
+    """A healthcheck; 0 inherits the image's value."""
 
     test: tuple[str, ...] = ()
     interval: Int64 = 0
@@ -96,7 +96,7 @@ class Ulimit(WireObject, omit_defaults=False):
 
 
 class CredentialSpec(WireObject):
-    """Windows alone has it."""
+    """Windows only."""
 
     config: str = ""
     file: str = ""
@@ -112,7 +112,7 @@ class SELinuxContext(WireObject, omit_defaults=False):
 
 
 class SeccompOpts(WireObject):
-    """Which system calls there are; the profile in base64."""
+    """The seccomp system call filter. The profile is base64-encoded."""
 
     mode: str = ""
     profile: str = ""
@@ -227,7 +227,7 @@ class GlobalService(WireObject, omit_defaults=False):
 
 
 class ServiceMode(WireObject):
-    """Exactly one of four."""
+    """The service mode: exactly one of the four fields is set."""
 
     replicated: ReplicatedService | None = None
     global_: GlobalService | None = None
@@ -257,5 +257,5 @@ class ServiceSpec(WireObject):
     update: UpdateConfig | None = field(default=None, name="UpdateConfig")
     rollback: UpdateConfig | None = field(default=None, name="RollbackConfig")
     networks: tuple[NetworkAttachmentConfig, ...] = ()
-    """Deprecated since API 1.44: read, where the template names no network, and never written."""
+    """Deprecated since API 1.44. It is read if the task template has no networks, and never written."""
     endpoint: EndpointSpec | None = field(default=None, name="EndpointSpec")

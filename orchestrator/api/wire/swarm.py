@@ -10,7 +10,7 @@ class OrchestrationConfig(WireObject):
 
 
 class RaftConfig(WireObject):
-    """Consensus settings; ticks are always written."""
+    """Raft settings. The ticks are always written."""
 
     snapshot_interval: UInt64 = 0
     keep_old_snapshots: UInt64 | None = None
@@ -36,7 +36,7 @@ class EncryptionConfig(WireObject):
 
 
 class TaskDefaults(WireObject):
-    """Defaults of new tasks; Docker itself reads and forgets them."""
+    """Defaults for new tasks, which Docker itself accepts and discards."""
 
     log_driver: Driver | None = None
 
@@ -92,12 +92,12 @@ class NodeSpec(WireObject):
 
 
 class FileSpec(WireObject):
-    """A secret or a config, which has no `driver`."""
+    """The spec of a secret or config. Only secrets have a `driver`."""
 
     name: str = ""
     labels: StringMap | None = None
     data: str = ""
-    """In base64; of a secret it is read and never written."""
+    """The base64-encoded content. A secret's content is accepted in requests but never returned."""
     driver: Driver | None = None
     templating: Driver | None = None
 
@@ -110,7 +110,7 @@ class IPAMConfig(WireObject):
 
 
 class IPAM(WireObject):
-    """Who gives out addresses, and which."""
+    """The IPAM driver and its address pools."""
 
     driver: str = ""
     config: tuple[IPAMConfig, ...] = ()
@@ -118,7 +118,7 @@ class IPAM(WireObject):
 
 
 class NetworkCreate(WireObject):
-    """The body of `POST /networks/create`, as far as cluster networks have it."""
+    """The fields of the `POST /networks/create` body that apply to cluster networks."""
 
     name: str = ""
     driver: str = ""
@@ -134,8 +134,8 @@ class NetworkCreate(WireObject):
     labels: StringMap = field(default_factory=dict)
 
     @property
-    def is_of_swarm(self) -> bool:
-        """Whether it is the cluster's to create, and not the node's engine's."""
+    def is_swarm_scoped(self) -> bool:
+        """Whether the network is swarm-scoped, so that the cluster creates it instead of the local engine."""
         return self.driver == "overlay" or self.scope == "swarm" or self.ingress
 
 
@@ -144,13 +144,13 @@ class EndpointIPAMConfig(WireObject):
 
 
 class EndpointSettings(WireObject):
-    """A container's place on a network, as far as the cluster looks at it."""
+    """The fields of a container's endpoint settings that the cluster validates."""
 
     ipam_config: EndpointIPAMConfig | None = None
 
 
 class NetworkConnect(WireObject):
-    """The body of `POST /networks/{id}/connect`, as far as the cluster looks at it."""
+    """The fields of the `POST /networks/{id}/connect` body that the cluster validates."""
 
     container: str = ""
     endpoint_config: EndpointSettings | None = None

@@ -16,33 +16,33 @@ IMAGE_SPEC: dict[str, Any] = {"Name": "web", "TaskTemplate": {"ContainerSpec": {
 
 
 class Api:
-    """Calls one application and reads its answers."""
+    """A test client for one application."""
 
     def __init__(self, client: Any, backend: FakeClusterBackend) -> None:
         self._client = client
         self.backend = backend
 
     async def response(self, method: str, path: str, **options: Any) -> aiohttp.ClientResponse:
-        """The raw answer, read."""
-        answer: aiohttp.ClientResponse = await self._client.request(method, path, **options)
-        await answer.read()
-        return answer
+        """Send a request, and return the raw response with its body read."""
+        response: aiohttp.ClientResponse = await self._client.request(method, path, **options)
+        await response.read()
+        return response
 
     async def stream(self, path: str) -> aiohttp.ClientResponse:
-        """An answer still being sent; close it."""
-        answer: aiohttp.ClientResponse = await self._client.request("GET", path)
-        return answer
+        """Open a streaming response, which the caller must close."""
+        response: aiohttp.ClientResponse = await self._client.request("GET", path)
+        return response
 
     async def call(self, method: str, path: str, body: Any = None, **options: Any) -> tuple[int, Any]:
-        """(status, JSON of the answer or None)."""
-        answer = await self.response(method, path, json=body, **options)
-        return answer.status, await answer.json() if answer.content_type == "application/json" else None
+        """Send a request, and return (status, JSON body or None)."""
+        response = await self.response(method, path, json=body, **options)
+        return response.status, await response.json() if response.content_type == "application/json" else None
 
     async def create(self, **changes: Any) -> str:
         """Create a service like `IMAGE_SPEC`; returns its id."""
-        status, answer = await self.call("POST", "/services/create", {**IMAGE_SPEC, **changes})
-        assert status == 201, answer
-        service_id: str = answer["ID"]
+        status, response = await self.call("POST", "/services/create", {**IMAGE_SPEC, **changes})
+        assert status == 201, response
+        service_id: str = response["ID"]
         return service_id
 
 

@@ -1,4 +1,4 @@
-"""The front of the node's API between backends that follow a script."""
+"""The node's API proxy, in front of scripted backends."""
 
 import asyncio
 import contextlib
@@ -15,7 +15,7 @@ import uvloop
 from orchestrator.api.engine_proxy import EngineProxy
 from orchestrator.api.held_sockets import make_socket
 
-DEADLINE_S = 10.0
+TIMEOUT_S = 10.0
 GET_SWARM = b"GET /swarm HTTP/1.1\r\nHost: docker\r\n\r\n"
 POST_SWARM = b"POST /swarm HTTP/1.1\r\nContent-Length: 4\r\n\r\n"
 GET_INFO = b"GET /v1.45/info HTTP/1.1\r\nHost: docker\r\n\r\n"
@@ -23,37 +23,39 @@ UPGRADE = b"POST /exec/1/start HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: tcp\r
 UPGRADED = b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
-Talk = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+ConnectionHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 Connect = Callable[[], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
 
 
 @dataclass
-class Front:
-    """A proxy between two backends that do as told."""
+class ProxyHarness:
+    """A proxy in front of two scripted backends."""
 
     directory: Path
     proxy: EngineProxy
     heads: list[tuple[str, bytes]] = field(default_factory=list)
     """(backend, head) of each request that arrived."""
     ended: asyncio.Event = field(default_factory=asyncio.Event)
-    """A backend saw its connection come to an end."""
+    """Set when a backend's connection has closed."""
 
     async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """A client's connection."""
+        """Open a client connection."""
         return await asyncio.open_unix_connection(str(self.directory / "api"), limit=1 << 22)
 
-    async def ask(self, request: bytes) -> bytes:
-        """The whole answer to one request."""
+    async def send(self, request: bytes) -> bytes:
+        """Send one request, and read the response until EOF."""
         reader, writer = await self.connect()
         writer.write(request)
-        answer = await reader.read()
+        response = await reader.read()
         writer.close()
-        return answer
+        return response
 
 
 @contextlib.asynccontextmanager
-async def front(engine: Talk | None, own: Talk | None = None, **settings: Any) -> AsyncIterator[Front]:
-    """A running front. Without an engine there is none; `own` or `serve_own` is our own API."""
+async def front(
+    engine: ConnectionHandler | None, own: ConnectionHandler | None = None, **settings: Any
+) -> AsyncIterator[ProxyHarness]:
+    """Run a proxy. With `engine=None` the engine is unreachable; `own` or `serve_own` is our own API."""
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         serving: list[asyncio.Task[None]] = []
@@ -68,7 +70,7 @@ async def front(engine: Talk | None, own: Talk | None = None, **settings: Any) -
             engine_socket=str(directory / "engine"),
             **{"serve_own": serve_own, **settings},
         )
-        made = Front(directory, proxy)
+        made = ProxyHarness(directory, proxy)
         async with contextlib.AsyncExitStack() as stack:
             if engine is not None:
                 serve = _backend(made, "engine", engine, serving)
@@ -80,8 +82,10 @@ async def front(engine: Talk | None, own: Talk | None = None, **settings: Any) -
         await asyncio.gather(*serving)
 
 
-def _backend(made: Front, name: str, talk: Talk, serving: list[asyncio.Task[None]]) -> Talk:
-    """What serves one connection, and notes what comes."""
+def _backend(
+    made: ProxyHarness, name: str, handle: ConnectionHandler, serving: list[asyncio.Task[None]]
+) -> ConnectionHandler:
+    """Return a connection handler that records each request head."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = asyncio.current_task()
@@ -89,7 +93,7 @@ def _backend(made: Front, name: str, talk: Talk, serving: list[asyncio.Task[None
         serving.append(task)
         with contextlib.suppress(ConnectionError, asyncio.IncompleteReadError):
             made.heads.append((name, await reader.readuntil(b"\r\n\r\n")))
-            await talk(reader, writer)
+            await handle(reader, writer)
         writer.close()
         with contextlib.suppress(ConnectionError):
             await writer.wait_closed()
@@ -100,12 +104,12 @@ def _backend(made: Front, name: str, talk: Talk, serving: list[asyncio.Task[None
 
 @pytest.fixture(params=["asyncio", "uvloop"])
 def run(request: pytest.FixtureRequest) -> Callable[[Awaitable[None]], None]:
-    """Runs a scenario on each event loop, within the deadline."""
+    """Runs a scenario on each event loop implementation, with a timeout."""
     factory = uvloop.new_event_loop if request.param == "uvloop" else None
 
     def run_scenario(scenario: Awaitable[None]) -> None:
         async def bounded() -> None:
-            async with asyncio.timeout(DEADLINE_S):
+            async with asyncio.timeout(TIMEOUT_S):
                 await scenario
 
         with asyncio.Runner(loop_factory=factory) as runner:
@@ -117,13 +121,13 @@ def run(request: pytest.FixtureRequest) -> Callable[[Awaitable[None]], None]:
 Run = Callable[[Awaitable[None]], None]
 
 
-async def answer_ok(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """One answer, then the end, as to a request with `Connection: close`."""
+async def respond_once(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Send one response and close, as for a request with `Connection: close`."""
     writer.write(OK)
 
 
-async def answer_on(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """An answer to each request. Those that post something have `body` as their body."""
+async def respond_keep_alive(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Respond to each request on a keep-alive connection. POST requests must have the body `body`."""
     with contextlib.suppress(asyncio.IncompleteReadError):
         while True:
             writer.write(OK)
@@ -132,7 +136,7 @@ async def answer_on(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) 
 
 
 async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """An upgraded connection that gives back what it gets, and after its end says goodbye."""
+    """Upgrade the connection, echo its input, and write "goodbye" after EOF."""
     writer.write(UPGRADED)
     while data := await reader.read(1 << 16):
         writer.write(data)
@@ -140,14 +144,14 @@ async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> No
     writer.write(b"goodbye")
 
 
-async def write_on(writer: asyncio.StreamWriter) -> None:
+async def write_forever(writer: asyncio.StreamWriter) -> None:
     while True:
         writer.write(b"x")
         await writer.drain()
         await asyncio.sleep(0.001)
 
 
-def error_of(answer: bytes) -> tuple[int, str]:
-    """Status and message of an error in Docker's form."""
-    head, _, body = answer.partition(b"\r\n\r\n")
+def error_of(response: bytes) -> tuple[int, str]:
+    """The status and message of an error response in Docker's format."""
+    head, _, body = response.partition(b"\r\n\r\n")
     return int(head.split()[1]), json.loads(body)["message"]

@@ -1,4 +1,4 @@
-"""Reads objects as Docker sends them into the model, for tests of the way back."""
+"""Parses Docker's response objects into the model, for round-trip tests."""
 
 from __future__ import annotations
 
@@ -27,19 +27,18 @@ from orchestrator.model.task import NetworkAttachment, Task, TaskState, TaskStat
 Json = Mapping[str, Any]
 
 
-def moment(text: str) -> float:
+def timestamp(text: str) -> float:
     """Seconds since the epoch, to the microsecond."""
     return datetime.fromisoformat(re.sub(r"(\.\d{6})\d*", r"\1", text)).timestamp()
 
 
 def stamps(item: Json) -> dict[str, Any]:
-    """What every object has."""
-    created, updated = moment(item["CreatedAt"]), moment(item["UpdatedAt"])
+    """The metadata that every object has."""
+    created, updated = timestamp(item["CreatedAt"]), timestamp(item["UpdatedAt"])
     return {"created_at": created, "updated_at": updated, "version": item["Version"]["Index"]}
 
 
 def service(item: Json) -> Service:
-    """A service."""
     status, job, endpoint = item.get("UpdateStatus"), item.get("JobStatus"), item["Endpoint"]
     return Service(
         item["ID"],
@@ -50,8 +49,8 @@ def service(item: Json) -> Service:
         else None,
         update_status=UpdateStatus(
             UpdateState(status["State"]),
-            moment(status["StartedAt"]),
-            moment(status["CompletedAt"]) if "CompletedAt" in status else None,
+            timestamp(status["StartedAt"]),
+            timestamp(status["CompletedAt"]) if "CompletedAt" in status else None,
             status["Message"],
         )
         if status
@@ -62,13 +61,12 @@ def service(item: Json) -> Service:
         ),
         virtual_addresses=tuple((each["NetworkID"], each.get("Addr", "")) for each in endpoint.get("VirtualIPs", ())),
         job_iteration=job["JobIteration"].get("Index", 0) if job else 0,
-        job_executed_at=moment(job["LastExecution"]) if job else 0.0,
+        job_executed_at=timestamp(job["LastExecution"]) if job else 0.0,
         **stamps(item),
     )
 
 
 def task(item: Json) -> Task:
-    """A task."""
     status, container = item["Status"], item["Status"].get("ContainerStatus") or {}
     resources = [next(iter(each.values())) for each in item.get("AssignedGenericResources", ())]
     iteration = item.get("JobIteration")
@@ -85,7 +83,7 @@ def task(item: Json) -> Task:
             TaskState[status["State"].upper()],
             status["Message"],
             status.get("Err", ""),
-            moment(status["Timestamp"]),
+            timestamp(status["Timestamp"]),
             container.get("ContainerID", ""),
             container.get("PID", 0),
             container.get("ExitCode"),
@@ -102,7 +100,7 @@ def task(item: Json) -> Task:
 
 
 def attached_network(item: Json) -> Network:
-    """A network, as tasks show it."""
+    """Parse a network as it appears in tasks."""
     spec, config = item["Spec"], item["IPAMOptions"]["Configs"][0]
     return Network(
         item["ID"],
@@ -118,7 +116,7 @@ def attached_network(item: Json) -> Network:
 
 
 def network(item: Json) -> Network:
-    """A network, as lists of networks show it."""
+    """Parse a network as it appears in network lists."""
     return Network(
         item["Id"],
         item["Name"],
@@ -128,12 +126,11 @@ def network(item: Json) -> Network:
         attachable=item["Attachable"],
         internal=item["Internal"],
         labels=labels(item["Labels"]),
-        created_at=moment(item["Created"]),
+        created_at=timestamp(item["Created"]),
     )
 
 
 def node(item: Json) -> Node:
-    """A node."""
     spec = nodes.spec_from_wire(parse_object(item["Spec"], NodeSpec))
     description, engine = item["Description"], item["Description"]["Engine"]
     platform, tls, manager = description["Platform"], description["TLSInfo"], item.get("ManagerStatus")
@@ -160,7 +157,6 @@ def node(item: Json) -> Node:
 
 
 def cluster(item: Json) -> Cluster:
-    """The cluster."""
     return Cluster(
         item["ID"],
         swarm.spec_from_wire(parse_object(item["Spec"], SwarmSpec)),
@@ -174,12 +170,11 @@ def cluster(item: Json) -> Cluster:
 
 
 def secret(item: Json) -> Secret:
-    """A secret, whose content is never sent."""
+    """Parse a secret, whose content is never sent."""
     return Secret(item["ID"], item["Spec"]["Name"], b"", labels(item["Spec"]["Labels"]), **stamps(item))
 
 
 def config(item: Json) -> ConfigObject:
-    """A config."""
     spec = item["Spec"]
     return ConfigObject(
         item["ID"], spec["Name"], base64.b64decode(spec["Data"]), labels(spec["Labels"]), **stamps(item)

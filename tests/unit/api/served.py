@@ -1,4 +1,4 @@
-"""The API over fakes on a real unix socket, for clients that bring their own HTTP."""
+"""The API over fakes on a real Unix socket, for clients with their own HTTP stack."""
 
 import asyncio
 import threading
@@ -37,7 +37,7 @@ def served(lifecycle: FakeLifecycle, socket: Path) -> Iterator[str]:
 
 
 def run_tasks(backend: FakeClusterBackend) -> None:
-    """Do what the deciders and agents would: as many running tasks as each replicated service wants."""
+    """Simulate the orchestrator and agents: run the desired number of tasks for each replicated service."""
     ingress = backend.state.ingress
     assert ingress is not None
     assert backend.leader_node_id is not None

@@ -1,4 +1,4 @@
-"""What all answers have in common: headers, versions, refusals, and who may answer."""
+"""Behavior that all routes share: headers, API versions, errors and forwarding."""
 
 import io
 
@@ -15,19 +15,19 @@ WORKER = LocalNode(LocalNodeState.ACTIVE, "w", "127.0.0.2")
 NO_LEADER = (500, {"message": f"rpc error: code = Unknown desc = {NoLeader()}"})
 
 
-def test_ping_says_what_a_client_asks_first() -> None:
+def test_ping_returns_the_negotiation_headers() -> None:
     async def scenario(api: Api) -> None:
         for method, body in (("GET", b"OK"), ("HEAD", b"")):
             for path in ("/_ping", "/v1.45/_ping"):
-                answer = await api.response(method, path)
-                assert (answer.status, await answer.read()) == (200, body)
-                assert answer.headers["Api-Version"] == "1.45"
-                assert answer.headers["Ostype"] == "linux"
-                assert answer.headers["Docker-Experimental"] == "false"
-                assert answer.headers["Builder-Version"] == "2"
-                assert answer.headers["Swarm"] == "active/manager"
-                assert "no-cache" in answer.headers["Cache-Control"]
-                assert answer.headers["Content-Type"] == "text/plain; charset=utf-8"
+                response = await api.response(method, path)
+                assert (response.status, await response.read()) == (200, body)
+                assert response.headers["Api-Version"] == "1.45"
+                assert response.headers["Ostype"] == "linux"
+                assert response.headers["Docker-Experimental"] == "false"
+                assert response.headers["Builder-Version"] == "2"
+                assert response.headers["Swarm"] == "active/manager"
+                assert "no-cache" in response.headers["Cache-Control"]
+                assert response.headers["Content-Type"] == "text/plain; charset=utf-8"
 
     run(scenario)
 
@@ -41,7 +41,7 @@ def test_ping_says_what_a_client_asks_first() -> None:
         (LocalNode(LocalNodeState.LOCKED), "locked"),
     ],
 )
-def test_ping_names_the_node_s_state(local: LocalNode, expected: str) -> None:
+def test_ping_reports_the_node_state(local: LocalNode, expected: str) -> None:
     async def scenario(api: Api) -> None:
         assert (await api.response("GET", "/_ping")).headers["Swarm"] == expected
 
@@ -58,7 +58,7 @@ def test_ping_names_the_node_s_state(local: LocalNode, expected: str) -> None:
         (LocalNode(LocalNodeState.ACTIVE, "m", is_manager=True), MANAGER_NOT_READY),
     ],
 )
-def test_only_managers_answer_for_the_cluster(local: LocalNode, message: str) -> None:
+def test_only_managers_serve_cluster_requests(local: LocalNode, message: str) -> None:
     async def scenario(api: Api) -> None:
         for method, path in (("GET", "/nodes"), ("GET", "/v1.45/services"), ("POST", "/services/create")):
             assert await api.call(method, path) == (503, {"message": message})
@@ -66,7 +66,7 @@ def test_only_managers_answer_for_the_cluster(local: LocalNode, message: str) ->
     run(scenario, lifecycle=FakeLifecycle(local=local))
 
 
-def test_a_follower_hands_requests_on_to_the_leader() -> None:
+def test_follower_forwards_requests_to_the_leader() -> None:
     backend = cluster_of_one()
     backend.is_leader = False
 
@@ -80,7 +80,7 @@ def test_a_follower_hands_requests_on_to_the_leader() -> None:
     run(scenario, lifecycle=manager(backend))
 
 
-def test_a_leader_that_is_followed_asks_nobody_before_a_change() -> None:
+def test_recently_confirmed_leader_skips_the_quorum_check_for_writes() -> None:
     backend = cluster_of_one()
     backend.is_followed, backend.has_leader = True, False
 
@@ -88,12 +88,12 @@ def test_a_leader_that_is_followed_asks_nobody_before_a_change() -> None:
         status, _ = await api.call("POST", "/configs/create", {"Name": "new", "Data": "eA=="})
         assert status == 201
         status, _ = await api.call("GET", "/configs")
-        assert status == 500, "a read needs the others"
+        assert status == 500, "a read needs a quorum"
 
     run(scenario, lifecycle=manager(backend))
 
 
-def test_a_deposed_leader_refuses_nothing_by_itself() -> None:
+def test_deposed_leader_forwards_instead_of_rejecting() -> None:
     backend = cluster_of_one()
     backend.is_followed, backend.is_leader = True, False
 
@@ -102,12 +102,12 @@ def test_a_deposed_leader_refuses_nothing_by_itself() -> None:
         backend.failures.append(LostLeadership())
         status, _ = await api.call("POST", "/configs/create", {"Name": "new", "Data": "eA=="})
         assert status == 500
-        assert len(backend.forwarded) == 1, "what may have taken effect is not asked for again"
+        assert len(backend.forwarded) == 1, "a write that may have been committed is not retried"
 
     run(scenario, lifecycle=manager(backend))
 
 
-def test_a_forwarded_request_is_never_handed_on_again() -> None:
+def test_forwarded_request_is_never_forwarded_again() -> None:
     backend = cluster_of_one()
     backend.is_leader = False
 
@@ -121,16 +121,16 @@ def test_a_forwarded_request_is_never_handed_on_again() -> None:
     run(scenario, lifecycle=manager(backend), forwards=False)
 
 
-def test_versions_out_of_range_are_refused() -> None:
+def test_unsupported_api_versions_are_rejected() -> None:
     async def scenario(api: Api) -> None:
-        status, answer = await api.call("GET", "/v1.99/services")
-        assert (status, answer["message"]) == (
+        status, response = await api.call("GET", "/v1.99/services")
+        assert (status, response["message"]) == (
             400,
             "client version 1.99 is too new. Maximum supported API version is 1.45",
         )
-        status, answer = await api.call("GET", "/v1.10/services")
+        status, response = await api.call("GET", "/v1.10/services")
         assert status == 400
-        assert answer["message"].startswith("client version 1.10 is too old. Minimum supported API version is 1.24")
+        assert response["message"].startswith("client version 1.10 is too old. Minimum supported API version is 1.24")
 
     run(scenario)
 
@@ -160,51 +160,51 @@ def test_unknown_paths_and_verbs_are_not_found() -> None:
 def test_a_malformed_body_is_a_bad_request(data: bytes, content_type: str, message: str) -> None:
     async def scenario(api: Api) -> None:
         headers = {"Content-Type": content_type}
-        answer = await api.response("POST", "/services/create", data=data, headers=headers)
-        assert answer.status == 400
-        assert message in (await answer.json())["message"]
+        response = await api.response("POST", "/services/create", data=data, headers=headers)
+        assert response.status == 400
+        assert message in (await response.json())["message"]
 
     run(scenario)
 
 
-def test_bytes_that_are_no_text_do_not_break_the_answer() -> None:
+def test_invalid_utf8_does_not_break_the_response() -> None:
     async def scenario(api: Api) -> None:
         for path in ("/services/%ff%fe", "/nodes?filters=%ff", "/services?filters=%7B%22%5Cud800%22:%5B%5D%7D"):
-            status, answer = await api.call("GET", path)
+            status, response = await api.call("GET", path)
             assert 400 <= status < 500
-            assert answer["message"]
+            assert response["message"]
 
     run(scenario)
 
 
-def test_a_body_beyond_the_limit_is_refused() -> None:
+def test_oversized_body_is_rejected() -> None:
     async def scenario(api: Api) -> None:
-        answer = await api.response("POST", "/services/create", data=io.BytesIO(b" " * (5 * 1024 * 1024)))
-        assert answer.status == 413
+        response = await api.response("POST", "/services/create", data=io.BytesIO(b" " * (5 * 1024 * 1024)))
+        assert response.status == 413
 
     run(scenario)
 
 
-def test_a_bug_is_one_line_for_the_user() -> None:
+def test_unexpected_exception_returns_a_generic_message() -> None:
     backend = cluster_of_one()
     backend.failures.append(RuntimeError("secret detail"))
 
     async def scenario(api: Api) -> None:
-        status, answer = await api.call("POST", "/services/create", IMAGE_SPEC)
-        assert (status, answer) == (500, {"message": "internal error: see the swarmd log"})
+        status, response = await api.call("POST", "/services/create", IMAGE_SPEC)
+        assert (status, response) == (500, {"message": "internal error: see the swarmd log"})
 
     run(scenario, lifecycle=manager(backend))
 
 
-def test_a_lost_race_is_proposed_again_and_never_shown() -> None:
+def test_transition_conflict_is_retried_and_not_exposed() -> None:
     backend = cluster_of_one()
     backend.failures += [TransitionRefused("task: agent may not move"), TransitionRefused("again")]
 
     async def scenario(api: Api) -> None:
         await api.create()
         backend.failures += [TransitionRefused("internal words")] * 3
-        status, answer = await api.call("DELETE", "/services/web")
-        assert (status, answer) == (503, {"message": "the cluster changed at the same time: please try again"})
+        status, response = await api.call("DELETE", "/services/web")
+        assert (status, response) == (503, {"message": "the cluster changed at the same time: please try again"})
 
     run(scenario, lifecycle=manager(backend))
 
@@ -222,7 +222,7 @@ def test_no_leader_is_unavailable() -> None:
     run(scenario, lifecycle=manager(backend))
 
 
-@pytest.mark.parametrize("leads", [True, False], ids=["the leader that was", "another manager"])
+@pytest.mark.parametrize("leads", [True, False], ids=["former leader", "follower"])
 @pytest.mark.parametrize(
     ("method", "path"),
     [
@@ -237,7 +237,7 @@ def test_no_leader_is_unavailable() -> None:
         ("POST", "/networks/create"),
     ],
 )
-def test_without_a_leader_nothing_is_answered_from_what_is_here(method: str, path: str, leads: bool) -> None:
+def test_without_a_leader_no_request_is_served_from_local_state(method: str, path: str, leads: bool) -> None:
     backend = cluster_of_one()
     backend.is_leader, backend.has_leader = leads, False
 
@@ -249,7 +249,7 @@ def test_without_a_leader_nothing_is_answered_from_what_is_here(method: str, pat
     run(scenario, lifecycle=manager(backend), forwards=False)
 
 
-def test_without_a_leader_networks_are_those_the_node_carries() -> None:
+def test_without_a_leader_only_attached_networks_are_listed() -> None:
     backend = cluster_of_one()
 
     async def scenario(api: Api) -> None:
@@ -260,7 +260,7 @@ def test_without_a_leader_networks_are_those_the_node_carries() -> None:
     run(scenario, lifecycle=manager(backend))
 
 
-def test_info_says_that_there_is_no_leader() -> None:
+def test_info_reports_a_missing_leader() -> None:
     backend = cluster_of_one()
     lifecycle = manager(backend)
     backend.leader_node_id = None
@@ -280,14 +280,14 @@ def test_version_is_the_engine_s_with_our_api_version() -> None:
     engine.answers["/version"]["ApiVersion"] = "1.41"
 
     async def scenario(api: Api) -> None:
-        status, answer = await api.call("GET", "/v1.45/version")
-        assert (status, answer["Version"], answer["ApiVersion"]) == (200, "26.1.5", "1.45")
-        assert answer["Components"][0]["Details"]["ApiVersion"] == "1.45"
+        status, response = await api.call("GET", "/v1.45/version")
+        assert (status, response["Version"], response["ApiVersion"]) == (200, "26.1.5", "1.45")
+        assert response["Components"][0]["Details"]["ApiVersion"] == "1.45"
 
     run(scenario, engine=engine)
 
 
-def test_an_engine_that_does_not_answer_is_unavailable() -> None:
+def test_unresponsive_engine_is_unavailable() -> None:
     async def scenario(api: Api) -> None:
         assert await api.call("GET", "/info") == (503, {"message": "the engine does not answer"})
 
@@ -296,9 +296,9 @@ def test_an_engine_that_does_not_answer_is_unavailable() -> None:
 
 def test_info_on_a_manager_shows_the_cluster() -> None:
     async def scenario(api: Api) -> None:
-        _, answer = await api.call("GET", "/info")
-        swarm = answer["Swarm"]
-        assert answer["Name"] == "n1"
+        _, response = await api.call("GET", "/info")
+        swarm = response["Swarm"]
+        assert response["Name"] == "n1"
         assert swarm["LocalNodeState"] == "active"
         assert swarm["ControlAvailable"] is True
         assert (swarm["Nodes"], swarm["Managers"]) == (1, 1)
@@ -316,8 +316,8 @@ def test_info_on_a_manager_shows_the_cluster() -> None:
 
 def test_info_on_a_worker_and_outside_a_swarm() -> None:
     async def worker(api: Api) -> None:
-        _, answer = await api.call("GET", "/info")
-        assert answer["Swarm"] == {
+        _, response = await api.call("GET", "/info")
+        assert response["Swarm"] == {
             "NodeID": "w",
             "NodeAddr": "127.0.0.2",
             "LocalNodeState": "active",
@@ -329,7 +329,7 @@ def test_info_on_a_worker_and_outside_a_swarm() -> None:
     run(worker, lifecycle=FakeLifecycle(local=WORKER))
 
     async def outside(api: Api) -> None:
-        _, answer = await api.call("GET", "/info")
-        assert answer["Swarm"]["LocalNodeState"] == "inactive"
+        _, response = await api.call("GET", "/info")
+        assert response["Swarm"]["LocalNodeState"] == "inactive"
 
     run(outside, lifecycle=FakeLifecycle())

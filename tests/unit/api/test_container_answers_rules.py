@@ -1,15 +1,15 @@
-"""What the engine says of containers, as the cluster's users see it."""
+"""Rewriting of the engine's container responses to the cluster's view."""
 
 from typing import Any
 
 import pytest
 
-from orchestrator.api.container_answers_rules import carried_networks, engine_filters, shown_container, shown_event
+from orchestrator.api.container_answers_rules import carried_networks, engine_filters, rewrite_container, rewrite_event
 
 BRIDGE = "b" * 64
 CLUSTER = "n" * 25
 LABELS = {"com.docker.swarm.network.id": CLUSTER, "com.docker.swarm.network.name": "web"}
-CARRIED = carried_networks(
+BRIDGED = carried_networks(
     [
         {"Id": BRIDGE, "Name": f"swarm-{CLUSTER}", "Labels": LABELS, "IPAM": {"Config": [{"Gateway": "10.0.1.2"}]}},
         {"Id": "o" * 64, "Name": "own", "Labels": None},
@@ -17,12 +17,12 @@ CARRIED = carried_networks(
 )
 
 
-def test_a_network_whose_name_was_taken_on_the_node_has_its_own_again() -> None:
+def test_renamed_bridge_is_shown_with_its_cluster_network_name() -> None:
     container = {
         "HostConfig": {"NetworkMode": f"swarm-{CLUSTER}", "Memory": 1, "Mounts": [{"Source": "/own/x"}]},
         "NetworkSettings": {"Ports": {}, "Networks": {f"swarm-{CLUSTER}": {"NetworkID": BRIDGE}}},
     }
-    assert shown_container(container, CARRIED, ("/own",)) == {
+    assert rewrite_container(container, BRIDGED, ("/own",)) == {
         "HostConfig": {"NetworkMode": "web", "Memory": 1, "Mounts": []},
         "NetworkSettings": {"Ports": {}, "Networks": {"web": {"NetworkID": CLUSTER}}},
     }
@@ -37,31 +37,31 @@ def test_a_network_whose_name_was_taken_on_the_node_has_its_own_again() -> None:
         ((None, None), (None, None)),
     ],
 )
-def test_the_name_servers_are_the_users(given: tuple[Any, Any], shown: tuple[Any, Any]) -> None:
-    """A program that makes the container anew gives ours back, and would keep them for ever."""
+def test_cluster_dns_servers_are_hidden(given: tuple[Any, Any], shown: tuple[Any, Any]) -> None:
+    """A client that recreates the container would otherwise resubmit the cluster's DNS servers, and pin them."""
     container = {"HostConfig": {"Dns": given[0], "DnsOptions": given[1]}}
-    assert shown_container(container, CARRIED, ()) == {"HostConfig": {"Dns": shown[0], "DnsOptions": shown[1]}}
+    assert rewrite_container(container, BRIDGED, ()) == {"HostConfig": {"Dns": shown[0], "DnsOptions": shown[1]}}
 
 
-def test_two_networks_of_one_name_both_stay() -> None:
+def test_networks_with_the_same_name_are_both_kept() -> None:
     networks = {f"swarm-{CLUSTER}": {"NetworkID": BRIDGE}, "web": {"NetworkID": "o" * 64}, "none": None}
-    shown = shown_container({"NetworkSettings": {"Networks": networks}}, CARRIED, ())
+    shown = rewrite_container({"NetworkSettings": {"Networks": networks}}, BRIDGED, ())
     assert list(shown["NetworkSettings"]["Networks"]) == [f"swarm-{CLUSTER}", "web", "none"]
 
 
 @pytest.mark.parametrize("container", [{}, {"NetworkSettings": None, "Mounts": None, "HostConfig": None}])
-def test_what_is_not_there_stays_away(container: dict[str, Any]) -> None:
-    assert shown_container(container, CARRIED, ("/own",)) == container
+def test_absent_fields_stay_absent(container: dict[str, Any]) -> None:
+    assert rewrite_container(container, BRIDGED, ("/own",)) == container
 
 
 @pytest.mark.parametrize("filters", ["", "{", "[]", '{"network": 5}', '{"name": ["network"]}', '{"network": null}'])
 def test_other_filters_are_left_to_the_engine(filters: str) -> None:
-    assert engine_filters(filters, CARRIED) == filters
+    assert engine_filters(filters, BRIDGED) == filters
 
 
 def test_an_event_names_the_clusters_network() -> None:
     actor = {"ID": BRIDGE, "Attributes": {"container": "c", "name": "x", "type": "bridge"}}
-    shown = shown_event({"Type": "network", "Action": "connect", "Actor": actor}, CARRIED)
+    shown = rewrite_event({"Type": "network", "Action": "connect", "Actor": actor}, BRIDGED)
     assert shown["Actor"] == {"ID": CLUSTER, "Attributes": {"container": "c", "name": "web", "type": "overlay"}}
     other = {"Type": "network", "Actor": {"ID": "o" * 64}}
-    assert shown_event(other, CARRIED) == other
+    assert rewrite_event(other, BRIDGED) == other

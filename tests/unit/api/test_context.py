@@ -1,4 +1,4 @@
-"""How many clients may follow logs and events at once."""
+"""The limit on concurrent clients of log and event streams."""
 
 import pytest
 
@@ -6,8 +6,8 @@ from orchestrator.api import context
 from tests.unit.api.client import Api, run
 
 
-def test_followers_are_bounded_and_make_room_when_they_go(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(context, "MAX_FOLLOWERS", 2)
+def test_stream_clients_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(context, "MAX_STREAM_CLIENTS", 2)
 
     async def scenario(api: Api) -> None:
         await api.create()
@@ -21,9 +21,9 @@ def test_followers_are_bounded_and_make_room_when_they_go(monkeypatch: pytest.Mo
     run(scenario)
 
 
-def test_one_that_has_gone_counts_no_more() -> None:
-    following = context.Following(context.MAX_FOLLOWERS - 1)
+def test_finished_stream_releases_its_slot() -> None:
+    stream_clients = context.Following(context.MAX_STREAM_CLIENTS - 1)
     for _ in range(3):
-        with following.one_more():
-            assert following.count == context.MAX_FOLLOWERS
-    assert following.count == context.MAX_FOLLOWERS - 1
+        with stream_clients.slot():
+            assert stream_clients.count == context.MAX_STREAM_CLIENTS
+    assert stream_clients.count == context.MAX_STREAM_CLIENTS - 1

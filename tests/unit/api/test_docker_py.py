@@ -26,10 +26,10 @@ def client(lifecycle: FakeLifecycle, tmp_path: Path) -> Iterator[docker.DockerCl
         client.close()
 
 
-def test_the_life_of_a_cluster(client: docker.DockerClient, lifecycle: FakeLifecycle) -> None:
-    with pytest.raises(APIError) as refused:
+def test_cluster_lifecycle(client: docker.DockerClient, lifecycle: FakeLifecycle) -> None:
+    with pytest.raises(APIError) as rejected:
         client.services.list()
-    assert refused.value.response.status_code == 503
+    assert rejected.value.response.status_code == 503
     node_id = client.swarm.init(advertise_addr="127.0.0.1")
     assert lifecycle.local.node_id == node_id
     assert lifecycle.backend is not None
@@ -45,7 +45,7 @@ def test_the_life_of_a_cluster(client: docker.DockerClient, lifecycle: FakeLifec
     assert client.info()["Swarm"]["LocalNodeState"] == "inactive"
 
 
-def test_the_life_of_a_service(client: docker.DockerClient, lifecycle: FakeLifecycle) -> None:
+def test_service_lifecycle(client: docker.DockerClient, lifecycle: FakeLifecycle) -> None:
     client.swarm.init(advertise_addr="127.0.0.1")
     backend = lifecycle.backend
     assert backend is not None

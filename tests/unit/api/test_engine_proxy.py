@@ -1,4 +1,4 @@
-"""The front of the node's API: who gets a connection, and that bytes pass untouched."""
+"""The node's API proxy: routing, and transparent copying of bytes."""
 
 import asyncio
 import contextlib
@@ -8,16 +8,28 @@ import pytest
 
 from orchestrator.api.held_sockets import make_socket
 from orchestrator.api.http_head_rules import MAX_HEAD_BYTES
-from tests.unit.api.front import GET_INFO, OK, UPGRADE, UPGRADED, Run, answer_ok, echo, error_of, front, run, write_on
+from tests.unit.api.front import (
+    GET_INFO,
+    OK,
+    UPGRADE,
+    UPGRADED,
+    Run,
+    echo,
+    error_of,
+    front,
+    respond_once,
+    run,
+    write_forever,
+)
 
 __all__ = ["run"]
 
 
-def test_each_request_goes_where_it_belongs(run: Run) -> None:
+def test_requests_are_routed_to_the_right_backend(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok, answer_ok) as it:
+        async with front(respond_once, respond_once) as it:
             for request in (GET_INFO, b"GET /swarm HTTP/1.1\r\nHost: docker\r\nConnection: keep-alive\r\n\r\n"):
-                assert await it.ask(request) == OK
+                assert await it.send(request) == OK
             assert it.heads == [
                 ("engine", b"GET /v1.45/info HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\r\n"),
                 ("own", b"GET /swarm HTTP/1.1\r\nHost: docker\r\nConnection: keep-alive\r\n\r\n"),
@@ -26,9 +38,9 @@ def test_each_request_goes_where_it_belongs(run: Run) -> None:
     run(scenario())
 
 
-def test_a_head_may_come_byte_by_byte(run: Run) -> None:
+def test_head_may_arrive_byte_by_byte(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok) as it:
+        async with front(respond_once) as it:
             reader, writer = await it.connect()
             for byte in GET_INFO:
                 writer.write(bytes([byte]))
@@ -54,13 +66,13 @@ def test_an_upgrade_keeps_its_head_and_its_half_close(run: Run) -> None:
     run(scenario())
 
 
-def test_the_server_may_end_first_and_still_listen(run: Run) -> None:
-    heard = bytearray()
+def test_backend_may_half_close_and_keep_reading(run: Run) -> None:
+    received = bytearray()
 
     async def half_closed(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(UPGRADED)
         writer.write_eof()
-        heard.extend(await reader.read())
+        received.extend(await reader.read())
 
     async def scenario() -> None:
         async with front(half_closed, linger_s=0.0) as it:
@@ -72,12 +84,12 @@ def test_the_server_may_end_first_and_still_listen(run: Run) -> None:
             writer.write_eof()
             await it.ended.wait()
             writer.close()
-            assert heard == b"still talking"
+            assert received == b"still talking"
 
     run(scenario())
 
 
-def test_a_refused_upgrade_ends_the_connection(run: Run) -> None:
+def test_rejected_upgrade_closes_the_connection(run: Run) -> None:
     async def refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"HTTP/1.1 409 Con")
         await writer.drain()
@@ -105,12 +117,12 @@ def test_bodies_pass_untouched_both_ways(run: Run, size: int) -> None:
 
     async def scenario() -> None:
         async with front(mirror) as it:
-            assert await it.ask(GET_INFO + body) == b"HTTP/1.1 200 OK\r\n\r\n" + body
+            assert await it.send(GET_INFO + body) == b"HTTP/1.1 200 OK\r\n\r\n" + body
 
     run(scenario())
 
 
-def test_a_slow_receiver_slows_the_sender(run: Run) -> None:
+def test_slow_receiver_applies_backpressure(run: Run) -> None:
     gate = asyncio.Event()
 
     async def slow(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -139,7 +151,7 @@ def test_a_slow_receiver_slows_the_sender(run: Run) -> None:
     run(scenario())
 
 
-def test_a_client_that_goes_away_ends_the_stream(run: Run) -> None:
+def test_client_disconnect_ends_the_stream(run: Run) -> None:
     async def follow(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"HTTP/1.1 200 OK\r\n\r\nline\n")
         assert await reader.read() == b""
@@ -155,7 +167,7 @@ def test_a_client_that_goes_away_ends_the_stream(run: Run) -> None:
     run(scenario())
 
 
-def test_a_backend_that_dies_ends_the_client(run: Run) -> None:
+def test_backend_failure_closes_the_client_connection(run: Run) -> None:
     async def die(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(b"HTTP/1.1 200 OK\r\n\r\npart")
         await writer.drain()
@@ -163,14 +175,14 @@ def test_a_backend_that_dies_ends_the_client(run: Run) -> None:
 
     async def scenario() -> None:
         async with front(die) as it:
-            assert await it.ask(GET_INFO) == b"HTTP/1.1 200 OK\r\n\r\npart"
+            assert await it.send(GET_INFO) == b"HTTP/1.1 200 OK\r\n\r\npart"
 
     run(scenario())
 
 
-def test_an_answer_before_the_upload_is_done_still_arrives(run: Run) -> None:
+def test_response_arrives_before_the_upload_completes(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok) as it:
+        async with front(respond_once) as it:
             reader, writer = await it.connect()
             writer.write(GET_INFO)
             assert await reader.readexactly(len(OK)) == OK
@@ -184,41 +196,41 @@ def test_an_answer_before_the_upload_is_done_still_arrives(run: Run) -> None:
 
 def test_a_client_that_lingers_is_closed(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok, linger_s=0.01) as it:
+        async with front(respond_once, linger_s=0.01) as it:
             reader, writer = await it.connect()
             writer.write(GET_INFO)
             assert await reader.read() == OK
             with pytest.raises(ConnectionError):
-                await write_on(writer)
+                await write_forever(writer)
             writer.close()
 
     run(scenario())
 
 
 @pytest.mark.parametrize("request_", [b"\x16\x03\x01\x02", b"garbage\r\n\r\n", b"GET / HTTP/3\r\n\r\n"])
-def test_garbage_is_answered_400(run: Run, request_: bytes) -> None:
+def test_malformed_request_gets_400(run: Run, request_: bytes) -> None:
     async def scenario() -> None:
-        async with front(answer_ok) as it:
-            assert error_of(await it.ask(request_)) == (400, "malformed HTTP request")
+        async with front(respond_once) as it:
+            assert error_of(await it.send(request_)) == (400, "malformed HTTP request")
             assert it.heads == []
 
     run(scenario())
 
 
-def test_an_endless_head_is_refused(run: Run) -> None:
+def test_oversized_head_is_rejected(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok) as it:
-            answer = await it.ask(b"GET /" + b"a" * (MAX_HEAD_BYTES + 1))
-            assert error_of(answer) == (431, "request head too large")
+        async with front(respond_once) as it:
+            response = await it.send(b"GET /" + b"a" * (MAX_HEAD_BYTES + 1))
+            assert error_of(response) == (431, "request head too large")
 
     run(scenario())
 
 
-def test_a_late_head_is_refused(run: Run) -> None:
+def test_slow_head_times_out(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok, head_deadline_s=0.02) as it:
-            assert error_of(await it.ask(b"GET / HT")) == (408, "timed out reading the request headers")
-            assert await it.ask(b"") == b""
+        async with front(respond_once, head_deadline_s=0.02) as it:
+            assert error_of(await it.send(b"GET / HT")) == (408, "timed out reading the request headers")
+            assert await it.send(b"") == b""
 
     run(scenario())
 
@@ -226,18 +238,18 @@ def test_a_late_head_is_refused(run: Run) -> None:
 def test_an_absent_engine_is_a_clean_503(run: Run) -> None:
     async def scenario() -> None:
         async with front(None) as it:
-            status, message = error_of(await it.ask(GET_INFO + b"body"))
+            status, message = error_of(await it.send(GET_INFO + b"body"))
             assert status == 503
             assert message.startswith("Cannot connect to the Docker daemon at unix://")
 
     run(scenario())
 
 
-def test_too_many_connections_are_refused(run: Run) -> None:
+def test_too_many_connections_are_rejected(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok, max_connections=1) as it:
+        async with front(respond_once, max_connections=1) as it:
             _, first = await it.connect()
-            assert error_of(await it.ask(b"")) == (503, "too many connections")
+            assert error_of(await it.send(b"")) == (503, "too many connections")
             first.close()
 
     run(scenario())
@@ -245,7 +257,7 @@ def test_too_many_connections_are_refused(run: Run) -> None:
 
 def test_a_stale_socket_is_replaced_and_a_file_is_not(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok) as it:
+        async with front(respond_once) as it:
             stale = it.directory / "stale"
             with socket.socket(socket.AF_UNIX) as left:
                 left.bind(str(stale))

@@ -1,4 +1,4 @@
-"""The stock docker CLI through the front, against the engine of this machine."""
+"""The stock docker CLI through the proxy, against this machine's engine."""
 
 import asyncio
 import os
@@ -15,39 +15,39 @@ from orchestrator.api.held_sockets import make_socket
 from tests.unit.executor.local_engine import LABEL, SOCKET, image_tar, imported_image, is_engine_reachable
 
 IMAGE = f"swarm-unit-test-cli:{os.getpid()}"
-DEADLINE_S = 60.0
+TIMEOUT_S = 60.0
 
 Docker = Callable[..., subprocess.CompletedProcess[bytes]]
 
 
 @pytest.fixture(scope="module")
 def front(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """Socket of a front that leaves everything to this machine's engine."""
+    """The socket of a proxy that forwards everything to this machine's engine."""
     if not is_engine_reachable():
-        pytest.skip("no Docker Engine answers on /var/run/docker.sock")
+        pytest.skip("no Docker Engine responds on /var/run/docker.sock")
     directory = tmp_path_factory.mktemp("front")
     loop = asyncio.new_event_loop()
     proxy = EngineProxy(lambda method, path: False, asyncio.Protocol, str(SOCKET))
     thread = threading.Thread(target=loop.run_forever)
     thread.start()
     try:
-        asyncio.run_coroutine_threadsafe(proxy.listen(make_socket(str(directory / "api"))), loop).result(DEADLINE_S)
+        asyncio.run_coroutine_threadsafe(proxy.listen(make_socket(str(directory / "api"))), loop).result(TIMEOUT_S)
         yield directory / "api"
     finally:
-        asyncio.run_coroutine_threadsafe(proxy.close(), loop).result(DEADLINE_S)
+        asyncio.run_coroutine_threadsafe(proxy.close(), loop).result(TIMEOUT_S)
         loop.call_soon_threadsafe(loop.stop)
-        thread.join(DEADLINE_S)
+        thread.join(TIMEOUT_S)
         loop.close()
 
 
 @pytest.fixture(scope="module")
 def docker(front: Path) -> Iterator[Docker]:
-    """Runs the CLI on the front's socket; everything labelled is removed at the end."""
+    """Runs the CLI on the proxy's socket. Its containers are removed on teardown."""
     environment = os.environ | {"DOCKER_HOST": f"unix://{front}", "DOCKER_BUILDKIT": "0"}
 
     def run(*arguments: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
         return subprocess.run(
-            ["docker", *arguments], input=stdin, capture_output=True, check=False, timeout=DEADLINE_S, env=environment
+            ["docker", *arguments], input=stdin, capture_output=True, check=False, timeout=TIMEOUT_S, env=environment
         )
 
     with imported_image(IMAGE):
@@ -59,7 +59,7 @@ def docker(front: Path) -> Iterator[Docker]:
 
 @pytest.fixture(scope="module")
 def container(docker: Docker) -> str:
-    """A container that runs on."""
+    """A long-running container."""
     script = "echo started; while :; do sleep 0.1; done"
     made = docker("run", "-d", "--network=none", f"--label={LABEL}=", IMAGE, "sh", "-c", script)
     assert made.returncode == 0, made.stderr
@@ -71,13 +71,13 @@ def test_run_passes_stdin_stdout_and_the_exit_code(docker: Docker) -> None:
     assert (done.returncode, done.stdout) == (7, b"through")
 
 
-def test_exec_with_stdin_of_some_size(docker: Docker, container: str) -> None:
+def test_exec_with_large_stdin(docker: Docker, container: str) -> None:
     data = os.urandom(1 << 20)
     done = docker("exec", "-i", container, "cat", stdin=data)
     assert (done.returncode, done.stdout) == (0, data)
 
 
-def test_a_refused_exec_says_why(docker: Docker) -> None:
+def test_rejected_exec_reports_the_reason(docker: Docker) -> None:
     done = docker("exec", "swarm-unit-test-nowhere", "true")
     assert b"No such container" in done.stderr
 
@@ -129,6 +129,6 @@ def test_classic_build(docker: Docker, tmp_path: Path) -> None:
     assert removed.stdout.count(b"Deleted: ") >= len(built_here) == 2, removed.stderr
 
 
-def test_events_of_the_past_end_when_told(docker: Docker, container: str) -> None:
+def test_past_events_end_at_until(docker: Docker, container: str) -> None:
     events = docker("events", "--since=10m", "--until=0s", f"--filter=container={container}", "--filter=event=start")
     assert container.encode() in events.stdout

@@ -1,4 +1,4 @@
-"""What a container started by hand is given, and when it is left alone."""
+"""DNS configuration for standalone containers."""
 
 from typing import Any
 
@@ -10,7 +10,7 @@ from orchestrator.api.hand_started_rules import (
     networks_asked,
     networks_joined,
     resolver_settings,
-    with_name_servers,
+    with_dns_servers,
     with_network_names,
     with_resolver,
 )
@@ -33,13 +33,13 @@ PLAIN = AttachedNetwork("id2", "plain", "10.0.2.0/24", 4098, "10.0.2.2")
         ({}, ()),
     ],
 )
-def test_joining_is_by_name_or_id_and_only_where_it_is_allowed(
+def test_attachable_networks_are_joined_by_name_or_id(
     body: dict[str, Any], joined: tuple[AttachedNetwork, ...]
 ) -> None:
     assert networks_joined(body, (ATT, PLAIN)) == joined
 
 
-def test_networks_asked_for_get_the_names_the_engine_knows() -> None:
+def test_requested_networks_are_renamed_for_the_engine() -> None:
     body = {
         "HostConfig": {"NetworkMode": "id1", "Dns": ["9.9.9.9"]},
         "NetworkingConfig": {"EndpointsConfig": {"id1": {"Aliases": ["x"]}, "mine": None}},
@@ -62,7 +62,7 @@ def test_networks_asked_for_get_the_names_the_engine_knows() -> None:
         {"Mounts": [{"Type": "bind", "Source": "/mine", "Target": "/etc/resolv.conf"}]},
     ],
 )
-def test_a_resolver_file_of_the_users_stays(host: dict[str, object]) -> None:
+def test_user_mounted_resolv_conf_is_detected(host: dict[str, object]) -> None:
     assert has_own_resolver({"HostConfig": host})
     assert not has_own_resolver({"HostConfig": {"Binds": ["volume"], "Mounts": None}})
 
@@ -75,21 +75,21 @@ def test_our_servers_come_before_the_users() -> None:
     )
 
 
-def test_the_engines_own_resolver_asks_ours() -> None:
+def test_embedded_resolver_forwards_to_the_cluster_dns_server() -> None:
     host: dict[str, Any] = {"Dns": ["9.9.9.9"], "DnsOptions": ["ndots:2"], "Memory": 5}
-    assert with_name_servers({"HostConfig": host}, (ATT,))["HostConfig"] == {
+    assert with_dns_servers({"HostConfig": host}, (ATT,))["HostConfig"] == {
         "Dns": ["10.0.1.2", "9.9.9.9"],
         "DnsOptions": ["attempts:2"],
         "Memory": 5,
     }
 
 
-def test_what_is_of_another_type_is_left_to_the_engine_to_refuse() -> None:
+def test_values_of_the_wrong_type_are_left_to_the_engine() -> None:
     host: dict[str, Any] = {"Binds": 1, "Mounts": "x", "Dns": {}, "DnsSearch": 2, "DnsOptions": True}
     assert not has_own_resolver({"HostConfig": host})
     assert resolver_settings({"HostConfig": host}, (ATT,)) == ResolverSettings(("10.0.1.2",))
     assert with_resolver({"HostConfig": host}, "/file") == {"HostConfig": host}
-    assert with_name_servers({"HostConfig": host}, (ATT,)) == {"HostConfig": host}
+    assert with_dns_servers({"HostConfig": host}, (ATT,)) == {"HostConfig": host}
 
 
 def test_nothing_else_of_the_request_changes() -> None:
@@ -114,12 +114,12 @@ def test_nothing_else_of_the_request_changes() -> None:
         ({}, {"NetworkMode": "mine"}, "container names on network mine do not resolve"),
     ],
 )
-def test_what_a_container_does_not_get_is_said(endpoint: dict[str, Any], host: dict[str, Any], warning: str) -> None:
+def test_ineffective_settings_produce_warnings(endpoint: dict[str, Any], host: dict[str, Any], warning: str) -> None:
     body = {"HostConfig": {"NetworkMode": "att", **host}, "NetworkingConfig": {"EndpointsConfig": {"att": endpoint}}}
     (found,) = lost_settings(body, [ATT])
     assert warning in found
 
 
-def test_with_a_resolver_file_of_its_own_nothing_is_lost() -> None:
+def test_own_resolv_conf_produces_no_warnings() -> None:
     host = {"NetworkMode": "att", "Dns": ["192.0.2.7"], "Binds": ["/mine:/etc/resolv.conf"]}
     assert lost_settings({"HostConfig": host}, [ATT]) == []

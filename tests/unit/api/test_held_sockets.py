@@ -1,4 +1,4 @@
-"""The API's sockets outlive the daemon: who comes while it restarts waits, and is told if it does not come."""
+"""The API sockets outlive the daemon: clients queue during a restart, and get an error if the restart fails."""
 
 import asyncio
 import errno
@@ -20,7 +20,7 @@ from orchestrator.api.held_sockets import make_socket, refuse_waiting, take_sock
 from orchestrator.model.errors import InvalidArgument
 from tests.until import until
 
-DEADLINE_S = 20.0
+TIMEOUT_S = 20.0
 REQUEST = b"GET /containers/json HTTP/1.1\r\nHost: docker\r\n\r\n"
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
@@ -40,12 +40,12 @@ for listener in take_sockets(paths, from_environment().handed_sockets):
 
 def connected(path: Path) -> socket.socket:
     client = socket.socket(socket.AF_UNIX)
-    client.settimeout(DEADLINE_S)
+    client.settimeout(TIMEOUT_S)
     client.connect(str(path))
     return client
 
 
-def test_a_command_holds_the_sockets_and_hands_them_over(tmp_path: Path) -> None:
+def test_command_inherits_the_sockets(tmp_path: Path) -> None:
     names = [str(tmp_path / "one"), str(tmp_path / "two")]
     held = f"from pathlib import Path; from orchestrator.api.held_sockets import hold; names = {names}; "
     command = [sys.executable, "-c", TAKER.format(names=names)]
@@ -57,25 +57,25 @@ def test_a_command_holds_the_sockets_and_hands_them_over(tmp_path: Path) -> None
                 assert holder.stdout.readline().strip() == f"{descriptor} {name}"
                 with connected(Path(name)) as client:
                     assert client.recv(9) == b"taken"
-            assert holder.wait(DEADLINE_S) == 0
+            assert holder.wait(TIMEOUT_S) == 0
         finally:
             holder.kill()
 
 
-def test_a_socket_that_answers_is_left_alone(tmp_path: Path) -> None:
+def test_listening_socket_is_not_replaced(tmp_path: Path) -> None:
     path = tmp_path / "docker.sock"
     with make_socket(str(path)) as theirs:
         with pytest.raises(OSError, match=r"docker\.sock is in use: another daemon is listening on it"):
             take_sockets([tmp_path / "free", path], 0)
-        with connected(path), theirs.accept()[0] as answered:
-            assert answered.getsockname() == str(path)
-    # Its file is still there, but nobody answers.
+        with connected(path), theirs.accept()[0] as accepted:
+            assert accepted.getsockname() == str(path)
+    # The socket file remains, but no process is listening.
     (ours,) = take_sockets([path], 0)
-    with ours, connected(path), ours.accept()[0] as answered:
-        assert answered.getsockname() == str(path)
+    with ours, connected(path), ours.accept()[0] as accepted:
+        assert accepted.getsockname() == str(path)
 
 
-def test_a_file_of_somebody_s_own_is_no_stale_socket(tmp_path: Path) -> None:
+def test_regular_file_is_not_treated_as_a_stale_socket(tmp_path: Path) -> None:
     path = tmp_path / "docker.sock"
     path.write_text("notes")
     with pytest.raises(OSError, match=r"docker\.sock is not a socket"):
@@ -91,9 +91,7 @@ def test_a_new_socket_belongs_to_the_group_docker(tmp_path: Path, monkeypatch: p
         assert (path.stat().st_gid, stat.S_IMODE(path.stat().st_mode)) == (own.gr_gid, 0o660)
 
 
-def test_passed_sockets_are_known_whichever_way_their_path_is_written(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_inherited_sockets_are_matched_through_symlinks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "run").mkdir()
     (tmp_path / "var-run").symlink_to("run")
     with make_socket(str(tmp_path / "run/docker.sock")) as passed, make_socket(str(tmp_path / "run/other")) as other:
@@ -104,7 +102,7 @@ def test_passed_sockets_are_known_whichever_way_their_path_is_written(
         taken[2].close()
 
 
-def test_a_passed_socket_that_cannot_be_used_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unusable_inherited_socket_is_named_in_the_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.create_server(("127.0.0.1", 0)) as passed:
         monkeypatch.setattr(held_sockets, "_handed_sockets", lambda _: [passed])
         with pytest.raises(InvalidArgument, match=r"passed the socket \('127\.0\.0\.1', .*only listening Unix sockets"):
@@ -112,22 +110,22 @@ def test_a_passed_socket_that_cannot_be_used_is_named(tmp_path: Path, monkeypatc
     assert list(tmp_path.iterdir()) == []
 
 
-def test_who_comes_between_two_daemons_is_answered_by_the_second(tmp_path: Path) -> None:
+def test_client_queued_during_a_restart_is_served_by_the_new_daemon(tmp_path: Path) -> None:
     path = tmp_path / "api"
 
-    async def answer(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def response(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(OK)
         writer.close()
 
     async def daemon(holder: socket.socket, *, ends_at_once: bool = False) -> bytes:
-        engine = await asyncio.start_unix_server(answer, str(tmp_path / "engine"))
+        engine = await asyncio.start_unix_server(response, str(tmp_path / "engine"))
         proxy = EngineProxy(lambda method, path: False, asyncio.Protocol, str(tmp_path / "engine"))
         await proxy.listen(holder.dup())
-        answered = b"" if ends_at_once else await asyncio.to_thread(waiting.recv, 100)
+        received = b"" if ends_at_once else await asyncio.to_thread(waiting.recv, 100)
         await proxy.close()
         engine.close()
         (tmp_path / "engine").unlink(missing_ok=True)
-        return answered
+        return received
 
     with make_socket(str(path)) as holder:
         file = path.stat().st_ino
@@ -138,14 +136,14 @@ def test_who_comes_between_two_daemons_is_answered_by_the_second(tmp_path: Path)
         assert path.stat().st_ino == file
 
 
-def test_who_waits_in_vain_is_told_why(tmp_path: Path) -> None:
+def test_queued_client_gets_the_startup_error(tmp_path: Path) -> None:
     with make_socket(str(tmp_path / "api")) as holder, connected(tmp_path / "api") as client:
         client.sendall(REQUEST)
         assert refuse_waiting(holder, "swarmd failed to start") == 1
         head, _, body = client.recv(4096).partition(b"\r\n\r\n")
         assert head.startswith(b"HTTP/1.1 503 ")
         assert json.loads(body) == {"message": "swarmd failed to start"}
-        assert refuse_waiting(holder, "nobody is left") == 0
+        assert refuse_waiting(holder, "no client is queued") == 0
 
 
 def refuses(path: Path) -> bool:
@@ -153,23 +151,23 @@ def refuses(path: Path) -> bool:
         return client.connect_ex(str(path)) == errno.ECONNREFUSED
 
 
-def test_a_request_under_way_is_answered_before_the_end(tmp_path: Path) -> None:
+def test_in_flight_request_completes_before_shutdown(tmp_path: Path) -> None:
     async def scenario() -> None:
         arrived, is_closing = asyncio.Event(), asyncio.Event()
 
-        async def answer(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        async def response(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             arrived.set()
             await is_closing.wait()
             writer.write(OK)
             writer.close()
 
-        async with await asyncio.start_unix_server(answer, str(tmp_path / "engine")):
+        async with await asyncio.start_unix_server(response, str(tmp_path / "engine")):
             proxy = EngineProxy(lambda method, path: False, asyncio.Protocol, str(tmp_path / "engine"))
             await proxy.listen(make_socket(str(tmp_path / "api")))
             reader, writer = await asyncio.open_unix_connection(str(tmp_path / "api"))
             writer.write(REQUEST)
             await arrived.wait()
-            closing = asyncio.create_task(proxy.close(grace_s=DEADLINE_S))
+            closing = asyncio.create_task(proxy.close(grace_s=TIMEOUT_S))
             await until(lambda: refuses(tmp_path / "api"))
             is_closing.set()
             assert (await reader.read()).endswith(b"ok")

@@ -1,11 +1,11 @@
-"""The head of a request, as far as the front looks at it."""
+"""Parsing of HTTP message heads, as far as the proxy needs it."""
 
 import pytest
 
 from orchestrator.api.http_head_rules import (
     MalformedHead,
-    answer_body_bytes,
     parse_request_head,
+    response_body_bytes,
     response_status,
     with_connection_close,
 )
@@ -42,12 +42,12 @@ def test_an_upgrade() -> None:
         b"\r\n\r\n",
     ],
 )
-def test_garbage_is_refused(raw: bytes) -> None:
+def test_malformed_head_is_rejected(raw: bytes) -> None:
     with pytest.raises(MalformedHead):
         parse_request_head(raw)
 
 
-def test_connection_close_replaces_what_the_client_asked() -> None:
+def test_connection_close_replaces_the_client_connection_headers() -> None:
     raw = b"GET / HTTP/1.1\r\nHost: x\r\nconnection: keep-alive\r\nKeep-Alive: 5\r\nX-Odd:  v \r\n\r\n"
     assert with_connection_close(raw) == b"GET / HTTP/1.1\r\nHost: x\r\nX-Odd:  v \r\nConnection: close\r\n\r\n"
 
@@ -72,15 +72,15 @@ def test_status() -> None:
         (b"Content-Length: +1\r\n", None),
     ],
 )
-def test_where_a_request_ends_if_another_may_follow(headers: bytes, expected: int | None) -> None:
+def test_request_body_length_for_keep_alive(headers: bytes, expected: int | None) -> None:
     assert parse_request_head(b"POST / HTTP/1.1\r\n" + headers + b"\r\n").body_bytes == expected
     assert parse_request_head(b"POST / HTTP/1.0\r\n" + headers + b"\r\n").body_bytes is None
 
 
-def test_where_an_answer_ends_if_the_connection_goes_on() -> None:
-    assert answer_body_bytes(b"HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n", "GET") == 7
-    assert answer_body_bytes(b"HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n", "HEAD") == 0
-    assert answer_body_bytes(b"HTTP/1.1 204 No Content\r\n\r\n", "DELETE") == 0
-    assert answer_body_bytes(b"HTTP/1.1 200 OK\r\n\r\n", "GET") is None
-    assert answer_body_bytes(b"HTTP/1.0 200 OK\r\nContent-Length: 7\r\n\r\n", "GET") is None
-    assert answer_body_bytes(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n", "DELETE") is None
+def test_response_body_length_for_keep_alive() -> None:
+    assert response_body_bytes(b"HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n", "GET") == 7
+    assert response_body_bytes(b"HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n", "HEAD") == 0
+    assert response_body_bytes(b"HTTP/1.1 204 No Content\r\n\r\n", "DELETE") == 0
+    assert response_body_bytes(b"HTTP/1.1 200 OK\r\n\r\n", "GET") is None
+    assert response_body_bytes(b"HTTP/1.0 200 OK\r\nContent-Length: 7\r\n\r\n", "GET") is None
+    assert response_body_bytes(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n", "DELETE") is None

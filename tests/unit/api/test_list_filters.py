@@ -16,7 +16,7 @@ def test_both_forms_mean_the_same(text: str) -> None:
     "text",
     ["{", "[]", "1", '"x"', '{"name":"a"}', '{"name":{"a":1}}', '{"name":[1]}', "[" * 99_999, '{"a":["\\ud800"]}'],
 )
-def test_malformed_filters_are_refused(text: str) -> None:
+def test_malformed_filters_are_rejected(text: str) -> None:
     with pytest.raises(BadRequest, match=r"^invalid filter$"):
         parse_filters(text)
 
@@ -50,7 +50,7 @@ def test_prefixes_and_exact_values() -> None:
     assert not filters.prefix("name", "api")
 
 
-def test_choices_are_checked_in_any_case() -> None:
+def test_choices_are_case_insensitive() -> None:
     filters = parse_filters('{"role":["Manager"]}')
     assert filters.choice("role", ("manager", "worker")) == ("manager",)
     with pytest.raises(BadRequest, match=r"^Invalid role filter: 'manager'$"):

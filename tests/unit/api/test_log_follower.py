@@ -1,4 +1,4 @@
-"""Following a service's logs: tasks come and go, the stream goes on."""
+"""Following a service's logs while its tasks are replaced."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -20,18 +20,18 @@ SPEC = TaskSpec(ContainerSpec("web:1"))
 
 
 class Cluster:
-    """A cluster whose tasks write what the test says."""
+    """A fake cluster whose task logs the test writes."""
 
     def __init__(self) -> None:
         self.backend: FakeClusterBackend = cluster_of_one()
         self.written: dict[str, asyncio.Queue[LogFrame]] = {}
-        self.asked: list[LogRequest] = []
+        self.requested: list[LogRequest] = []
         self.backend.apply(act.CreateService(Service("s", ServiceSpec("web", SPEC), 0)))
         self.backend.logs = self.logs  # type: ignore[method-assign]
 
     async def logs(self, requests: Sequence[LogRequest]) -> AsyncIterator[LogFrame]:
         (request,) = requests
-        self.asked.append(request)
+        self.requested.append(request)
         while True:
             frame = await self.written[request.task_id].get()
             yield replace(frame, number=request.number)
@@ -66,7 +66,7 @@ def run(scenario: Callable[[Cluster], Awaitable[None]]) -> None:
     virtual_time.run(bounded())
 
 
-def test_a_task_made_later_is_read_from_its_first_line() -> None:
+def test_later_task_is_read_from_its_first_line() -> None:
     async def scenario(cluster: Cluster) -> None:
         cluster.start("t1")
         frames = cluster.follow()
@@ -80,12 +80,12 @@ def test_a_task_made_later_is_read_from_its_first_line() -> None:
         cluster.backend.apply(act.ReportTaskStatus("t2", TaskStatus(TaskState.STARTING)))
         frame = await waiting
         assert (frame.number, frame.data) == (1, "two")
-        assert [(request.task_id, request.tail) for request in cluster.asked] == [("t1", "1"), ("t2", "all")]
+        assert [(request.task_id, request.tail) for request in cluster.requested] == [("t1", "1"), ("t2", "all")]
 
     run(scenario)
 
 
-def test_it_ends_when_the_service_is_gone_and_its_logs_have_ended() -> None:
+def test_stream_ends_when_the_service_is_removed_and_its_logs_have_ended() -> None:
     async def scenario(cluster: Cluster) -> None:
         cluster.start("t1")
         reading = asyncio.ensure_future(_texts(cluster.follow()))
@@ -98,7 +98,7 @@ def test_it_ends_when_the_service_is_gone_and_its_logs_have_ended() -> None:
     run(scenario)
 
 
-def test_it_ends_when_another_manager_leads() -> None:
+def test_stream_ends_when_leadership_is_lost() -> None:
     async def scenario(cluster: Cluster) -> None:
         cluster.start("t1")
         reading = asyncio.ensure_future(_texts(cluster.follow()))
@@ -111,7 +111,7 @@ def test_it_ends_when_another_manager_leads() -> None:
     run(scenario)
 
 
-def test_a_log_that_fails_ends_it_with_its_error() -> None:
+def test_failed_log_ends_the_stream_with_its_error() -> None:
     async def scenario(cluster: Cluster) -> None:
         cluster.start("t1")
         reading = asyncio.ensure_future(_texts(cluster.follow()))
@@ -127,7 +127,7 @@ async def _texts(frames: AsyncIterator[LogFrame]) -> list[str]:
     return [frame.data async for frame in frames]
 
 
-def test_a_frame_costs_no_look_at_the_tasks(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_frames_do_not_trigger_task_lookups(monkeypatch: pytest.MonkeyPatch) -> None:
     looks = 0
     tasks_of_service = ClusterState.tasks_of_service
 

@@ -1,4 +1,4 @@
-"""Pieces of logs become whole, marked, framed lines."""
+"""Log chunks are assembled into complete, annotated and framed lines."""
 
 import itertools
 import struct
@@ -28,14 +28,14 @@ def opened(log_format: LogFormat, details: str = "", *, annotated: bool = False)
     return stream
 
 
-def test_what_the_log_driver_noted_joins_the_details() -> None:
+def test_log_driver_details_are_merged() -> None:
     log_format = LogFormat(multiplexed=False, details=True, timestamps=True)
     stream = opened(log_format, "task=1", annotated=True)
     assert stream.feed(LogFrame(0, 1, "T a=b hello there\n")) == b"T task=1,a=b hello there\n"
     assert stream.feed(LogFrame(0, 1, "T  hello\n")) == b"T task=1 hello\n"
 
 
-def test_one_frame_per_line_whatever_the_pieces() -> None:
+def test_one_frame_per_line_regardless_of_chunking() -> None:
     stream = opened(FRAMED)
     assert stream.feed(LogFrame(0, 1, "he")) == b""
     assert unframe(stream.feed(LogFrame(0, 1, "llo\nwor"))) == [(1, b"hello\n")]
@@ -58,7 +58,7 @@ def test_frames_of_an_unknown_request_are_dropped() -> None:
     assert opened(RAW).feed(LogFrame(7, 1, "x\n")) == b""
 
 
-def test_an_endless_line_goes_out_in_pieces() -> None:
+def test_overlong_line_is_split() -> None:
     stream = opened(FRAMED)
     (frame,) = unframe(stream.feed(LogFrame(0, 1, "x" * (MAX_LINE_BYTES + 5))))
     assert len(frame[1]) == MAX_LINE_BYTES
@@ -70,7 +70,7 @@ INCOMPLETE = (
 )
 
 
-def test_what_is_missing_is_said_last_and_once() -> None:
+def test_missing_logs_are_reported_once_at_the_end() -> None:
     for log_format in (FRAMED, RAW):
         stream = opened(log_format)
         stream.open(1, "")
@@ -84,7 +84,7 @@ def test_what_is_missing_is_said_last_and_once() -> None:
         assert sent == INCOMPLETE if log_format is RAW else unframe(sent) == [(3, INCOMPLETE)]
 
 
-def test_nothing_is_said_of_logs_that_are_whole() -> None:
+def test_complete_logs_have_no_trailer() -> None:
     stream = opened(FRAMED)
     stream.feed(LogFrame(0, 1, "x\n", end=True))
     assert stream.close() == b""

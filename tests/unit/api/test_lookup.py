@@ -1,4 +1,4 @@
-"""Full id, then exact name, then a unique beginning of an id."""
+"""Object lookup: by full id, then exact name, then unique id prefix."""
 
 import pytest
 

@@ -1,7 +1,7 @@
-"""Every field of every object that Docker 26.1.5 sent in a recorded session is sent by ours, with the same value.
+"""Our API returns every field that Docker 26.1.5 returned in a recorded session, with the same value.
 
-`recorded_objects.json` has objects of each kind, so many that every field occurs that the session ever showed, and
-every combination of fields in a status. Programs written in Go read fields unchecked that Docker always sends.
+`recorded_objects.json` has enough objects of each kind to cover every field in the session, and every combination of
+fields in a status. Go clients do not check for the absence of fields that Docker always sends.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from orchestrator.api.handlers.files import config_to_wire, secret_to_wire
 from tests.unit.api import recorded_reader as read
 
 RECORDED: dict[str, list[Any]] = json.loads(Path(__file__).with_name("recorded_objects.json").read_text())
-# Go writes the name in a certificate as a PrintableString, as X.509 allows for ASCII, others as a UTF8String.
+# Go encodes a certificate's ASCII name as a PrintableString, as X.509 allows; other libraries use a UTF8String.
 OURS = {".TLSInfo.CertIssuerSubject"}
 
 
@@ -40,7 +40,7 @@ def _node(item: Any) -> object:
     return node_to_wire(read.node(item), item["ID"] if leads else None)
 
 
-BACK: dict[str, Callable[[Any], object]] = {
+ROUND_TRIPS: dict[str, Callable[[Any], object]] = {
     "services": lambda item: service_to_wire(read.service(item)),
     "tasks": _task,
     "networks": lambda item: resource_of(read.network(item)),
@@ -51,29 +51,29 @@ BACK: dict[str, Callable[[Any], object]] = {
 }
 
 
-def lacking(recorded: Any, ours: Any, path: str = "") -> Iterator[str]:
-    """Where ours has another value than the recording, or none."""
+def differences(recorded: Any, ours: Any, path: str = "") -> Iterator[str]:
+    """Yield the paths at which our value is missing or differs from the recording."""
     if isinstance(recorded, dict) and isinstance(ours, dict):
         for key, value in recorded.items():
             if key in ours:
-                yield from lacking(value, ours[key], f"{path}.{key}")
+                yield from differences(value, ours[key], f"{path}.{key}")
             else:
                 yield f"{path}.{key} is missing: {value}"
     elif isinstance(recorded, list) and isinstance(ours, list) and len(recorded) == len(ours):
         for value, other in zip(recorded, ours, strict=True):
-            yield from lacking(value, other, f"{path}[]")
+            yield from differences(value, other, f"{path}[]")
     elif _comparable(recorded) != _comparable(ours) and path not in OURS:
         yield f"{path} is {ours} instead of {recorded}"
 
 
 def _comparable(value: Any) -> Any:
-    """The value, with times to the second: the model has them as numbers."""
+    """The value with timestamps truncated to seconds, because the model stores them as floats."""
     return re.sub(r"(:\d\d)\.\d+Z$", r"\1", value) if isinstance(value, str) else value
 
 
-@pytest.mark.parametrize("kind", BACK)
+@pytest.mark.parametrize("kind", ROUND_TRIPS)
 def test_nothing_that_docker_sends_is_missing(kind: str) -> None:
     assert RECORDED[kind]
     for item in RECORDED[kind]:
-        ours = json.loads(msgspec.json.encode(BACK[kind](item)))
-        assert list(lacking(item, ours)) == []
+        ours = json.loads(msgspec.json.encode(ROUND_TRIPS[kind](item)))
+        assert list(differences(item, ours)) == []

@@ -1,8 +1,8 @@
-"""What Docker 26.1.5 refused in a recorded session of its CLI is refused by ours with the same status and words.
+"""Requests that Docker 26.1.5 rejected in a recorded CLI session are rejected with the same status and message.
 
-`recorded_refusals.json` has each such request as the CLI made it, where the session had come to, and the answer; names
-with a `$` stand for ids, and `role` is that of the other two nodes. `tests/recorded` plays the whole session to a
-cluster.
+`recorded_refusals.json` has each such request as the CLI sent it, the session's state at that point, and the response.
+Names with a `$` stand for ids, and `role` is the role of the other two nodes. `tests/recorded` replays the whole
+session against a cluster.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ TOKEN = "SWMTKN-1-" + "3" * 50 + "-" + "w" * 25
 
 
 def node_of(refusal: dict[str, Any]) -> tuple[FakeLifecycle, dict[str, str]]:
-    """The node that was asked, in the cluster as it was; and the ids of its nodes."""
+    """The node that received the request, in the recorded cluster state, and the ids of the other nodes."""
     if refusal["on"] == "no swarm":
         return FakeLifecycle(), {}
     if refusal["on"] == "worker":
@@ -35,7 +35,7 @@ def node_of(refusal: dict[str, Any]) -> tuple[FakeLifecycle, dict[str, str]]:
 
 
 async def set_up(api: Api) -> dict[str, str]:
-    """What the session had created; returns the ids by name."""
+    """Create the objects that the session had created, and return their ids by name."""
     _, network = await api.call("POST", "/networks/create", {"Name": "webnet", "Driver": "overlay"})
     _, secret = await api.call("POST", "/secrets/create", {"Name": "sec1", "Data": "czNjcmV0"})
     reference = {"SecretID": secret["ID"], "SecretName": "sec1", "File": {"Name": "sec1", "UID": "0", "GID": "0"}}
@@ -48,19 +48,21 @@ async def set_up(api: Api) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("refusal", REFUSALS, ids=lambda refusal: refusal["command"].removeprefix("docker "))
-def test_the_answer_is_the_recorded_one(refusal: dict[str, Any]) -> None:
+def test_response_matches_the_recording(refusal: dict[str, Any]) -> None:
     lifecycle, ids = node_of(refusal)
 
     async def scenario(api: Api) -> None:
         if lifecycle.backend is not None:
             ids.update(await set_up(api))
         names = {**ids, "version": api.backend.state.index, "token": TOKEN}
-        asked = json.loads(Template(json.dumps(refusal)).substitute(names))
+        recorded = json.loads(Template(json.dumps(refusal)).substitute(names))
         index = api.backend.state.index
 
-        answer = await api.call(asked["method"], asked["path"], asked.get("request"), params=asked["query"])
+        response = await api.call(
+            recorded["method"], recorded["path"], recorded.get("request"), params=recorded["query"]
+        )
 
-        assert answer == (asked["status"], {"message": asked["message"]})
+        assert response == (recorded["status"], {"message": recorded["message"]})
         assert api.backend.state.index == index
 
     run(scenario, lifecycle=lifecycle)

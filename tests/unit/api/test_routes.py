@@ -1,4 +1,4 @@
-"""Which requests are ours."""
+"""Routing between our API and the engine."""
 
 import pytest
 
@@ -24,7 +24,7 @@ from orchestrator.api.routes import ROUTES, is_swarm_path
         "/debug/swarm",
     ],
 )
-def test_ours(path: str) -> None:
+def test_paths_of_our_api(path: str) -> None:
     assert is_swarm_path("GET", path)
     assert is_swarm_path("POST", path)
 
@@ -45,25 +45,25 @@ def test_ours(path: str) -> None:
         "/debug/vars",
     ],
 )
-def test_the_engine_s(path: str) -> None:
+def test_paths_of_the_engine(path: str) -> None:
     assert not is_swarm_path("GET", path)
 
 
-def test_volumes_are_the_engine_s_but_for_what_may_ask_for_one_of_the_cluster() -> None:
+def test_volumes_go_to_the_engine_except_create_and_update() -> None:
     assert is_swarm_path("POST", "/v1.45/volumes/create")
     assert is_swarm_path("PUT", "/v1.45/volumes/data")
     for method, path in (("GET", "/volumes/data"), ("DELETE", "/volumes/data"), ("POST", "/volumes/prune")):
         assert not is_swarm_path(method, path)
 
 
-def test_containers_are_the_engine_s_but_for_how_they_are_described() -> None:
+def test_containers_go_to_the_engine_except_list_and_inspect() -> None:
     for path in ("/containers/json", "/v1.45/containers/json", "/containers/nodes/json"):
         assert is_swarm_path("GET", path)
         assert not is_swarm_path("POST", path)
     assert not is_swarm_path("GET", "/containers/x/logs/json")
 
 
-def test_every_line_of_the_table_has_one_handler_and_is_ours() -> None:
+def test_every_route_has_one_handler_and_is_a_swarm_path() -> None:
     for route in ROUTES:
         assert (route.any_node is None) != (route.leader is None)
         assert is_swarm_path(route.method, route.path)

@@ -1,6 +1,6 @@
-"""The shapes of what the swarm's endpoints answer: which fields are always there, and of which type.
+"""The shapes of the swarm endpoints' responses: their required fields and types.
 
-Written from the API's contract in our own words; what Docker leaves out when it is empty is not listed.
+The shapes are written from the API's contract. Fields that Docker omits when empty are not listed.
 """
 
 from typing import Any
@@ -12,7 +12,7 @@ from tests.unit.api.client import Api, manager, run
 from tests.unit.api.served import run_tasks
 
 Shape = dict[str, Any]
-"""Field -> its type, the shape of the object in it, or [the shape of a list's items]."""
+"""Field -> its type, the shape of a nested object, or [the shape of a list's items]."""
 
 OBJECT: Shape = {"ID": str, "Version": {"Index": int}, "CreatedAt": str, "UpdatedAt": str}
 PORT: Shape = {"Protocol": str, "TargetPort": int, "PublishedPort": int, "PublishMode": str}
@@ -50,7 +50,7 @@ SWARM: Shape = {
     "TLSInfo": dict,
     "RootRotationInProgress": bool,
     "DataPathPort": int,
-    # Docker's own answer when none were asked for.
+    # Docker also returns null if no pools were requested.
     "DefaultAddrPool": type(None),
     "SubnetSize": int,
     "JoinTokens": {"Worker": str, "Manager": str},
@@ -84,7 +84,7 @@ TASK: Shape = {
     "NetworksAttachments": [{"Network": {"ID": str, "Spec": {"Name": str}}, "Addresses": [str]}],
 }
 
-ANSWERS = {
+RESPONSES = {
     "/swarm": SWARM,
     "/nodes": [NODE],
     "/nodes/n1": MANAGER,
@@ -97,25 +97,25 @@ ANSWERS = {
 }
 
 
-def misfits(value: Any, shape: Any, place: str = "") -> list[str]:
-    """Where the value is not of the shape."""
+def mismatches(value: Any, shape: Any, place: str = "") -> list[str]:
+    """The paths at which the value does not match the shape."""
     if isinstance(shape, list):
         if not isinstance(value, list) or not value:
-            return [f"{place}: not a list with something in it"]
-        return [misfit for item in value for misfit in misfits(item, shape[0], f"{place}[]")]
+            return [f"{place}: not a non-empty list"]
+        return [mismatch for item in value for mismatch in mismatches(item, shape[0], f"{place}[]")]
     if isinstance(shape, dict):
         if not isinstance(value, dict):
             return [f"{place}: not an object"]
         absent = [f"{place}.{name}: absent" for name in shape if name not in value]
-        found = [misfits(value[name], inner, f"{place}.{name}") for name, inner in shape.items() if name in value]
-        return absent + [misfit for each in found for misfit in each]
+        found = [mismatches(value[name], inner, f"{place}.{name}") for name, inner in shape.items() if name in value]
+        return absent + [mismatch for each in found for mismatch in each]
     # In Python a boolean is an integer, in JSON it is not.
     fits = isinstance(value, shape) and (shape is bool or not isinstance(value, bool))
     return [] if fits else [f"{place}: {value!r} is not {shape.__name__}"]
 
 
-@pytest.mark.parametrize("path", ANSWERS)
-def test_answers_have_the_contract_s_shape(path: str) -> None:
+@pytest.mark.parametrize("path", RESPONSES)
+def test_responses_match_the_contract(path: str) -> None:
     backend = cluster_of_one()
     add_node(backend, "n2")
 
@@ -123,9 +123,9 @@ def test_answers_have_the_contract_s_shape(path: str) -> None:
         ports = [{"TargetPort": 80, "PublishedPort": 8080}]
         await api.create(Mode={"Replicated": {"Replicas": 2}}, EndpointSpec={"Ports": ports})
         run_tasks(backend)
-        status, answer = await api.call("GET", path)
+        status, response = await api.call("GET", path)
         assert status == 200
-        assert misfits(answer, ANSWERS[path]) == []
+        assert mismatches(response, RESPONSES[path]) == []
 
     run(scenario, lifecycle=manager(backend))
 
@@ -162,7 +162,7 @@ def test_status_codes(method: str, path: str, body: Any, status: int) -> None:
     add_node(backend, "n2")
 
     async def scenario(api: Api) -> None:
-        answer = await api.response(method, path, json=body)
-        assert answer.status == status, await answer.text()
+        response = await api.response(method, path, json=body)
+        assert response.status == status, await response.text()
 
     run(scenario, lifecycle=manager(backend))

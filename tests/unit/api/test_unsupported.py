@@ -1,4 +1,4 @@
-"""What swarm mode has and this orchestrator does not is refused in one line, never ignored."""
+"""Swarm mode features that this orchestrator lacks are rejected with a one-line error, never ignored."""
 
 from typing import Any
 
@@ -41,15 +41,15 @@ def test_at_creation_and_update(template: dict[str, Any], reason: str) -> None:
         body = {"Name": "x", "TaskTemplate": template}
         service_id = await api.create(Name="y")
         for path in ("/services/create", f"/services/{service_id}/update?version=9"):
-            status, answer = await api.call("POST", path, body)
-            assert status == 501, answer
-            assert answer["message"].startswith(f"rpc error: code = Unimplemented desc = {reason}")
+            status, response = await api.call("POST", path, body)
+            assert status == 501, response
+            assert response["message"].startswith(f"rpc error: code = Unimplemented desc = {reason}")
 
     run(scenario)
 
 
 @pytest.mark.parametrize("privileges", [None, {}, {"CredentialSpec": None}, {"NoNewPrivileges": True}])
-def test_what_says_nothing_is_not_refused(privileges: dict[str, Any] | None) -> None:
+def test_default_values_are_not_rejected(privileges: dict[str, Any] | None) -> None:
     async def scenario(api: Api) -> None:
         container = {**IMAGE, "Isolation": "default", "Privileges": privileges}
         await api.create(TaskTemplate={"ContainerSpec": container})

@@ -1,4 +1,4 @@
-"""Whatever the API can say of a service survives the model: nothing is lost, nothing invented."""
+"""Service specs round-trip through the model without losing or adding fields."""
 
 import json
 from typing import Any
@@ -130,29 +130,29 @@ def to_json(spec: ServiceSpec) -> Any:
     return json.loads(msgspec.json.encode(spec_to_wire(spec)))
 
 
-def test_every_field_comes_back() -> None:
+def test_every_field_round_trips() -> None:
     assert to_json(from_json(FULL)) == FULL
 
 
-def test_a_restart_policy_shows_what_was_given_even_if_it_is_nothing() -> None:
-    """`docker.types.RestartPolicy` sends a window of 0 and compares what comes back."""
+def test_restart_policy_preserves_zero_values() -> None:
+    """`docker.types.RestartPolicy` sends a window of 0, and the client compares it with the response."""
     for parts in ({"Delay": 5, "Window": 0}, {"Delay": 0}, {}):
         policy = {"Condition": "any", "MaxAttempts": 5, **parts}
         shown = to_json(from_json({"TaskTemplate": {"ContainerSpec": {"Image": "i"}, "RestartPolicy": policy}}))
         assert shown["TaskTemplate"]["RestartPolicy"] == policy
 
 
-def test_certain_generic_resources_come_back() -> None:
-    asked = [
+def test_named_generic_resources_round_trip() -> None:
+    requested = [
         {"DiscreteResourceSpec": {"Kind": "gpu", "Value": 1}},
         {"NamedResourceSpec": {"Kind": "mpi", "Value": "latest"}},
     ]
-    template = {"ContainerSpec": {"Image": "i"}, "Resources": {"Reservations": {"GenericResources": asked}}}
+    template = {"ContainerSpec": {"Image": "i"}, "Resources": {"Reservations": {"GenericResources": requested}}}
     shown = to_json(from_json({"TaskTemplate": template}))
-    assert shown["TaskTemplate"]["Resources"]["Reservations"] == {"GenericResources": asked}
+    assert shown["TaskTemplate"]["Resources"]["Reservations"] == {"GenericResources": requested}
 
 
-def test_amounts_of_one_kind_are_added_up() -> None:
+def test_amounts_of_one_kind_are_summed() -> None:
     amounts = [{"DiscreteResourceSpec": {"Kind": "gpu", "Value": value}} for value in (1, 2)]
     template = {"ContainerSpec": {"Image": "i"}, "Resources": {"Reservations": {"GenericResources": amounts}}}
     reserved = from_json({"TaskTemplate": template}).task.reservations
@@ -160,7 +160,7 @@ def test_amounts_of_one_kind_are_added_up() -> None:
     assert reserved.generic == (("gpu", 3),)
 
 
-def test_the_smallest_service_gets_what_docker_always_writes() -> None:
+def test_minimal_service_has_the_fields_that_docker_always_writes() -> None:
     assert to_json(from_json({"Name": "w", "TaskTemplate": {"ContainerSpec": {"Image": "i"}}})) == {
         "Name": "w",
         "Labels": {},
@@ -201,10 +201,10 @@ def test_modes(mode: Any, expected: Any) -> None:
         ({"EndpointSpec": {"Ports": [{"Protocol": "x", "TargetPort": 1}]}}, 'invalid port protocol: "x"'),
     ],
 )
-def test_nonsense_is_refused(changes: Any, message: str) -> None:
-    with pytest.raises(BadRequest) as refused:
+def test_invalid_spec_is_rejected(changes: Any, message: str) -> None:
+    with pytest.raises(BadRequest) as rejected:
         from_json({**FULL, **changes})
-    assert str(refused.value) == message
+    assert str(rejected.value) == message
 
 
 @pytest.mark.parametrize(
@@ -217,13 +217,13 @@ def test_nonsense_is_refused(changes: Any, message: str) -> None:
         ),
     ],
 )
-def test_mounts_that_contradict_themselves_are_refused(mount: Any, message: str) -> None:
-    with pytest.raises(BadRequest) as refused:
+def test_inconsistent_mount_is_rejected(mount: Any, message: str) -> None:
+    with pytest.raises(BadRequest) as rejected:
         from_json({"TaskTemplate": {"ContainerSpec": {"Image": "i", "Mounts": [mount]}}})
-    assert str(refused.value) == message
+    assert str(rejected.value) == message
 
 
-def test_keys_in_any_case_nulls_and_unknown_keys_as_go_reads_them() -> None:
+def test_key_case_nulls_and_unknown_keys_are_handled_as_in_go() -> None:
     spec = from_json(
         {
             "name": "w",
@@ -237,7 +237,7 @@ def test_keys_in_any_case_nulls_and_unknown_keys_as_go_reads_them() -> None:
     assert spec.task.container.healthcheck.is_disabled
 
 
-def test_networks_beside_the_template_are_read_as_before_1_44() -> None:
+def test_deprecated_top_level_networks_are_accepted() -> None:
     spec = from_json({"TaskTemplate": {"ContainerSpec": {"Image": "i"}}, "Networks": [{"Target": "n"}]})
     assert [network.network_id for network in spec.task.networks] == ["n"]
 
@@ -257,20 +257,20 @@ def test_defaults_fill_every_section() -> None:
     assert spec["UpdateConfig"]["Monitor"] == spec["RollbackConfig"]["Monitor"] == 5_000_000_000
 
 
-def test_an_update_config_shows_a_monitor_only_where_it_was_given() -> None:
-    asked = from_json(
+def test_update_config_shows_monitor_only_if_set() -> None:
+    requested = from_json(
         {"Name": "w", "TaskTemplate": {"ContainerSpec": {"Image": "i"}}, "UpdateConfig": {"Parallelism": 1}}
     )
-    assert to_json(asked)["UpdateConfig"] == {
+    assert to_json(requested)["UpdateConfig"] == {
         "Parallelism": 1,
         "FailureAction": "pause",
         "MaxFailureRatio": 0.0,
         "Order": "stop-first",
     }
-    assert to_json(with_defaults(asked))["UpdateConfig"]["Monitor"] == 5_000_000_000
+    assert to_json(with_defaults(requested))["UpdateConfig"]["Monitor"] == 5_000_000_000
 
 
-def test_an_amount_is_a_number_and_everything_else_a_name() -> None:
+def test_numeric_claim_is_discrete_and_others_are_named() -> None:
     claimed = msgspec.to_builtins(claims_to_wire((("SSD", "3"), ("gpu", "uuid-1"), ("gpu", "²"))))
     assert list(claimed) == [
         {"DiscreteResourceSpec": {"Kind": "SSD", "Value": 3}},
@@ -279,12 +279,12 @@ def test_an_amount_is_a_number_and_everything_else_a_name() -> None:
     ]
 
 
-def test_protocols_and_modes_are_taken_in_any_case() -> None:
+def test_protocols_and_modes_are_case_insensitive() -> None:
     port = {"Protocol": "UDP", "TargetPort": 53, "PublishMode": "Host"}
     endpoint = {"Mode": "DNSRR", "Ports": [port]}
-    asked = from_json({"Name": "w", "TaskTemplate": {"ContainerSpec": {"Image": "i"}}, "EndpointSpec": endpoint})
+    requested = from_json({"Name": "w", "TaskTemplate": {"ContainerSpec": {"Image": "i"}}, "EndpointSpec": endpoint})
     shown = {"Protocol": "udp", "TargetPort": 53, "PublishMode": "host"}
-    assert to_json(asked)["EndpointSpec"] == {"Mode": "dnsrr", "Ports": [shown]}
+    assert to_json(requested)["EndpointSpec"] == {"Mode": "dnsrr", "Ports": [shown]}
 
 
 _TEXT = st.text(max_size=5)
@@ -311,6 +311,6 @@ _NANOSECONDS = st.integers(0, 2**51 - 1)
         },
     )
 )
-def test_reading_back_what_was_written_changes_nothing(given_spec: Any) -> None:
+def test_round_trip_is_idempotent(given_spec: Any) -> None:
     spec = from_json(given_spec)
     assert from_json(to_json(spec)) == spec

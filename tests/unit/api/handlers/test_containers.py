@@ -1,4 +1,4 @@
-"""Containers started by hand on the cluster's networks, just created ones too."""
+"""Standalone containers on cluster networks, including newly created networks."""
 
 import asyncio
 import json
@@ -28,7 +28,7 @@ WORKER = LocalNode(LocalNodeState.ACTIVE, "w" * 25)
 
 
 class ContainerEngine(Engine):
-    """Also creates containers, and notes what they were to be."""
+    """A fake engine that also creates containers, and records their create requests."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -36,18 +36,18 @@ class ContainerEngine(Engine):
         self.listed_with: list[Mapping[str, str]] = []
 
     @property
-    def is_asked_again(self) -> bool:
+    def has_polled_again(self) -> bool:
         paths = [path for _, path, *_ in self.requests]
         return len(set(paths)) < len(paths)
 
-    def _answer(self, method: str, path: str, params: Mapping[str, str], body: Mapping[str, Any] | None) -> Any:
+    def _respond(self, method: str, path: str, params: Mapping[str, str], body: Mapping[str, Any] | None) -> Any:
         if path.endswith("/json"):
             self.listed_with.append(params)
             return [LISTED] if path.endswith("containers/json") else LISTED
         if path == "/containers/create":
             self.created.append(body or {})
             return {"Id": "c" * 64, "Warnings": []}
-        return super()._answer(method, path, params, body)
+        return super()._respond(method, path, params, body)
 
     async def resolver_file(self, settings: ResolverSettings) -> str:
         return f"/resolvers/{settings.nameservers[0]}"
@@ -55,7 +55,7 @@ class ContainerEngine(Engine):
 
 def test_a_container_shows_the_clusters_networks_and_the_users_mounts() -> None:
     engine = ContainerEngine()
-    engine.share(ATTACHED.network_id, "webnet")
+    engine.add_bridge(ATTACHED.network_id, "webnet")
 
     async def scenario(api: Api) -> None:
         filters = json.dumps({"network": [ATTACHED.network_id[:12]], "status": ["running"]})
@@ -83,17 +83,17 @@ def run_on(api: Api, network: str) -> Any:
 
 
 @pytest.mark.parametrize("text", ["webnet", "id"])
-def test_a_network_just_created_is_waited_for(text: str) -> None:
+def test_create_waits_for_a_new_network(text: str) -> None:
     engine, lifecycle = ContainerEngine(), manager(cluster_of_one())
 
     async def scenario(api: Api) -> None:
         network_id = await create(api, "webnet", Attachable=True)
         engine.requests.clear()
         running = asyncio.create_task(run_on(api, network_id if text == "id" else text))
-        await until(lambda: engine.is_asked_again)
+        await until(lambda: engine.has_polled_again)
         assert engine.created == []
         lifecycle.network_configuration = NetworkConfiguration(networks=(replace(ATTACHED, network_id=network_id),))
-        engine.share(network_id, "webnet")
+        engine.add_bridge(network_id, "webnet")
         assert (await running)[0] == 201
         (body,) = engine.created
         assert body["HostConfig"]["NetworkMode"] == "webnet"
@@ -103,23 +103,23 @@ def test_a_network_just_created_is_waited_for(text: str) -> None:
     run(scenario, lifecycle=lifecycle, engine=engine)
 
 
-def test_a_worker_waits_for_what_it_may_not_have_heard_of() -> None:
+def test_worker_waits_for_a_network_that_it_does_not_know_yet() -> None:
     engine, lifecycle = ContainerEngine(), FakeLifecycle(local=WORKER)
 
     async def scenario(api: Api) -> None:
         running = asyncio.create_task(run_on(api, "webnet"))
-        await until(lambda: engine.is_asked_again)
+        await until(lambda: engine.has_polled_again)
         assert engine.created == []
         lifecycle.network_configuration = NetworkConfiguration(networks=(ATTACHED,))
-        engine.share(ATTACHED.network_id, "webnet")
+        engine.add_bridge(ATTACHED.network_id, "webnet")
         assert (await running)[0] == 201
         assert engine.created[0]["HostConfig"]["Mounts"]
 
     run(scenario, lifecycle=lifecycle, engine=engine)
 
 
-def test_what_nobody_has_is_left_to_the_engine_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(known_networks, "UNHEARD_DEADLINE_S", 0.1)
+def test_unknown_network_is_passed_to_the_engine_after_a_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(known_networks, "UNKNOWN_NETWORK_TIMEOUT_S", 0.1)
     for lifecycle in (FakeLifecycle(), FakeLifecycle(local=WORKER), manager(cluster_of_one())):
         engine = ContainerEngine()
 
@@ -131,14 +131,14 @@ def test_what_nobody_has_is_left_to_the_engine_in_time(monkeypatch: pytest.Monke
 
 
 @pytest.mark.parametrize(("address", "expected"), [("10.0.1.250", 201), ("10.0.1.7", 400), ("x", 201), ("", 201)])
-def test_a_chosen_address_is_one_of_the_nodes_own(address: str, expected: int) -> None:
+def test_static_address_must_be_in_the_node_range(address: str, expected: int) -> None:
     engine, lifecycle = ContainerEngine(), manager(cluster_of_one())
 
     async def scenario(api: Api) -> None:
         network_id = await create(api, "webnet", Attachable=True)
         attached = replace(ATTACHED, network_id=network_id, attachment_range="10.0.1.248/29")
         lifecycle.network_configuration = NetworkConfiguration(networks=(attached,))
-        engine.share(network_id, "webnet")
+        engine.add_bridge(network_id, "webnet")
         for text in ("webnet", network_id):
             endpoints = {text: {"IPAMConfig": {"IPv4Address": address}}}
             body = {"Image": "i", "NetworkingConfig": {"EndpointsConfig": endpoints}}
@@ -147,15 +147,15 @@ def test_a_chosen_address_is_one_of_the_nodes_own(address: str, expected: int) -
     run(scenario, lifecycle=lifecycle, engine=engine)
 
 
-def test_a_network_for_services_alone_is_refused() -> None:
+def test_non_attachable_network_is_rejected() -> None:
     engine = ContainerEngine()
 
     async def scenario(api: Api) -> None:
         await create(api, "closed")
-        status, answer = await run_on(api, "closed")
-        assert (status, "network closed not manually attachable" in answer["message"]) == (403, True)
+        status, response = await run_on(api, "closed")
+        assert (status, "network closed not manually attachable" in response["message"]) == (403, True)
         assert engine.created == []
-        # The engine's own, and those every engine has, are none of ours.
+        # Local and predefined networks are left to the engine.
         for network in ("mine", "bridge", "host"):
             assert (await run_on(api, network))[0] == 201
 

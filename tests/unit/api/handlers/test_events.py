@@ -1,4 +1,4 @@
-"""Events over HTTP: the engine's stream and the cluster's changes as one."""
+"""`/events`: the engine's stream merged with the cluster's changes."""
 
 import json
 import socket
@@ -22,7 +22,7 @@ from tests.until import wait_until
 LOCAL = b'{"Type":"container","Action":"start"}\n'
 
 
-def told(text: bytes) -> list[dict[str, Any]]:
+def parse_events(text: bytes) -> list[dict[str, Any]]:
     return [json.loads(line) for line in text.splitlines()]
 
 
@@ -40,15 +40,15 @@ def past(filters: str = "") -> list[dict[str, Any]]:
 
     async def scenario(api: Api) -> None:
         params = {"since": str(START - 1), "until": str(START + 1), "filters": filters}
-        answer = await api.response("GET", "/events", params=params)
-        assert answer.status == 200
-        events.extend(told(await answer.read()))
+        response = await api.response("GET", "/events", params=params)
+        assert response.status == 200
+        events.extend(parse_events(await response.read()))
 
     run(scenario, lifecycle=manager(backend), engine=engine)
     return events
 
 
-def test_the_past_is_told_with_what_changed() -> None:
+def test_past_events_include_changed_attributes() -> None:
     events = [event for event in past() if event["Type"] == "node" and event["Actor"]["Attributes"]["name"] == "n2"]
     assert [event["Action"] for event in events] == ["create", "update", "update", "remove"]
     assert events[1]["Actor"]["Attributes"] == {
@@ -76,7 +76,7 @@ def test_filters(filters: str, count: int) -> None:
     assert len(past(filters)) == count
 
 
-def test_an_update_that_changes_nothing_is_told() -> None:
+def test_noop_update_emits_an_event() -> None:
     """A second `docker stack deploy` of the same file makes such updates."""
     backend = cluster_of_one()
     engine = FakeEngineClient()
@@ -91,8 +91,8 @@ def test_an_update_that_changes_nothing_is_told() -> None:
             shown = (await api.call("GET", f"/{path}"))[1]
             update = f"/{path}/update?version={shown['Version']['Index']}"
             assert (await api.call("POST", update, shown["Spec"]))[0] == 200
-        news = [event_of(changed) for changed in backend.state.history if changed.number > began]
-        assert [(event.kind, event.action, event.attributes) for event in news if event] == [
+        changes = [event_of(changed) for changed in backend.state.history if changed.number > began]
+        assert [(event.kind, event.action, event.attributes) for event in changes if event] == [
             ("service", "update", (("name", "web"),)),
             ("secret", "update", (("name", "a"),)),
             ("config", "update", (("name", "a"),)),
@@ -102,32 +102,32 @@ def test_an_update_that_changes_nothing_is_told() -> None:
     run(scenario, lifecycle=manager(backend), engine=engine)
 
 
-def test_what_the_cluster_notes_for_itself_is_not_told() -> None:
+def test_internal_bookkeeping_emits_no_event() -> None:
     backend = cluster_of_one()
     network = backend.state.ingress
     assert network is not None
     assert backend.leader_node_id is not None
     began = backend.state.history[-1].number
     backend.apply(act.SetNodeGateway(backend.leader_node_id, network.id, "10.0.0.2", ""))
-    news = [changed for changed in backend.state.history if changed.number > began]
-    assert len(news) == 2
-    assert [event_of(changed) for changed in news] == [None, None]
+    changes = [changed for changed in backend.state.history if changed.number > began]
+    assert len(changes) == 2
+    assert [event_of(changed) for changed in changes] == [None, None]
 
 
-def test_both_streams_flow_as_one() -> None:
+def test_engine_and_cluster_events_are_merged() -> None:
     engine = FakeEngineClient(lines=[LOCAL])
 
     async def scenario(api: Api) -> None:
-        answer = await api.stream("/events")
-        assert await answer.content.readline() == LOCAL
+        response = await api.stream("/events")
+        assert await response.content.readline() == LOCAL
         service_id = await api.create()
-        created = json.loads(await answer.content.readline())
+        created = json.loads(await response.content.readline())
         assert (created["Type"], created["Action"], created["Actor"]["ID"]) == ("service", "create", service_id)
         spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx:2"}}}
         spec["Mode"] = {"Replicated": {"Replicas": 3}}
         version = api.backend.state.service(service_id).version
         assert (await api.response("POST", f"/services/{service_id}/update?version={version}", json=spec)).status == 200
-        updated = json.loads(await answer.content.readline())
+        updated = json.loads(await response.content.readline())
         assert updated["Actor"]["Attributes"] == {
             "name": "web",
             "image.old": "nginx:1",
@@ -136,24 +136,24 @@ def test_both_streams_flow_as_one() -> None:
             "replicas.new": "3",
         }
         engine.stream_ends.set()
-        assert await answer.content.read() == b""
+        assert await response.content.read() == b""
 
     run(scenario, engine=engine)
 
 
-def test_a_worker_tells_its_engine_s_alone() -> None:
+def test_worker_streams_only_engine_events() -> None:
     engine = FakeEngineClient(lines=[LOCAL])
     engine.stream_ends.set()
 
     async def scenario(api: Api) -> None:
-        answer = await api.response("GET", "/events", params={"since": "1"})
-        assert await answer.read() == LOCAL
+        response = await api.response("GET", "/events", params={"since": "1"})
+        assert await response.read() == LOCAL
         assert engine.requests[-1][2] == {"since": "1"}
 
     run(scenario, lifecycle=FakeLifecycle(), engine=engine)
 
 
-def test_nonsense_is_refused() -> None:
+def test_invalid_query_is_rejected() -> None:
     async def scenario(api: Api) -> None:
         for params in ({"since": "yesterday"}, {"filters": "{"}):
             assert (await api.response("GET", "/events", params=params)).status == 400
@@ -162,7 +162,7 @@ def test_nonsense_is_refused() -> None:
 
 
 @pytest.mark.parametrize("path", ["/events", "/services/web/logs?stdout=1&follow=1"])
-def test_a_client_that_leaves_is_no_failure(
+def test_client_disconnect_is_not_logged_as_a_failure(
     path: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(context, "DISCONNECT_CHECK_S", 0.01)
@@ -178,7 +178,7 @@ def test_a_client_that_leaves_is_no_failure(
     assert "request failed" not in caplog.text
 
 
-def test_a_client_that_leaves_during_the_past_is_forgotten(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_disconnect_during_replay_unsubscribes(monkeypatch: pytest.MonkeyPatch) -> None:
     async def gone(response: web.StreamResponse, data: bytes) -> None:
         raise ConnectionResetError
 

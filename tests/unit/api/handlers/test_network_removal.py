@@ -1,4 +1,4 @@
-"""Networks that go: what keeps one, and what prune spares."""
+"""Network removal and pruning."""
 
 import asyncio
 import json
@@ -18,7 +18,7 @@ from tests.until import until
 NOW = 1_795_459_831.5
 
 
-def test_a_network_in_use_is_kept() -> None:
+def test_network_in_use_cannot_be_removed() -> None:
     async def scenario(api: Api) -> None:
         network_id = await create(api, "webnet")
         template = {**IMAGE_SPEC["TaskTemplate"], "Networks": [{"Target": "webnet", "Aliases": ["w"]}]}
@@ -33,7 +33,7 @@ def test_a_network_in_use_is_kept() -> None:
 
 
 @pytest.mark.parametrize("forwards", [True, False])
-def test_what_is_attached_on_any_node_keeps_a_network(forwards: bool) -> None:
+def test_standalone_container_on_any_node_blocks_removal(forwards: bool) -> None:
     backend = cluster_of_one()
 
     async def scenario(api: Api) -> None:
@@ -42,8 +42,8 @@ def test_what_is_attached_on_any_node_keeps_a_network(forwards: bool) -> None:
         held = backend.state.network_named("held")
         assert held is not None
         backend.attachments[held.id] = {"n2": "byhand"}
-        status, answer = await api.call("DELETE", f"/networks/{held.id}")
-        assert (status, "is in use by container byhand on node n2" in answer["message"]) == (400, True)
+        status, response = await api.call("DELETE", f"/networks/{held.id}")
+        assert (status, "is in use by container byhand on node n2" in response["message"]) == (400, True)
         assert "held" not in (await api.call("POST", "/networks/prune"))[1]["NetworksDeleted"]
         assert backend.state.network_named("free") is None
         del backend.attachments[held.id]
@@ -52,7 +52,7 @@ def test_what_is_attached_on_any_node_keeps_a_network(forwards: bool) -> None:
     run(scenario, lifecycle=manager(backend), engine=Engine(), forwards=forwards)
 
 
-def test_prune_spares_shares_and_what_is_used() -> None:
+def test_prune_skips_bridges_and_networks_in_use() -> None:
     engine = Engine()
 
     async def scenario(api: Api) -> None:
@@ -67,7 +67,7 @@ def test_prune_spares_shares_and_what_is_used() -> None:
     run(scenario, engine=engine)
 
 
-def test_prune_spares_what_is_too_young() -> None:
+def test_prune_skips_networks_newer_than_until() -> None:
     backend = cluster_of_one()
 
     async def scenario(api: Api) -> None:
@@ -75,19 +75,19 @@ def test_prune_spares_what_is_too_young() -> None:
         backend.time += 7200
         await create(api, "young")
         filters = json.dumps({"until": {"1h": True}})
-        answer = await api.call("POST", f"/networks/prune?filters={filters}")
-        assert answer[1] == {"NetworksDeleted": ["mine", "old"]}
+        response = await api.call("POST", f"/networks/prune?filters={filters}")
+        assert response[1] == {"NetworksDeleted": ["mine", "old"]}
 
     run(scenario, lifecycle=manager(backend), engine=Engine())
 
 
-def test_prune_on_a_manager_that_does_not_lead_is_the_leaders_too() -> None:
+def test_prune_on_a_follower_is_also_forwarded_to_the_leader() -> None:
     backend = cluster_of_one()
     backend.is_leader = False
 
     async def scenario(api: Api) -> None:
-        answer = await api.call("POST", "/networks/prune")
-        assert answer[1] == {"NetworksDeleted": ["mine", "leaders"]}
+        response = await api.call("POST", "/networks/prune")
+        assert response[1] == {"NetworksDeleted": ["mine", "leaders"]}
         assert backend.forwarded == [("POST", "/networks/prune")]
 
     run(scenario, lifecycle=manager(backend), engine=Engine())
@@ -97,7 +97,7 @@ FIXED = {"Driver": "overlay", "IPAM": {"Config": [{"Subnet": "10.7.0.0/24"}]}}
 
 
 async def remove_with_a_task_that_ends(api: Api) -> Task:
-    """What `docker stack rm` does to a network "back" with a fixed subnet and a service on it."""
+    """Simulate `docker stack rm` for a network "back" with a fixed subnet and one service."""
     network_id = await create(api, "back", **FIXED)
     template = {**IMAGE_SPEC["TaskTemplate"], "Networks": [{"Target": "back"}]}
     service = api.backend.state.service(await api.create(TaskTemplate=template))
@@ -112,14 +112,14 @@ async def remove_with_a_task_that_ends(api: Api) -> Task:
 
 
 def end_tasks(backend: FakeClusterBackend) -> None:
-    """What the agent and the allocator do then."""
+    """Simulate the agent stopping the task, and the allocator then removing the network."""
     (network,) = [network for network in backend.state.networks.values() if network.removing]
     backend.apply(act.ReportTaskStatus("t1", TaskStatus(TaskState.SHUTDOWN, at=backend.time)))
     backend.apply(act.RemoveNetwork(network.id))
 
 
 @pytest.mark.parametrize(("name", "options"), [("new", FIXED), ("back", FIXED), ("back", {"Driver": "overlay"})])
-def test_a_new_network_waits_for_the_name_and_subnet_of_one_that_goes(name: str, options: dict[str, Any]) -> None:
+def test_create_waits_for_the_name_and_subnet_of_a_removed_network(name: str, options: dict[str, Any]) -> None:
     async def scenario(api: Api) -> None:
         await remove_with_a_task_that_ends(api)
         creation = asyncio.create_task(api.call("POST", "/networks/create", {"Name": name, **options}))
@@ -132,19 +132,19 @@ def test_a_new_network_waits_for_the_name_and_subnet_of_one_that_goes(name: str,
     run(scenario, engine=Engine())
 
 
-def test_a_subnet_that_stays_held_is_refused_with_the_reason(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(networks, "SUBNET_DEADLINE_S", 0.05)
+def test_subnet_still_held_after_the_timeout_is_rejected_with_the_reason(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(networks, "SUBNET_TIMEOUT_S", 0.05)
 
     async def scenario(api: Api) -> None:
         await remove_with_a_task_that_ends(api)
-        status, answer = await api.call("POST", "/networks/create", {"Name": "new", **FIXED})
+        status, response = await api.call("POST", "/networks/create", {"Name": "new", **FIXED})
         assert status == 403
-        assert "network back was removed, but its tasks are still stopping" in answer["message"]
+        assert "network back was removed, but its tasks are still stopping" in response["message"]
 
     run(scenario, engine=Engine())
 
 
-def test_a_subnet_that_another_network_has_for_good_is_refused_at_once() -> None:
+def test_subnet_of_a_live_network_is_rejected_immediately() -> None:
     async def scenario(api: Api) -> None:
         await remove_with_a_task_that_ends(api)
         await create(api, "beside", IPAM={"Config": [{"Subnet": "10.8.0.0/24"}]})
@@ -156,7 +156,7 @@ def test_a_subnet_that_another_network_has_for_good_is_refused_at_once() -> None
 
 
 @pytest.mark.parametrize(
-    ("text", "moment"),
+    ("text", "timestamp"),
     [
         ("24h", NOW - 86400),
         ("1h30m", NOW - 5400),
@@ -169,11 +169,11 @@ def test_a_subnet_that_another_network_has_for_good_is_refused_at_once() -> None
         ("24", 24),
     ],
 )
-def test_what_the_filter_until_means(text: str, moment: float) -> None:
-    assert networks.until_moment(text, NOW) == pytest.approx(moment, abs=1e-3)
+def test_until_filter_formats(text: str, timestamp: float) -> None:
+    assert networks.until_moment(text, NOW) == pytest.approx(timestamp, abs=1e-3)
 
 
 @pytest.mark.parametrize("text", ["", "soon", "h", "1d"])
-def test_a_filter_until_without_sense(text: str) -> None:
+def test_invalid_until_filter(text: str) -> None:
     with pytest.raises(BadRequest, match="failed to parse"):
         networks.until_moment(text, NOW)

@@ -1,4 +1,4 @@
-"""Networks: the cluster's beside the engine's own."""
+"""`/networks`: cluster networks alongside the engine's local networks."""
 
 import asyncio
 import json
@@ -25,11 +25,11 @@ from tests.unit.api.served import served
     ("path", "ours"),
     [("/networks", True), ("/v1.45/networks/create", True), ("/networks/a/connect", True), ("/networksx", False)],
 )
-def test_the_whole_tree_is_ours(path: str, ours: bool) -> None:
+def test_all_network_paths_are_handled_by_our_api(path: str, ours: bool) -> None:
     assert is_swarm_path("GET", path) is ours
 
 
-def test_an_overlay_network_is_the_clusters() -> None:
+def test_overlay_network_is_created_in_the_cluster() -> None:
     async def scenario(api: Api) -> None:
         network_id = await create(api, "webnet", Attachable=True, Labels={"a": "b"})
         status, shown = await api.call("GET", "/networks/webnet")
@@ -46,7 +46,7 @@ def test_an_overlay_network_is_the_clusters() -> None:
     run(scenario, engine=Engine())
 
 
-def test_other_networks_are_the_engines() -> None:
+def test_other_networks_are_passed_to_the_engine() -> None:
     engine = Engine()
 
     async def scenario(api: Api) -> None:
@@ -61,10 +61,10 @@ def test_other_networks_are_the_engines() -> None:
     run(scenario, engine=engine)
 
 
-def test_without_a_cluster_an_overlay_network_is_refused() -> None:
+def test_overlay_network_is_rejected_outside_a_swarm() -> None:
     async def scenario(api: Api) -> None:
-        status, answer = await api.call("POST", "/networks/create", {"Name": "n", "Driver": "overlay"})
-        assert (status, "not a swarm manager" in answer["message"]) == (503, True)
+        status, response = await api.call("POST", "/networks/create", {"Name": "n", "Driver": "overlay"})
+        assert (status, "not a swarm manager" in response["message"]) == (503, True)
         assert [n["Name"] for n in (await api.call("GET", "/networks"))[1]] == ["mine"]
 
     run(scenario, lifecycle=FakeLifecycle(), engine=Engine())
@@ -102,17 +102,17 @@ def test_without_a_cluster_an_overlay_network_is_refused() -> None:
         ),
     ],
 )
-def test_what_cannot_be_is_refused(body: dict[str, Any], status: int, message: str) -> None:
+def test_invalid_create_requests(body: dict[str, Any], status: int, message: str) -> None:
     async def scenario(api: Api) -> None:
         await create(api, "webnet")
-        answer = await api.call("POST", "/networks/create", {"Driver": "overlay", **body})
-        assert (answer[0], message in answer[1]["message"]) == (status, True), answer
+        response = await api.call("POST", "/networks/create", {"Driver": "overlay", **body})
+        assert (response[0], message in response[1]["message"]) == (status, True), response
 
     run(scenario, engine=Engine())
 
 
 def slow_cluster() -> FakeClusterBackend:
-    """Whoever asks at the same moment looks at the same state before anything is committed."""
+    """A backend with slow commits, so that concurrent requests all read the same state."""
     backend = cluster_of_one()
     commit = backend.propose
 
@@ -124,7 +124,7 @@ def slow_cluster() -> FakeClusterBackend:
     return backend
 
 
-def test_networks_that_are_created_at_the_same_moment_get_subnets_of_their_own() -> None:
+def test_concurrent_creates_get_distinct_subnets() -> None:
     async def scenario(api: Api) -> None:
         await asyncio.gather(*(create(api, f"n{number}") for number in range(8)))
         made = [network for network in api.backend.state.networks.values() if not network.ingress]
@@ -134,24 +134,24 @@ def test_networks_that_are_created_at_the_same_moment_get_subnets_of_their_own()
     run(scenario, lifecycle=manager(slow_cluster()), engine=Engine())
 
 
-def test_of_networks_that_want_the_same_subnet_at_the_same_moment_one_gets_it() -> None:
+def test_only_one_concurrent_create_gets_a_requested_subnet() -> None:
     async def scenario(api: Api) -> None:
         wanted = {"Driver": "overlay", "IPAM": {"Config": [{"Subnet": "10.7.0.0/24"}]}}
-        answers = await asyncio.gather(
+        responses = await asyncio.gather(
             *(api.call("POST", "/networks/create", {"Name": f"n{number}", **wanted}) for number in range(2))
         )
-        ((status, refused),) = [answer for answer in answers if answer[0] != 201]
-        assert (status, refused["message"]) == (403, "Pool overlaps with other one on this address space")
+        ((status, rejected),) = [response for response in responses if response[0] != 201]
+        assert (status, rejected["message"]) == (403, "Pool overlaps with other one on this address space")
 
     run(scenario, lifecycle=manager(slow_cluster()), engine=Engine())
 
 
 @pytest.mark.parametrize(("target", "status"), [("mine", 403), ("none", 404), ("ingress", 400), ("host", 501)])
-def test_services_join_cluster_networks_alone(target: str, status: int) -> None:
+def test_services_join_only_cluster_networks(target: str, status: int) -> None:
     async def scenario(api: Api) -> None:
         template = {**IMAGE_SPEC["TaskTemplate"], "Networks": [{"Target": target}]}
-        answer = await api.call("POST", "/services/create", {**IMAGE_SPEC, "TaskTemplate": template})
-        assert answer[0] == status, answer
+        response = await api.call("POST", "/services/create", {**IMAGE_SPEC, "TaskTemplate": template})
+        assert response[0] == status, response
 
     run(scenario, engine=Engine())
 
@@ -172,28 +172,28 @@ def test_filters(filters: dict[str, list[str]], names: list[str]) -> None:
     async def scenario(api: Api) -> None:
         await create(api, "webnet", Labels={"a": "b"})
         found = (await api.call("GET", f"/networks?filters={json.dumps(filters)}"))[1]
-        # What the engine filters is the engine's.
+        # Filtering local networks is the engine's job.
         assert [n["Name"] for n in found if n["Name"] != "mine" or "scope" in filters] == names
 
     run(scenario, engine=Engine())
 
 
-def test_the_nodes_own_networks_are_refused_by_name_when_a_service_asks() -> None:
+def test_node_local_networks_are_rejected_in_swarm_scope() -> None:
     async def scenario(api: Api) -> None:
         for name in ("host", "bridge"):
-            status, answer = await api.call("GET", f"/networks/{name}?scope=swarm")
-            assert (status, f"services on network {name} are not supported" in answer["message"]) == (501, True)
+            status, response = await api.call("GET", f"/networks/{name}?scope=swarm")
+            assert (status, f"services on network {name} are not supported" in response["message"]) == (501, True)
 
     run(scenario, engine=Engine())
 
 
-def test_the_engines_name_comes_before_the_beginning_of_an_id_of_the_cluster() -> None:
+def test_local_name_takes_precedence_over_a_cluster_id_prefix() -> None:
     engine = Engine()
 
     async def scenario(api: Api) -> None:
         network_id = await create(api, "webnet")
         assert (await api.call("GET", f"/networks/{network_id[:2]}"))[1]["Name"] == "webnet"
-        engine.shares["own"] = LOCAL | {"Name": network_id[:2], "Id": "a" * 64}
+        engine.bridges["own"] = LOCAL | {"Name": network_id[:2], "Id": "a" * 64}
         assert (await api.call("GET", f"/networks/{network_id[:2]}"))[1]["Id"] == "a" * 64
         assert (await api.call("GET", f"/networks/{network_id[:2]}?scope=swarm"))[1]["Name"] == "webnet"
         assert (await api.call("DELETE", f"/networks/{network_id[:2]}"))[0] == 204
@@ -203,12 +203,12 @@ def test_the_engines_name_comes_before_the_beginning_of_an_id_of_the_cluster() -
     run(scenario, engine=engine)
 
 
-def test_a_share_is_shown_as_the_network_it_is_of() -> None:
+def test_bridge_is_shown_as_its_cluster_network() -> None:
     engine = Engine()
 
     async def scenario(api: Api) -> None:
         network_id = await create(api, "webnet", Attachable=True)
-        engine.share(network_id, "webnet", {"c1": {"Name": "web.1.x"}})
+        engine.add_bridge(network_id, "webnet", {"c1": {"Name": "web.1.x"}})
         assert [n["Name"] for n in (await api.call("GET", "/networks"))[1]] == ["mine", "ingress", "webnet"]
         for key in (network_id, "webnet", "0" * 64):
             shown = (await api.call("GET", f"/networks/{key}?verbose=true"))[1]
@@ -219,29 +219,29 @@ def test_a_share_is_shown_as_the_network_it_is_of() -> None:
     run(scenario, engine=engine)
 
 
-def test_containers_are_attached_to_attachable_networks_alone() -> None:
+def test_containers_connect_only_to_attachable_networks() -> None:
     engine = Engine()
 
     async def scenario(api: Api) -> None:
-        engine.share(await create(api, "open", Attachable=True), "open")
+        engine.add_bridge(await create(api, "open", Attachable=True), "open")
         await create(api, "closed")
         body = {"Container": "c", "EndpointConfig": {"IPAMConfig": {"IPv4Address": "10.0.1.250"}}}
         assert (await api.call("POST", "/networks/open/connect", body))[0] == 200
         assert engine.requests[-1][:2] == ("POST", f"/networks/{'0' * 64}/connect")
         body["EndpointConfig"] = {"IPAMConfig": {"IPv4Address": "10.0.1.7"}}
         assert (await api.call("POST", "/networks/open/connect", body))[0] == 400
-        status, answer = await api.call("POST", "/networks/closed/connect", body)
-        assert (status, "network closed not manually attachable" in answer["message"]) == (403, True)
+        status, response = await api.call("POST", "/networks/closed/connect", body)
+        assert (status, "network closed not manually attachable" in response["message"]) == (403, True)
 
     run(scenario, engine=engine)
 
 
 def test_containers_are_disconnected_from_any_network() -> None:
-    """A task's, too: that is how an operator cuts one off."""
+    """This includes task containers, which is how an operator isolates a task."""
     engine = Engine()
 
     async def scenario(api: Api) -> None:
-        engine.share(await create(api, "closed"), "closed")
+        engine.add_bridge(await create(api, "closed"), "closed")
         body = {"Container": "web.1.x", "Force": True}
         assert (await api.call("POST", "/networks/closed/disconnect", body))[0] == 200
         assert engine.requests[-1] == ("POST", f"/networks/{'0' * 64}/disconnect", {}, body)
@@ -261,21 +261,23 @@ def test_containers_are_disconnected_from_any_network() -> None:
         ("open/connect", b'{"EndpointConfig": {"IPAMConfig": {"IPv4Address": "x"}}}', 200, None),
     ],
 )
-def test_malformed_bodies_are_refused_or_handed_on(path: str, body: bytes, status: int, message: str | None) -> None:
+def test_malformed_bodies_are_rejected_or_passed_to_the_engine(
+    path: str, body: bytes, status: int, message: str | None
+) -> None:
     engine = Engine()
 
     async def scenario(api: Api) -> None:
-        engine.share(await create(api, "open", Attachable=True), "open")
+        engine.add_bridge(await create(api, "open", Attachable=True), "open")
         headers = {"Content-Type": "application/json"}
-        answer = await api.response("POST", f"/networks/{path}", data=body, headers=headers)
-        assert answer.status == status
+        response = await api.response("POST", f"/networks/{path}", data=body, headers=headers)
+        assert response.status == status
         if message is not None:
-            assert message in (await answer.json())["message"]
+            assert message in (await response.json())["message"]
 
     run(scenario, engine=engine)
 
 
-def test_a_worker_sees_what_it_carries() -> None:
+def test_worker_sees_its_attached_networks() -> None:
     attached = AttachedNetwork("n" * 25, "webnet", "10.0.1.0/24", 4097, "10.0.1.2", attachable=True, created_at=1.0)
     worker = FakeLifecycle(
         local=LocalNode(LocalNodeState.ACTIVE, "w" * 25),
@@ -285,13 +287,13 @@ def test_a_worker_sees_what_it_carries() -> None:
     async def scenario(api: Api) -> None:
         assert [n["Name"] for n in (await api.call("GET", "/networks"))[1]] == ["mine", "webnet"]
         assert (await api.call("GET", "/networks/webnet"))[1]["Id"] == "n" * 25
-        status, answer = await api.call("DELETE", "/networks/webnet")
-        assert (status, "not a swarm manager" in answer["message"]) == (503, True)
+        status, response = await api.call("DELETE", "/networks/webnet")
+        assert (status, "not a swarm manager" in response["message"]) == (503, True)
 
     run(scenario, lifecycle=worker, engine=Engine())
 
 
-def test_a_manager_that_does_not_lead_hands_on_what_it_cannot_know() -> None:
+def test_follower_forwards_requests_that_it_cannot_serve() -> None:
     lifecycle = manager(cluster_of_one())
     backend = lifecycle.backend
     assert backend is not None
@@ -337,9 +339,9 @@ def test_docker_py_drives_networks(tmp_path: Path) -> None:
         assert client.api.inspect_network("webnet", scope="swarm")["Scope"] == "swarm"
         with pytest.raises(NotFound):
             client.api.inspect_network("webnet", scope="local")
-        with pytest.raises(APIError) as refused:
+        with pytest.raises(APIError) as rejected:
             client.networks.create("webnet", driver="overlay")
-        assert refused.value.response.status_code == 409
+        assert rejected.value.response.status_code == 409
         client.api.remove_network("ingress")
         fresh = client.networks.create("mesh", driver="overlay", ingress=True)
         assert fresh.attrs["Ingress"] is True
@@ -348,22 +350,22 @@ def test_docker_py_drives_networks(tmp_path: Path) -> None:
         client.close()
 
 
-def test_a_manager_without_a_leader_claims_nothing_about_the_networks_of_the_cluster() -> None:
-    """They may have been made or removed since it last heard."""
+def test_manager_without_a_leader_fails_cluster_network_requests() -> None:
+    """Networks may have been created or removed since the manager last had contact with a leader."""
     lifecycle = manager(cluster_of_one())
     assert lifecycle.backend is not None
     lifecycle.backend.has_leader = False
-    carried = AttachedNetwork("n" * 25, "web", "10.0.9.0/24", 4097, "10.0.9.1")
-    lifecycle.network_configuration = NetworkConfiguration(networks=(carried,))
+    attached = AttachedNetwork("n" * 25, "web", "10.0.9.0/24", 4097, "10.0.9.1")
+    lifecycle.network_configuration = NetworkConfiguration(networks=(attached,))
 
     async def scenario(api: Api) -> None:
-        answers = [
+        responses = [
             await api.call("GET", "/networks/web"),
             await api.call("GET", "/networks/gone"),
             await api.call("POST", "/networks/create", {"Name": "web", "Driver": "overlay"}),
         ]
-        assert [status for status, _ in answers] == [500] * 3
-        assert all("does not have a leader" in answer["message"] for _, answer in answers)
+        assert [status for status, _ in responses] == [500] * 3
+        assert all("does not have a leader" in response["message"] for _, response in responses)
         assert (await api.call("GET", "/networks/mine"))[0] == 200
 
     run(scenario, lifecycle=lifecycle, engine=Engine())

@@ -8,7 +8,7 @@ from tests.fakes.cluster_backend import add_node, cluster_of_one
 from tests.unit.api.client import Api, manager, run
 
 
-def test_list_shows_the_leader_and_who_manages() -> None:
+def test_list_shows_leader_and_manager_status() -> None:
     backend = cluster_of_one()
     add_node(backend, "n2", NodeRole.MANAGER, "127.0.0.3")
     add_node(backend, "n3")
@@ -82,7 +82,7 @@ def test_bad_filters(filters: str) -> None:
         ),
     ],
 )
-def test_refused_updates(query: str, spec: dict[str, str], status: int, message: str) -> None:
+def test_rejected_updates(query: str, spec: dict[str, str], status: int, message: str) -> None:
     async def scenario(api: Api) -> None:
         assert await api.call("POST", f"/nodes/n1/update{query}", spec) == (status, {"message": message})
 
@@ -90,7 +90,7 @@ def test_refused_updates(query: str, spec: dict[str, str], status: int, message:
 
 
 @pytest.mark.parametrize("state", [NodeState.READY, NodeState.UNKNOWN])
-def test_a_worker_that_is_not_down_is_removed_by_force_alone(state: NodeState) -> None:
+def test_removing_a_worker_that_is_not_down_requires_force(state: NodeState) -> None:
     backend = cluster_of_one()
     node_id = add_node(backend, "n2")
     backend.apply(act.SetNodeState(node_id, state))
@@ -103,7 +103,7 @@ def test_a_worker_that_is_not_down_is_removed_by_force_alone(state: NodeState) -
     run(scenario, lifecycle=manager(backend))
 
 
-def test_a_worker_that_is_down_is_simply_removed() -> None:
+def test_down_worker_is_removed_without_force() -> None:
     backend = cluster_of_one()
     backend.apply(act.SetNodeState(add_node(backend, "n2"), NodeState.DOWN))
 

@@ -1,4 +1,4 @@
-"""Updates of services over HTTP: what counts as a new version, where a rollback leads, and what is refused."""
+"""Service updates over HTTP: new versions, rollback targets and rejections."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -12,7 +12,7 @@ from tests.unit.api.handlers.test_services import RPC, published, template
 from tests.unit.api.served import run_tasks
 
 
-def test_update_rollback_and_back() -> None:
+def test_update_and_two_rollbacks() -> None:
     async def scenario(api: Api) -> None:
         await api.create()
         for image in ("nginx:2", None, None):
@@ -30,7 +30,7 @@ def test_update_rollback_and_back() -> None:
     run(scenario)
 
 
-def test_an_update_that_says_the_same_starts_none() -> None:
+def test_identical_spec_starts_no_rolling_update() -> None:
     async def scenario(api: Api) -> None:
         await api.create(**template(Env=["A=b"]), **published(8080))
         run_tasks(api.backend)
@@ -68,17 +68,17 @@ def test_an_update_that_says_the_same_starts_none() -> None:
         ),
     ],
 )
-def test_refused_updates(query: str, changes: Any, status: int, message: str) -> None:
+def test_rejected_updates(query: str, changes: Any, status: int, message: str) -> None:
     async def scenario(api: Api) -> None:
         await api.create()
-        answer = await api.call("POST", f"/services/web/update{query}", {**IMAGE_SPEC, **changes})
-        assert answer == (status, {"message": message})
+        response = await api.call("POST", f"/services/web/update{query}", {**IMAGE_SPEC, **changes})
+        assert response == (status, {"message": message})
 
     run(scenario)
 
 
 def test_mounts_in_another_order_restart_nothing() -> None:
-    """`docker stack deploy` sends them as the file has them, `docker service update` sorted."""
+    """`docker stack deploy` sends mounts in file order, but `docker service update` sorts them."""
     mounts = [{"Type": "volume", "Source": name, "Target": f"/{name}"} for name in ("zz", "aa")]
 
     async def scenario(api: Api) -> None:
@@ -95,7 +95,7 @@ def test_mounts_in_another_order_restart_nothing() -> None:
     run(scenario)
 
 
-def test_a_rollback_with_nothing_to_go_back_to() -> None:
+def test_rollback_without_a_previous_spec() -> None:
     async def scenario(api: Api) -> None:
         service_id = await api.create()
         path = f"/services/web/update?version={api.backend.state.index}&rollback=previous"
@@ -105,7 +105,7 @@ def test_a_rollback_with_nothing_to_go_back_to() -> None:
     run(scenario)
 
 
-def test_the_previous_spec_is_the_last_one_and_a_rollback_leads_to_the_last_version() -> None:
+def test_previous_spec_is_the_last_spec_but_rollback_targets_the_last_version() -> None:
     async def scenario(api: Api) -> None:
         await api.create(**template(Image="good"))
         for labels in ({}, {"a": "1"}, {"a": "1"}):
@@ -125,8 +125,8 @@ def test_the_previous_spec_is_the_last_one_and_a_rollback_leads_to_the_last_vers
     run(scenario)
 
 
-@pytest.mark.parametrize("others", [0, 3, 100], ids=["alone", "among others", "always too late"])
-def test_an_update_that_changes_nothing_is_no_version_to_earlier_managers(
+@pytest.mark.parametrize("others", [0, 3, 100], ids=["no conflict", "some conflicts", "every attempt conflicts"])
+def test_noop_update_preserves_the_rollback_target_with_older_managers(
     others: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scenario(api: Api) -> None:
@@ -135,14 +135,14 @@ def test_an_update_that_changes_nothing_is_no_version_to_earlier_managers(
         left = others
         propose = api.backend.propose
 
-        async def beaten(actions: Sequence[act.Action]) -> None:
+        async def conflicting_propose(actions: Sequence[act.Action]) -> None:
             nonlocal left
             if left and len(actions) == 2:
                 left -= 1
                 api.backend.apply(act.RotateJoinTokens("worker", "manager"))
             await propose(actions)
 
-        monkeypatch.setattr(api.backend, "propose", beaten)
+        monkeypatch.setattr(api.backend, "propose", conflicting_propose)
         for image in ("bad", "bad"):
             version = api.backend.state.service(service_id).version
             body = {"Name": "web", **template(Image=image)}
@@ -156,8 +156,8 @@ def test_an_update_that_changes_nothing_is_no_version_to_earlier_managers(
     run(scenario)
 
 
-def test_tasks_that_another_placement_leaves_alone_are_up_to_date() -> None:
-    """The CLI waits after an update until as many tasks are as there should be."""
+def test_tasks_that_satisfy_a_changed_placement_are_up_to_date() -> None:
+    """After an update, the CLI waits until the desired number of tasks is up to date."""
 
     async def scenario(api: Api) -> None:
         service_id = await api.create()

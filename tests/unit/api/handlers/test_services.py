@@ -1,4 +1,4 @@
-"""Services over HTTP: what is stored, what is shown, what is refused and in which words."""
+"""Services over HTTP: stored state, responses and error messages."""
 
 from typing import Any
 
@@ -29,23 +29,23 @@ def published(port: int, mode: str = "ingress") -> dict[str, Any]:
 
 def test_create_and_inspect() -> None:
     async def scenario(api: Api) -> None:
-        status, answer = await api.call("POST", "/v1.45/services/create", IMAGE_SPEC)
+        status, response = await api.call("POST", "/v1.45/services/create", IMAGE_SPEC)
         assert status == 201
-        assert answer == {"ID": answer["ID"], "Warnings": None}
+        assert response == {"ID": response["ID"], "Warnings": None}
         status, service = await api.call("GET", "/services/web")
         assert status == 200
-        assert service["ID"] == answer["ID"]
+        assert service["ID"] == response["ID"]
         assert service["Version"] == {"Index": api.backend.state.index}
         assert service["CreatedAt"] == "2026-11-23T18:50:31.5Z"
         assert service["Endpoint"] == {"Spec": {}}
         assert "PreviousSpec" not in service
         assert "UpdateStatus" not in service
-        assert (await api.call("GET", f"/services/{answer['ID'][:9]}"))[1] == service
+        assert (await api.call("GET", f"/services/{response['ID'][:9]}"))[1] == service
 
     run(scenario)
 
 
-def test_what_has_no_effect_is_said_at_creation_and_update() -> None:
+def test_create_and_update_warn_about_ineffective_settings() -> None:
     preferences = [{"Spread": {"SpreadDescriptor": "zone"}}]
     body = {**IMAGE_SPEC, "TaskTemplate": {**IMAGE_SPEC["TaskTemplate"], "Placement": {"Preferences": preferences}}}
 
@@ -67,7 +67,7 @@ def test_a_service_without_a_name_gets_one() -> None:
     run(scenario)
 
 
-def test_what_the_allocator_and_updater_added_is_shown() -> None:
+def test_inspect_shows_allocations_and_update_status() -> None:
     async def scenario(api: Api) -> None:
         service_id = await api.create(**published(0))
         service = api.backend.state.service(service_id)
@@ -77,12 +77,12 @@ def test_what_the_allocator_and_updater_added_is_shown() -> None:
         status = UpdateStatus(UpdateState.COMPLETED, START, START + 2, "update completed")
         for progress in (begun, status):
             api.backend.apply(act.SetUpdateStatus(service_id, service.spec_version, progress))
-        _, answer = await api.call("GET", "/services/web")
-        assert answer["Endpoint"]["Ports"] == [
+        _, response = await api.call("GET", "/services/web")
+        assert response["Endpoint"]["Ports"] == [
             {"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 30000, "PublishMode": "ingress"}
         ]
-        assert answer["Endpoint"]["VirtualIPs"] == [{"NetworkID": "net", "Addr": "10.0.0.2/24"}]
-        assert answer["UpdateStatus"] == {
+        assert response["Endpoint"]["VirtualIPs"] == [{"NetworkID": "net", "Addr": "10.0.0.2/24"}]
+        assert response["UpdateStatus"] == {
             "State": "completed",
             "StartedAt": "2026-11-23T18:50:31.5Z",
             "CompletedAt": "2026-11-23T18:50:33.5Z",
@@ -119,7 +119,7 @@ def test_list_with_status_and_filters() -> None:
 
 
 @pytest.mark.parametrize(
-    ("container", "complaint"),
+    ("container", "message"),
     [
         ({"Privileges": {"SELinuxContext": "x"}}, "invalid JSON: Expected `object | null`, got `str`"),
         ({"Privileges": {"Seccomp": 5}}, "invalid JSON: Expected `object`, got `int`"),
@@ -132,12 +132,12 @@ def test_list_with_status_and_filters() -> None:
         ({"Mounts": [{"Type": "tmpfs", "TmpfsOptions": {"SizeBytes": "x"}}]}, "invalid JSON: Expected `int`"),
     ],
 )
-def test_what_is_wrong_inside_a_container_s_options(container: dict[str, Any], complaint: str) -> None:
+def test_invalid_container_options(container: dict[str, Any], message: str) -> None:
     async def scenario(api: Api) -> None:
         body = {"Name": "x", "TaskTemplate": {"ContainerSpec": {"Image": "nginx:1", **container}}}
-        status, answer = await api.call("POST", "/services/create", body)
+        status, response = await api.call("POST", "/services/create", body)
         assert status == 400
-        assert answer["message"].startswith(complaint)
+        assert response["message"].startswith(message)
 
     run(scenario)
 
@@ -175,14 +175,14 @@ def test_what_is_wrong_inside_a_container_s_options(container: dict[str, Any], c
         ),
     ],
 )
-def test_refused_creations(changes: Any, status: int, message: str) -> None:
-    """`test_recorded_refusals.py` has those that Docker was asked for."""
+def test_rejected_creations(changes: Any, status: int, message: str) -> None:
+    """`test_recorded_refusals.py` covers the cases that were recorded from Docker."""
 
     async def scenario(api: Api) -> None:
         await api.create()
         before = api.backend.state.index
-        answer = await api.call("POST", "/services/create", {**IMAGE_SPEC, **changes})
-        assert answer == (status, {"message": message})
+        response = await api.call("POST", "/services/create", {**IMAGE_SPEC, **changes})
+        assert response == (status, {"message": message})
         assert api.backend.state.index == before
 
     run(scenario)
@@ -192,9 +192,9 @@ def test_refused_creations(changes: Any, status: int, message: str) -> None:
 def test_a_published_port_belongs_to_one_service(mode: str, words: str) -> None:
     async def scenario(api: Api) -> None:
         service_id = await api.create(**published(8080, mode))
-        status, answer = await api.call("POST", "/services/create", {**IMAGE_SPEC, "Name": "x", **published(8080)})
+        status, response = await api.call("POST", "/services/create", {**IMAGE_SPEC, "Name": "x", **published(8080)})
         in_use = f"port '8080' is already in use by service 'web' ({service_id}) as {words}"
-        assert (status, answer) == (400, {"message": RPC.format("InvalidArgument", in_use)})
+        assert (status, response) == (400, {"message": RPC.format("InvalidArgument", in_use)})
 
     run(scenario)
 
@@ -207,7 +207,7 @@ def test_services_share_a_host_port() -> None:
     run(scenario)
 
 
-def test_registry_credentials_are_kept_for_the_nodes_and_never_shown() -> None:
+def test_registry_credentials_are_stored_but_never_returned() -> None:
     async def scenario(api: Api) -> None:
         headers = {"X-Registry-Auth": "c2VjcmV0"}
         await api.call("POST", "/services/create", IMAGE_SPEC, headers=headers)
@@ -221,13 +221,13 @@ def test_registry_credentials_are_kept_for_the_nodes_and_never_shown() -> None:
 
 
 @pytest.mark.parametrize("call", ["create", "web/update?version={version}"])
-def test_registry_credentials_that_are_not_base64_are_refused(call: str) -> None:
+def test_non_base64_registry_credentials_are_rejected(call: str) -> None:
     async def scenario(api: Api) -> None:
         await api.create()
         (service,) = api.backend.state.services.values()
         path = f"/services/{call.format(version=service.version)}"
-        status, answer = await api.call("POST", path, IMAGE_SPEC, headers={"X-Registry-Auth": "schlüssel"})
-        assert (status, answer["message"]) == (400, "invalid X-Registry-Auth header: it is not base64url")
+        status, response = await api.call("POST", path, IMAGE_SPEC, headers={"X-Registry-Auth": "schlüssel"})
+        assert (status, response["message"]) == (400, "invalid X-Registry-Auth header: it is not base64url")
 
     run(scenario)
 
@@ -256,7 +256,7 @@ def test_jobs_show_their_execution() -> None:
     run(scenario, lifecycle=manager(backend))
 
 
-def test_names_are_valid_and_free() -> None:
+def test_generated_names_are_valid_and_unique() -> None:
     for _ in range(100):
         service_id = new_id()
         name = name_for(service_id, taken=())
@@ -267,7 +267,7 @@ def test_names_are_valid_and_free() -> None:
 
 
 @pytest.mark.parametrize("mode", [ServiceMode.REPLICATED, ServiceMode.GLOBAL])
-def test_tasks_of_a_node_that_is_down_do_not_run(mode: ServiceMode) -> None:
+def test_tasks_on_a_down_node_do_not_count_as_running(mode: ServiceMode) -> None:
     scene = Scene([a_node("n1"), a_node("n2")])
     scene.create(a_spec(replicas=2, mode=mode))
     a_task_running(scene, "web-id", "n1", slot=1)

@@ -1,4 +1,4 @@
-"""Founding, joining, leaving and changing a cluster over HTTP."""
+"""Swarm init, join, leave and update over HTTP."""
 
 import asyncio
 from typing import Any
@@ -20,19 +20,19 @@ JOIN = {"ListenAddr": "0.0.0.0:2377", "RemoteAddrs": ["127.0.0.1:2377"], "JoinTo
 WORKER = FakeLifecycle(local=LocalNode(LocalNodeState.ACTIVE, "w"))
 
 
-def test_init_answers_the_node_s_id_and_keeps_the_settings() -> None:
+def test_init_returns_the_node_id_and_stores_the_settings() -> None:
     lifecycle = FakeLifecycle()
     spec = {"Orchestration": {"TaskHistoryRetentionLimit": 2}, "Dispatcher": {"HeartbeatPeriod": 1_500_000_000}}
 
     async def scenario(api: Api) -> None:
         status, node_id = await api.call("POST", "/v1.45/swarm/init", {**INIT, "Spec": spec})
         assert (status, node_id) == (200, lifecycle.local.node_id)
-        _, answer = await api.call("GET", "/swarm")
-        assert answer["Spec"]["Orchestration"] == {"TaskHistoryRetentionLimit": 2}
-        assert answer["Spec"]["Dispatcher"] == {"HeartbeatPeriod": 1_500_000_000}
-        assert answer["Spec"]["Name"] == "default"
-        assert (answer["SubnetSize"], answer["DataPathPort"]) == (24, 4789)
-        assert set(answer["JoinTokens"]) == {"Worker", "Manager"}
+        _, response = await api.call("GET", "/swarm")
+        assert response["Spec"]["Orchestration"] == {"TaskHistoryRetentionLimit": 2}
+        assert response["Spec"]["Dispatcher"] == {"HeartbeatPeriod": 1_500_000_000}
+        assert response["Spec"]["Name"] == "default"
+        assert (response["SubnetSize"], response["DataPathPort"]) == (24, 4789)
+        assert set(response["JoinTokens"]) == {"Worker", "Manager"}
         assert await api.call("POST", "/swarm/init", INIT) == (503, {"message": ALREADY_IN_SWARM})
 
     run(scenario, lifecycle=lifecycle)
@@ -60,7 +60,7 @@ def test_init_answers_the_node_s_id_and_keeps_the_settings() -> None:
         ),
     ],
 )
-def test_refused_init(changes: dict[str, Any], status: int, message: str) -> None:
+def test_rejected_init(changes: dict[str, Any], status: int, message: str) -> None:
     async def scenario(api: Api) -> None:
         assert await api.call("POST", "/swarm/init", {**INIT, **changes}) == (status, {"message": message})
 
@@ -68,43 +68,45 @@ def test_refused_init(changes: dict[str, Any], status: int, message: str) -> Non
 
 
 class Node(FakeLifecycle):
-    """Remembers what it was asked to found."""
+    """Records the options of each `init` call."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.asked: list[InitOptions] = []
+        self.requested: list[InitOptions] = []
 
     async def init(self, options: InitOptions) -> str:
-        self.asked.append(options)
+        self.requested.append(options)
         return await super().init(options)
 
 
-@pytest.mark.parametrize(("asked", "kept"), [(None, ("10.0.0.0/8",)), ([], ()), (["10.20.0.0/16"], ("10.20.0.0/16",))])
-def test_who_says_nothing_of_address_pools_is_shown_the_default(asked: list[str] | None, kept: tuple[str, ...]) -> None:
+@pytest.mark.parametrize(
+    ("requested", "kept"), [(None, ("10.0.0.0/8",)), ([], ()), (["10.20.0.0/16"], ("10.20.0.0/16",))]
+)
+def test_address_pools_default_only_if_absent(requested: list[str] | None, kept: tuple[str, ...]) -> None:
     node = Node()
 
     async def scenario(api: Api) -> None:
-        assert (await api.call("POST", "/swarm/init", {**INIT, "DefaultAddrPool": asked}))[0] == 200
-        assert [options.default_address_pools for options in node.asked] == [kept]
+        assert (await api.call("POST", "/swarm/init", {**INIT, "DefaultAddrPool": requested}))[0] == 200
+        assert [options.default_address_pools for options in node.requested] == [kept]
 
     run(scenario, lifecycle=node)
 
 
-def test_where_there_never_was_a_cluster_a_forced_one_is_simply_new() -> None:
+def test_force_new_cluster_is_ignored_outside_a_swarm() -> None:
     node = Node()
 
     async def scenario(api: Api) -> None:
         for _ in range(2):
             assert (await api.call("POST", "/swarm/init", {**INIT, "ForceNewCluster": True}))[0] == 200
-        assert [options.force_new_cluster for options in node.asked] == [False, True]
+        assert [options.force_new_cluster for options in node.requested] == [False, True]
 
     run(scenario, lifecycle=node)
 
 
 def test_a_worker_cannot_force_a_new_cluster() -> None:
     async def scenario(api: Api) -> None:
-        answer = await api.call("POST", "/swarm/init", {**INIT, "ForceNewCluster": True})
-        assert answer == (503, {"message": NOT_A_MANAGER})
+        response = await api.call("POST", "/swarm/init", {**INIT, "ForceNewCluster": True})
+        assert response == (503, {"message": NOT_A_MANAGER})
 
     run(scenario, lifecycle=WORKER)
 
@@ -122,7 +124,7 @@ def test_join_and_leave() -> None:
     run(scenario, lifecycle=lifecycle)
 
 
-def test_refused_joins() -> None:
+def test_rejected_joins() -> None:
     lifecycle = FakeLifecycle(join_error=JoinRefused("A valid join token is necessary to join this cluster"))
 
     async def scenario(api: Api) -> None:
@@ -136,47 +138,47 @@ def test_refused_joins() -> None:
     run(scenario, lifecycle=lifecycle)
 
 
-def test_a_slow_join_goes_on_in_the_background(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_join_continues_in_the_background(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(swarm, "SWARM_CONNECT_TIMEOUT_S", 0.01)
     joined = asyncio.Event()
-    go_on = asyncio.Event()
+    proceed = asyncio.Event()
 
     class Slow(FakeLifecycle):
         async def join(self, options: JoinOptions) -> None:
-            await go_on.wait()
+            await proceed.wait()
             joined.set()
 
     async def scenario(api: Api) -> None:
-        assert await api.call("POST", "/swarm/join", JOIN) == (503, {"message": swarm.JOIN_TIMEOUT})
-        go_on.set()
+        assert await api.call("POST", "/swarm/join", JOIN) == (503, {"message": swarm.JOIN_TIMEOUT_MESSAGE})
+        proceed.set()
         await asyncio.wait_for(joined.wait(), timeout=5)
 
     run(scenario, lifecycle=Slow())
 
 
-def test_a_slow_leave_is_answered_in_time_and_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert swarm.LEAVE_PATIENCE_S < 50
-    monkeypatch.setattr(swarm, "LEAVE_PATIENCE_S", 0.01)
+def test_slow_leave_times_out_and_continues_in_the_background(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert swarm.LEAVE_TIMEOUT_S < 50
+    monkeypatch.setattr(swarm, "LEAVE_TIMEOUT_S", 0.01)
     left = asyncio.Event()
-    go_on = asyncio.Event()
+    proceed = asyncio.Event()
 
     class Slow(FakeLifecycle):
         async def leave(self) -> None:
-            await go_on.wait()
+            await proceed.wait()
             await super().leave()
             left.set()
 
     async def scenario(api: Api) -> None:
-        assert await api.call("POST", "/swarm/leave") == (503, {"message": swarm.LEAVE_TIMEOUT})
-        go_on.set()
+        assert await api.call("POST", "/swarm/leave") == (503, {"message": swarm.LEAVE_TIMEOUT_MESSAGE})
+        proceed.set()
         await asyncio.wait_for(left.wait(), timeout=5)
         assert await api.call("POST", "/swarm/leave") == (503, {"message": NO_SWARM})
 
     run(scenario, lifecycle=Slow(local=LocalNode(LocalNodeState.ACTIVE, "w")))
 
 
-def test_settings_of_the_consensus_are_kept_as_they_were_given() -> None:
-    """Some have no effect here. Tools that set them read them back, and would set them for ever."""
+def test_raft_settings_are_stored_unchanged() -> None:
+    """Some have no effect here, but tools that read them back would otherwise keep reapplying them."""
     given = {
         "SnapshotInterval": 700,
         "KeepOldSnapshots": 3,
@@ -201,18 +203,18 @@ def test_a_manager_leaves_only_by_force() -> None:
     backend = cluster_of_one()
 
     async def scenario(api: Api) -> None:
-        status, answer = await api.call("POST", "/swarm/leave")
+        status, response = await api.call("POST", "/swarm/leave")
         assert status == 503
-        assert "Removing the last manager erases all current state of the swarm." in answer["message"]
+        assert "Removing the last manager erases all current state of the swarm." in response["message"]
         add_node(backend, "n2", NodeRole.MANAGER)
-        _, answer = await api.call("POST", "/swarm/leave")
-        assert "Removing this node leaves 1 managers out of 2." in answer["message"]
+        _, response = await api.call("POST", "/swarm/leave")
+        assert "Removing this node leaves 1 managers out of 2." in response["message"]
         assert (await api.response("POST", "/swarm/leave?force=1")).status == 200
 
     run(scenario, lifecycle=manager(backend))
 
 
-def test_update_rotates_only_the_tokens_asked_for() -> None:
+def test_update_rotates_only_the_requested_tokens() -> None:
     async def scenario(api: Api) -> None:
         _, before = await api.call("GET", "/swarm")
         path = f"/swarm/update?version={before['Version']['Index']}&rotateWorkerToken=true&rotateManagerToken=false"
@@ -222,8 +224,8 @@ def test_update_rotates_only_the_tokens_asked_for() -> None:
         assert after["JoinTokens"]["Worker"] != before["JoinTokens"]["Worker"]
         assert after["JoinTokens"]["Worker"].rpartition("-")[0] == before["JoinTokens"]["Worker"].rpartition("-")[0]
         assert after["Spec"] == before["Spec"]
-        status, answer = await api.call("POST", path, before["Spec"])
-        assert (status, answer["message"]) == (500, "rpc error: code = Unknown desc = update out of sequence")
+        status, response = await api.call("POST", path, before["Spec"])
+        assert (status, response["message"]) == (500, "rpc error: code = Unknown desc = update out of sequence")
 
     run(scenario)
 
@@ -241,14 +243,14 @@ def test_update_rotates_only_the_tokens_asked_for() -> None:
         ("?version=1", {"Dispatcher": {"HeartbeatPeriod": -1}}, 400),
     ],
 )
-def test_refused_updates(query: str, spec: dict[str, Any], status: int) -> None:
+def test_rejected_updates(query: str, spec: dict[str, Any], status: int) -> None:
     async def scenario(api: Api) -> None:
         assert (await api.call("POST", f"/swarm/update{query}", spec))[0] == status
 
     run(scenario)
 
 
-def test_nothing_is_locked() -> None:
+def test_swarm_is_unlocked_by_default() -> None:
     async def scenario(api: Api) -> None:
         assert await api.call("GET", "/swarm/unlockkey") == (200, {"UnlockKey": ""})
         assert await api.call("POST", "/swarm/unlock", {"UnlockKey": "x"}) == (409, {"message": "swarm is not locked"})
@@ -256,7 +258,7 @@ def test_nothing_is_locked() -> None:
     run(scenario)
 
 
-def test_a_rotation_of_the_root_is_shown_until_it_is_over() -> None:
+def test_root_rotation_is_shown_until_it_completes() -> None:
     backend = cluster_of_one()
 
     async def scenario(api: Api) -> None:
@@ -272,7 +274,7 @@ def test_a_rotation_of_the_root_is_shown_until_it_is_over() -> None:
         _, after = await api.call("GET", "/swarm")
         assert after["RootRotationInProgress"] is False
         assert after["JoinTokens"] == {"Worker": "SWMTKN-1-new-worker", "Manager": "SWMTKN-1-new-manager"}
-        # The settings as they are shown ask for nothing.
+        # Resubmitting the current settings starts no rotation.
         path = f"/swarm/update?version={after['Version']['Index']}"
         assert (await api.call("POST", path, after["Spec"]))[0] == 200
         assert (await api.call("GET", "/swarm"))[1]["RootRotationInProgress"] is False
@@ -280,7 +282,7 @@ def test_a_rotation_of_the_root_is_shown_until_it_is_over() -> None:
     run(scenario, lifecycle=manager(backend))
 
 
-def test_the_key_of_a_root_is_never_shown() -> None:
+def test_root_ca_key_is_never_returned() -> None:
     async def scenario(api: Api) -> None:
         spec = {"CAConfig": {"SigningCACert": "our root", "SigningCAKey": "our key"}}
         _, before = await api.call("GET", "/swarm")
@@ -292,7 +294,7 @@ def test_the_key_of_a_root_is_never_shown() -> None:
     run(scenario)
 
 
-def test_managers_are_locked_with_a_key_that_can_be_changed() -> None:
+def test_autolock_key_can_be_rotated() -> None:
     async def scenario(api: Api) -> None:
         async def change(query: str, *, locked: bool) -> str:
             _, now = await api.call("GET", "/swarm")
@@ -312,7 +314,7 @@ def test_managers_are_locked_with_a_key_that_can_be_changed() -> None:
     run(scenario)
 
 
-def test_a_locked_manager_says_so_until_it_is_unlocked() -> None:
+def test_locked_manager_reports_locked_until_unlocked() -> None:
     lifecycle = FakeLifecycle(local=LocalNode(LocalNodeState.LOCKED, is_manager=True))
 
     async def scenario(api: Api) -> None:
@@ -328,8 +330,8 @@ def test_a_locked_manager_says_so_until_it_is_unlocked() -> None:
     run(scenario, lifecycle=lifecycle)
 
 
-def test_a_manager_whose_state_cannot_be_used_says_so_and_shows_none_of_it() -> None:
-    """Its requests go on to the leader, so it remains an active manager."""
+def test_manager_with_unusable_state_reports_the_error_and_no_cluster_info() -> None:
+    """The manager forwards its requests to the leader, so it remains active."""
     lifecycle = manager(cluster_of_one())
     lifecycle.local = replace(lifecycle.local, error="upgrade it")
 

@@ -1,4 +1,4 @@
-"""What a node tells of itself for diagnosis."""
+"""`GET /debug/swarm`."""
 
 from orchestrator.model.consensus import ConsensusStatus, PeerStatus
 from orchestrator.model.network import NetworkConfiguration
@@ -24,11 +24,11 @@ STATUS = ConsensusStatus(
 )
 
 
-def test_a_manager_tells_how_it_stands() -> None:
+def test_manager_reports_its_raft_status() -> None:
     async def scenario(api: Api) -> None:
-        status, answer = await api.call("GET", "/debug/swarm")
+        status, response = await api.call("GET", "/debug/swarm")
         assert status == 200
-        assert answer["consensus"]["peers"] == [
+        assert response["consensus"]["peers"] == [
             {
                 "address": "10.0.0.2:2378",
                 "connected": True,
@@ -37,8 +37,8 @@ def test_a_manager_tells_how_it_stands() -> None:
                 "match_index": 4,
             }
         ]
-        assert (answer["consensus"]["state_index"], answer["consensus"]["state_digest"]) == (5, "0f")
-        assert answer["network"]["revision"] == 5
+        assert (response["consensus"]["state_index"], response["consensus"]["state_digest"]) == (5, "0f")
+        assert response["network"]["revision"] == 5
 
     run(
         scenario,
@@ -46,10 +46,10 @@ def test_a_manager_tells_how_it_stands() -> None:
     )
 
 
-def test_what_is_no_manager_has_no_part_in_the_consensus() -> None:
+def test_non_manager_has_no_raft_status() -> None:
     async def scenario(api: Api) -> None:
-        _, answer = await api.call("GET", "/v1.45/debug/swarm")
-        assert answer["consensus"] is None
-        assert answer["local"]["state"] == "inactive"
+        _, response = await api.call("GET", "/v1.45/debug/swarm")
+        assert response["consensus"] is None
+        assert response["local"]["state"] == "inactive"
 
     run(scenario, lifecycle=FakeLifecycle())

@@ -24,7 +24,7 @@ def frames(data: bytes) -> list[tuple[int, str]]:
     return found
 
 
-def test_a_task_as_docker_shows_it() -> None:
+def test_task_matches_the_docker_format() -> None:
     async def scenario(api: Api) -> None:
         service_id = await api.create()
         run_tasks(api.backend)
@@ -32,8 +32,8 @@ def test_a_task_as_docker_shows_it() -> None:
         ports = (("tcp", 80, 8080),)
         status = TaskStatus(TaskState.FAILED, "failed", "boom", task.created_at, "c1", 7, exit_code=3, host_ports=ports)
         api.backend.apply(act.ReportTaskStatus(task.id, status))
-        _, answer = await api.call("GET", f"/tasks/{task.id}")
-        assert answer["Status"] == {
+        _, response = await api.call("GET", f"/tasks/{task.id}")
+        assert response["Status"] == {
             "Timestamp": "2026-11-23T18:50:31.5Z",
             "State": "failed",
             "Message": "failed",
@@ -43,13 +43,13 @@ def test_a_task_as_docker_shows_it() -> None:
                 "Ports": [{"Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080, "PublishMode": "host"}]
             },
         }
-        assert (answer["DesiredState"], answer["Slot"], answer["ServiceID"]) == ("running", 1, service_id)
-        assert answer["NodeID"] == api.backend.leader_node_id
-        attachment = answer["NetworksAttachments"][0]
+        assert (response["DesiredState"], response["Slot"], response["ServiceID"]) == ("running", 1, service_id)
+        assert response["NodeID"] == api.backend.leader_node_id
+        attachment = response["NetworksAttachments"][0]
         assert attachment["Addresses"] == ["10.0.0.11/24"]
         assert attachment["Network"]["Spec"]["Ingress"] is True
         assert attachment["Network"]["IPAMOptions"]["Configs"] == [{"Subnet": "10.0.0.0/24", "Gateway": "10.0.0.1"}]
-        assert "Runtime" not in answer["Spec"]
+        assert "Runtime" not in response["Spec"]
 
     run(scenario)
 
@@ -62,7 +62,7 @@ def test_a_task_as_docker_shows_it() -> None:
         (2, "task: non-zero exit (137)", "task: non-zero exit (137); drain timeout: 2 connections cut off"),
     ],
 )
-def test_a_drain_that_ran_out_of_time_is_told(connections: int, error: str, shown: str | None) -> None:
+def test_drain_timeout_is_reported_in_the_task_error(connections: int, error: str, shown: str | None) -> None:
     async def scenario(api: Api) -> None:
         service_id = await api.create()
         run_tasks(api.backend)
@@ -72,8 +72,8 @@ def test_a_drain_that_ran_out_of_time_is_told(connections: int, error: str, show
         api.backend.apply(act.ReleaseEndpoint(task.id, connections))
         state = TaskState.FAILED if error else TaskState.SHUTDOWN
         api.backend.apply(act.ReportTaskStatus(task.id, TaskStatus(state, "over", error, task.created_at)))
-        _, answer = await api.call("GET", f"/tasks/{task.id}")
-        assert answer["Status"].get("Err") == shown
+        _, response = await api.call("GET", f"/tasks/{task.id}")
+        assert response["Status"].get("Err") == shown
 
     run(scenario)
 
@@ -113,28 +113,28 @@ def with_logs() -> FakeClusterBackend:
     return backend
 
 
-def test_logs_are_framed_with_where_they_come_from() -> None:
+def test_log_lines_are_framed_with_their_origin() -> None:
     backend = with_logs()
 
     async def scenario(api: Api) -> None:
         service_id = await api.create()
         run_tasks(backend)
         (task,) = backend.state.tasks_of_service(service_id)
-        answer = await api.response("GET", "/v1.45/services/web/logs?stdout=1&stderr=1&details=1")
-        assert answer.headers["Content-Type"] == "application/vnd.docker.multiplexed-stream"
+        response = await api.response("GET", "/v1.45/services/web/logs?stdout=1&stderr=1&details=1")
+        assert response.headers["Content-Type"] == "application/vnd.docker.multiplexed-stream"
         where = (
             f"com.docker.swarm.node.id={backend.leader_node_id},com.docker.swarm.service.id={service_id},"
             f"com.docker.swarm.task.id={task.id}"
         )
-        assert frames(await answer.read()) == [(1, f"{where} out\n"), (2, f"{where} err\n")]
-        answer = await api.response("GET", f"/v1.40/tasks/{task.id}/logs?stdout=1")
-        assert answer.headers["Content-Type"] == "application/vnd.docker.raw-stream"
-        assert frames(await answer.read()) == [(1, "out\n"), (2, "err\n")]
+        assert frames(await response.read()) == [(1, f"{where} out\n"), (2, f"{where} err\n")]
+        response = await api.response("GET", f"/v1.40/tasks/{task.id}/logs?stdout=1")
+        assert response.headers["Content-Type"] == "application/vnd.docker.raw-stream"
+        assert frames(await response.read()) == [(1, "out\n"), (2, "err\n")]
 
     run(scenario, lifecycle=manager(backend))
 
 
-def test_what_is_missing_of_a_log_is_said_at_its_end() -> None:
+def test_missing_logs_are_reported_at_the_end() -> None:
     backend = cluster_of_one()
     lost = LogFrame(0, end=True, error="node n2 is not available")
     backend.log_frames = lambda request: (LogFrame(0, 1, "out\n"), lost)
@@ -142,8 +142,8 @@ def test_what_is_missing_of_a_log_is_said_at_its_end() -> None:
     async def scenario(api: Api) -> None:
         await api.create()
         run_tasks(backend)
-        answer = await api.response("GET", "/services/web/logs?stdout=1")
-        first, (stream, last) = frames(await answer.read())
+        response = await api.response("GET", "/services/web/logs?stdout=1")
+        first, (stream, last) = frames(await response.read())
         assert (first, stream) == ((1, "out\n"), 3)
         assert "warning: incomplete log stream" in last
         assert last.endswith("node n2 is not available\n")
@@ -151,33 +151,33 @@ def test_what_is_missing_of_a_log_is_said_at_its_end() -> None:
     run(scenario, lifecycle=manager(backend))
 
 
-def test_logs_of_a_terminal_are_raw() -> None:
+def test_tty_logs_are_raw() -> None:
     backend = with_logs()
 
     async def scenario(api: Api) -> None:
         await api.create(TaskTemplate={"ContainerSpec": {"Image": "nginx", "TTY": True}})
         run_tasks(backend)
-        answer = await api.response("GET", "/services/web/logs?stdout=1")
-        assert answer.headers["Content-Type"] == "application/vnd.docker.raw-stream"
-        assert await answer.read() == b"out\nerr\n"
+        response = await api.response("GET", "/services/web/logs?stdout=1")
+        assert response.headers["Content-Type"] == "application/vnd.docker.raw-stream"
+        assert await response.read() == b"out\nerr\n"
 
     run(scenario, lifecycle=manager(backend))
 
 
 def test_options_reach_the_nodes() -> None:
     backend = cluster_of_one()
-    asked: list[LogRequest] = []
-    backend.log_frames = lambda request: asked.append(request) or ()  # type: ignore[func-returns-value]
+    requested: list[LogRequest] = []
+    backend.log_frames = lambda request: requested.append(request) or ()  # type: ignore[func-returns-value]
 
     async def scenario(api: Api) -> None:
         await api.create()
         run_tasks(backend)
-        answer = await api.stream("/services/web/logs?stderr=1&follow=1&since=12.5&tail=3&timestamps=1")
+        response = await api.stream("/services/web/logs?stderr=1&follow=1&since=12.5&tail=3&timestamps=1")
         async with asyncio.timeout(5):
-            while not asked:
+            while not requested:
                 await asyncio.sleep(0)
-        answer.close()
-        (request,) = asked
+        response.close()
+        (request,) = requested
         assert (request.stdout, request.stderr, request.follow) == (False, True, True)
         assert (request.since, request.tail, request.timestamps) == (12.5, "3", True)
 
@@ -201,7 +201,7 @@ def test_bad_options(query: str, message: str) -> None:
     run(scenario)
 
 
-def test_a_quiet_log_ends_when_its_client_goes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_idle_log_stream_ends_when_the_client_disconnects(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(context, "DISCONNECT_CHECK_S", 0.01)
     closed = asyncio.Event()
 
@@ -219,9 +219,9 @@ def test_a_quiet_log_ends_when_its_client_goes(monkeypatch: pytest.MonkeyPatch) 
     async def scenario(api: Api) -> None:
         await api.create()
         run_tasks(quiet)
-        answer = await api.stream("/services/web/logs?stdout=1&follow=1")
-        assert await answer.content.readexactly(14) == b"\x01\0\0\0\0\0\0\x06first\n"
-        answer.close()
+        response = await api.stream("/services/web/logs?stdout=1&follow=1")
+        assert await response.content.readexactly(14) == b"\x01\0\0\0\0\0\0\x06first\n"
+        response.close()
         await asyncio.wait_for(closed.wait(), timeout=5)
 
     run(scenario, lifecycle=manager(quiet))

@@ -1,4 +1,4 @@
-"""Volumes over HTTP: handed on to the engine, those of the cluster refused."""
+"""Volumes over HTTP: local volumes are forwarded to the engine, and cluster volumes are rejected."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ UNSUPPORTED = {
 }
 
 
-def test_cluster_volumes_are_refused_in_one_line() -> None:
+def test_cluster_volumes_are_rejected() -> None:
     async def scenario(api: Api) -> None:
         assert await api.call("POST", "/v1.45/volumes/create", CLUSTER_VOLUME) == (501, UNSUPPORTED)
         assert await api.call("PUT", "/volumes/v?version=3", {"Spec": {}}) == (501, UNSUPPORTED)
@@ -21,14 +21,14 @@ def test_cluster_volumes_are_refused_in_one_line() -> None:
     run(scenario)
 
 
-def test_a_worker_says_what_it_is() -> None:
+def test_worker_returns_not_a_manager() -> None:
     async def scenario(api: Api) -> None:
         assert await api.call("POST", "/volumes/create", CLUSTER_VOLUME) == (503, {"message": NOT_A_MANAGER})
 
     run(scenario, lifecycle=FakeLifecycle(local=LocalNode(LocalNodeState.ACTIVE, "w")))
 
 
-def test_other_volumes_are_the_engine_s() -> None:
+def test_other_volumes_are_forwarded_to_the_engine() -> None:
     made = {"Name": "v", "Driver": "local", "Labels": None, "Scope": "local"}
     engine = FakeEngineClient(handle=lambda method, path, query, body: made)
 

@@ -1,27 +1,27 @@
-"""Connections with our own API, which the front keeps for more requests."""
+"""Keep-alive connections through the proxy to our own API."""
 
 import asyncio
 
 from tests.unit.api.front import (
-    DEADLINE_S,
     GET_INFO,
     GET_SWARM,
     OK,
     POST_SWARM,
+    TIMEOUT_S,
     Run,
-    answer_ok,
-    answer_on,
     error_of,
     front,
+    respond_keep_alive,
+    respond_once,
     run,
 )
 
 __all__ = ["run"]
 
 
-def test_a_connection_with_our_own_api_is_kept(run: Run) -> None:
+def test_connection_to_our_own_api_is_kept_alive(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok, answer_on) as it:
+        async with front(respond_once, respond_keep_alive) as it:
             reader, writer = await it.connect()
             for request in (GET_SWARM, GET_SWARM, POST_SWARM + b"body", GET_SWARM):
                 writer.write(request)
@@ -35,9 +35,9 @@ def test_a_connection_with_our_own_api_is_kept(run: Run) -> None:
     run(scenario())
 
 
-def test_a_body_may_come_late_and_the_next_request_early(run: Run) -> None:
+def test_delayed_body_and_pipelined_requests(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok, answer_on) as it:
+        async with front(respond_once, respond_keep_alive) as it:
             reader, writer = await it.connect()
             writer.write(GET_SWARM + POST_SWARM + b"bo")
             await reader.readexactly(len(OK))
@@ -49,18 +49,18 @@ def test_a_body_may_come_late_and_the_next_request_early(run: Run) -> None:
     run(scenario())
 
 
-def test_garbage_on_a_kept_connection_goes_nowhere(run: Run) -> None:
+def test_malformed_request_on_a_keep_alive_connection_is_not_forwarded(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok, answer_on) as it:
-            answer = await it.ask(GET_SWARM + b"garbage\r\n\r\n" + GET_SWARM)
-            assert answer.startswith(OK)
-            assert error_of(answer.removeprefix(OK)) == (400, "malformed HTTP request")
+        async with front(respond_once, respond_keep_alive) as it:
+            response = await it.send(GET_SWARM + b"garbage\r\n\r\n" + GET_SWARM)
+            assert response.startswith(OK)
+            assert error_of(response.removeprefix(OK)) == (400, "malformed HTTP request")
             assert it.heads == [("own", GET_SWARM)]
 
     run(scenario())
 
 
-def test_an_answer_without_a_length_is_the_last(run: Run) -> None:
+def test_response_without_a_length_closes_the_connection(run: Run) -> None:
     stream = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nline\n"
 
     async def follow(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -69,54 +69,54 @@ def test_an_answer_without_a_length_is_the_last(run: Run) -> None:
             await writer.drain()
 
     async def scenario() -> None:
-        async with front(answer_ok, follow) as it:
-            assert await it.ask(GET_SWARM) == stream
+        async with front(respond_once, follow) as it:
+            assert await it.send(GET_SWARM) == stream
 
     run(scenario())
 
 
-def test_a_kept_connection_ends_when_nothing_comes(run: Run) -> None:
+def test_idle_connection_times_out(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok, answer_on, kept_s=0.02) as it:
-            assert await it.ask(GET_SWARM) == OK
+        async with front(respond_once, respond_keep_alive, keep_alive_timeout_s=0.02) as it:
+            assert await it.send(GET_SWARM) == OK
             await it.ended.wait()
 
     run(scenario())
 
 
-def test_a_kept_connection_does_not_hold_up_the_end(run: Run) -> None:
+def test_idle_connection_does_not_delay_shutdown(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok, answer_on) as it:
+        async with front(respond_once, respond_keep_alive) as it:
             reader, writer = await it.connect()
             writer.write(GET_SWARM)
             await reader.readexactly(len(OK))
-            await it.proxy.close(grace_s=2 * DEADLINE_S)
+            await it.proxy.close(grace_s=2 * TIMEOUT_S)
             assert await reader.read() == b""
             writer.close()
 
     run(scenario())
 
 
-def test_kept_connections_make_room_for_new_ones(run: Run) -> None:
+def test_idle_connections_are_evicted_for_new_ones(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok, answer_on, max_connections=1) as it:
+        async with front(respond_once, respond_keep_alive, max_connections=1) as it:
             kept, first = await it.connect()
             first.write(GET_SWARM)
             await kept.readexactly(len(OK))
-            assert await it.ask(GET_INFO) == OK
+            assert await it.send(GET_INFO) == OK
             assert await kept.read() == b""
             first.close()
 
     run(scenario())
 
 
-def test_a_request_that_meets_the_end_is_answered_and_the_last(run: Run) -> None:
+def test_request_during_shutdown_is_served_with_connection_close(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok, answer_on) as it:
+        async with front(respond_once, respond_keep_alive) as it:
             reader, writer = await it.connect()
             writer.write(GET_SWARM)
             await reader.readexactly(len(OK))
-            closing = asyncio.create_task(it.proxy.close(grace_s=DEADLINE_S))
+            closing = asyncio.create_task(it.proxy.close(grace_s=TIMEOUT_S))
             await asyncio.sleep(0)
             writer.write(GET_SWARM)
             head, _, body = (await reader.read()).partition(b"\r\n\r\n")
@@ -128,9 +128,9 @@ def test_a_request_that_meets_the_end_is_answered_and_the_last(run: Run) -> None
     run(scenario())
 
 
-def test_an_empty_line_after_a_body_is_no_request(run: Run) -> None:
+def test_empty_line_after_a_body_is_ignored(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok, answer_on) as it:
+        async with front(respond_once, respond_keep_alive) as it:
             reader, writer = await it.connect()
             for request in (POST_SWARM + b"body\r\n", GET_SWARM):
                 writer.write(request)
@@ -140,9 +140,9 @@ def test_an_empty_line_after_a_body_is_no_request(run: Run) -> None:
     run(scenario())
 
 
-def test_a_request_that_begins_late_has_its_own_time(run: Run) -> None:
+def test_later_request_gets_a_fresh_header_timeout(run: Run) -> None:
     async def scenario() -> None:
-        async with front(answer_ok, answer_on, kept_s=0.5) as it:
+        async with front(respond_once, respond_keep_alive, keep_alive_timeout_s=0.5) as it:
             reader, writer = await it.connect()
             writer.write(GET_SWARM)
             await reader.readexactly(len(OK))
@@ -155,15 +155,15 @@ def test_a_request_that_begins_late_has_its_own_time(run: Run) -> None:
     run(scenario())
 
 
-def test_a_client_that_ends_its_stream_after_the_request_is_answered(run: Run) -> None:
-    """As `socat` does with what it reads from a pipe."""
+def test_half_closed_client_receives_its_response(run: Run) -> None:
+    """`socat` half-closes like this when it reads from a pipe."""
 
-    async def answer_late(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def respond_late(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await asyncio.sleep(0.05)
-        await answer_on(reader, writer)
+        await respond_keep_alive(reader, writer)
 
     async def scenario() -> None:
-        async with front(answer_ok, answer_late) as it:
+        async with front(respond_once, respond_late) as it:
             reader, writer = await it.connect()
             writer.write(GET_SWARM)
             writer.write_eof()
@@ -173,16 +173,16 @@ def test_a_client_that_ends_its_stream_after_the_request_is_answered(run: Run) -
     run(scenario())
 
 
-def test_a_client_that_left_before_the_answer_does_not_keep_the_backend(run: Run) -> None:
-    async def answer_never(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+def test_client_disconnect_before_the_response_releases_the_backend(run: Run) -> None:
+    async def never_respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read()
 
     async def scenario() -> None:
-        async with front(answer_ok, answer_never, linger_s=0.05) as it:
+        async with front(respond_once, never_respond, linger_s=0.05) as it:
             _, writer = await it.connect()
             writer.write(GET_SWARM)
             writer.close()
-            async with asyncio.timeout(DEADLINE_S / 2):
+            async with asyncio.timeout(TIMEOUT_S / 2):
                 await it.ended.wait()
 
     run(scenario())
