@@ -6,7 +6,7 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from orchestrator.interfaces import Store
-from orchestrator.manager.access_rules import LEADERS_PATHS, STRANGERS_PATHS, check_membership, check_role
+from orchestrator.manager.access_rules import LEADER_PATHS, PUBLIC_PATHS, check_membership, check_role
 from orchestrator.model.errors import Forbidden, Unavailable
 from orchestrator.model.session import REDIRECT_HEADER
 from orchestrator.pki.authority import PeerIdentity, peer_identity
@@ -15,7 +15,7 @@ NO_CERTIFICATE = "a swarm certificate is required"
 
 
 class Access:
-    """One manager's. `find_leader`: see `LeaderWatch.catch_up`."""
+    """One manager's authorization middleware. For `find_leader`, see `LeaderWatch.catch_up`."""
 
     def __init__(self, store: Store, find_leader: Callable[[], Awaitable[bool]]) -> None:
         self._store = store
@@ -23,30 +23,30 @@ class Access:
 
     @web.middleware
     async def check(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        """Hand the request on, or answer 403, or 421 with the leader's address if it is for the leader."""
+        """Call the handler, or return 403, or 421 with the leader's address if only the leader serves the path."""
         path = request.path
         try:
-            peer = None if path in STRANGERS_PATHS else _certified(request)
+            peer = None if path in PUBLIC_PATHS else _authenticated_peer(request)
             if peer is not None:
                 check_role(peer.role, path)
-            # Before the membership: the other managers' replicas may lag, and lack a node that is a member.
-            if path in LEADERS_PATHS and (elsewhere := await self._elsewhere(path)) is not None:
-                return elsewhere
+            # Redirect before checking membership: a follower's replica may lag, and lack a node that is a member.
+            if path in LEADER_PATHS and (redirect := await self._redirect(path)) is not None:
+                return redirect
             if peer is not None:
                 check_membership(self._store.state, peer.node_id, path)
         except Forbidden as error:
             return web.Response(status=403, text=str(error))
         return await handler(request)
 
-    async def _elsewhere(self, path: str) -> web.Response | None:
-        """The answer of a manager that does not lead; None from the leader."""
+    async def _redirect(self, path: str) -> web.Response | None:
+        """A follower's redirect to the leader; None on the leader."""
         try:
-            # A deposed leader must not give a demoted node a manager's certificate. In a session each message has the
-            # leader's term, so the other managers need not be asked when all agents come at once.
+            # A deposed leader must not issue a manager certificate to a demoted node. Sessions skip the quorum check,
+            # which matters when all agents reconnect at once: each session message carries the leader's term.
             leads = self._store.is_leader if path == "/session" else await self._find_leader()
             leader = self._store.leader_address
         except Unavailable:
-            # Nodes ask again, and others, if no leader is named.
+            # Without a leader's address, the node retries with other managers.
             leads, leader = False, None
         if leads:
             return None
@@ -55,10 +55,10 @@ class Access:
 
 
 def node_id_of(request: web.Request) -> str:
-    return _certified(request).node_id
+    return _authenticated_peer(request).node_id
 
 
-def _certified(request: web.Request) -> PeerIdentity:
+def _authenticated_peer(request: web.Request) -> PeerIdentity:
     transport = request.transport
     peer = peer_identity(transport.get_extra_info("ssl_object")) if transport else None
     if peer is None:

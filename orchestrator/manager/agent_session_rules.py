@@ -18,50 +18,52 @@ from orchestrator.model.task import Task
 from orchestrator.state.cluster_state import ClusterState
 
 _REPORTED = ("status", "state_since", "running_since", "updated_at", "version")
-_orders_of = attrgetter(*(each.name for each in fields(Task) if each.name not in _REPORTED))
-"""All of a task but what its own agent has brought about."""
+_manager_fields_of = attrgetter(*(each.name for each in fields(Task) if each.name not in _REPORTED))
+"""Gets all fields of a task except those that result from its own agent's reports."""
 
 
 class AgentSession(Struct, eq=False):
-    """What the agent of a session has, once it has read all that was sent."""
+    """The agent's view of its assignments, once it has read every message sent so far."""
 
     node_id: str
     assembly: Assembly | None = None
-    """Of an older agent, which takes no differences: it is sent all that it was told, put together here."""
+    """For an older agent that does not support deltas: assembles the full assignments that it is sent instead."""
     _version: int = 0
-    """`Catalog.version` when it was told last."""
+    """`Catalog.version` at the last update."""
     unchanged: tuple[int, int] = (-1, -1)
-    """The first and the last network revision that have just what was sent last, as far as the node is concerned."""
+    """The first and last network revision in which this node's configuration equals the one last sent."""
     _services: dict[str, int] = field(default_factory=dict)
-    """Version by id."""
+    """The version last sent, by service id."""
     _nodes: int = 0
     _tasks: dict[str, Task] = field(default_factory=dict)
-    """As they were sent, by id."""
+    """The task last sent, by id."""
     _rest: Assignments | None = None
 
     @staticmethod
     def begun_with(hello: Hello) -> "AgentSession":
-        """The session that begins with this message."""
+        """Create the session that `hello` opens."""
         return AgentSession(hello.node_id, None if hello.takes_differences else Assembly(hello.node_id, hello.address))
 
     def next(
         self, catalog: Catalog, state: ClusterState, rest_for: Callable[[str], Assignments], *, is_period_over: bool
     ) -> Difference | None:
-        """What has changed; None if nothing has and the agent need not hear that the leader lives.
+        """The next delta; None if nothing has changed and no heartbeat is due.
 
-        `rest_for` gives the node's assignments without tasks, peers, services and the names of others.
+        `rest_for` returns the node's assignments without tasks, peers, services and other nodes' DNS names.
         """
-        if not catalog.is_known:
+        if not catalog.is_consistent:
             return None
         tasks: tuple[Task, ...] = ()
-        gone: tuple[str, ...] = ()
+        removed: tuple[str, ...] = ()
         rest, before = None, self._rest
         if before is None or catalog.has_node_changed_since(self.node_id, self._version):
-            tasks, gone = self._next_tasks(state)
+            tasks, removed = self._next_tasks(state)
             rest = rest_for(self.node_id)
             self._rest, rest = rest, None if rest == before else rest
-        has_moved = rest is not None and (before is None or rest.network.networks != before.network.networks)
-        services = self._next_services(catalog, has_moved=has_moved)
+        have_networks_changed = rest is not None and (
+            before is None or rest.network.networks != before.network.networks
+        )
+        services = self._next_services(catalog, have_networks_changed=have_networks_changed)
         nodes = None
         if self._nodes != catalog.nodes.version:
             nodes, self._nodes = catalog.nodes.change_since(self._nodes), catalog.nodes.version
@@ -69,11 +71,11 @@ class AgentSession(Struct, eq=False):
         since = self.unchanged[0]
         # Before it stops a task, the agent waits for the revision that withdrew it.
         is_awaited = any(task.withdrawn_revision > since for task in self._tasks.values())
-        if tasks or gone or rest or services or nodes or is_awaited:
+        if tasks or removed or rest or services or nodes or is_awaited:
             self.unchanged = (catalog.revision, catalog.revision)
-            return Difference(catalog.revision, self._checksum, services, nodes, tasks, gone, rest)
+            return Difference(catalog.revision, self._checksum, services, nodes, tasks, removed, rest)
         self.unchanged = (since, catalog.revision)
-        # With the revision that the agent knows, so that its node need not touch its kernel.
+        # A heartbeat repeats the revision that the agent has, so that it need not reprogram the kernel.
         return Difference(since, self._checksum) if is_period_over else None
 
     @property
@@ -82,35 +84,35 @@ class AgentSession(Struct, eq=False):
 
     def _next_tasks(self, state: ClusterState) -> tuple[tuple[Task, ...], tuple[str, ...]]:
         assigned = {task.id: task for task in tasks_for(state, self.node_id)}
-        news = {key: task for key, task in assigned.items() if not _is_known(task, self._tasks.get(key))}
-        gone = tuple(task_id for task_id in self._tasks if task_id not in assigned)
-        for task_id in gone:
+        updates = {key: task for key, task in assigned.items() if not _is_up_to_date(task, self._tasks.get(key))}
+        removed = tuple(task_id for task_id in self._tasks if task_id not in assigned)
+        for task_id in removed:
             del self._tasks[task_id]
-        self._tasks.update(news)
-        return tuple(news.values()), gone
+        self._tasks.update(updates)
+        return tuple(updates.values()), removed
 
-    def _next_services(self, catalog: Catalog, *, has_moved: bool) -> tuple[ServiceChange, ...]:
-        """`has_moved`: the node carries other networks than before, so any service may concern it."""
-        changed = None if has_moved else catalog.services_changed_since(self._version)
+    def _next_services(self, catalog: Catalog, *, have_networks_changed: bool) -> tuple[ServiceChange, ...]:
+        """The service deltas. If the node's set of networks has changed, every service is checked."""
+        changed = None if have_networks_changed else catalog.services_changed_since(self._version)
         if changed is None:
             changed = dict.fromkeys((*self._services, *catalog.services))
-        news = []
+        updates = []
         for service_id in changed:
             service, known = catalog.services.get(service_id), self._services.get(service_id, 0)
-            if service is not None and self._concerns(service):
+            if service is not None and self._is_relevant(service):
                 if service.version != known:
-                    news.append(service.change_since(known))
+                    updates.append(service.change_since(known))
                     self._services[service_id] = service.version
             elif known:
-                news.append(ServiceChange(service_id))
+                updates.append(ServiceChange(service_id))
                 del self._services[service_id]
-        return tuple(news)
+        return tuple(updates)
 
-    def _concerns(self, service: CatalogService) -> bool:
-        carried = self._rest.network.networks if self._rest else ()
-        return service.is_published or any(network.network_id in service.networks for network in carried)
+    def _is_relevant(self, service: CatalogService) -> bool:
+        attached = self._rest.network.networks if self._rest else ()
+        return service.is_published or any(network.network_id in service.networks for network in attached)
 
 
-def _is_known(task: Task, sent: Task | None) -> bool:
-    """Whether the agent needs no word of the task: at most what it reported itself has changed since."""
-    return sent is not None and (task is sent or _orders_of(task) == _orders_of(sent))
+def _is_up_to_date(task: Task, sent: Task | None) -> bool:
+    """Whether the agent's copy of the task is current, apart from changes that the agent reported itself."""
+    return sent is not None and (task is sent or _manager_fields_of(task) == _manager_fields_of(sent))

@@ -6,79 +6,79 @@ they are few. A handshake costs a manager a millisecond or two, so an unknown ad
 
 from msgspec import Struct, field
 
-STRANGERS_MAX = 128
-STRANGERS_PER_ADDRESS_MAX = 16
+UNAUTHENTICATED_MAX = 128
+UNAUTHENTICATED_PER_ADDRESS_MAX = 16
 PER_MEMBER_MAX = 256
-"""More than a manager's pool of forwarded requests (100) and its own session."""
+"""More than a manager's connection pool for forwarded requests (100), plus its own session."""
 BURST = 32
 PER_SECOND = 10.0
-"""Connections of an address that is no node's: at once, and lastingly."""
-REMEMBERED_MAX = 4096
-"""Addresses whose pace is known."""
+"""The token bucket for new connections from a non-member address: its size and refill rate."""
+BUCKETS_MAX = 4096
+"""The maximum number of token buckets."""
 
 
-class _Pace(Struct):
-    left: float
-    at: float
+class _TokenBucket(Struct):
+    tokens: float
+    updated_at: float
 
 
 class ConnectionLimits(Struct):
     """Counts the connections of one port."""
 
-    strangers: dict[str, int] = field(default_factory=dict)
-    """Address -> connections that have shown no certificate."""
-    members: dict[str, int] = field(default_factory=dict)
-    """Address -> connections of members."""
-    _paces: dict[str, _Pace] = field(default_factory=dict)
+    unauthenticated: dict[str, int] = field(default_factory=dict)
+    """Unauthenticated connections, by address."""
+    authenticated: dict[str, int] = field(default_factory=dict)
+    """Authenticated connections, by address."""
+    _buckets: dict[str, _TokenBucket] = field(default_factory=dict)
 
-    def arrive(self, address: str, now: float, *, is_node: bool) -> bool:
-        """Whether a connection from there may begin its handshake; `is_node`: a member has this address.
+    def admit(self, address: str, now: float, *, is_node: bool) -> bool:
+        """Whether a connection from the address may start its handshake. `is_node`: the address belongs to a member.
 
-        One that may counts as a stranger's until it is recognised. `now` in seconds, by a clock that nobody sets.
+        An admitted connection counts as unauthenticated until `authenticate` is called. `now` is monotonic, in seconds.
         """
-        count = self.strangers.get(address, 0)
+        count = self.unauthenticated.get(address, 0)
         if is_node:
-            if count + self.members.get(address, 0) >= PER_MEMBER_MAX:
+            if count + self.authenticated.get(address, 0) >= PER_MEMBER_MAX:
                 return False
         elif (
-            count >= STRANGERS_PER_ADDRESS_MAX
-            or sum(self.strangers.values()) >= STRANGERS_MAX
-            or not self._in_pace(address, now)
+            count >= UNAUTHENTICATED_PER_ADDRESS_MAX
+            or sum(self.unauthenticated.values()) >= UNAUTHENTICATED_MAX
+            or not self._take_token(address, now)
         ):
             return False
-        self.strangers[address] = count + 1
+        self.unauthenticated[address] = count + 1
         return True
 
-    def recognise(self, address: str) -> None:
-        """The connection has turned out to be a member's."""
-        _decrement(self.strangers, address)
-        self.members[address] = self.members.get(address, 0) + 1
+    def authenticate(self, address: str) -> None:
+        """Count a connection as authenticated."""
+        _decrement(self.unauthenticated, address)
+        self.authenticated[address] = self.authenticated.get(address, 0) + 1
 
-    def leave(self, address: str, *, is_member: bool) -> None:
-        """The connection has ended."""
-        _decrement(self.members if is_member else self.strangers, address)
+    def release(self, address: str, *, is_member: bool) -> None:
+        """Stop counting a closed connection."""
+        _decrement(self.authenticated if is_member else self.unauthenticated, address)
 
-    def _in_pace(self, address: str, now: float) -> bool:
-        pace = self._paces.get(address)
-        if pace is None:
-            self._make_room(now)
-            pace = self._paces[address] = _Pace(BURST, now)
-        pace.left = min(BURST, pace.left + (now - pace.at) * PER_SECOND)
-        pace.at = now
-        if pace.left < 1:
+    def _take_token(self, address: str, now: float) -> bool:
+        bucket = self._buckets.get(address)
+        if bucket is None:
+            self._evict_buckets(now)
+            bucket = self._buckets[address] = _TokenBucket(BURST, now)
+        bucket.tokens = min(BURST, bucket.tokens + (now - bucket.updated_at) * PER_SECOND)
+        bucket.updated_at = now
+        if bucket.tokens < 1:
             return False
-        pace.left -= 1
+        bucket.tokens -= 1
         return True
 
-    def _make_room(self, now: float) -> None:
-        """Forget who has been quiet for long enough; if nobody was, the one known longest."""
-        if len(self._paces) < REMEMBERED_MAX:
+    def _evict_buckets(self, now: float) -> None:
+        """At the size limit, evict the buckets that have refilled, or else the oldest bucket."""
+        if len(self._buckets) < BUCKETS_MAX:
             return
-        for address, pace in list(self._paces.items()):
-            if now - pace.at > BURST / PER_SECOND:
-                del self._paces[address]
-        if len(self._paces) >= REMEMBERED_MAX:
-            del self._paces[next(iter(self._paces))]
+        for address, bucket in list(self._buckets.items()):
+            if now - bucket.updated_at > BURST / PER_SECOND:
+                del self._buckets[address]
+        if len(self._buckets) >= BUCKETS_MAX:
+            del self._buckets[next(iter(self._buckets))]
 
 
 def _decrement(counts: dict[str, int], address: str) -> None:

@@ -36,30 +36,30 @@ UNKNOWN = -1
 SHUTTING_DOWN = "the machine is shutting down"
 
 Proposals = Iterator[Sequence[Action]]
-"""Batches to commit, one after another. An action that the state refuses is left out, and the others count."""
+"""Batches to commit in order. An action that the state rejects is skipped without affecting the others."""
 
 
 class Observations:
-    """What the leader last heard from each node: kept in memory, and learned anew by each leader."""
+    """Each node's latest report to the leader. Kept in memory, and rebuilt by each new leader."""
 
     def __init__(self) -> None:
         self.by_node: dict[str, NodeObservation] = {}
-        """A node that was not heard since this manager leads is absent."""
+        """A node that has not reported during this term is absent."""
         self._levels: dict[str, int] = {}
 
-    def note_level(self, node_id: str, level: int) -> None:
-        """Note which changes the node's version understands: see `state/levels.py`."""
+    def record_level(self, node_id: str, level: int) -> None:
+        """Record the feature level that the node supports: see `state/levels.py`."""
         self._levels[node_id] = level
 
     def level_of(self, node_id: str) -> int | None:
-        """What `note_level` noted; None for a node that has no session yet."""
+        """The node's feature level; None if it has not opened a session yet."""
         return self._levels.get(node_id)
 
     def heard(self, node_id: str, heartbeat: Heartbeat, now: float, period: float = 0.0) -> bool:
-        """Note a heartbeat; returns whether it says more than that the node lives.
+        """Record a heartbeat; returns whether anything but its time differs from the previous one.
 
-        The node is to be heard again within `period` seconds. A changed period is news too: a decider that waits for
-        the node to fall silent still waits by the old one.
+        The next heartbeat is due within `period` seconds. A new period also counts as a change, because a decider's
+        timer for the node is still based on the old period.
         """
         before = self.by_node.get(node_id)
         self.by_node[node_id] = replace(
@@ -75,11 +75,11 @@ class Observations:
         )
         if before is None or before.resolved != heartbeat.resolved:
             return True
-        said = (heartbeat.revision, heartbeat.flows, period, heartbeat.memory is None)
-        return (before.revision, before.flows, before.period, before.memory is None) != said
+        reported = (heartbeat.revision, heartbeat.flows, period, heartbeat.memory is None)
+        return (before.revision, before.flows, before.period, before.memory is None) != reported
 
-    def note_hello(self, node_id: str, hello: Hello) -> None:
-        """Note what a node says once a session: the networks that its interfaces are on, and what it counts."""
+    def record_hello(self, node_id: str, hello: Hello) -> None:
+        """Record what a node reports once per session: its host subnets and its capabilities."""
         self.by_node[node_id] = replace(
             self.by_node[node_id],
             subnets=hello.subnets,
@@ -87,41 +87,41 @@ class Observations:
             counts_all_askers=hello.counts_all_askers,
         )
 
-    def note_machine(self, node_id: str, asked_at: float, machine: Machine | None) -> bool:
-        """Note what the machine of a silent node answers, None if it is not asked; returns whether that is news.
+    def note_machine(self, node_id: str, probed_at: float, machine: Machine | None) -> bool:
+        """Record the result of probing a silent node's host, or None if not probed; returns whether it has changed.
 
-        The node's next heartbeat ends it.
+        The node's next heartbeat clears the result.
         """
-        seen = self.by_node.get(node_id) or NodeObservation(0.0)
-        # A daemon that listens again is about to be heard.
-        lacks_daemon = machine is Machine.REFUSES or (machine is Machine.CONNECTS and seen.lacks_daemon)
-        noted = replace(seen, machine=machine, lacks_daemon=lacks_daemon)
-        if seen.last_heard >= asked_at or noted == seen:
+        observation = self.by_node.get(node_id) or NodeObservation(0.0)
+        # A daemon that listens again counts as restarting until its first heartbeat.
+        lacks_daemon = machine is Machine.REFUSES or (machine is Machine.CONNECTS and observation.lacks_daemon)
+        updated = replace(observation, machine=machine, lacks_daemon=lacks_daemon)
+        if observation.last_heard >= probed_at or updated == observation:
             return False
-        self.by_node[node_id] = noted
+        self.by_node[node_id] = updated
         return True
 
-    def keeps_up(self, node_id: str, unchanged: tuple[int, int]) -> bool:
-        """Take every revision in that span for the last one, if the node has said one of them; returns whether it has.
+    def fast_forward(self, node_id: str, unchanged: tuple[int, int]) -> bool:
+        """Advance the node's acknowledged revision to the end of `unchanged` if it is in that range; True if advanced.
 
-        They are the same to the node, so it is not told of them one by one.
+        All revisions in the range are identical for the node, so they are not sent to it.
         """
-        seen = self.by_node.get(node_id)
-        if seen is None or not unchanged[0] <= seen.revision < unchanged[1]:
+        observation = self.by_node.get(node_id)
+        if observation is None or not unchanged[0] <= observation.revision < unchanged[1]:
             return False
-        self.by_node[node_id] = replace(seen, revision=unchanged[1])
+        self.by_node[node_id] = replace(observation, revision=unchanged[1])
         return True
 
     def forget(self) -> None:
-        """A new term of office begins: nothing has been heard in it yet."""
+        """Discard all observations at the start of a new term."""
         self.by_node.clear()
         self._levels.clear()
 
 
 class Dispatch:
-    """The sessions of one leader. `state` and `now` give what they are at the moment of the call.
+    """The sessions of one leader. `state` and `now` return the current state and time.
 
-    `complete` adds to a node's assignments what the state alone does not give: it takes a manager's keys and addresses.
+    `complete` adds the parts of a node's assignments that need a manager's keys and addresses in addition to the state.
     """
 
     def __init__(
@@ -144,81 +144,81 @@ class Dispatch:
 
     @property
     def heartbeat_period(self) -> float:
-        """Seconds within which each side of a session is to be heard."""
+        """The maximum interval between messages in each direction of a session, in seconds."""
         return self._state().settings.beat
 
     def follow(self) -> bool:
-        """Take note of the state, for all sessions at once; to be called until it returns true, before they are told.
+        """Update the catalog that all sessions share. Call this until it returns True before sending assignments.
 
-        It does a part of the work at a time, so that an event loop can do something else in between.
+        Each call processes one chunk, so that the caller can yield to the event loop in between.
         """
         return self._catalog.follow(self._state())
 
     def next_assignments(self, session: AgentSession, *, is_period_over: bool) -> Assignments | Difference | None:
-        """What to send now: what has changed, or once a period anything at all. None: nothing."""
+        """The message to send now: the changes, or a heartbeat once per period. None if nothing is due."""
         difference = session.next(self._catalog, self._state(), self._rest_for, is_period_over=is_period_over)
         self._unchanged[session.node_id] = session.unchanged
-        if self._observations.keeps_up(session.node_id, session.unchanged):
+        if self._observations.fast_forward(session.node_id, session.unchanged):
             self._wake_deciders()
         if difference is None or session.assembly is None:
             return difference
         return session.assembly.take(difference)
 
     def greet(self, node_id: str, hello: Hello) -> Proposals:
-        """Take the first message of a session, which `begins_session` has let pass."""
-        self._observations.note_level(node_id, hello.level)
+        """Register a session from its first message, which `is_valid_hello` has validated."""
+        self._observations.record_level(node_id, hello.level)
         yield (DescribeNode(node_id, hello.description, hello.address),)
-        yield from self._note_shutdown(node_id, hello.is_shutting_down)
-        yield from self._take_statuses(node_id, hello.statuses)
-        # Last: a node that was heard may be called ready, and its tasks must be known by then.
-        self._hear(node_id, Heartbeat(hello.revision, hello.flows))
-        self._observations.note_hello(node_id, hello)
+        yield from self._record_shutdown(node_id, hello.is_shutting_down)
+        yield from self._record_statuses(node_id, hello.statuses)
+        # This comes last: a heartbeat can make the node READY, and its task statuses must be committed by then.
+        self._handle_heartbeat(node_id, Heartbeat(hello.revision, hello.flows))
+        self._observations.record_hello(node_id, hello)
 
     def receive(self, node_id: str, message: AgentMessage) -> Proposals:
-        """Take a later message: a heartbeat, statuses or a new certificate. All others mean nothing here."""
+        """Handle a heartbeat, a status report or a certificate report. Other messages are ignored."""
         if isinstance(message, Heartbeat):
-            self._hear(node_id, message)
+            self._handle_heartbeat(node_id, message)
         elif isinstance(message, StatusReport):
-            yield from self._take_statuses(node_id, message.statuses)
+            yield from self._record_statuses(node_id, message.statuses)
         elif isinstance(message, Certified):
-            yield from self._note_trust(node_id, message.trust)
+            yield from self._record_trust(node_id, message.trust)
 
-    def _hear(self, node_id: str, heartbeat: Heartbeat) -> None:
+    def _handle_heartbeat(self, node_id: str, heartbeat: Heartbeat) -> None:
         if heartbeat.revision > self._state().network_revision:
-            # It comes from a history that this manager lacks, as after an old copy of its folder was put back by hand.
+            # The revision comes from a log that this manager lacks, for example after a restore from an old backup.
             heartbeat = replace(heartbeat, revision=UNKNOWN)
         since, until = self._unchanged.get(node_id, (0, 0))
         if since <= heartbeat.revision < until:
             heartbeat = replace(heartbeat, revision=until)
-        is_news = self._observations.heard(node_id, heartbeat, self._now(), self.heartbeat_period)
+        has_changed = self._observations.heard(node_id, heartbeat, self._now(), self.heartbeat_period)
         node = self._state().nodes.get(node_id)
-        if is_news or node is None or not node.is_ready:
+        if has_changed or node is None or not node.is_ready:
             self._wake_deciders()
 
-    def _take_statuses(self, node_id: str, statuses: Sequence[tuple[str, TaskStatus]]) -> Proposals:
+    def _record_statuses(self, node_id: str, statuses: Sequence[tuple[str, TaskStatus]]) -> Proposals:
         tasks = self._state().tasks
-        news = [
+        reports = [
             ReportTaskStatus(task_id, status)
             for task_id, status in statuses
             if task_id in tasks and tasks[task_id].node_id == node_id and tasks[task_id].status != status
         ]
-        if news:
-            yield news
+        if reports:
+            yield reports
 
-    def _note_shutdown(self, node_id: str, is_shutting_down: bool) -> Proposals:
-        """The first hello after a boot does not say it any more, so the node then takes tasks again."""
+    def _record_shutdown(self, node_id: str, is_shutting_down: bool) -> Proposals:
+        """Record the shutdown flag. The first hello after a boot clears it, so the node accepts tasks again."""
         state = self._state()
         node = state.nodes.get(node_id)
         if state.level >= SHUTDOWNS and node is not None and node.is_shutting_down != is_shutting_down:
             yield (NoteShutdown(node_id, is_shutting_down, SHUTTING_DOWN if is_shutting_down else ""),)
 
-    def _note_trust(self, node_id: str, trust: NodeTrust) -> Proposals:
+    def _record_trust(self, node_id: str, trust: NodeTrust) -> Proposals:
         node = self._state().nodes.get(node_id)
         if node is not None:
             yield (DescribeNode(node_id, replace(node.description, trust=trust), node.address),)
 
     def _rest_for(self, node_id: str) -> Assignments:
-        """The node's assignments without all that `Difference` has in fields of its own."""
+        """The node's assignments without the parts for which `Difference` has separate fields."""
         state = self._state()
         node = state.nodes.get(node_id)
         assignments = Assignments(
@@ -239,7 +239,7 @@ def _may_shut_down(state: ClusterState, node: Node | None) -> bool:
 
 
 def merged(messages: Sequence[AgentMessage]) -> tuple[AgentMessage, ...]:
-    """The messages in order, but consecutive reports as one: of several statuses of a task the last counts."""
+    """Coalesce consecutive status reports, keeping each task's last status. Message order is preserved."""
     found: list[AgentMessage] = []
     for message in messages:
         if found and isinstance(message, StatusReport) and isinstance(found[-1], StatusReport):
@@ -249,8 +249,8 @@ def merged(messages: Sequence[AgentMessage]) -> tuple[AgentMessage, ...]:
     return tuple(found)
 
 
-def begins_session(node_id: str, message: object) -> bool:
-    """Whether the message is the node's own hello, with addresses in it: they go into every node's kernel."""
+def is_valid_hello(node_id: str, message: object) -> bool:
+    """Whether the message is this node's hello, with valid addresses: every node programs them into its kernel."""
     if not isinstance(message, Hello) or message.node_id != node_id:
         return False
     return all(is_ipv4(address) for address in (message.address, message.description.data_path or message.address))

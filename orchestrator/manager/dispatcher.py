@@ -1,6 +1,6 @@
 """The leader's end of the agent sessions: one WebSocket per agent, driven by `dispatch_rules`.
 
-Only the leader holds sessions. When it stops leading it closes them, and the agents look for the next leader. A leader
+Only the leader holds sessions. When it stops leading it closes them, and the agents connect to the next one. A leader
 may not know that it was deposed: every message carries its term, and agents that have seen a later term reject it.
 """
 
@@ -19,7 +19,7 @@ from orchestrator.interfaces import SecretVault, Store
 from orchestrator.manager.access import node_id_of
 from orchestrator.manager.agent_session_rules import AgentSession
 from orchestrator.manager.attachment_broker import AttachmentBroker
-from orchestrator.manager.dispatch_rules import Dispatch, Observations, Proposals, begins_session, merged
+from orchestrator.manager.dispatch_rules import Dispatch, Observations, Proposals, is_valid_hello, merged
 from orchestrator.manager.group_commit import GroupCommit
 from orchestrator.manager.log_broker import LogBroker
 from orchestrator.manager.node_settings import NodeSettings
@@ -32,12 +32,12 @@ from orchestrator.state.codec import MessageEncoder, decode_message
 
 logger = logging.getLogger(__name__)
 
-NOTHING_CAN_BE_SENT = "cannot send assignments node=%s"
+SEND_FAILED = "cannot send assignments node=%s"
 
 HELLO_DEADLINE_S = 5.0
 OPENING_MAX = 4
 REPORTS_MAX = 1000
-"""Of one agent that wait to be committed. After that nothing more is read from it."""
+"""The queue limit for one agent's uncommitted reports. A full queue applies backpressure to its socket."""
 
 
 class _Connection(Struct, eq=False):
@@ -45,7 +45,7 @@ class _Connection(Struct, eq=False):
     socket: web.WebSocketResponse
     outbox: Outbox = field(default_factory=Outbox)
     reports: asyncio.Queue[AgentMessage] = field(default_factory=lambda: asyncio.Queue(REPORTS_MAX))
-    """What is yet to be committed."""
+    """Reports that are not committed yet."""
 
     @property
     def node_id(self) -> str:
@@ -72,18 +72,18 @@ class Dispatcher:
             complete=NodeSettings(store, vault, manager_addresses).complete,
             wake_deciders=wake_leader_loop,
         )
-        self._rounds = Rounds(self._dispatch.follow, self._looks_for_news)
+        self._rounds = Rounds(self._dispatch.follow, self._update_callbacks)
         self._commits = GroupCommit(store)
-        self._encoding = MessageEncoder()
+        self._encoder = MessageEncoder()
         self._connections: dict[str, _Connection] = {}
         self._opening: dict[str, int] = {}
-        """Node id -> connections that have not yet said who they are."""
+        """By node id: the number of connections that have not sent their hello yet."""
         self.log_broker = LogBroker(self._send_to)
         self.attachment_broker = AttachmentBroker(self._send_to)
         self._background: set[asyncio.Future[Any]] = set()
 
     async def run(self) -> None:
-        """Keep all agents at the newest state; end their sessions when this manager stops leading."""
+        """Keep all agents up to date; close their sessions when this manager loses leadership."""
         unsubscribe = self._store.subscribe(self._state_changed)
         try:
             await self._rounds.run()
@@ -92,7 +92,7 @@ class Dispatcher:
             await self._end_sessions()
 
     async def handle_session(self, request: web.Request) -> web.StreamResponse:
-        """GET /session: the agent of the node whose certificate this is."""
+        """GET /session: serve the agent that the client certificate identifies."""
         node_id = node_id_of(request)
         if self._opening.get(node_id, 0) >= OPENING_MAX:
             return web.Response(status=429, text="too many sessions of this node are being opened")
@@ -107,24 +107,24 @@ class Dispatcher:
         node_id = connection.node_id
         previous = self._connections.pop(node_id, None)
         if previous is not None:
-            # In the background: a half-open connection takes its time to close.
+            # Close in the background: closing a half-open connection is slow.
             self._in_background(previous.socket.close(message=b"a newer session took over"))
         self._connections[node_id] = connection
         logger.info("session opened node=%s", node_id)
-        duties = [asyncio.create_task(duty(connection)) for duty in (self._keep_pushing, self._keep_committing)]
+        tasks = [asyncio.create_task(loop(connection)) for loop in (self._send_loop, self._commit_loop)]
         try:
             await self._commit(self._dispatch.greet(node_id, hello))
             self._rounds.request()
-            await self._listen(connection)
+            await self._receive_loop(connection)
         except (Unavailable, ValueError) as error:
-            # Without a majority, or after a message that makes no sense, the agent does better to try again.
+            # After a loss of quorum or a malformed message, the agent should reconnect.
             logger.warning("session aborted node=%s error=%s", node_id, error)
             await connection.socket.close()
         finally:
-            await end_duties(*duties)
+            await end_duties(*tasks)
             if self._connections.get(node_id) is connection:
                 del self._connections[node_id]
-            self.log_broker.lose_node(node_id)
+            self.log_broker.node_disconnected(node_id)
             logger.info("session ended node=%s", node_id)
 
     async def _receive_hello(self, node_id: str, socket: web.WebSocketResponse) -> Hello | None:
@@ -141,29 +141,29 @@ class Dispatcher:
             self._opening[node_id] -= 1
             if not self._opening[node_id]:
                 del self._opening[node_id]
-        if not isinstance(hello, Hello) or not begins_session(node_id, hello):
+        if not isinstance(hello, Hello) or not is_valid_hello(node_id, hello):
             logger.warning("rejected a session that did not identify itself as node %s", node_id)
             await socket.close(message=b"the first message must be this node's hello")
             return None
         return hello
 
-    async def _listen(self, connection: _Connection) -> None:
+    async def _receive_loop(self, connection: _Connection) -> None:
         async for received in connection.socket:
             if received.type not in (WSMsgType.BINARY, WSMsgType.TEXT):
                 return
             message = decode_message(received.data)
             if isinstance(message, LogFrame):
-                self.log_broker.take(connection.node_id, message)
+                self.log_broker.deliver(connection.node_id, message)
             elif isinstance(message, Attached):
-                self.attachment_broker.take(connection.node_id, message)
+                self.attachment_broker.deliver(connection.node_id, message)
             elif isinstance(message, Heartbeat):
-                # Nothing of it is committed, so it does not wait for the reports before it.
+                # A heartbeat commits nothing, so it bypasses the report queue.
                 await self._commit(self._dispatch.receive(connection.node_id, message))
             elif isinstance(message, AgentMessage):
                 await connection.reports.put(message)
 
-    async def _keep_committing(self, connection: _Connection) -> None:
-        """Commit what the agent reports, in order. What has come meanwhile is committed together."""
+    async def _commit_loop(self, connection: _Connection) -> None:
+        """Commit the agent's reports in order. Reports that arrive during a commit are batched."""
         try:
             while True:
                 reports = [await connection.reports.get()]
@@ -172,7 +172,7 @@ class Dispatcher:
                 for message in merged(reports):
                     await self._commit(self._dispatch.receive(connection.node_id, message))
         except Unavailable as error:
-            # The agent does better to try again: its next hello has all statuses.
+            # The agent should reconnect: its next hello contains all statuses.
             logger.warning("session aborted node=%s error=%s", connection.node_id, error)
             await connection.socket.close()
 
@@ -180,28 +180,28 @@ class Dispatcher:
         for actions in proposals:
             await self._commits.propose(actions)
 
-    async def _keep_pushing(self, connection: _Connection) -> None:
+    async def _send_loop(self, connection: _Connection) -> None:
         try:
             await self._push(connection)
         except Exception:
-            # Whatever it is: the agent would wait for assignments and never learn why none come.
-            logger.exception(NOTHING_CAN_BE_SENT, connection.node_id)
+            # Close on any error: otherwise the agent would wait for assignments indefinitely.
+            logger.exception(SEND_FAILED, connection.node_id)
             await connection.socket.close()
 
     async def _push(self, connection: _Connection) -> None:
-        """Send assignments when they changed, and once a heartbeat period so that the agent hears that we live."""
-        spoke_at = clock.monotonic()
+        """Send assignments when they change, and at least once per period as the leader's heartbeat."""
+        sent_at = clock.monotonic()
         while not connection.socket.closed:
-            due_at = spoke_at + self._dispatch.heartbeat_period
-            news = await connection.outbox.next(due_at)
-            if news is None:
+            due_at = sent_at + self._dispatch.heartbeat_period
+            update = await connection.outbox.next(due_at)
+            if update is None:
                 is_period_over = clock.monotonic() >= due_at
-                news = self._dispatch.next_assignments(connection.session, is_period_over=is_period_over)
-            if news is None:
+                update = self._dispatch.next_assignments(connection.session, is_period_over=is_period_over)
+            if update is None:
                 continue
             with connection.outbox.sending():
-                await self._send(connection, news)
-            spoke_at = clock.monotonic()
+                await self._send(connection, update)
+            sent_at = clock.monotonic()
 
     def _state_changed(self) -> None:
         if self._store.is_leader:
@@ -209,21 +209,21 @@ class Dispatcher:
         else:
             self._in_background(self._end_sessions())
 
-    def _looks_for_news(self) -> Iterator[Callable[[], bool]]:
-        """For each session: looks whether its agent is to be told something, and then has it sent."""
+    def _update_callbacks(self) -> Iterator[Callable[[], bool]]:
+        """Yield one callback per session, which queues the agent's pending update, if any."""
         for connection in list(self._connections.values()):
             if connection.node_id not in self._store.state.nodes:
                 self._in_background(connection.socket.close(message=b"the node was removed"))
-            yield partial(self._look_for_news, connection)
+            yield partial(self._queue_update, connection)
 
-    def _look_for_news(self, connection: _Connection) -> bool:
-        """Most changes concern few nodes, so the others' sessions are not even woken."""
+    def _queue_update(self, connection: _Connection) -> bool:
+        """Queue the agent's pending update. Most changes affect few nodes, so the other sessions are not woken."""
         try:
-            return connection.outbox.look(
+            return connection.outbox.fill(
                 lambda: self._dispatch.next_assignments(connection.session, is_period_over=False)
             )
         except Exception:
-            logger.exception(NOTHING_CAN_BE_SENT, connection.node_id)
+            logger.exception(SEND_FAILED, connection.node_id)
             self._in_background(connection.socket.close())
             return False
 
@@ -248,7 +248,7 @@ class Dispatcher:
             if term is None:
                 await connection.socket.close(message=b"this manager does not lead any more")
                 return
-            await connection.socket.send_bytes(self._encoding.encode(replace(message, term=term)))
+            await connection.socket.send_bytes(self._encoder.encode(replace(message, term=term)))
         except (ConnectionError, RuntimeError) as error:
             logger.info("session lost node=%s error=%s", connection.node_id, error)
             await connection.socket.close()

@@ -19,17 +19,17 @@ from orchestrator.interfaces import Store
 from orchestrator.model.errors import LostLeadership, NoLeader, Unavailable
 
 FORWARD_PREFIX = "/api"
-CONNECT_DEADLINE_S = 2.0
-ELECTION_PATIENCE_S = 2.0
-"""How long after the loss of a leader requests wait for the next one. Later ones are refused at once."""
-PATIENCE_S = 4.0
-"""How long in all a request looks for a leader: one that finds none is refused within 5 s."""
-DEPOSED_PAUSE_S = 0.05
-"""Before a request is tried again whose leader has lost its office."""
-FATE_PATIENCE_S = 3.0
-"""How long a manager that no longer leads may still say what became of a change. It learns that from its successor."""
-ASK_DEADLINE_S = 20.0
-_ASKED = aiohttp.ClientTimeout(total=ASK_DEADLINE_S, sock_connect=CONNECT_DEADLINE_S)
+CONNECT_TIMEOUT_S = 2.0
+ELECTION_WAIT_S = 2.0
+"""How long after the loss of a leader requests wait for a new one. Later requests fail immediately."""
+FIND_LEADER_TIMEOUT_S = 4.0
+"""The total time that a request spends finding a leader, so that it fails within 5 s without one."""
+DEPOSED_RETRY_DELAY_S = 0.05
+"""The delay before retrying a request whose leader was deposed."""
+WRITE_OUTCOME_TIMEOUT_S = 3.0
+"""How long to wait for a deposed leader to return a write's outcome, which it learns from its successor."""
+QUERY_TIMEOUT_S = 20.0
+_QUERY_TIMEOUT = aiohttp.ClientTimeout(total=QUERY_TIMEOUT_S, sock_connect=CONNECT_TIMEOUT_S)
 _SAFE_METHODS = ("GET", "HEAD")
 _HOP_BY_HOP = frozenset(
     ("connection", "keep-alive", "transfer-encoding", "te", "trailer", "upgrade", "host", "content-length")
@@ -37,64 +37,64 @@ _HOP_BY_HOP = frozenset(
 
 
 class LeaderWatch:
-    """Which manager leads, for those who wait for one. `close` it."""
+    """Tracks the current leader, for callers that wait for one. Call `close` when done."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
         self._lost_at = clock.monotonic()
-        """Or, while there is a leader, when the store last changed."""
+        """When the leader was lost; while there is a leader, when the store last changed."""
         self._has_leader = False
         self._changed = asyncio.Event()
-        self._unsubscribe = store.subscribe(self._look)
+        self._unsubscribe = store.subscribe(self._on_change)
 
     def close(self) -> None:
         self._unsubscribe()
 
     async def wait(self) -> str:
-        """Address of the leader, awaited while an election is likely. Raises `NoLeader`."""
+        """The leader's address; waits while an election is likely to be in progress. Raises `NoLeader`."""
         while (leader := self.leader) is None:
-            patience = self._lost_at + ELECTION_PATIENCE_S - clock.monotonic()
-            if not await wait_set(self._changed, max(patience, 0.0)):
+            remaining = self._lost_at + ELECTION_WAIT_S - clock.monotonic()
+            if not await wait_set(self._changed, max(remaining, 0.0)):
                 raise NoLeader
         return leader
 
     async def catch_up(self, *, follower_reads: bool = False) -> bool:
-        """Find the leader, and let the state catch up if it is this manager. Returns whether it is.
+        """Find the leader and, if it is this manager, wait for a read barrier. Returns whether this manager leads.
 
-        `follower_reads`: let a follower's state catch up, too. Raises `NoLeader`, and what else `Store.catch_up` does.
+        With `follower_reads`, a follower waits for the barrier too. Raises `NoLeader` and `Store.catch_up`'s errors.
         """
         try:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(FIND_LEADER_TIMEOUT_S):
                 while True:
                     await self.wait()
                     if not self._store.is_leader and not follower_reads:
                         return False
                     try:
-                        # A deposed leader that does not know it yet must not answer from its old state.
+                        # A leader that does not know yet that it was deposed must not serve stale reads.
                         await self._store.catch_up()
                     except NoLeader:
-                        # It was deposed meanwhile. Nothing has happened yet, so its successor can answer.
-                        await asyncio.sleep(DEPOSED_PAUSE_S)
+                        # The leader was deposed before the request had any effect, so its successor can serve it.
+                        await asyncio.sleep(DEPOSED_RETRY_DELAY_S)
                     else:
                         return self._store.is_leader
         except TimeoutError:
             raise NoLeader from None
 
-    async def wait_other(self, than: str) -> None:
-        """Return when another manager leads than this one, or none."""
-        while self.leader == than:
+    async def wait_for_change(self, current: str) -> None:
+        """Wait until `current` is no longer the leader."""
+        while self.leader == current:
             await self._changed.wait()
 
     @property
     def leader(self) -> str | None:
-        """Address of the manager that leads and can serve. This one does not before it has caught up."""
+        """The address of the leader, if it can serve requests. This manager cannot until it has caught up."""
         return self._store.leader_address
 
     def url(self, leader: str, path: str) -> str:
-        """Where the leader answers requests that other managers hand on."""
+        """The leader's URL for a forwarded request."""
         return f"https://{self._store.state.management_address_at(leader)}{FORWARD_PREFIX}{path}"
 
-    def _look(self) -> None:
+    def _on_change(self) -> None:
         had_leader, self._has_leader = self._has_leader, self.leader is not None
         if had_leader or self._has_leader:
             self._lost_at = clock.monotonic()
@@ -103,117 +103,117 @@ class LeaderWatch:
 
 
 class Forwarder:
-    """One manager's way to the leader's API. `close` it."""
+    """One manager's client for the leader's API. Call `close` when done."""
 
     def __init__(self, leaders: LeaderWatch, tls: Callable[[], ssl.SSLContext]) -> None:
         self._leaders = leaders
         self._tls = tls
         self._http = aiohttp.ClientSession(
-            timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_DEADLINE_S),
+            timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
             auto_decompress=False,
         )
-        # aiohttp would ask for a removal again on its own when the connection breaks, and there is no option against
-        # it: one that was done the first time would be answered with "not found".
+        # aiohttp retries a DELETE when the connection breaks, and has no public option to disable that. If the first
+        # attempt succeeded, the retry would return "not found".
         self._http._retry_connection = False
 
     async def close(self) -> None:
         await self._http.close()
 
     async def forward(self, request: web.Request) -> web.StreamResponse:
-        """The leader's answer to the request.
+        """Proxy the request to the leader, and return its response.
 
-        Raises `NoLeader` when there is none to ask, `LostLeadership` when it was lost on the way.
+        Raises `NoLeader` if there is no leader, and `LostLeadership` if it was lost while the request was in flight.
         """
-        # It was forwarded once already, and that leader was deposed meanwhile. It must not be passed on for ever.
+        # The request was already forwarded, to a leader that has since been deposed. Prevent a forwarding loop.
         if request.path.startswith(FORWARD_PREFIX):
             raise NoLeader
         body = await request.read()
-        deadline = clock.monotonic() + PATIENCE_S
+        deadline = clock.monotonic() + FIND_LEADER_TIMEOUT_S
         while True:
             leader = await self._leaders.wait()
             exchange = _Exchange(request, body)
-            patience_s = 0.0 if request.method in _SAFE_METHODS else FATE_PATIENCE_S
+            grace_s = 0.0 if request.method in _SAFE_METHODS else WRITE_OUTCOME_TIMEOUT_S
             url = self._leaders.url(leader, str(request.rel_url))
             try:
-                asking = exchange.with_leader(self._http, url, self._tls())
-                return await self._while_it_leads(leader, asking, patience_s)
+                forwarded = exchange.send(self._http, url, self._tls())
+                return await self._until_deposed(leader, forwarded, grace_s)
             except (aiohttp.ClientConnectionError, TimeoutError, _Deposed) as error:
-                if exchange.is_answering:
-                    # A broken connection tells the client that the answer is not whole.
-                    exchange.break_off()
+                if exchange.is_responding:
+                    # Aborting the connection signals a truncated response to the client.
+                    exchange.abort()
                     raise
-                is_untouched = isinstance(error, aiohttp.ClientConnectorError) or request.method in _SAFE_METHODS
-                if not is_untouched:
+                is_retryable = isinstance(error, aiohttp.ClientConnectorError) or request.method in _SAFE_METHODS
+                if not is_retryable:
                     raise LostLeadership from error
                 if clock.monotonic() >= deadline:
                     raise NoLeader from error
-            await self._settle(leader, deadline)
+            await self._wait_for_successor(leader, deadline)
 
-    async def ask(self, method: str, path: str, params: Mapping[str, str]) -> Any:
-        """The JSON that the leader answers to a request of our own.
+    async def query(self, method: str, path: str, params: Mapping[str, str]) -> Any:
+        """Send an internal request to the leader, and return the JSON response.
 
-        Raises `NoLeader` when there is none to ask, `Unavailable` when it refuses.
+        Raises `NoLeader` if there is no leader, and `Unavailable` on an error status.
         """
         leader = await self._leaders.wait()
         try:
             async with self._http.request(
-                method, self._leaders.url(leader, path), params=params, timeout=_ASKED, ssl=self._tls()
-            ) as answer:
-                if not answer.ok:
-                    raise Unavailable(f"the leader returned {answer.status} for {method} {path}")
-                return await answer.json()
+                method, self._leaders.url(leader, path), params=params, timeout=_QUERY_TIMEOUT, ssl=self._tls()
+            ) as upstream:
+                if not upstream.ok:
+                    raise Unavailable(f"the leader returned {upstream.status} for {method} {path}")
+                return await upstream.json()
         except (aiohttp.ClientConnectionError, TimeoutError) as error:
             raise NoLeader from error
 
-    async def _while_it_leads(
-        self, leader: str, exchange: Coroutine[Any, Any, web.StreamResponse], patience_s: float
+    async def _until_deposed(
+        self, leader: str, exchange: Coroutine[Any, Any, web.StreamResponse], grace_s: float
     ) -> web.StreamResponse:
         async def deposed() -> None:
-            await self._leaders.wait_other(leader)
-            await asyncio.sleep(patience_s)
+            await self._leaders.wait_for_change(leader)
+            await asyncio.sleep(grace_s)
 
-        asking, _ = await first_ended(exchange, deposed())
-        if not asking:
+        forwarded, _ = await first_ended(exchange, deposed())
+        if not forwarded:
             raise _Deposed
-        response: web.StreamResponse = asking.result()
+        response: web.StreamResponse = forwarded.result()
         return response
 
-    async def _settle(self, leader: str, deadline: float) -> None:
-        """Give the managers time to notice what the request has: that this leader does not answer."""
+    async def _wait_for_successor(self, leader: str, deadline: float) -> None:
+        """Wait for the managers to detect the unresponsive leader too."""
         try:
             async with asyncio.timeout(max(deadline - clock.monotonic(), 0.0)):
-                await self._leaders.wait_other(leader)
+                await self._leaders.wait_for_change(leader)
         except TimeoutError:
             raise NoLeader from None
 
 
 class _Deposed(Exception):
-    """The manager that was asked leads no longer."""
+    """The manager that received the request is no longer the leader."""
 
 
 class _Exchange:
-    """One request put to one leader, and its answer as far as it has come."""
+    """One forwarded request to one leader, and the progress of its response."""
 
     def __init__(self, request: web.Request, body: bytes) -> None:
         self._request = request
         self._body = body
-        self.is_answering = False
+        self.is_responding = False
 
-    async def with_leader(self, http: aiohttp.ClientSession, url: str, tls: ssl.SSLContext) -> web.StreamResponse:
-        """The answer, handed on as it comes."""
+    async def send(self, http: aiohttp.ClientSession, url: str, tls: ssl.SSLContext) -> web.StreamResponse:
+        """Send the request, and stream the response to the client."""
         request = self._request
         headers = _end_to_end(request.headers)
-        async with http.request(request.method, url, headers=headers, data=self._body, ssl=tls) as answer:
-            response = web.StreamResponse(status=answer.status, headers=_end_to_end(answer.headers))
-            self.is_answering = True
+        async with http.request(request.method, url, headers=headers, data=self._body, ssl=tls) as upstream:
+            response = web.StreamResponse(status=upstream.status, headers=_end_to_end(upstream.headers))
+            self.is_responding = True
             await response.prepare(request)
-            async for chunk in answer.content.iter_any():
+            async for chunk in upstream.content.iter_any():
                 await response.write(chunk)
             await response.write_eof()
             return response
 
-    def break_off(self) -> None:
-        """Close the client's connection in the middle of the answer."""
+    def abort(self) -> None:
+        """Abort the client's connection in the middle of the response."""
         if self._request.transport is not None:
             self._request.transport.abort()
 

@@ -1,7 +1,7 @@
 """Admits nodes: checks the token, signs the certificate, adds the node to the state and managers to the Raft group.
 
 A manager joins in two steps: first as a node (`/join`), then, when its Raft transport listens, as a voter (`/raft`).
-Adding a voter that does not respond yet could cost the others their majority.
+Adding a voter that does not respond yet could cost the cluster its quorum.
 """
 
 import asyncio
@@ -33,11 +33,11 @@ logger = logging.getLogger(__name__)
 _Handler = Callable[["Joining", web.Request], Awaitable[web.StreamResponse]]
 
 
-def _refusing(handler: _Handler) -> _Handler:
-    """Answer in one line why a request is refused."""
+def _with_error_responses(handler: _Handler) -> _Handler:
+    """Convert a handler's errors to one-line 400 or 503 responses."""
 
     @wraps(handler)
-    async def answer(joining: "Joining", request: web.Request) -> web.StreamResponse:
+    async def wrapper(joining: "Joining", request: web.Request) -> web.StreamResponse:
         try:
             return await handler(joining, request)
         except (ValueError, RecursionError, InvalidArgument) as error:
@@ -45,11 +45,11 @@ def _refusing(handler: _Handler) -> _Handler:
         except ClusterError as error:
             return web.Response(status=503, text=str(error))
 
-    return answer
+    return wrapper
 
 
 class Joining:
-    """What members and strangers ask of the leader. `Access` has let them through."""
+    """The leader's membership endpoints. `Access` has already authorized the requests."""
 
     def __init__(
         self,
@@ -65,66 +65,66 @@ class Joining:
         self._leaving = leaving
         self._manager_addresses = manager_addresses
         self._secrets_key = secrets_key
-        # Raft takes one change of membership at a time.
-        self._one_at_a_time = asyncio.Lock()
+        # Raft allows one membership change at a time.
+        self._membership_lock = asyncio.Lock()
 
-    @_refusing
+    @_with_error_responses
     async def handle_join(self, request: web.Request) -> web.StreamResponse:
-        """POST /join: answer a JoinRequest with a JoinReply."""
-        wanted = msgspec.json.decode(await _read(request), type=JoinRequest)
-        return _json(await self._admit(wanted, request.remote))
+        """POST /join: respond to a `JoinRequest` with a `JoinReply`."""
+        body = msgspec.json.decode(await _read(request), type=JoinRequest)
+        return _json(await self._admit(body, request.remote))
 
-    @_refusing
+    @_with_error_responses
     async def handle_raft_member(self, request: web.Request) -> web.StreamResponse:
-        """POST /raft: make the manager whose certificate this is a voter."""
+        """POST /raft: add the calling manager as a voter."""
         node_id = node_id_of(request)
         check_version(self._store.state, int(await _read(request) or FIRST_LEVEL))
         node = self._store.state.node(node_id)
         if node.spec.role is not NodeRole.MANAGER:
             raise InvalidArgument(f"node {node_id} has not been promoted to manager")
-        async with self._one_at_a_time:
+        async with self._membership_lock:
             await self._add_raft_member(node.address)
         if node.role is not NodeRole.MANAGER:
             await self._store.propose((SetNodeRole(node_id, NodeRole.MANAGER),))
             logger.info("promoted node=%s", node_id)
         return web.Response(status=204)
 
-    @_refusing
+    @_with_error_responses
     async def handle_renew(self, request: web.Request) -> web.StreamResponse:
-        """POST /renew: answer a member's RenewRequest with a JoinReply, its certificate naming its role of now."""
+        """POST /renew: respond to a `RenewRequest` with a `JoinReply` whose certificate has the node's current role."""
         node_id = node_id_of(request)
-        wanted = msgspec.json.decode(await _read(request), type=RenewRequest)
+        body = msgspec.json.decode(await _read(request), type=RenewRequest)
         cluster, node = self._cluster(), self._store.state.node(node_id)
         role = node.certified_role
-        certificate = authority.sign(cluster, wanted.certificate_request, node_id, role, clock.now())
+        certificate = authority.sign(cluster, body.certificate_request, node_id, role, clock.now())
         logger.info("certificate renewed node=%s role=%s", node_id, role)
         return _json(self._reply(cluster, node, role, certificate))
 
-    @_refusing
+    @_with_error_responses
     async def handle_leave(self, request: web.Request) -> web.StreamResponse:
-        """POST /leave: answered when the node whose certificate this is may end its containers."""
-        await self._leaving.let_go(node_id_of(request))
+        """POST /leave: respond once the calling node may stop its containers."""
+        await self._leaving.drain(node_id_of(request))
         return web.Response(status=204)
 
-    async def _admit(self, wanted: JoinRequest, asked_from: str | None) -> JoinReply:
+    async def _admit(self, body: JoinRequest, remote_address: str | None) -> JoinReply:
         cluster = self._cluster()
-        role = authority.verify_token(cluster, wanted.token)
-        if not is_ipv4(wanted.address) or not is_ipv4(wanted.description.data_path or wanted.address):
-            # It goes into every node's kernel: a token is no reason to trust it.
+        role = authority.verify_token(cluster, body.token)
+        if not is_ipv4(body.address) or not is_ipv4(body.description.data_path or body.address):
+            # Every node programs this address into its kernel, so it is validated even with a valid token.
             raise InvalidArgument("the node's address is not an IPv4 address")
-        node_id = authority.node_id_for(wanted.certificate_request)
+        node_id = authority.node_id_for(body.certificate_request)
         node = self._store.state.nodes.get(node_id)
         if role is NodeRole.MANAGER:
-            check_version(self._store.state, wanted.level)
+            check_version(self._store.state, body.level)
         if node is None:
-            check_node_address(self._store.state, wanted.address)
-            await self._leaving.replaced(wanted.address, is_there=wanted.address == asked_from)
-            node = _new_node(node_id, role, wanted)
+            check_node_address(self._store.state, body.address)
+            await self._leaving.retire_previous(body.address, is_request_source=body.address == remote_address)
+            node = _new_node(node_id, role, body)
             await self._store.propose((AddNode(node),))
-            logger.info("node joined node=%s role=%s address=%s", node_id, role, wanted.address)
+            logger.info("node joined node=%s role=%s address=%s", node_id, role, body.address)
         elif node.role is not role:
             raise InvalidArgument(f"node {node_id} has joined as a {node.role}")
-        certificate = authority.sign(cluster, wanted.certificate_request, node_id, role, clock.now())
+        certificate = authority.sign(cluster, body.certificate_request, node_id, role, clock.now())
         return self._reply(cluster, node, role, certificate)
 
     def _cluster(self) -> Cluster:
@@ -153,17 +153,17 @@ def _json(reply: JoinReply) -> web.Response:
 
 
 async def _read(request: web.Request) -> bytes:
-    """The body, which is small. Raises `web.HTTPRequestEntityTooLarge`."""
+    """Read the body, up to `MAX_JOIN_BYTES`. Raises `web.HTTPRequestEntityTooLarge`."""
     return await request.clone(client_max_size=MAX_JOIN_BYTES).read()
 
 
-def _new_node(node_id: str, role: NodeRole, wanted: JoinRequest) -> Node:
+def _new_node(node_id: str, role: NodeRole, body: JoinRequest) -> Node:
     return Node(
         id=node_id,
-        spec=NodeSpec(role=role, availability=wanted.availability),
-        description=wanted.description,
-        address=wanted.address,
-        management_port=wanted.management_port,
+        spec=NodeSpec(role=role, availability=body.availability),
+        description=body.description,
+        address=body.address,
+        management_port=body.management_port,
         role=role,
         reachability=Reachability.REACHABLE if role is NodeRole.MANAGER else Reachability.UNKNOWN,
     )

@@ -1,7 +1,7 @@
 """Runs the deciders while this manager leads: state and clock in, committed actions out.
 
-Believing to be the leader has no effect by itself: a plan takes effect only when a majority has committed it, and a
-plan made from an outdated view is rejected by `apply` as a whole.
+A stale leader is harmless: a plan takes effect only when a quorum has committed it, and `apply` rejects a plan that was
+made from an outdated view as a whole.
 """
 
 import asyncio
@@ -19,28 +19,28 @@ from orchestrator.state.codec import encode_batch
 
 logger = logging.getLogger(__name__)
 
-FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 5.0
-"""After a refused plan or a failure. Mostly the state has changed meanwhile, and the next attempt goes well."""
+BACKOFF_INITIAL_S, BACKOFF_MAX_S = 0.1, 5.0
+"""Backoff after a rejected plan or a failure. Usually the state has changed meanwhile, and the retry succeeds."""
 
-PORTION_SIZE = 2**20
-"""Bytes of encoded actions proposed at once: well below what the log takes, and applied in a moment."""
+BATCH_BYTES_MAX = 2**20
+"""The maximum encoded size of a batch: well below the log's entry size limit, and quick to apply."""
 
 
 class LeaderLoop:
-    """Turns what the deciders want into committed actions."""
+    """Runs the deciders and proposes their plans."""
 
     def __init__(self, store: Store, observations: Observations, reconcile: Callable[[Situation], Plan]) -> None:
         self._store = store
         self._observations = observations
         self._reconcile = reconcile
         self._wake = asyncio.Event()
-        self._pauses = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S)
+        self._backoff = Backoff(BACKOFF_INITIAL_S, BACKOFF_MAX_S)
         self._problems: tuple[str, ...] = ()
-        """Of the last plan. A problem that stays is logged only once."""
+        """The last plan's problems, so that a persistent problem is logged only once."""
         self._leading_since: float | None = None
 
     def wake(self) -> None:
-        """Something the deciders look at has changed."""
+        """Trigger a reconciliation, because a decider's input has changed."""
         self._wake.set()
 
     async def run(self) -> None:
@@ -51,17 +51,17 @@ class LeaderLoop:
                 try:
                     wake_at = await self._decide_once()
                 except Exception:
-                    # A fault in a decider must not take the node down with it: another change may get past it.
+                    # A bug in a decider must not crash the node: a later state change may avoid it.
                     logger.exception("control loop failed")
-                    await asyncio.sleep(self._pauses.next())
+                    await asyncio.sleep(self._backoff.next())
                     continue
                 await self._sleep_until(wake_at)
         finally:
             unsubscribe()
 
     async def _decide_once(self) -> float | None:
-        """Propose what the deciders want now; returns when to look again (None: when woken)."""
-        self._follow_term()
+        """Reconcile once and propose the plan. Returns the next wake-up time, or None to wait for `wake`."""
+        self._track_leadership()
         situation = self.situation()
         if situation is None:
             return None
@@ -71,12 +71,12 @@ class LeaderLoop:
             for problem in plan.problems:
                 logger.warning("skipped a decider: %s", problem)
         if not plan.actions:
-            self._pauses.reset()
+            self._backoff.reset()
             return plan.wake_at
         return await self._propose(plan, situation.now)
 
     def situation(self) -> Situation | None:
-        """What a decider may know now; None while this manager does not lead a cluster."""
+        """The deciders' current input; None unless this manager leads an initialized cluster."""
         if self._leading_since is None or not self._leads:
             return None
         state, now = self._store.state, self._store.now()
@@ -86,8 +86,8 @@ class LeaderLoop:
     def _leads(self) -> bool:
         return self._store.is_leader and self._store.state.cluster is not None
 
-    def _follow_term(self) -> None:
-        """Begin a term when this manager has become the leader, and end it when it no longer is."""
+    def _track_leadership(self) -> None:
+        """Track when this manager gains and loses leadership."""
         if not self._leads:
             self._leading_since = None
         elif self._leading_since is None:
@@ -97,16 +97,16 @@ class LeaderLoop:
 
     async def _propose(self, plan: Plan, decided_at: float) -> float:
         try:
-            # With the time of the decision: a later action of the plan may refer to a time that an earlier one writes.
-            await self._store.propose(_portion(plan.actions), at=decided_at)
+            # Use the time of the decision: a later action may refer to a timestamp that an earlier one writes.
+            await self._store.propose(_first_batch(plan.actions), at=decided_at)
         except Unavailable as error:
             logger.info("lost leadership: %s", error)
-        except ClusterError as refusal:
-            logger.info("dropped an outdated plan: %s", refusal)
+        except ClusterError as rejection:
+            logger.info("dropped an outdated plan: %s", rejection)
         else:
-            self._pauses.reset()
+            self._backoff.reset()
             return self._store.now()
-        return self._store.now() + self._pauses.next()
+        return self._store.now() + self._backoff.next()
 
     async def _sleep_until(self, wake_at: float | None) -> None:
         delay = None if wake_at is None else wake_at - self._store.now()
@@ -116,11 +116,11 @@ class LeaderLoop:
             await wait_set(self._wake, delay)
 
 
-def _portion(actions: tuple[Action, ...]) -> tuple[Action, ...]:
-    """As many of the first actions as are proposed at once; the rest is decided anew after them.
+def _first_batch(actions: tuple[Action, ...]) -> tuple[Action, ...]:
+    """A prefix of the actions that fits in one batch; the rest is planned again after the commit.
 
-    Each action was tried out on the state that the ones before it make, so any first part of a plan is one as well.
+    Each action was validated against the state that its predecessors produce, so every prefix is a valid plan.
     """
-    while len(actions) > 1 and len(encode_batch(Batch(0.0, actions))) > PORTION_SIZE:
+    while len(actions) > 1 and len(encode_batch(Batch(0.0, actions))) > BATCH_BYTES_MAX:
         actions = actions[: len(actions) // 2]
     return actions

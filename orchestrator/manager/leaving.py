@@ -14,8 +14,8 @@ from orchestrator.state.actions import BeginLeaving, SetNodeState
 
 logger = logging.getLogger(__name__)
 
-DRAIN_DEADLINE_S = 75.0
-"""Enough for a replacement to start and for a whole drain (60 s by default)."""
+DRAIN_TIMEOUT_S = 75.0
+"""Enough for a replacement to start and for a full drain (60 s by default)."""
 LEFT = "node left the swarm"
 
 
@@ -26,16 +26,16 @@ class Leaving:
         self._store = store
         self._demote = demote
 
-    async def let_go(self, node_id: str) -> None:
-        """Return when the node may end its containers: it is down for the cluster, and nothing is sent to it.
+    async def drain(self, node_id: str) -> None:
+        """Drain the node. On return it is DOWN and receives no traffic, so it may stop its containers.
 
-        Raises `NotFound` when it is no member, `FailedPrecondition` when it is the last manager or the others would
-        not be a majority, `Unavailable` when this manager does not lead any more.
+        Raises `NotFound` if the node is not a member, `FailedPrecondition` if it is the last manager or the others
+        would lose quorum, and `Unavailable` if this manager loses leadership.
         """
         node = self._store.state.node(node_id)
         if not node.has_left:
             await self._store.propose((BeginLeaving(node_id),))
-            if not await wait_until(lambda: self._has_ended_tasks(node_id), self._store.subscribe, DRAIN_DEADLINE_S):
+            if not await wait_until(lambda: self._has_ended_tasks(node_id), self._store.subscribe, DRAIN_TIMEOUT_S):
                 logger.warning("node is leaving with tasks still on it node=%s", node_id)
         node = self._store.state.node(node_id)
         if node.role is NodeRole.MANAGER:
@@ -43,17 +43,17 @@ class Leaving:
         await self._store.propose((SetNodeState(node_id, NodeState.DOWN, LEFT),))
         logger.info("node left node=%s", node_id)
 
-    async def replaced(self, address: str, *, is_there: bool) -> None:
-        """Let go the node that a machine was before, now that the machine joins anew from this address.
+    async def retire_previous(self, address: str, *, is_request_source: bool) -> None:
+        """Retire the previous node identities of a host that rejoins with this address.
 
-        `is_there` says that it asks from that very address. If it does not, it may have given a wrong address, so a
-        node that is up there stays, and this raises `InvalidArgument`. Also raises what `let_go` raises: a manager that
-        has lost its log must not vote in its old place, because it might undo what was committed.
+        `is_request_source` means that the request came from that address. Otherwise the address may be wrong, so a
+        ready node with it is kept, and this raises `InvalidArgument`. It also raises the errors of `drain`: a manager
+        that has lost its log must not vote under its old identity, because committed entries could be lost.
         """
         for former in [node for node in self._store.state.nodes.values() if node.address == address]:
             if former.has_left and former.role is NodeRole.WORKER:
                 continue
-            if former.is_ready and not is_there:
+            if former.is_ready and not is_request_source:
                 raise InvalidArgument(
                     f"the address {address} belongs to node {former.description.hostname}, which is up: advertise an "
                     "address of this machine, or remove that node first"
@@ -63,5 +63,5 @@ class Leaving:
             await self._store.propose((BeginLeaving(former.id), SetNodeState(former.id, NodeState.DOWN, LEFT)))
 
     def _has_ended_tasks(self, node_id: str) -> bool:
-        """Whether the node has ended its tasks, or this manager cannot tell any more."""
+        """Whether the node has stopped its tasks, or this manager has lost leadership and cannot know."""
         return not self._store.is_leader or not self._store.state.has_tasks_in_hand(node_id)

@@ -19,20 +19,21 @@ logger = logging.getLogger(__name__)
 
 BACKLOG = 128
 HANDSHAKE_DEADLINE_S = 5.0
-HANDSHAKES_AT_ONCE = 16
-"""When a leader dies, all agents come to the next one at the same moment. It would lose its office if it did nothing
-but shake hands for half a second."""
-SILENCE_S = 0.25
-"""After this time a handshake no longer keeps others waiting: the visitor may have died."""
-STRANGER_LIFETIME_S = 90.0
-"""A node joins within `agent.joining`'s deadlines; it may wait for the node it replaces to be demoted."""
-PAUSE_AFTER_FAILURE_S = 0.1
+CONCURRENT_HANDSHAKES_MAX = 16
+"""When a leader fails, all agents connect to its successor at once. Half a second spent only on TLS handshakes would
+cost the successor its leadership."""
+HANDSHAKE_STALL_S = 0.25
+"""After this time, a stalled handshake releases its concurrency slot: the client may have died."""
+UNAUTHENTICATED_LIFETIME_S = 90.0
+"""The lifetime of an unauthenticated connection. It covers the timeouts of a join, which may wait for the demotion of
+the node that it replaces."""
+ACCEPT_RETRY_DELAY_S = 0.1
 
 
 class Listener:
-    """Makes a protocol of `factory` for every connection that is let in; `is_node` knows the members' addresses.
+    """Creates a protocol with `factory` for every admitted connection. `is_node` tests for a member's address.
 
-    `tls` gives the context of the moment: certificates and roots change.
+    `tls` returns the current context, because certificates and roots are rotated.
     """
 
     def __init__(
@@ -46,7 +47,7 @@ class Listener:
         self._tls = tls
         self._is_node = is_node
         self._limits = ConnectionLimits()
-        self._door = asyncio.Semaphore(HANDSHAKES_AT_ONCE)
+        self._handshake_slots = asyncio.Semaphore(CONCURRENT_HANDSHAKES_MAX)
         self._socket: socket.socket | None = None
         self._pause: asyncio.TimerHandle | None = None
         self._handshakes: set[asyncio.Task[None]] = set()
@@ -63,7 +64,7 @@ class Listener:
         self._resume()
 
     async def close(self) -> None:
-        """Listen no longer; connections that stand are the protocols' business."""
+        """Stop listening. Established connections are left to their protocols."""
         if self._socket is None:
             return
         if self._pause is not None:
@@ -75,7 +76,7 @@ class Listener:
     def _resume(self) -> None:
         assert self._socket is not None
         self._pause = None
-        # Not `sock_accept`: cancelled, it may drop a connection that it has accepted.
+        # Avoid `sock_accept`: when cancelled, it may drop a connection that it has accepted.
         asyncio.get_running_loop().add_reader(self._socket, self._accept)
 
     def _accept(self) -> None:
@@ -88,35 +89,35 @@ class Listener:
             logger.warning("could not accept a connection: %s", error)
             loop = asyncio.get_running_loop()
             loop.remove_reader(self._socket)
-            self._pause = loop.call_later(PAUSE_AFTER_FAILURE_S, self._resume)
+            self._pause = loop.call_later(ACCEPT_RETRY_DELAY_S, self._resume)
             return
-        if not self._limits.arrive(address, clock.monotonic(), is_node=self._is_node(address)):
+        if not self._limits.admit(address, clock.monotonic(), is_node=self._is_node(address)):
             raw.close()
             return
         raw.setblocking(False)
         counted = _Counted(self._factory(), self._limits, address)
-        handshake = asyncio.create_task(self._welcome(raw, counted))
+        handshake = asyncio.create_task(self._handshake(raw, counted))
         self._handshakes.add(handshake)
 
         def end(ended: asyncio.Task[None]) -> None:
-            # Here, since a task that is cancelled before its first step runs none of its own code.
+            # Clean up in a callback, because a task that is cancelled before its first step runs none of its code.
             self._handshakes.discard(ended)
-            if not counted.has_begun:
-                self._limits.leave(address, is_member=False)
+            if not counted.is_connected:
+                self._limits.release(address, is_member=False)
                 raw.close()
 
         handshake.add_done_callback(end)
 
-    async def _welcome(self, raw: socket.socket, counted: "_Counted") -> None:
+    async def _handshake(self, raw: socket.socket, counted: "_Counted") -> None:
         loop = asyncio.get_running_loop()
-        async with self._door:
+        async with self._handshake_slots:
             handshake = asyncio.create_task(
                 loop.connect_accepted_socket(
                     lambda: counted, raw, ssl=self._tls(), ssl_handshake_timeout=HANDSHAKE_DEADLINE_S
                 )
             )
             try:
-                await asyncio.wait([handshake], timeout=SILENCE_S)
+                await asyncio.wait([handshake], timeout=HANDSHAKE_STALL_S)
             except asyncio.CancelledError:
                 await end_duties(handshake)
                 raise
@@ -126,29 +127,29 @@ class Listener:
             logger.debug("TLS handshake with %s failed: %s", counted.address, error)
             return
         if peer_identity(transport.get_extra_info("ssl_object")) is not None:
-            counted.recognise()
+            counted.authenticate()
         else:
-            loop.call_later(STRANGER_LIFETIME_S, transport.abort)
+            loop.call_later(UNAUTHENTICATED_LIFETIME_S, transport.abort)
 
 
 class _Counted(asyncio.Protocol):
-    """A protocol whose end is noted."""
+    """A protocol wrapper that updates the connection limits when the connection closes."""
 
     def __init__(self, inner: asyncio.Protocol, limits: ConnectionLimits, address: str) -> None:
         self._inner = inner
         self._limits = limits
         self.address = address
         self._is_member = False
-        self._has_ended = False
-        self.has_begun = False
+        self._is_closed = False
+        self.is_connected = False
 
-    def recognise(self) -> None:
-        if not self._has_ended:
+    def authenticate(self) -> None:
+        if not self._is_closed:
             self._is_member = True
-            self._limits.recognise(self.address)
+            self._limits.authenticate(self.address)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.has_begun = True
+        self.is_connected = True
         # uvloop's transports are not subclasses of asyncio's.
         self._inner.connection_made(cast(asyncio.Transport, transport))
 
@@ -165,6 +166,6 @@ class _Counted(asyncio.Protocol):
         self._inner.resume_writing()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._has_ended = True
-        self._limits.leave(self.address, is_member=self._is_member)
+        self._is_closed = True
+        self._limits.release(self.address, is_member=self._is_member)
         self._inner.connection_lost(exc)

@@ -15,25 +15,25 @@ from orchestrator.model.session import LOG_WINDOW_FRAMES, LogCancel, LogCredit, 
 
 logger = logging.getLogger(__name__)
 
-LOG_SILENCE_S = 20.0
-"""How long a log that is not followed may be silent before it counts as ended: its node may have died."""
+IDLE_TIMEOUT_S = 20.0
+"""The idle timeout of a log stream without `follow`: its node may have died."""
 CREDIT_FRAMES = LOG_WINDOW_FRAMES // 2
-"""How many frames are granted at a time: half the window, so that a steady reader never waits for more."""
+"""Frames per credit grant: half the window, so that a steady reader never stalls."""
 
 
 class _OpenLog(Struct):
     node_id: str
     number: int
-    """The reader's own number of the log."""
+    """The stream number that the reader chose."""
     frames: asyncio.Queue[LogFrame]
     read_frames: int = 0
-    """Since the last credit."""
+    """Frames read since the last credit grant."""
 
 
 class LogBroker:
-    """Opens logs on nodes and hands their frames to whoever asked.
+    """Opens log streams on nodes and relays their frames to the readers.
 
-    `send` gives a message to a node's session; False = the node has none.
+    `send` sends a message on a node's session, and returns False if the node has none.
     """
 
     def __init__(self, send: Callable[[str, ManagerMessage], Awaitable[bool]]) -> None:
@@ -42,12 +42,12 @@ class LogBroker:
         self._last_number = 0
 
     async def logs(self, requests: Sequence[tuple[str, LogRequest]]) -> AsyncIterator[LogFrame]:
-        """Frames of several (node id, request), merged as they come.
+        """Merge the frames of several (node id, request) streams in order of arrival.
 
-        The requests' own numbers mark the frames. A log whose node has no session, loses it or is silent ends with an
-        error that says so.
+        Each frame carries its request's number. A stream ends with an error frame if its node has no session,
+        disconnects or times out.
         """
-        # The credit of all logs together, and the end of each.
+        # Room for every stream's credit window and end frames.
         frames: asyncio.Queue[LogFrame] = asyncio.Queue((LOG_WINDOW_FRAMES + 2) * max(1, len(requests)))
         opened: set[int] = set()
         try:
@@ -56,20 +56,20 @@ class LogBroker:
                 opened.add(number)
                 if not await self._send(node_id, replace(request, number=number)):
                     self._end(number, f"node {node_id} is not available")
-            silence = None if any(request.follow for _, request in requests) else LOG_SILENCE_S
-            unended = set(opened)
-            while unended:
+            idle_timeout = None if any(request.follow for _, request in requests) else IDLE_TIMEOUT_S
+            active = set(opened)
+            while active:
                 try:
-                    async with asyncio.timeout(silence):
+                    async with asyncio.timeout(idle_timeout):
                         frame = await frames.get()
                 except TimeoutError:
-                    for number in sorted(unended):
+                    for number in sorted(active):
                         log = self._logs[number]
                         yield LogFrame(log.number, end=True, error=f"node {log.node_id} is not responding")
                     return
                 log = self._logs[frame.number]
                 if frame.end:
-                    unended.discard(frame.number)
+                    active.discard(frame.number)
                 else:
                     await self._grant(frame.number, log)
                 yield replace(frame, number=log.number)
@@ -77,8 +77,8 @@ class LogBroker:
             for number in sorted(opened):
                 await self._send(self._logs.pop(number).node_id, LogCancel(number))
 
-    def take(self, node_id: str, frame: LogFrame) -> None:
-        """A frame from a node; one of a log that is read no more is dropped."""
+    def deliver(self, node_id: str, frame: LogFrame) -> None:
+        """Deliver a node's frame; drop it if the stream has no reader."""
         log = self._logs.get(frame.number)
         if log is None or log.node_id != node_id:
             return
@@ -87,7 +87,7 @@ class LogBroker:
         except asyncio.QueueFull:
             logger.error("log stream exceeded its flow control limit: dropped a frame node=%s", node_id)
 
-    def lose_node(self, node_id: str) -> None:
+    def node_disconnected(self, node_id: str) -> None:
         """End every log of a node whose session has ended."""
         for number, log in list(self._logs.items()):
             if log.node_id == node_id:
@@ -99,7 +99,7 @@ class LogBroker:
         return self._last_number
 
     def _end(self, number: int, error: str) -> None:
-        self.take(self._logs[number].node_id, LogFrame(number, end=True, error=error))
+        self.deliver(self._logs[number].node_id, LogFrame(number, end=True, error=error))
 
     async def _grant(self, number: int, log: _OpenLog) -> None:
         log.read_frames += 1

@@ -33,7 +33,7 @@ from orchestrator.pki.key_locker import new_unlock_key
 from orchestrator.state.actions import Action
 from orchestrator.state.cluster_state import ClusterState
 
-SHUTDOWN_DEADLINE_S = 1.0
+SHUTDOWN_TIMEOUT_S = 1.0
 
 
 class Manager:
@@ -75,11 +75,11 @@ class Manager:
             manager_addresses=self.manager_addresses,
             secrets_key=secrets_key,
         )
-        self._runner = web.AppRunner(self._application(api), shutdown_timeout=SHUTDOWN_DEADLINE_S)
+        self._runner = web.AppRunner(self._application(api), shutdown_timeout=SHUTDOWN_TIMEOUT_S)
         self._listener: Listener | None = None
-        self._duties: list[asyncio.Task[None]] = []
+        self._background_tasks: list[asyncio.Task[None]] = []
 
-    # What the API needs of a manager: `ClusterBackend` describes it ------------------------------------------
+    # The API's interface to a manager: see `ClusterBackend` --------------------------------------------------
 
     @property
     def state(self) -> ClusterState:
@@ -95,13 +95,13 @@ class Manager:
 
     @property
     def leader_node_id(self) -> str | None:
-        """Id of the node that leads, as far as known."""
+        """The leader's node id, if known."""
         leader = self._store.leader_address
         return next((node.id for node in self._store.state.managers if node.address == leader), None)
 
     @property
     def node_subnets(self) -> frozenset[str]:
-        """The networks that the nodes' interfaces are on, as far as the leader knows."""
+        """The subnets of the nodes' host interfaces, as reported to the leader."""
         return subnets_of_nodes(self._observations.by_node.values())
 
     @property
@@ -122,7 +122,7 @@ class Manager:
         return await self._forwarder.forward(request)
 
     async def ask_leader(self, method: str, path: str, params: Mapping[str, str]) -> Any:
-        return await self._forwarder.ask(method, path, params)
+        return await self._forwarder.query(method, path, params)
 
     def logs(self, requests: Sequence[LogRequest]) -> AsyncIterator[LogFrame]:
         tasks = self._store.state.tasks
@@ -130,9 +130,9 @@ class Manager:
         return self._dispatcher.log_broker.logs(located)
 
     async def attached(self, network_id: str) -> Mapping[str, str]:
-        asked = [node for node in self._store.state.nodes.values() if node.is_ready]
-        answers = await asyncio.gather(*(self._dispatcher.attachment_broker.ask(node.id) for node in asked))
-        found = ((node, answer.get(network_id)) for node, answer in zip(asked, answers, strict=True))
+        ready = [node for node in self._store.state.nodes.values() if node.is_ready]
+        responses = await asyncio.gather(*(self._dispatcher.attachment_broker.query(node.id) for node in ready))
+        found = ((node, response.get(network_id)) for node, response in zip(ready, responses, strict=True))
         return {node.description.hostname: name for node, name in found if name is not None}
 
     def new_id(self) -> str:
@@ -142,7 +142,7 @@ class Manager:
         return new_unlock_key()
 
     def new_root(self, certificate: str, key: str) -> RootRotation:
-        """The rotation to this root, both PEM, or to a fresh one when they are empty. Raises `InvalidArgument`."""
+        """A rotation to this root CA (both PEM), or to a generated one if both are empty. Raises `InvalidArgument`."""
         cluster = self._store.state.cluster
         if cluster is None:
             raise Unavailable("this manager has no cluster yet")
@@ -154,19 +154,19 @@ class Manager:
     def now(self) -> float:
         return self._store.now()
 
-    # Life --------------------------------------------------------------------------------------------------
+    # Lifecycle ---------------------------------------------------------------------------------------------
 
     def manager_addresses(self) -> tuple[str, ...]:
         """ "address:port" of all managers, in order of address."""
         return tuple(sorted(node.management_address for node in self._store.state.managers))
 
     async def start(self, address: str, port: int) -> None:
-        """Listen and begin to decide. Raises `OSError` when one cannot listen there."""
+        """Start listening, and start the background tasks. Raises `OSError` if the address cannot be bound."""
         await self._runner.setup()
         assert self._runner.server is not None
         self._listener = Listener(self._runner.server, self._server_tls, is_node=self._is_node)
         self._listener.start(address, port)
-        self._duties = [
+        self._background_tasks = [
             start_duty(self._leader_loop.run, "leader loop"),
             start_duty(self._dispatcher.run, "dispatcher"),
             start_duty(self._silent_nodes.run, "silent node monitor"),
@@ -179,8 +179,8 @@ class Manager:
         return self._listener.port
 
     async def close(self) -> None:
-        """End all duties; the store is closed by whoever opened it."""
-        await end_duties(*self._duties)
+        """Stop the background tasks and the server. The caller owns the store and closes it."""
+        await end_duties(*self._background_tasks)
         if self._listener is not None:
             await self._listener.close()
         await self._runner.cleanup()
@@ -204,7 +204,7 @@ class Manager:
         return any(node.address == address for node in self._store.state.nodes.values())
 
     async def _handle_ca(self, _: web.Request) -> web.StreamResponse:
-        """The root certificate: public, and checked against the join token by whoever fetches it."""
+        """GET /ca: the root certificate. It is public; the client verifies it against the join token."""
         cluster = self._store.state.cluster
         if cluster is None:
             return web.Response(status=503, text="this manager has no cluster yet")

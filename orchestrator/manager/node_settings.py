@@ -29,10 +29,10 @@ class NodeSettings:
         self._trust: NodeTrust | None = None
 
     def complete(self, node_id: str, assignments: Assignments) -> Assignments:
-        """Add the managers, whom to trust, and the files for tasks that are yet to be started."""
+        """Add the manager addresses, the trust root, and the secrets and configs of tasks that have not started."""
         state = self._store.state
         if state.index != self._known_index:
-            # The same for all nodes.
+            # These values are the same for all nodes.
             self._known_index = state.index
             self._managers, self._trust = self._manager_addresses(), _trust(state.cluster)
         configs = [FilePayload(config.id, config.data, config.templating) for config in configs_for(state, node_id)]
@@ -40,19 +40,19 @@ class NodeSettings:
             assignments,
             managers=self._managers,
             trust=self._trust,
-            secrets=fitting(self._opened(secrets_for(state, node_id)), node_id),
+            secrets=fitting(self._decrypted(secrets_for(state, node_id)), node_id),
             configs=fitting(configs, node_id),
         )
 
-    def _opened(self, secrets: Sequence[Secret]) -> tuple[FilePayload, ...]:
-        opened = []
+    def _decrypted(self, secrets: Sequence[Secret]) -> tuple[FilePayload, ...]:
+        decrypted = []
         for secret in secrets:
             try:
-                opened.append(FilePayload(secret.id, self._vault.open(secret.id, secret.sealed), secret.templating))
+                decrypted.append(FilePayload(secret.id, self._vault.open(secret.id, secret.sealed), secret.templating))
             except Unavailable as error:
-                # Its tasks will be rejected, which the user sees; all others go on.
+                # Only the secret's tasks are affected: they are rejected, which the user sees.
                 logger.error("a secret is withheld: %s", error)
-        return tuple(opened)
+        return tuple(decrypted)
 
 
 def _trust(cluster: Cluster | None) -> NodeTrust | None:
@@ -62,12 +62,12 @@ def _trust(cluster: Cluster | None) -> NodeTrust | None:
 
 
 def fitting(files: Sequence[FilePayload], node_id: str) -> tuple[FilePayload, ...]:
-    """As many of the files as one message takes: tasks without theirs fail, and are tried again."""
-    left = MAX_FILES_BYTES
+    """The files that fit in one message. Tasks whose files are omitted fail, and are retried."""
+    remaining = MAX_FILES_BYTES
     fitting = []
     for file in files:
-        left -= len(file.data)
-        if left < 0:
+        remaining -= len(file.data)
+        if remaining < 0:
             logger.error("files for node=%s are withheld: they are too large for one message", node_id)
             break
         fitting.append(file)

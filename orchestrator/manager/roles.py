@@ -17,11 +17,11 @@ from orchestrator.state.actions import Action, SetNodeRole, UpdateNodeSpec
 logger = logging.getLogger(__name__)
 
 RETRY_INTERVAL_S = 1.0
-"""After a removal that failed: there was no majority, or this manager leads and has to hand over first."""
+"""Retry interval after a failed removal: there was no quorum, or this manager must transfer leadership first."""
 
 
 class RoleKeeper:
-    """While this manager leads, makes the managers those the operator wants."""
+    """Reconciles the set of managers with the nodes' desired roles, while this manager leads."""
 
     def __init__(
         self,
@@ -29,7 +29,7 @@ class RoleKeeper:
         remove_raft_member: Callable[[str], Awaitable[None]],
         voters: Callable[[], Collection[str]],
     ) -> None:
-        """`voters`: addresses of the other managers, as the consensus has them."""
+        """`voters` returns the addresses of the other Raft voters."""
         self._store = store
         self._voters = voters
         self._remove_raft_member = remove_raft_member
@@ -41,7 +41,7 @@ class RoleKeeper:
         try:
             while True:
                 self._changed.clear()
-                if await self._demote_all() and await self._expel_ghosts():
+                if await self._demote_all() and await self._remove_stale_voters():
                     await self._changed.wait()
                 else:
                     await asyncio.sleep(RETRY_INTERVAL_S)
@@ -49,17 +49,17 @@ class RoleKeeper:
             unsubscribe()
 
     async def _demote_all(self) -> bool:
-        """Returns whether nothing is left to do here.
+        """Demote the managers whose desired role is worker; returns False if a retry is needed.
 
-        If one cannot be demoted yet, the others still are: without a dead manager, there may be a majority again.
+        One failed demotion does not block the others: removing a dead manager may restore the quorum.
         """
         is_done = True
-        for node in self._surplus():
+        for node in self._to_demote():
             if not self._store.is_leader:
                 break
-            present = self._store.state.nodes.get(node.id)
-            if present is None or present.spec.role is not NodeRole.WORKER:
-                # Promoted again while others were demoted.
+            current = self._store.state.nodes.get(node.id)
+            if current is None or current.spec.role is not NodeRole.WORKER:
+                # The node was promoted again while others were being demoted.
                 continue
             try:
                 await self.demote(node)
@@ -68,13 +68,13 @@ class RoleKeeper:
                 is_done = False
         return is_done
 
-    async def _expel_ghosts(self) -> bool:
-        """Remove voters that are no managers in the state; returns whether nothing is left to do here.
+    async def _remove_stale_voters(self) -> bool:
+        """Remove voters that are not managers in the state; returns False if a retry is needed.
 
-        A leader may die after it has made a node a voter, and before it has noted that. If the node is then demoted or
-        removed, nobody else would remove the voter, and it would count against the majority for ever.
+        A leader may crash after adding a voter and before committing its role. If the node is then demoted or removed,
+        nothing else removes the voter, and it would count towards the quorum size permanently.
         """
-        for address in self._ghosts():
+        for address in self._stale_voters():
             try:
                 await self._remove_raft_member(address)
             except ClusterError as error:
@@ -83,7 +83,7 @@ class RoleKeeper:
             logger.warning("removed a voter that is no longer a manager address=%s", address)
         return True
 
-    def _ghosts(self) -> list[str]:
+    def _stale_voters(self) -> list[str]:
         if not self._store.is_leader:
             return []
         nodes = self._store.state.nodes.values()
@@ -91,19 +91,19 @@ class RoleKeeper:
         return sorted(address for address in self._voters() if address not in known)
 
     async def demote(self, node: Node) -> None:
-        """Take the node out of the consensus and note it. Raises `ClusterError` when that is not possible now."""
+        """Remove the node from the Raft group and commit its new role. Raises `ClusterError` if not possible now."""
         await self._remove_raft_member(node.address)
         await self._store.propose((SetNodeRole(node.id, NodeRole.WORKER),))
         logger.info("demoted node=%s", node.id)
 
-    def _surplus(self) -> list[Node]:
-        """The managers to demote. The leader is last: it hands over, and its successor demotes it."""
-        unwanted = [node for node in self._store.state.managers if node.spec.role is NodeRole.WORKER]
-        return sorted(unwanted, key=lambda node: node.address == self._store.leader_address)
+    def _to_demote(self) -> list[Node]:
+        """The managers to demote. The leader is last: it transfers leadership, and its successor demotes it."""
+        demoted = [node for node in self._store.state.managers if node.spec.role is NodeRole.WORKER]
+        return sorted(demoted, key=lambda node: node.address == self._store.leader_address)
 
 
 def demotions_of_others(nodes: Iterable[Node], own_id: str) -> list[Action]:
-    """What makes workers of all other managers."""
+    """The actions that demote all other managers."""
     demotions: list[Action] = []
     for node in nodes:
         if node.id != own_id and node.spec.role is NodeRole.MANAGER:

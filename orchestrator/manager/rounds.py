@@ -13,18 +13,18 @@ from orchestrator import clock
 from orchestrator.duties import wait_set
 from orchestrator.model.session import Assignments, Difference
 
-AT_ONCE = 5
-"""Agents that are told before the event loop does something else. The first message of a session may have megabytes."""
-LOOKS_AT_ONCE = 100
-"""Agents that are looked at before the event loop does something else: about a millisecond."""
+SENDS_PER_YIELD = 5
+"""Agents notified before yielding to the event loop. The first message of a session may be megabytes in size."""
+CHECKS_PER_YIELD = 100
+"""Agents checked before yielding to the event loop: about a millisecond of work."""
 PAUSE_PER_AGENT_S = 0.001
 LONGEST_PAUSE_S = 0.2
 
 
 class Rounds:
-    """`follow` takes note of the state, part by part, until it returns true.
+    """Runs the rounds. `follow` processes state changes in chunks until it returns True.
 
-    Each of `agents` has one agent told if there is something to tell, and returns whether there is.
+    `agents` returns one callback per agent, which queues the agent's pending update and returns whether there was one.
     """
 
     def __init__(self, follow: Callable[[], bool], agents: Callable[[], Iterable[Callable[[], bool]]]) -> None:
@@ -33,7 +33,7 @@ class Rounds:
         self._due = asyncio.Event()
 
     def request(self) -> None:
-        """There is something new to tell."""
+        """Request a round."""
         self._due.set()
 
     async def run(self) -> None:
@@ -44,60 +44,60 @@ class Rounds:
             while not self._follow():
                 await asyncio.sleep(0)
             agents = list(self._agents())
-            told = 0
-            for number, tell in enumerate(agents, start=1):
-                is_told = tell()
-                told += is_told
-                if (is_told and told % AT_ONCE == 0) or number % LOOKS_AT_ONCE == 0:
+            notified = 0
+            for number, notify in enumerate(agents, start=1):
+                was_notified = notify()
+                notified += was_notified
+                if (was_notified and notified % SENDS_PER_YIELD == 0) or number % CHECKS_PER_YIELD == 0:
                     await asyncio.sleep(0)
-            # Those woken last have their turn.
+            # Let the senders that were woken last run.
             await asyncio.sleep(0)
             await asyncio.sleep(pause_after(clock.monotonic() - began, len(agents)))
 
 
 def pause_after(took: float, agents: int) -> float:
-    """Seconds until the next round may begin, after one that told so many agents."""
+    """Seconds until the next round may start, given this round's duration and number of agents."""
     return min(took, agents * PAUSE_PER_AGENT_S, LONGEST_PAUSE_S)
 
 
-News = Assignments | Difference
+AgentUpdate = Assignments | Difference
 
 
 class Outbox:
-    """What one agent is yet to be told. Rounds look for news; whoever sends them waits with `next`.
+    """One agent's pending update. A round queues it with `fill`, and the sender waits for it with `next`.
 
-    What was found for an agent counts as told (`Dispatch.next_assignments`), so it is sent once, before anything else
-    is looked for. Further changes then come together, however slowly the agent reads.
+    A computed update counts as delivered (`Dispatch.next_assignments`), so it must be sent exactly once, before the
+    next is computed. Further changes are coalesced, however slowly the agent reads.
     """
 
     def __init__(self) -> None:
-        self._news: News | None = None
+        self._update: AgentUpdate | None = None
         self._is_sending = False
         self._has_missed_round = False
-        """Whether there may be more to tell than what was being sent at that moment."""
+        """Whether a round was skipped during a send, so that further changes may be pending."""
         self._changed = asyncio.Event()
 
-    def look(self, find: Callable[[], News | None]) -> bool:
-        """Put in what `find` returns, unless there is something to be sent first. Returns whether there is news."""
-        if self._is_sending or self._news is not None:
+    def fill(self, find: Callable[[], AgentUpdate | None]) -> bool:
+        """Queue the result of `find`, unless an update is queued or being sent. Returns whether it queued one."""
+        if self._is_sending or self._update is not None:
             self._has_missed_round = True
             return False
-        self._news = find()
-        if self._news is None:
+        self._update = find()
+        if self._update is None:
             return False
         self._changed.set()
         return True
 
-    async def next(self, due_at: float) -> News | None:
-        """What a round has found. None when it is due, or after a missed round: then look for it."""
+    async def next(self, due_at: float) -> AgentUpdate | None:
+        """Wait for a queued update. Returns None at `due_at` or after a skipped round: the caller then computes one."""
         await wait_set(self._changed, due_at - clock.monotonic())
         self._changed.clear()
-        news, self._news = self._news, None
-        return news
+        update, self._update = self._update, None
+        return update
 
     @contextlib.contextmanager
     def sending(self) -> Iterator[None]:
-        """Let rounds pass by within this block."""
+        """Skip rounds for the duration of the block."""
         self._is_sending = True
         yield
         self._is_sending = False

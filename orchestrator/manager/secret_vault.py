@@ -12,11 +12,11 @@ from orchestrator import identity
 from orchestrator.model.errors import Unavailable
 
 NONCE_BYTES = 12
-"""What GCM is defined for (NIST SP 800-38D); random ones stay safe for 2**32 secrets."""
+"""GCM's recommended nonce size (NIST SP 800-38D); random nonces are safe for up to 2**32 secrets."""
 
 
 def new_key() -> str:
-    """A fresh data key, in hex."""
+    """Generate a data key, hex-encoded."""
     return AESGCM.generate_key(bit_length=256).hex()
 
 
@@ -27,12 +27,12 @@ class AesGcmVault:
         self._cipher = AESGCM(bytes.fromhex(key))
 
     def seal(self, secret_id: str, payload: bytes) -> bytes:
-        """Nonce and ciphertext. The id is authenticated too, so that nobody can pass one secret off as another."""
+        """Return nonce and ciphertext. The id is authenticated too, so one secret cannot be swapped for another."""
         nonce = identity.random_bytes(NONCE_BYTES)
         return nonce + self._cipher.encrypt(nonce, payload, secret_id.encode())
 
     def open(self, secret_id: str, sealed: bytes) -> bytes:
-        """The payload. Raises `Unavailable` when it was sealed under another key or for another secret."""
+        """Decrypt the payload. Raises `Unavailable` if it was encrypted with another key or for another secret."""
         try:
             return self._cipher.decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], secret_id.encode())
         except InvalidTag as error:

@@ -1,8 +1,8 @@
-"""Probes whether the machines of silent nodes are still up.
+"""Probes whether the hosts of silent nodes, which have missed heartbeats, are still up.
 
-On a busy machine a daemon may take half a minute to restart. Meanwhile the node's containers keep running, so it does
-not count as down, and its balancers keep routing to the tasks that they know, so those must not stop yet. A machine
-that refuses a connection is up without its daemon. One that does not respond is gone, so its node is marked down
+On a busy host, a daemon may take half a minute to restart. Meanwhile the node's containers keep running, so it does not
+count as down, and its load balancers keep routing to the tasks that they know, so those must not stop yet. A host that
+refuses the connection is up without its daemon. One that does not respond is unreachable, so its node is marked down
 sooner.
 """
 
@@ -18,90 +18,91 @@ from orchestrator.model.node import Node, NodeState
 from orchestrator.model.session import Machine
 
 LOOK_EVERY_S = 1.0
-MISSED_BEATS = 1.5
-"""Heartbeat periods without a word after which a node is asked: well before it is declared down."""
+MISSED_HEARTBEATS = 1.5
+"""Missed heartbeat periods after which a node is probed: well before it is marked down."""
 PATIENCE_S = 30.0
-"""From then on. A daemon that is away for longer is not about to return, and an update must not wait for it."""
-ANSWER_DEADLINE_S = 1.0
+"""How long probing lasts. A daemon that is down longer is unlikely to return soon, and must not block updates."""
+PROBE_TIMEOUT_S = 1.0
 ATTEMPTS = 3
-"""A deadline that has passed proves nothing by itself: on an overloaded machine, the asker may see the answer late."""
-ASKED_AT_ONCE = 250
-_OUT_OF_REACH = (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.EHOSTDOWN, errno.ETIMEDOUT)
+"""A single timeout proves nothing: an overloaded leader may process the response late."""
+CONCURRENT_PROBES_MAX = 250
+_UNREACHABLE = (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.EHOSTDOWN, errno.ETIMEDOUT)
 
 
 def is_asked(situation: Situation, node: Node) -> bool:
-    """Whether the node has been silent for a moment, but not for too long. Pure."""
+    """Whether the node has missed a heartbeat and is still within the probe window. Pure."""
     if node.is_leaving or node.is_shutting_down:
-        return False  # it has removed its balancers, or loses them with its machine
-    heard = heard_at(situation, node)
-    if heard is None and node.state is NodeState.DOWN:
-        silent_since = node.updated_at  # under the leader before, which has asked it since
+        return False  # the node has removed its load balancers, or loses them when its host shuts down
+    heartbeat_at = heard_at(situation, node)
+    if heartbeat_at is None and node.state is NodeState.DOWN:
+        silent_since = node.updated_at  # marked DOWN by the previous leader, which has probed it since
     else:
-        silent_since = (heard or situation.leading_since) + MISSED_BEATS * beat_of(situation, node)
+        period = beat_of(situation, node)
+        silent_since = (heartbeat_at or situation.leading_since) + MISSED_HEARTBEATS * period
     return silent_since <= situation.now < silent_since + PATIENCE_S
 
 
 class SilentNodeWatch:
-    """Notes for the deciders which silent nodes' machines still run, while this manager leads."""
+    """Probes the hosts of silent nodes and records the results for the deciders, while this manager leads."""
 
     def __init__(
         self,
         situation: Callable[[], Situation | None],
         observations: Observations,
         wake_deciders: Callable[[], None],
-        ask: Callable[[str], Awaitable[Machine | None]] | None = None,
+        probe: Callable[[str], Awaitable[Machine | None]] | None = None,
     ) -> None:
-        """`situation`: None while another manager leads. `ask`: as `ask_machine`."""
+        """`situation` returns None while another manager leads. `probe` defaults to `probe_host`."""
         self._situation = situation
         self._observations = observations
         self._wake_deciders = wake_deciders
-        self._ask = ask or ask_machine
+        self._probe = probe or probe_host
 
     async def run(self) -> None:
         while True:
-            await self.look()
+            await self.probe_all()
             await asyncio.sleep(LOOK_EVERY_S)
 
-    async def look(self) -> None:
-        """Ask each silent node once."""
+    async def probe_all(self) -> None:
+        """Probe each silent node once."""
         situation = self._situation()
         if situation is None:
             return
-        turns = asyncio.Semaphore(ASKED_AT_ONCE)
+        slots = asyncio.Semaphore(CONCURRENT_PROBES_MAX)
 
-        async def ask(node: Node) -> None:
-            async with turns:
-                machine = await self._ask(node.address)
-            self._note(node, situation.now, machine)
+        async def probe(node: Node) -> None:
+            async with slots:
+                result = await self._probe(node.address)
+            self._record(node, situation.now, result)
 
         silent = []
         for node in situation.state.nodes.values():
             if is_asked(situation, node):
                 silent.append(node)
             elif node.id in situation.observations:
-                self._note(node, situation.now, None)
-        await asyncio.gather(*map(ask, silent))
+                self._record(node, situation.now, None)
+        await asyncio.gather(*map(probe, silent))
 
-    def _note(self, node: Node, asked_at: float, machine: Machine | None) -> None:
-        if self._observations.note_machine(node.id, asked_at, machine):
+    def _record(self, node: Node, probed_at: float, result: Machine | None) -> None:
+        if self._observations.note_machine(node.id, probed_at, result):
             self._wake_deciders()
 
 
-async def ask_machine(address: str) -> Machine | None:
-    """What the machine at this address answers at the port of the gossip, which the daemon opens.
+async def probe_host(address: str) -> Machine | None:
+    """Probe the host with a TCP connection to the gossip port, on which the daemon listens.
 
-    None if this machine could not ask.
+    Returns None if the probe failed for a local reason.
     """
     for _ in range(ATTEMPTS):
         try:
-            async with asyncio.timeout(ANSWER_DEADLINE_S):
+            async with asyncio.timeout(PROBE_TIMEOUT_S):
                 _, writer = await asyncio.open_connection(address, GOSSIP_PORT)
         except ConnectionRefusedError:
             return Machine.REFUSES
         except TimeoutError:
             continue
         except OSError as error:
-            return Machine.SILENT if error.errno in _OUT_OF_REACH else None
+            return Machine.SILENT if error.errno in _UNREACHABLE else None
         writer.close()
         return Machine.CONNECTS
     return Machine.SILENT

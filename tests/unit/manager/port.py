@@ -1,4 +1,4 @@
-"""A manager's port as the network sees it, on 127.0.0.1, and every kind of visitor."""
+"""A real management port on 127.0.0.1, and credentials for every kind of client."""
 
 import asyncio
 import contextlib
@@ -28,17 +28,17 @@ from tests.fakes.memory_store import MemoryStore
 
 CLUSTER = authority.found("c1", ClusterSpec(), clock.now())
 FOREIGN = authority.found("c1", ClusterSpec(), clock.now())
-"""Of the same name: only the authority differs."""
+"""A cluster with the same id and a different CA."""
 
 
 def issued(node_id: str, role: NodeRole, cluster: Cluster = CLUSTER, at: float | None = None) -> NodeIdentity:
-    """A certificate; the holder trusts the cluster under attack whoever signed it."""
+    """An identity issued by `cluster`. Its holder always trusts the CA of `CLUSTER`."""
     own = authority.issue(cluster, node_id, role, clock.now() if at is None else at)
     return replace(own, ca_pem=CLUSTER.ca_certificate)
 
 
 def self_signed(node_id: str, role: NodeRole) -> NodeIdentity:
-    """A certificate that says all that a node's does, signed by itself."""
+    """A self-signed certificate with the same subject as a node's."""
     key = ec.generate_private_key(ec.SECP256R1())
     unit = {NodeRole.MANAGER: "swarm-manager", NodeRole.WORKER: "swarm-worker"}[role]
     name = x509.Name(
@@ -68,14 +68,14 @@ def self_signed(node_id: str, role: NodeRole) -> NodeIdentity:
 
 @dataclass
 class Port:
-    """The port and what is behind it."""
+    """The management port with its manager and store."""
 
     manager: Manager
     store: MemoryStore
     number: int = 0
 
     async def add(self, node_id: str, role: NodeRole, address: str = "10.1.0.9") -> None:
-        """Let a node be a member."""
+        """Add a node to the cluster."""
         node = Node(node_id, NodeSpec(role), NodeDescription(node_id), address, role=role, state=NodeState.READY)
         if role is NodeRole.MANAGER:
             node = replace(node, reachability=Reachability.REACHABLE)
@@ -84,13 +84,13 @@ class Port:
 
 @contextlib.asynccontextmanager
 async def served(*, is_leader: bool = True) -> AsyncIterator[Port]:
-    """A manager "m1" of a cluster, listening."""
+    """Run a cluster's manager "m1" on a free port."""
     store = MemoryStore(clock=clock.now)
     own = issued("m1", NodeRole.MANAGER)
     found: list[Manager] = []
 
     async def unused(_: str) -> None:
-        raise AssertionError("nobody may come so far")
+        raise AssertionError("no request may get this far")
 
     serving, connecting = authority.server_context(own), authority.client_context(own)
     api: web.Application = create_app(FakeLifecycle(), lambda: found[0], FakeEngineClient(), forwards=False)
@@ -118,13 +118,13 @@ async def served(*, is_leader: bool = True) -> AsyncIterator[Port]:
         await manager.close()
 
 
-def stranger() -> ssl.SSLContext:
-    """Knows the root, shows nothing."""
+def anonymous_tls() -> ssl.SSLContext:
+    """A TLS context that trusts the root CA and has no client certificate."""
     return authority.anonymous_context(CLUSTER.ca_certificate)
 
 
-async def hung_up(reader: asyncio.StreamReader, deadline: float) -> bool:
-    """Whether the other end closes within so many seconds."""
+async def is_closed_by_peer(reader: asyncio.StreamReader, deadline: float) -> bool:
+    """Whether the peer closes the connection within `deadline` seconds."""
     try:
         async with asyncio.timeout(deadline):
             while await reader.read(65536):

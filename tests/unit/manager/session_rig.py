@@ -1,4 +1,4 @@
-"""An agent's session with a dispatcher, for real: WebSocket, mutual TLS, 127.0.0.1."""
+"""A real session between an agent and a dispatcher: WebSocket over mutual TLS on 127.0.0.1."""
 
 import asyncio
 import contextlib
@@ -38,7 +38,7 @@ SPEC = TaskSpec(ContainerSpec("web:1"))
 
 
 class AgentStub:
-    """The node's parts, reduced to what a session needs."""
+    """The minimal agent that a session needs."""
 
     def __init__(self, node_id: str = "n1") -> None:
         self.node_id = node_id
@@ -46,7 +46,7 @@ class AgentStub:
         self.statuses: tuple[tuple[str, TaskStatus], ...] = ()
         self.received: list[Assignments] = []
         self.attachments: dict[str, str] | None = {"net1": "byhand"}
-        """None: its engine does not answer."""
+        """None simulates an unresponsive engine."""
         self.log: tuple[str, ...] = ("one\n", "two\n")
         self.term = 0
 
@@ -77,7 +77,7 @@ class AgentStub:
 
 
 class Relay:
-    """Stands between an agent and a manager, with an address of its own, until it dies as a machine does: silently."""
+    """A TCP proxy between an agent and a manager, with its own address. After `die`, it silently drops all data."""
 
     def __init__(self, manager: str) -> None:
         self._host, _, self._port = manager.rpartition(":")
@@ -133,7 +133,7 @@ class Rig:
         self._cluster = cluster
         self.address = ""
         self.managers: list[str] | None = None
-        """Whom the agent may ask; without a list the one manager there is."""
+        """The manager addresses that the agent tries; None means only this rig's manager."""
 
     def _wake(self) -> None:
         self.woken += 1
@@ -157,13 +157,13 @@ class Rig:
         self.address = f"{server.host}:{server.port}"
         tls = authority.client_context(OWN)
         session = Session(self.agent, lambda: [self.address] if self.managers is None else self.managers, lambda: tls)
-        duties = [asyncio.create_task(self.dispatcher.run()), asyncio.create_task(session.run())]
+        tasks = [asyncio.create_task(self.dispatcher.run()), asyncio.create_task(session.run())]
         try:
             yield session
         finally:
-            for duty in duties:
-                duty.cancel()
-            await asyncio.gather(*duties, return_exceptions=True)
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
             await server.close()
 
 

@@ -1,4 +1,4 @@
-"""What leader and agent make of differences: one tells, the other puts together."""
+"""Deltas: the leader computes them, and the agent assembles them."""
 
 import pytest
 
@@ -19,7 +19,7 @@ NODES = {"n1": "10.9.0.1", "n2": "10.9.0.2"}
 
 
 class Cluster:
-    """Two nodes with a network for each: "net-n1" has a service on n1, "net-n2" one on n2. Both carry the mesh."""
+    """Two nodes, each with one service on its own network ("net-n1", "net-n2"). Both are on the ingress network."""
 
     def __init__(self) -> None:
         self.scene = Scene([a_node(node_id, address=address) for node_id, address in NODES.items()])
@@ -38,7 +38,7 @@ class Cluster:
             self.run(f"on-{node_id}", node_id, networks=(NetworkReference(network.id),))
 
     def run(self, name: str, node_id: str, **options: object) -> None:
-        """Let a service of two tasks run there."""
+        """Run a service with two tasks on the node."""
         self.scene.create(a_spec(name, replicas=2, placement=Placement((f"node.id=={node_id}",)), **options))
         while actions := reconcile(self.scene.situation).actions:
             self.scene.apply(*actions)
@@ -48,18 +48,18 @@ class Cluster:
     def tasks(self, name: str) -> list[str]:
         return [task.id for task in self.scene.state.tasks_of_service(f"{name}-id")]
 
-    def tell(self, node_id: str, *, is_period_over: bool = False) -> Difference | None:
+    def next_message(self, node_id: str, *, is_period_over: bool = False) -> Difference | None:
         while not self.dispatch.follow():
             pass
-        told = self.dispatch.next_assignments(self.sessions[node_id], is_period_over=is_period_over)
-        assert told is None or isinstance(told, Difference)
-        return told
+        sent = self.dispatch.next_assignments(self.sessions[node_id], is_period_over=is_period_over)
+        assert sent is None or isinstance(sent, Difference)
+        return sent
 
-    def hear(self, node_id: str) -> list[str]:
-        """Let the agent take what the leader tells it; returns the names of the services it was told of."""
-        told = self.tell(node_id)
-        assert told is not None
-        assignments = self.assemblies[node_id].take(told)
+    def sync(self, node_id: str) -> list[str]:
+        """Deliver the next delta to the agent; returns the names of the services that the agent then has."""
+        sent = self.next_message(node_id)
+        assert sent is not None
+        assignments = self.assemblies[node_id].take(sent)
         whole = configuration_for(self.scene.state, node_id)
         assert assignments.tasks == tasks_for(self.scene.state, node_id)
         assert (assignments.network.names, assignments.network.peers) == (whole.names, whole.peers)
@@ -67,53 +67,53 @@ class Cluster:
         return [service.service_name for service in assignments.network.services]
 
 
-def test_a_node_is_told_of_the_networks_it_carries_and_of_published_ports() -> None:
+def test_a_node_receives_the_services_on_its_networks_and_those_with_published_ports() -> None:
     cluster = Cluster()
-    assert (cluster.hear("n1"), cluster.hear("n2")) == (["on-n1"], ["on-n2"])
+    assert (cluster.sync("n1"), cluster.sync("n2")) == (["on-n1"], ["on-n2"])
     cluster.run("open", "n1", ports=(PortConfig(80, 8080),))
-    assert (cluster.hear("n1"), cluster.hear("n2")) == (["on-n1", "open"], ["on-n2", "open"])
+    assert (cluster.sync("n1"), cluster.sync("n2")) == (["on-n1", "open"], ["on-n2", "open"])
     cluster.scene.apply(RemoveService("open-id"))
     for task_id in cluster.tasks("open"):
         cluster.scene.report(task_id, TaskState.SHUTDOWN)
-    assert cluster.hear("n2") == ["on-n2"]
+    assert cluster.sync("n2") == ["on-n2"]
 
 
-def test_a_change_is_worked_out_once_and_has_only_what_changed() -> None:
+def test_a_delta_is_computed_once_and_contains_only_the_change() -> None:
     cluster = Cluster()
     cluster.run("open", "n1", ports=(PortConfig(80, 8080),))
-    cluster.hear("n1")
-    cluster.hear("n2")
+    cluster.sync("n1")
+    cluster.sync("n2")
     first, second = cluster.tasks("open")
     cluster.scene.apply(SetDesiredState(first, TaskState.SHUTDOWN))
-    told = [cluster.tell(node_id) for node_id in NODES]
-    assert all(difference is not None for difference in told)
-    (change,), (same,) = (difference.services for difference in told if difference)
+    sent = [cluster.next_message(node_id) for node_id in NODES]
+    assert all(difference is not None for difference in sent)
+    (change,), (same,) = (difference.services for difference in sent if difference)
     assert change is same
     assert [(place, endpoint.task_id) for place, endpoint in change.endpoints] == [("draining", first)]
     assert second not in str(change)
 
 
-def test_a_quiet_node_hears_little_and_its_own_reports_not_at_all() -> None:
+def test_an_idle_node_gets_empty_heartbeats_and_no_echo_of_its_reports() -> None:
     cluster = Cluster()
-    cluster.hear("n1")
-    assert cluster.tell("n1") is None
-    beat = cluster.tell("n1", is_period_over=True)
+    cluster.sync("n1")
+    assert cluster.next_message("n1") is None
+    beat = cluster.next_message("n1", is_period_over=True)
     assert beat is not None
     assert (beat.services, beat.tasks, beat.rest, beat.nodes) == ((), (), None, None)
     cluster.scene.report(cluster.tasks("on-n1")[0], TaskState.RUNNING)
-    assert cluster.tell("n1") is None
+    assert cluster.next_message("n1") is None
 
 
 @pytest.mark.parametrize("is_quiet", [True, False], ids=["at the next heartbeat", "at the next change"])
-def test_a_lost_difference_is_noticed(is_quiet: bool) -> None:
+def test_a_lost_delta_is_detected(is_quiet: bool) -> None:
     cluster = Cluster()
-    cluster.hear("n1")
+    cluster.sync("n1")
     first, second = cluster.tasks("on-n1")
     cluster.scene.apply(SetDesiredState(first, TaskState.SHUTDOWN))
-    assert cluster.tell("n1") is not None
+    assert cluster.next_message("n1") is not None
     if not is_quiet:
         cluster.scene.apply(SetDesiredState(second, TaskState.SHUTDOWN))
-    following = cluster.tell("n1", is_period_over=True)
+    following = cluster.next_message("n1", is_period_over=True)
     assert following is not None
     with pytest.raises(LostDifference):
         cluster.assemblies["n1"].take(following)
@@ -121,34 +121,34 @@ def test_a_lost_difference_is_noticed(is_quiet: bool) -> None:
 
 def test_a_session_that_fell_behind_gets_the_whole_service() -> None:
     cluster = Cluster()
-    cluster.hear("n1")
+    cluster.sync("n1")
     for task_id in cluster.tasks("on-n1"):
         cluster.scene.apply(SetDesiredState(task_id, TaskState.SHUTDOWN))
-        cluster.tell("n2")
-    assert cluster.hear("n1") == ["on-n1"]
+        cluster.next_message("n2")
+    assert cluster.sync("n1") == ["on-n1"]
 
 
-def test_nobody_is_told_a_part_of_what_has_changed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It would come with the revision before, which the node has acknowledged already."""
+def test_nothing_is_sent_while_the_catalog_is_partially_updated(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A partial update would carry the previous revision, which the node has already acknowledged."""
     cluster = Cluster()
-    cluster.hear("n1")
+    cluster.sync("n1")
     for name in ("on-n1", "on-n2"):
         cluster.scene.apply(SetDesiredState(cluster.tasks(name)[0], TaskState.SHUTDOWN))
-    monkeypatch.setattr("orchestrator.manager.catalog_rules.PORTION", 1)
+    monkeypatch.setattr("orchestrator.manager.catalog_rules.CHUNK_SIZE", 1)
 
     assert not cluster.dispatch.follow()
     assert cluster.dispatch.next_assignments(cluster.sessions["n1"], is_period_over=True) is None
-    assert cluster.hear("n1") == ["on-n1"]
+    assert cluster.sync("n1") == ["on-n1"]
 
 
-def test_a_node_is_told_of_a_change_with_its_own_revision() -> None:
-    """It has acknowledged the revision before, and would seem to know of the change already."""
+def test_a_change_is_never_sent_with_an_earlier_revision() -> None:
+    """The node has acknowledged the previous revision, and would seem to have applied the change already."""
     cluster = Cluster()
-    cluster.hear("n1")
+    cluster.sync("n1")
     cluster.run("late", "n1", networks=(NetworkReference("net-n2"),))
 
     beat = cluster.dispatch.next_assignments(cluster.sessions["n1"], is_period_over=True)
 
     assert isinstance(beat, Difference)
     assert (beat.tasks, beat.rest, beat.services) == ((), None, ())
-    assert cluster.hear("n1") == ["late", "on-n1", "on-n2"]
+    assert cluster.sync("n1") == ["late", "on-n1", "on-n2"]

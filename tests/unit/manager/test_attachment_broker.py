@@ -1,4 +1,4 @@
-"""Who is asked what is attached to its networks."""
+"""Querying agents for the standalone containers on their networks."""
 
 import asyncio
 
@@ -6,7 +6,7 @@ from orchestrator.manager.attachment_broker import AttachmentBroker
 from orchestrator.model.session import Attached, AttachedRequest, ManagerMessage
 
 
-def test_a_node_whose_session_is_being_opened_anew_is_asked_when_it_has_one() -> None:
+def test_a_query_is_retried_until_the_node_has_a_session() -> None:
     async def scenario() -> None:
         sessions = iter((False, False, True))
 
@@ -14,10 +14,10 @@ def test_a_node_whose_session_is_being_opened_anew_is_asked_when_it_has_one() ->
             has_session = next(sessions)
             if has_session:
                 assert isinstance(message, AttachedRequest)
-                broker.take(node_id, Attached(message.number, (("net1", "byhand"),)))
+                broker.deliver(node_id, Attached(message.number, (("net1", "byhand"),)))
             return has_session
 
         broker = AttachmentBroker(send)
-        assert await broker.ask("n1") == {"net1": "byhand"}
+        assert await broker.query("n1") == {"net1": "byhand"}
 
     asyncio.run(scenario())

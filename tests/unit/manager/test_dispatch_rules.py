@@ -1,4 +1,4 @@
-"""What the leader takes from its nodes and tells them, without a socket."""
+"""What the leader accepts from its agents and sends to them, tested without sockets."""
 
 from collections.abc import Sequence
 
@@ -53,7 +53,7 @@ class Leader:
             return False
         return True
 
-    def take(self, proposals: Proposals) -> list[int]:
+    def commit_all(self, proposals: Proposals) -> list[int]:
         """Commit everything; returns the sizes of the batches."""
         sizes = []
         for actions in proposals:
@@ -61,7 +61,7 @@ class Leader:
             sizes.append(len(actions))
         return sizes
 
-    def tell(self, session: AgentSession, *, is_period_over: bool = False) -> Assignments | Difference | None:
+    def next_message(self, session: AgentSession, *, is_period_over: bool = False) -> Assignments | Difference | None:
         while not self.dispatch.follow():
             pass
         return self.dispatch.next_assignments(session, is_period_over=is_period_over)
@@ -77,66 +77,66 @@ def report(**states: TaskState) -> tuple[tuple[str, TaskStatus], ...]:
     return tuple((task_id, TaskStatus(state)) for task_id, state in states.items())
 
 
-def test_a_node_is_heard_only_when_its_tasks_are_known() -> None:
+def test_a_hello_counts_as_a_heartbeat_only_after_its_statuses_are_committed() -> None:
     leader = Leader()
     hello = Hello("n1", NodeDescription("n1"), "10.1.0.5", revision=7, statuses=report(t1=S.RUNNING), subnets=LAN)
     proposals = leader.dispatch.greet("n1", hello)
     assert leader.commit(next(proposals))
     assert leader.commit(next(proposals))
     assert leader.observations.by_node == {}
-    assert leader.take(proposals) == []
+    assert leader.commit_all(proposals) == []
     assert leader.observations.by_node["n1"].revision == 7
     assert leader.woken == 1
-    leader.take(leader.dispatch.receive("n1", Heartbeat(8)))
+    leader.commit_all(leader.dispatch.receive("n1", Heartbeat(8)))
     assert leader.observations.by_node["n1"].subnets == LAN
 
 
-def test_a_node_that_knows_later_revisions_has_acknowledged_none_of_ours() -> None:
-    """This manager's folder was copied by hand, and the node has followed the swarm since."""
+def test_a_revision_from_the_future_is_not_an_acknowledgement() -> None:
+    """The manager was restored from an old backup, and the node has seen later revisions since."""
     leader = Leader()
     for revision, counts in ((leader.state.network_revision, True), (leader.state.network_revision + 1, False)):
-        leader.take(leader.dispatch.receive("n1", Heartbeat(revision)))
+        leader.commit_all(leader.dispatch.receive("n1", Heartbeat(revision)))
         assert (leader.observations.by_node["n1"].revision >= 0) is counts
 
 
-def test_a_node_speaks_for_its_own_tasks_alone_and_only_of_what_is_new() -> None:
+def test_only_changed_statuses_of_the_nodes_own_tasks_are_proposed() -> None:
     leader = Leader()
-    assert leader.take(leader.dispatch.receive("n2", StatusReport(report(t1=S.FAILED)))) == []
-    assert leader.take(leader.dispatch.receive("n1", StatusReport(report(t1=S.RUNNING)))) == [1]
-    assert leader.take(leader.dispatch.receive("n1", StatusReport(report(t1=S.RUNNING)))) == []
+    assert leader.commit_all(leader.dispatch.receive("n2", StatusReport(report(t1=S.FAILED)))) == []
+    assert leader.commit_all(leader.dispatch.receive("n1", StatusReport(report(t1=S.RUNNING)))) == [1]
+    assert leader.commit_all(leader.dispatch.receive("n1", StatusReport(report(t1=S.RUNNING)))) == []
 
 
-def test_a_second_hello_means_nothing() -> None:
+def test_a_second_hello_is_ignored() -> None:
     leader = Leader()
-    assert leader.take(leader.dispatch.receive("n1", Hello("n1", NodeDescription("other"), "10.1.0.9"))) == []
+    assert leader.commit_all(leader.dispatch.receive("n1", Hello("n1", NodeDescription("other"), "10.1.0.9"))) == []
 
 
-def test_an_older_agent_is_sent_everything_when_it_changes_and_once_a_period() -> None:
+def test_an_older_agent_gets_full_assignments_on_changes_and_once_per_period() -> None:
     leader = Leader()
     session = AgentSession.begun_with(Hello("n1", NodeDescription("n1"), "10.1.0.5", takes_differences=False))
-    first = leader.tell(session)
+    first = leader.next_message(session)
     assert isinstance(first, Assignments)
     assert [task.id for task in first.tasks] == ["t1", "t2"]
-    assert leader.tell(session) is None
-    assert leader.tell(session, is_period_over=True) == first
-    # What does not concern the node is not told.
+    assert leader.next_message(session) is None
+    assert leader.next_message(session, is_period_over=True) == first
+    # A change that does not affect the node is not sent.
     leader.commit([act.CreateTask(Task("t3", "s1", "web", 3, SPEC, leader.state.service("s1").spec_version))])
-    assert leader.tell(session) is None
+    assert leader.next_message(session) is None
     leader.commit([act.SetDesiredState("t1", S.SHUTDOWN)])
-    changed = leader.tell(session)
+    changed = leader.next_message(session)
     assert isinstance(changed, Assignments)
     assert changed.tasks[0].ordered_state is S.SHUTDOWN
 
 
-def test_a_heartbeat_that_says_nothing_new_wakes_nobody() -> None:
+def test_an_unchanged_heartbeat_does_not_wake_the_deciders() -> None:
     leader = Leader()
     leader.commit([act.SetNodeState("n1", leader.state.node("n1").state.READY)])
     for heartbeat in (Heartbeat(1), Heartbeat(1), Heartbeat(2)):
-        leader.take(leader.dispatch.receive("n1", heartbeat))
+        leader.commit_all(leader.dispatch.receive("n1", heartbeat))
     assert leader.woken == 2
 
 
-def test_a_machine_that_shuts_down_may_go_when_its_tasks_have_ended() -> None:
+def test_a_host_may_shut_down_once_its_tasks_have_terminated() -> None:
     leader = Leader()
     leader.state.level = LEVEL
     node = leader.state.node("n1")
@@ -144,34 +144,34 @@ def test_a_machine_that_shuts_down_may_go_when_its_tasks_have_ended() -> None:
     leader.commit([act.UpdateNodeSpec("n1", leader.state.node("n1").version, replace(node.spec, labels=(("a", "b"),)))])
     hello = Hello("n1", node.description, node.address, takes_differences=True)
 
-    def told(hello: Hello) -> bool | None:
-        leader.take(leader.dispatch.greet("n1", hello))
-        first = leader.tell(AgentSession.begun_with(hello))
+    def may_shut_down(hello: Hello) -> bool | None:
+        leader.commit_all(leader.dispatch.greet("n1", hello))
+        first = leader.next_message(AgentSession.begun_with(hello))
         assert isinstance(first, Difference)
         assert first.rest is not None
         return first.rest.may_shut_down
 
-    assert told(hello) is False
-    assert told(replace(hello, is_shutting_down=True)) is False
+    assert may_shut_down(hello) is False
+    assert may_shut_down(replace(hello, is_shutting_down=True)) is False
     leaving = leader.state.node("n1")
     assert (leaving.sheds_tasks, leaving.accepts_tasks, leaving.shown_state) == (True, False, NodeState.DOWN)
     assert leaving.spec.availability is Availability.ACTIVE
-    leader.take(leader.dispatch.receive("n1", StatusReport(report(t1=S.SHUTDOWN, t2=S.SHUTDOWN))))
-    assert told(replace(hello, is_shutting_down=True)) is False
+    leader.commit_all(leader.dispatch.receive("n1", StatusReport(report(t1=S.SHUTDOWN, t2=S.SHUTDOWN))))
+    assert may_shut_down(replace(hello, is_shutting_down=True)) is False
     leader.commit([act.SetNodeState("n1", NodeState.DOWN, leaving.message)])
-    assert told(replace(hello, is_shutting_down=True)) is True
-    # Back from the boot.
-    assert told(hello) is False
+    assert may_shut_down(replace(hello, is_shutting_down=True)) is True
+    # The host has rebooted.
+    assert may_shut_down(hello) is False
     assert not leader.state.node("n1").sheds_tasks
 
 
-def test_while_some_manager_does_not_know_shutdowns_they_change_nothing() -> None:
+def test_the_shutdown_flag_is_ignored_below_its_feature_level() -> None:
     leader = Leader()
     leader.state.level = SHUTDOWNS - 1
     hello = Hello("n1", NodeDescription("n1"), "10.1.0.5", takes_differences=True, is_shutting_down=True)
-    assert leader.take(leader.dispatch.greet("n1", hello)) == [1]
+    assert leader.commit_all(leader.dispatch.greet("n1", hello)) == [1]
     assert not leader.state.node("n1").is_shutting_down
-    first = leader.tell(AgentSession.begun_with(hello))
+    first = leader.next_message(AgentSession.begun_with(hello))
     assert isinstance(first, Difference)
     assert first.rest is not None
     assert first.rest.may_shut_down is None

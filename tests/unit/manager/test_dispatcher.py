@@ -1,4 +1,4 @@
-"""An agent and a dispatcher talking for real: WebSocket, mutual TLS, 127.0.0.1."""
+"""An agent and a dispatcher in a real session: WebSocket over mutual TLS on 127.0.0.1."""
 
 import asyncio
 from typing import Any
@@ -22,11 +22,11 @@ from orchestrator.state.actions import (
 from tests.unit.manager.session_rig import CLUSTER, DEADLINE_S, Relay, Rig
 from tests.until import until
 
-LEAVING_S = 1.5
-"""Far less than a manager that is silent is given to answer a ping or a farewell."""
+FAILOVER_TIMEOUT_S = 1.5
+"""Far less than the timeout for a silent manager's pong or close frame."""
 
 
-def test_a_node_gets_its_tasks_and_the_manager_learns_who_it_is() -> None:
+def test_a_node_registers_and_receives_its_tasks() -> None:
     async def scenario() -> None:
         rig = Rig()
         async with rig.running():
@@ -38,7 +38,7 @@ def test_a_node_gets_its_tasks_and_the_manager_learns_who_it_is() -> None:
     asyncio.run(scenario())
 
 
-def test_progress_of_the_data_plane_reaches_the_deciders_at_once() -> None:
+def test_data_plane_progress_wakes_the_deciders_immediately() -> None:
     async def scenario() -> None:
         rig = Rig()
         async with rig.running() as session:
@@ -53,7 +53,7 @@ def test_progress_of_the_data_plane_reaches_the_deciders_at_once() -> None:
     asyncio.run(scenario())
 
 
-def test_a_reported_status_is_committed_and_an_impossible_one_holds_back_no_other() -> None:
+def test_a_reported_status_is_committed_and_an_invalid_one_blocks_no_other() -> None:
     async def scenario() -> None:
         rig = Rig()
         async with rig.running() as session:
@@ -78,7 +78,7 @@ def test_statuses_missed_by_an_old_session_come_with_the_next_hello() -> None:
     asyncio.run(scenario())
 
 
-def test_a_changed_order_is_sent_without_being_asked() -> None:
+def test_a_changed_desired_state_is_pushed() -> None:
     async def scenario() -> None:
         rig = Rig()
         async with rig.running():
@@ -89,17 +89,17 @@ def test_a_changed_order_is_sent_without_being_asked() -> None:
     asyncio.run(scenario())
 
 
-def test_what_changes_while_an_agent_is_being_told_is_told_next(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_change_during_a_send_is_sent_next(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         rig = Rig(replace(CLUSTER, spec=ClusterSpec(heartbeat_period=60.0)))
         async with rig.running():
             await until(lambda: bool(rig.agent.received))
-            send, may_go_on = rig.dispatcher._send, asyncio.Event()
+            send, resume = rig.dispatcher._send, asyncio.Event()
             held: list[object] = []
 
             async def slowly(connection: Any, message: Any) -> None:
                 held.append(message)
-                await may_go_on.wait()
+                await resume.wait()
                 await send(connection, message)
 
             monkeypatch.setattr(rig.dispatcher, "_send", slowly)
@@ -110,49 +110,49 @@ def test_what_changes_while_an_agent_is_being_told_is_told_next(monkeypatch: pyt
                 rig.dispatcher._rounds.request()
                 await asyncio.sleep(0.01)
             assert len(held) == 1
-            may_go_on.set()
+            resume.set()
             await until(lambda: rig.agent.received[-1].tasks[0].ordered_state is TaskState.SHUTDOWN)
 
     asyncio.run(scenario())
 
 
-def test_an_agent_is_told_once_a_round_however_much_there_is_to_say(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_agent_gets_at_most_one_message_per_round(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         rig = Rig(replace(CLUSTER, spec=ClusterSpec(heartbeat_period=60.0)))
         async with rig.running():
             await until(lambda: bool(rig.agent.received))
-            # So it is while the agent waits for a revision that it has yet to be told of.
+            # There is always a message while the agent waits for a revision that it has not received yet.
             monkeypatch.setattr(Dispatch, "next_assignments", lambda *_, **__: Difference(1, 0))
             sent: list[object] = []
 
-            async def note(connection: object, message: object) -> None:
+            async def record(connection: object, message: object) -> None:
                 sent.append(message)
 
-            monkeypatch.setattr(rig.dispatcher, "_send", note)
-            for told in range(1, 4):
+            monkeypatch.setattr(rig.dispatcher, "_send", record)
+            for count in range(1, 4):
                 rig.dispatcher._rounds.request()
-                await until(lambda told=told: len(sent) >= told)
+                await until(lambda count=count: len(sent) >= count)
             await asyncio.sleep(0.05)
             assert len(sent) == 3
 
     asyncio.run(scenario())
 
 
-def test_an_agent_hears_that_the_leader_lives_while_others_are_told_of_changes() -> None:
+def test_an_agent_gets_heartbeats_during_rounds_that_do_not_affect_it() -> None:
     async def scenario() -> None:
         rig = Rig()
         async with rig.running():
             await until(lambda: bool(rig.agent.received))
-            heard = len(rig.agent.received)
+            received = len(rig.agent.received)
             async with asyncio.timeout(DEADLINE_S):
-                while len(rig.agent.received) < heard + 20:
+                while len(rig.agent.received) < received + 20:
                     rig.dispatcher._rounds.request()
                     await asyncio.sleep(0.01)
 
     asyncio.run(scenario())
 
 
-def test_a_session_in_which_nothing_can_be_sent_is_ended_and_says_why(
+def test_a_send_failure_closes_the_session_and_is_logged(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def scenario() -> None:
@@ -163,13 +163,13 @@ def test_a_session_in_which_nothing_can_be_sent_is_ended_and_says_why(
                 await until(lambda: "cannot send assignments node=n1" in caplog.text)
                 assert "no such task" in caplog.text
                 broken.undo()
-                # The agent came back by itself.
+                # The agent has reconnected.
                 await until(lambda: bool(rig.agent.received))
 
     asyncio.run(scenario())
 
 
-def test_turned_gossip_keys_are_handed_out_at_once() -> None:
+def test_rotated_gossip_keys_are_distributed_immediately() -> None:
     async def scenario() -> None:
         rig = Rig(replace(CLUSTER, spec=ClusterSpec(heartbeat_period=60.0)))
         async with rig.running():
@@ -195,26 +195,26 @@ def test_a_deposed_leader_ends_its_sessions_and_the_agent_returns_to_it_when_it_
     asyncio.run(scenario())
 
 
-def test_every_order_carries_the_term_and_a_deposed_leader_is_left() -> None:
+def test_assignments_carry_the_term_and_the_agent_leaves_a_deposed_leader() -> None:
     async def scenario() -> None:
         rig = Rig()
         async with rig.running() as session:
             await until(lambda: bool(rig.agent.received))
             assert rig.agent.received[-1].term == rig.agent.term == rig.store.leading_term == 1
-            # A later leader has been heard elsewhere; this one does not know, and goes on giving orders.
+            # The agent has seen a later term; this leader does not know, and keeps sending assignments.
             rig.agent.term = 2
-            orders = len(rig.agent.received)
+            received = len(rig.agent.received)
             await rig.store.propose((SetDesiredState("t1", TaskState.SHUTDOWN),))
             await until(lambda: session.connected_to is None)
-            assert len(rig.agent.received) == orders
+            assert len(rig.agent.received) == received
             rig.store.elect()
-            await until(lambda: len(rig.agent.received) > orders)
+            await until(lambda: len(rig.agent.received) > received)
             assert rig.agent.received[-1].tasks[0].ordered_state is TaskState.SHUTDOWN
 
     asyncio.run(scenario())
 
 
-def test_a_manager_whose_node_is_held_dead_is_left_but_for_one_that_was_returned_to() -> None:
+def test_an_agent_leaves_a_manager_once_each_time_gossip_declares_it_dead() -> None:
     async def scenario() -> None:
         rig = Rig(replace(CLUSTER, spec=ClusterSpec(heartbeat_period=60.0)))
         async with rig.running() as session:
@@ -222,7 +222,7 @@ def test_a_manager_whose_node_is_held_dead_is_left_but_for_one_that_was_returned
             session.avoid(frozenset({"127.0.0.1"}))
             # There is no other manager.
             await until(lambda: len(rig.agent.received) == 2)
-            # That a third node dies says nothing new of this one.
+            # A third node's failure does not change this manager's status.
             session.avoid(frozenset({"127.0.0.1", "127.0.0.2"}))
             await rig.store.propose((SetDesiredState("t1", TaskState.SHUTDOWN),))
             await until(lambda: len(rig.agent.received) == 3)
@@ -234,7 +234,7 @@ def test_a_manager_whose_node_is_held_dead_is_left_but_for_one_that_was_returned
     asyncio.run(scenario())
 
 
-def test_a_dead_manager_is_left_without_waiting_for_its_word() -> None:
+def test_an_agent_leaves_a_dead_manager_without_waiting_for_a_response() -> None:
     async def scenario() -> None:
         rig = Rig(replace(CLUSTER, spec=ClusterSpec(heartbeat_period=60.0)))
         rig.managers = []
@@ -246,7 +246,7 @@ def test_a_dead_manager_is_left_without_waiting_for_its_word() -> None:
                 relay.die()
                 rig.managers = [relay.address, rig.address]
                 session.avoid(frozenset({"127.0.0.2"}))
-                await until(lambda: session.connected_to == rig.address, LEAVING_S)
+                await until(lambda: session.connected_to == rig.address, FAILOVER_TIMEOUT_S)
 
     asyncio.run(scenario())
 
@@ -291,40 +291,40 @@ def test_a_log_comes_from_the_node_that_has_it() -> None:
     asyncio.run(scenario())
 
 
-def test_a_node_says_what_was_attached_to_its_networks_by_hand() -> None:
+def test_a_node_reports_its_standalone_containers() -> None:
     async def scenario() -> None:
         rig = Rig()
         async with rig.running():
             await until(lambda: bool(rig.agent.received))
             async with asyncio.timeout(DEADLINE_S):
-                answers = await asyncio.gather(
-                    rig.dispatcher.attachment_broker.ask("n1"), rig.dispatcher.attachment_broker.ask("n1")
+                responses = await asyncio.gather(
+                    rig.dispatcher.attachment_broker.query("n1"), rig.dispatcher.attachment_broker.query("n1")
                 )
-            assert list(answers) == [{"net1": "byhand"}] * 2
-            rig.dispatcher.attachment_broker._deadline_s = 0.1
+            assert list(responses) == [{"net1": "byhand"}] * 2
+            rig.dispatcher.attachment_broker._timeout_s = 0.1
             with pytest.raises(Unavailable, match="node gone did not report"):
-                await rig.dispatcher.attachment_broker.ask("gone")
+                await rig.dispatcher.attachment_broker.query("gone")
 
     asyncio.run(scenario())
 
 
-def test_a_node_that_does_not_say_what_is_attached_is_no_node_without() -> None:
+def test_an_attachment_query_without_a_response_fails() -> None:
     async def scenario() -> None:
         rig = Rig()
         rig.agent.attachments = None
         async with rig.running() as session:
             await until(lambda: bool(rig.agent.received))
-            rig.dispatcher.attachment_broker._deadline_s = 0.1
+            rig.dispatcher.attachment_broker._timeout_s = 0.1
             with pytest.raises(Unavailable, match="node n1 did not report"):
-                await rig.dispatcher.attachment_broker.ask("n1")
-            # Its session goes on.
+                await rig.dispatcher.attachment_broker.query("n1")
+            # The session stays open.
             session.report("t1", TaskStatus(TaskState.PREPARING))
             await until(lambda: rig.store.state.task("t1").status.state is TaskState.PREPARING)
 
     asyncio.run(scenario())
 
 
-def test_a_log_nobody_reads_holds_up_nothing_and_is_read_whole_later() -> None:
+def test_an_unread_log_blocks_nothing_and_is_complete_when_read_later() -> None:
     async def scenario() -> None:
         rig = Rig()
         rig.agent.log = tuple(f"{number}\n" for number in range(5 * LOG_WINDOW_FRAMES))
@@ -333,7 +333,7 @@ def test_a_log_nobody_reads_holds_up_nothing_and_is_read_whole_later() -> None:
             logs = rig.dispatcher.log_broker.logs([("n1", LogRequest(1, "t1"))])
             async with asyncio.timeout(DEADLINE_S):
                 first = await anext(logs)
-                # The log waits for its reader, but what comes behind it arrives.
+                # The log stream is blocked on its reader, but later session messages still arrive.
                 session.report("t1", TaskStatus(TaskState.PREPARING))
                 await until(lambda: rig.store.state.task("t1").status.state is TaskState.PREPARING)
                 rest = [frame async for frame in logs]

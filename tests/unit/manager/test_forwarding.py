@@ -1,4 +1,4 @@
-"""Requests put to a leader that answers, dies, stands still or is deposed; real TLS on 127.0.0.x."""
+"""Forwarding to a leader that responds, dies, hangs or is deposed, over real TLS on 127.0.0.x."""
 
 import asyncio
 import contextlib
@@ -24,19 +24,19 @@ from tests.until import until
 
 CLUSTER = authority.found("c1", ClusterSpec(), clock.now())
 OWN = authority.issue(CLUSTER, "m1", NodeRole.MANAGER, clock.now())
-ANSWER_SECONDS_MAX = 5.0
+RESPONSE_TIMEOUT_S = 5.0
 
 
 class FollowerStore(MemoryStore):
-    """A follower's store: the test says who leads."""
+    """A follower's store whose leader the test sets."""
 
     leader: str | None = None
-    looks = 0
-    """How often somebody wanted to know who leads."""
+    leader_reads = 0
+    """The number of reads of `leader_address`."""
 
     @property
     def leader_address(self) -> str | None:
-        self.looks += 1
+        self.leader_reads += 1
         return self.leader
 
     def follow(self, leader: str | None) -> None:
@@ -45,7 +45,7 @@ class FollowerStore(MemoryStore):
 
 
 class UnsteadyStore(FollowerStore):
-    """At first its manager leads. Another one does after the state was to catch up, which fails so many times."""
+    """A store that leads at first. Its first `failures` calls of `catch_up` fail, and make another manager lead."""
 
     leader = "127.0.0.1"
     failures = 1
@@ -60,25 +60,25 @@ class UnsteadyStore(FollowerStore):
 
 
 class Rig:
-    """A follower that forwards, and leaders at addresses of their own."""
+    """A forwarding follower, and leaders on separate addresses."""
 
     def __init__(self, http: TestClient[web.Request, web.Application], store: FollowerStore, port: int) -> None:
         self.http = http
         self.store = store
         self._port = port
-        self.asked: list[str] = []
+        self.requests: list[str] = []
         self.silent: set[str] = set()
         self.fatal: set[str] = set()
         self._runners: list[web.AppRunner] = []
 
     async def lead(self, address: str) -> None:
-        """Let a manager listen at this address that says which it is.
+        """Start a manager at this address that responds with its address.
 
-        While it is in `silent` it says nothing, and it breaks the connection over the methods in `fatal`.
+        It hangs while the address is in `silent`, and aborts the connection for the methods in `fatal`.
         """
 
-        async def answer(request: web.Request) -> web.StreamResponse:
-            self.asked.append(address)
+        async def reply(request: web.Request) -> web.StreamResponse:
+            self.requests.append(address)
             if request.method in self.fatal and request.transport is not None:
                 request.transport.abort()
             while address in self.silent:
@@ -86,17 +86,17 @@ class Rig:
             return web.Response(text=address)
 
         application = web.Application()
-        application.router.add_route("*", "/api/{path:.*}", answer)
+        application.router.add_route("*", "/api/{path:.*}", reply)
         runner = web.AppRunner(application, shutdown_timeout=0.1)
         await runner.setup()
         await web.TCPSite(runner, address, self._port, ssl_context=authority.server_context(OWN)).start()
         self._runners.append(runner)
 
     async def call(self, method: str = "GET") -> tuple[int, str]:
-        """Status and text, within the time a client is promised."""
-        async with asyncio.timeout(ANSWER_SECONDS_MAX):
-            answer = await self.http.request(method, "/services")
-            return answer.status, await answer.text()
+        """Return the status and text, which must arrive within the promised time."""
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S):
+            reply = await self.http.request(method, "/services")
+            return reply.status, await reply.text()
 
     async def close(self) -> None:
         self.silent.clear()
@@ -139,7 +139,7 @@ def run(monkeypatch: pytest.MonkeyPatch, scenario: Callable[[Rig], Awaitable[Non
     asyncio.run(asyncio.wait_for(run_it(), 20.0))
 
 
-def test_the_leader_answers(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_request_is_forwarded_to_the_leader(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(rig: Rig) -> None:
         await rig.lead("127.0.0.2")
         rig.store.follow("127.0.0.2")
@@ -148,23 +148,23 @@ def test_the_leader_answers(monkeypatch: pytest.MonkeyPatch) -> None:
     run(monkeypatch, scenario)
 
 
-def test_a_request_waits_for_an_election_but_not_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_request_waits_a_bounded_time_for_an_election(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(rig: Rig) -> None:
         await rig.lead("127.0.0.2")
         waiting = asyncio.create_task(rig.call("POST"))
-        await until(lambda: rig.store.looks)
+        await until(lambda: rig.store.leader_reads)
         rig.store.follow("127.0.0.2")
         assert await waiting == (200, "127.0.0.2")
         rig.store.follow(None)
         assert await rig.call() == (500, NoLeader.__name__)
         began = clock.monotonic()
         assert await rig.call("POST") == (500, NoLeader.__name__)
-        assert clock.monotonic() - began < forwarding.ELECTION_PATIENCE_S / 2
+        assert clock.monotonic() - began < forwarding.ELECTION_WAIT_S / 2
 
     run(monkeypatch, scenario)
 
 
-def test_an_election_is_waited_for_however_long_the_last_leader_led(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_election_wait_starts_when_the_leader_is_lost(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         store = FollowerStore()
         leaders = LeaderWatch(store)
@@ -190,7 +190,7 @@ def test_a_leader_that_is_deposed_while_it_catches_up_knows_its_successor() -> N
     asyncio.run(scenario())
 
 
-def test_a_follower_s_state_catches_up_with_the_successor_if_it_is_to_be_read() -> None:
+def test_a_follower_read_catches_up_with_the_successor() -> None:
     async def scenario() -> None:
         store = UnsteadyStore()
         assert not await LeaderWatch(store).catch_up(follower_reads=True)
@@ -199,8 +199,8 @@ def test_a_follower_s_state_catches_up_with_the_successor_if_it_is_to_be_read() 
     asyncio.run(scenario())
 
 
-def test_a_state_that_never_catches_up_is_not_waited_for_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(forwarding, "PATIENCE_S", 0.2)
+def test_catching_up_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(forwarding, "FIND_LEADER_TIMEOUT_S", 0.2)
 
     async def scenario() -> None:
         store = UnsteadyStore()
@@ -212,14 +212,14 @@ def test_a_state_that_never_catches_up_is_not_waited_for_for_ever(monkeypatch: p
     asyncio.run(scenario())
 
 
-def test_a_read_is_put_to_the_successor_of_a_silent_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_read_is_retried_on_the_successor_of_a_silent_leader(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(rig: Rig) -> None:
         await rig.lead("127.0.0.2")
         await rig.lead("127.0.0.3")
         rig.silent.add("127.0.0.2")
         rig.store.follow("127.0.0.2")
         waiting = asyncio.create_task(rig.call())
-        await until(lambda: rig.asked)
+        await until(lambda: rig.requests)
         rig.store.follow("127.0.0.3")
         assert await waiting == (200, "127.0.0.3")
 
@@ -227,7 +227,7 @@ def test_a_read_is_put_to_the_successor_of_a_silent_leader(monkeypatch: pytest.M
 
 
 def test_a_write_a_silent_leader_may_have_begun_is_not_sent_twice(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(forwarding, "FATE_PATIENCE_S", 0.2)
+    monkeypatch.setattr(forwarding, "WRITE_OUTCOME_TIMEOUT_S", 0.2)
 
     async def scenario(rig: Rig) -> None:
         await rig.lead("127.0.0.2")
@@ -235,22 +235,22 @@ def test_a_write_a_silent_leader_may_have_begun_is_not_sent_twice(monkeypatch: p
         rig.silent.add("127.0.0.2")
         rig.store.follow("127.0.0.2")
         waiting = asyncio.create_task(rig.call("POST"))
-        await until(lambda: rig.asked)
+        await until(lambda: rig.requests)
         rig.store.follow("127.0.0.3")
         assert await waiting == (500, LostLeadership.__name__)
-        assert rig.asked == ["127.0.0.2"]
+        assert rig.requests == ["127.0.0.2"]
 
     run(monkeypatch, scenario)
 
 
-def test_a_deposed_leader_may_still_say_what_became_of_a_write(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_deposed_leader_can_still_return_the_outcome_of_a_write(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(rig: Rig) -> None:
         await rig.lead("127.0.0.2")
         await rig.lead("127.0.0.3")
         rig.silent.add("127.0.0.2")
         rig.store.follow("127.0.0.2")
         waiting = asyncio.create_task(rig.call("POST"))
-        await until(lambda: rig.asked)
+        await until(lambda: rig.requests)
         rig.store.follow("127.0.0.3")
         rig.silent.clear()
         assert await waiting == (200, "127.0.0.2")
@@ -258,20 +258,20 @@ def test_a_deposed_leader_may_still_say_what_became_of_a_write(monkeypatch: pyte
     run(monkeypatch, scenario)
 
 
-def test_a_write_that_never_left_is_put_to_the_successor(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unsent_write_is_retried_on_the_successor(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(rig: Rig) -> None:
         await rig.lead("127.0.0.3")
         rig.store.follow("127.0.0.2")
         waiting = asyncio.create_task(rig.call("POST"))
-        # Before it asks, while it asks, and once nobody took the request.
-        await until(lambda: rig.store.looks >= 4)
+        # The leader is read before the request, during it, and after the connection was refused.
+        await until(lambda: rig.store.leader_reads >= 4)
         rig.store.follow("127.0.0.3")
         assert await waiting == (200, "127.0.0.3")
 
     run(monkeypatch, scenario)
 
 
-def test_a_leader_that_is_gone_and_has_no_successor_is_not_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_request_fails_if_a_dead_leader_has_no_successor(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(rig: Rig) -> None:
         rig.store.follow("127.0.0.2")
         assert await rig.call("POST") == (500, NoLeader.__name__)
@@ -279,7 +279,7 @@ def test_a_leader_that_is_gone_and_has_no_successor_is_not_waited_for(monkeypatc
     run(monkeypatch, scenario)
 
 
-def test_half_an_answer_is_not_taken_for_a_whole_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_truncated_response_is_an_error_for_the_client(monkeypatch: pytest.MonkeyPatch) -> None:
 
     async def scenario(rig: Rig) -> None:
         async def half(request: web.Request) -> web.StreamResponse:
@@ -297,26 +297,26 @@ def test_half_an_answer_is_not_taken_for_a_whole_one(monkeypatch: pytest.MonkeyP
         await web.TCPSite(runner, "127.0.0.4", rig._port, ssl_context=tls).start()
         rig._runners.append(runner)
         rig.store.follow("127.0.0.4")
-        answer = await rig.http.get("/services")
-        assert await answer.content.readany() == b"[half"
+        reply = await rig.http.get("/services")
+        assert await reply.content.readany() == b"[half"
         rig.store.follow(None)
         with pytest.raises(aiohttp.ClientError):
-            await answer.read()
+            await reply.read()
 
     run(monkeypatch, scenario)
 
 
 @pytest.mark.parametrize("method", ["DELETE", "POST"])
-def test_a_change_is_asked_for_once_though_the_connection_breaks(method: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A second time, a removal that was done would be answered with "not found"."""
+def test_a_write_is_not_retried_when_the_connection_breaks(method: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Retrying a removal that succeeded would return "not found"."""
 
     async def scenario(made: Rig) -> None:
         await made.lead("127.0.0.1")
         made.store.follow("127.0.0.1")
-        # From now on there is a connection to the leader that is used again.
+        # This request opens a keep-alive connection to the leader.
         assert await made.call() == (200, "127.0.0.1")
         made.fatal.add(method)
         assert await made.call(method) == (500, "LostLeadership")
-        assert len(made.asked) == 2
+        assert len(made.requests) == 2
 
     run(monkeypatch, scenario)

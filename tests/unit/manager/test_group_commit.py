@@ -1,10 +1,10 @@
-"""Reports that come together are committed together."""
+"""Concurrent reports are committed in one batch."""
 
 import asyncio
 
 import pytest
 
-from orchestrator.manager.group_commit import UNDER_WAY_MAX, GroupCommit
+from orchestrator.manager.group_commit import IN_FLIGHT_MAX, GroupCommit
 from orchestrator.manager.rounds import LONGEST_PAUSE_S, Rounds, pause_after
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.errors import Unavailable
@@ -14,7 +14,7 @@ from tests.fakes.memory_store import MemoryStore
 
 
 class SlowStore(MemoryStore):
-    """Commits after a turn of the event loop."""
+    """A store that commits after one event loop iteration."""
 
     async def propose(self, actions, *, at=None) -> None:
         await asyncio.sleep(0)
@@ -29,7 +29,7 @@ async def a_store() -> SlowStore:
     return store
 
 
-def test_reports_gather_and_one_that_is_refused_stops_no_other() -> None:
+def test_reports_are_batched_and_a_rejected_one_blocks_no_other() -> None:
     async def scenario() -> None:
         store = await a_store()
         commits = GroupCommit(store)
@@ -39,13 +39,13 @@ def test_reports_gather_and_one_that_is_refused_stops_no_other() -> None:
         await asyncio.gather(
             *(commits.propose((SetNodeState(key, NodeState.READY),)) for key in ids[:45]), commits.propose(several)
         )
-        assert UNDER_WAY_MAX < len(store.batches) < 25
+        assert IN_FLIGHT_MAX < len(store.batches) < 25
         assert sum(node.is_ready for node in store.state.nodes.values()) == 99
 
     asyncio.run(scenario())
 
 
-def test_without_a_majority_everybody_hears_of_it() -> None:
+def test_every_proposal_fails_without_a_quorum() -> None:
     async def scenario() -> None:
         store = await a_store()
         commits = GroupCommit(store)
@@ -57,21 +57,21 @@ def test_without_a_majority_everybody_hears_of_it() -> None:
     asyncio.run(scenario())
 
 
-def test_a_change_after_quiet_is_told_at_once_and_to_all() -> None:
+def test_a_round_after_an_idle_period_notifies_all_agents_immediately() -> None:
     async def scenario() -> None:
-        told: list[int] = []
+        notified: list[int] = []
         parts = iter([False, False, True, True])
-        rounds = Rounds(lambda: next(parts), lambda: [lambda n=n: not told.append(n) for n in range(50)])
-        duty = asyncio.create_task(rounds.run())
+        rounds = Rounds(lambda: next(parts), lambda: [lambda n=n: not notified.append(n) for n in range(50)])
+        task = asyncio.create_task(rounds.run())
         rounds.request()
         for _ in range(20):
             await asyncio.sleep(0)
-        assert told == list(range(50))
-        duty.cancel()
+        assert notified == list(range(50))
+        task.cancel()
 
     asyncio.run(scenario())
 
 
-def test_changes_gather_the_longer_the_more_agents_there_are() -> None:
+def test_the_pause_between_rounds_grows_with_the_number_of_agents() -> None:
     pauses = [pause_after(took, agents) for took, agents in ((0.05, 4), (0.05, 100), (5.0, 1000))]
     assert pauses == [0.004, 0.05, LONGEST_PAUSE_S]

@@ -1,4 +1,4 @@
-"""Admission to the cluster: what strangers ask of a manager, and what they are told."""
+"""Join requests, and the manager's responses to them."""
 
 import asyncio
 
@@ -28,19 +28,19 @@ CLUSTER = authority.found("c1", ClusterSpec(), clock.now())
 
 
 def a_request(token: str = CLUSTER.worker_token) -> JoinRequest:
-    """What a node with a fresh key asks."""
+    """The join request of a node with a new key."""
     _, certificate_request = authority.certificate_request()
     return JoinRequest(token, certificate_request, NodeDescription("host"), "10.1.0.5", level=LEVEL)
 
 
-async def ask(store: MemoryStore, *requests: JoinRequest) -> list[tuple[int, str]]:
-    """(status, body) of each request, asked one after the other."""
+async def post_joins(store: MemoryStore, *requests: JoinRequest) -> list[tuple[int, str]]:
+    """Send the requests in sequence, and return (status, body) for each."""
 
     async def add_raft_member(_: str) -> None:
-        raise AssertionError("nobody becomes a voter by joining alone")
+        raise AssertionError("joining alone must not add a voter")
 
     async def demote(_: Node) -> None:
-        raise AssertionError("nobody was a voter here before")
+        raise AssertionError("there is no previous voter to demote")
 
     joining = Joining(
         store,
@@ -51,15 +51,15 @@ async def ask(store: MemoryStore, *requests: JoinRequest) -> list[tuple[int, str
     )
     application = web.Application(middlewares=[Access(store, LeaderWatch(store).catch_up).check])
     application.router.add_post("/join", joining.handle_join)
-    answers = []
+    responses = []
     async with TestClient(TestServer(application)) as client:
         for request in requests:
-            async with client.post("/join", data=msgspec.json.encode(request), allow_redirects=False) as answer:
-                answers.append((answer.status, await answer.text()))
-    return answers
+            async with client.post("/join", data=msgspec.json.encode(request), allow_redirects=False) as response:
+                responses.append((response.status, await response.text()))
+    return responses
 
 
-async def founded() -> MemoryStore:
+async def initialized_store() -> MemoryStore:
     store = MemoryStore(clock=clock.now)
     await store.propose((CreateCluster(CLUSTER),))
     return store
@@ -67,8 +67,8 @@ async def founded() -> MemoryStore:
 
 def test_a_node_is_admitted_in_the_role_of_its_token() -> None:
     async def scenario() -> None:
-        store = await founded()
-        worker, manager = await ask(store, a_request(), a_request(CLUSTER.manager_token))
+        store = await initialized_store()
+        worker, manager = await post_joins(store, a_request(), a_request(CLUSTER.manager_token))
         replies = [msgspec.json.decode(body, type=JoinReply) for _, body in (worker, manager)]
         assert [reply.role for reply in replies] == [NodeRole.WORKER, NodeRole.MANAGER]
         assert [bool(reply.secrets_key) for reply in replies] == [False, True]
@@ -77,25 +77,25 @@ def test_a_node_is_admitted_in_the_role_of_its_token() -> None:
     asyncio.run(scenario())
 
 
-def test_a_node_that_missed_the_answer_and_asks_again_makes_no_twin() -> None:
+def test_a_retried_join_is_idempotent() -> None:
     async def scenario() -> None:
-        store, request = await founded(), a_request()
-        ((_, first),) = await ask(store, request)
+        store, request = await initialized_store(), a_request()
+        ((_, first),) = await post_joins(store, request)
         node_id = msgspec.json.decode(first, type=JoinReply).node_id
         assert len(node_id) == 25
         await store.propose((SetNodeState(node_id, NodeState.READY),))
         before = store.state.node(node_id)
-        ((status, again),) = await ask(store, request)
+        ((status, again),) = await post_joins(store, request)
         assert (status, msgspec.json.decode(again, type=JoinReply).node_id) == (200, node_id)
         assert list(store.state.nodes.values()) == [before]
 
     asyncio.run(scenario())
 
 
-def test_another_key_is_another_node_though_all_else_is_the_same() -> None:
+def test_a_different_key_makes_a_different_node() -> None:
     async def scenario() -> None:
-        store, request = await founded(), a_request()
-        await ask(store, request, replace(request, certificate_request=a_request().certificate_request))
+        store, request = await initialized_store(), a_request()
+        await post_joins(store, request, replace(request, certificate_request=a_request().certificate_request))
         assert len(store.state.nodes) == 2
 
     asyncio.run(scenario())
@@ -103,8 +103,8 @@ def test_another_key_is_another_node_though_all_else_is_the_same() -> None:
 
 def test_a_key_has_one_role() -> None:
     async def scenario() -> None:
-        store, request = await founded(), a_request()
-        _, (status, text) = await ask(store, request, replace(request, token=CLUSTER.manager_token))
+        store, request = await initialized_store(), a_request()
+        _, (status, text) = await post_joins(store, request, replace(request, token=CLUSTER.manager_token))
         (node_id,) = store.state.nodes
         assert (status, text) == (400, f"node {node_id} has joined as a worker")
 
@@ -113,9 +113,9 @@ def test_a_key_has_one_role() -> None:
 
 def test_a_node_of_an_earlier_version_joins_as_a_worker_only() -> None:
     async def scenario() -> None:
-        store = await founded()
+        store = await initialized_store()
         as_worker, as_manager = (replace(a_request(token), level=FIRST_LEVEL) for token in tokens)
-        (admitted, _), refused = await ask(store, as_worker, as_manager)
+        (admitted, _), refused = await post_joins(store, as_worker, as_manager)
         assert admitted == 200
         text = "this node has a version of swarmd that is too old for a manager of this swarm: upgrade it"
         assert refused == (400, text)
@@ -125,20 +125,20 @@ def test_a_node_of_an_earlier_version_joins_as_a_worker_only() -> None:
     asyncio.run(scenario())
 
 
-def test_a_refused_token_and_a_manager_that_does_not_lead(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(forwarding, "ELECTION_PATIENCE_S", 0.0)
+def test_an_invalid_token_is_rejected_and_a_follower_redirects(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(forwarding, "ELECTION_WAIT_S", 0.0)
 
     async def scenario() -> None:
-        store = await founded()
-        assert await ask(store, a_request("nonsense")) == [(400, "invalid join token")]
+        store = await initialized_store()
+        assert await post_joins(store, a_request("nonsense")) == [(400, "invalid join token")]
         store.depose()
-        assert await ask(store, a_request()) == [(421, "this manager is not the leader")]
+        assert await post_joins(store, a_request()) == [(421, "this manager is not the leader")]
         assert not store.state.nodes
 
     asyncio.run(scenario())
 
 
-def test_a_leader_that_is_deposed_while_it_catches_up_sends_nodes_to_its_successor() -> None:
+def test_a_leader_that_is_deposed_while_it_catches_up_redirects() -> None:
     class DeposedStore(MemoryStore):
         @property
         def leader_address(self) -> str | None:
@@ -149,40 +149,40 @@ def test_a_leader_that_is_deposed_while_it_catches_up_sends_nodes_to_its_success
             raise NoLeader
 
     async def scenario() -> None:
-        assert await ask(DeposedStore(), a_request()) == [(421, "this manager is not the leader")]
+        assert await post_joins(DeposedStore(), a_request()) == [(421, "this manager is not the leader")]
 
     asyncio.run(scenario())
 
 
-def test_a_manager_whose_copy_of_the_state_is_damaged_sends_nodes_to_others() -> None:
+def test_a_manager_with_a_corrupt_state_redirects() -> None:
     class DamagedStore(MemoryStore):
         async def catch_up(self) -> None:
             raise Unavailable("this manager's copy of the swarm's state is damaged")
 
     async def scenario() -> None:
-        assert await ask(DamagedStore(), a_request()) == [(421, "this manager is not the leader")]
+        assert await post_joins(DamagedStore(), a_request()) == [(421, "this manager is not the leader")]
 
     asyncio.run(scenario())
 
 
-def test_a_node_that_names_no_address_is_refused() -> None:
+def test_a_node_with_an_invalid_address_is_rejected() -> None:
     for address in ("", "host", "10.1.0.5; reboot", "10.1.0.5/24", "::1", "010.1.0.5"):
         store = MemoryStore(clock=clock.now)
 
         async def scenario(store: MemoryStore = store, address: str = address) -> None:
             await store.propose((CreateCluster(CLUSTER),))
-            ((status, text),) = await ask(store, replace(a_request(), address=address))
+            ((status, text),) = await post_joins(store, replace(a_request(), address=address))
             assert (status, text) == (400, "the node's address is not an IPv4 address")
             assert not store.state.nodes
 
         asyncio.run(scenario())
 
 
-def test_a_node_that_a_network_would_hide_is_refused() -> None:
+def test_a_node_address_inside_an_overlay_subnet_is_rejected() -> None:
     async def scenario() -> None:
-        store = await founded()
+        store = await initialized_store()
         await store.propose((CreateNetwork(Network("w", "webnet", "10.1.0.0/24", 4097)),))
-        ((status, text),) = await ask(store, a_request())
+        ((status, text),) = await post_joins(store, a_request())
         assert (status, text.partition(":")[0]) == (
             400,
             "the node's address 10.1.0.5 is within 10.1.0.0/24, the subnet of network webnet",

@@ -1,4 +1,4 @@
-"""The loop that turns what the deciders want into committed actions."""
+"""The loop that runs the deciders and commits their plans."""
 
 import asyncio
 import contextlib
@@ -9,7 +9,7 @@ import pytest
 from orchestrator import clock
 from orchestrator.control.plan import Plan, Situation
 from orchestrator.manager.dispatch_rules import Observations
-from orchestrator.manager.leader_loop import PORTION_SIZE, LeaderLoop
+from orchestrator.manager.leader_loop import BATCH_BYTES_MAX, LeaderLoop
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.node import Node, NodeDescription, NodeSpec
 from orchestrator.model.session import Heartbeat
@@ -25,7 +25,7 @@ def node(node_id: str) -> Node:
 
 
 class Deciders:
-    """Plans prepared by the test, one per call; then nothing."""
+    """Returns the test's plans, one per call, and then empty plans."""
 
     def __init__(self, *plans: Plan) -> None:
         self.plans = list(plans)
@@ -55,7 +55,7 @@ async def running(store: MemoryStore, deciders: Deciders, observations: Observat
         await asyncio.gather(task, return_exceptions=True)
 
 
-async def founded(now: Callable[[], float] = clock.now) -> MemoryStore:
+async def initialized_store(now: Callable[[], float] = clock.now) -> MemoryStore:
     store = MemoryStore(clock=now)
     await store.propose((CreateCluster(Cluster("c1")),))
     return store
@@ -65,9 +65,9 @@ def check(scenario: Callable[[], object]) -> None:
     asyncio.run(scenario())  # type: ignore[arg-type]
 
 
-def test_what_the_deciders_want_is_committed_and_they_are_asked_again() -> None:
+def test_a_plan_is_committed_and_the_deciders_run_again() -> None:
     async def scenario() -> None:
-        store = await founded()
+        store = await initialized_store()
         deciders = Deciders(Plan((AddNode(node("n1")),)))
         async with running(store, deciders, Observations()):
             await deciders.wait_calls(2)
@@ -76,9 +76,9 @@ def test_what_the_deciders_want_is_committed_and_they_are_asked_again() -> None:
     check(scenario)
 
 
-def test_a_refused_plan_takes_no_effect_and_is_decided_anew() -> None:
+def test_a_rejected_plan_has_no_effect_and_the_deciders_run_again() -> None:
     async def scenario() -> None:
-        store = await founded()
+        store = await initialized_store()
         refused = Plan((AddNode(node("n1")), DescribeNode("unknown", NodeDescription("x"), "10.1.0.2")))
         deciders = Deciders(refused)
         async with running(store, deciders, Observations()):
@@ -88,7 +88,7 @@ def test_a_refused_plan_takes_no_effect_and_is_decided_anew() -> None:
     check(scenario)
 
 
-def test_a_plan_is_applied_for_the_time_it_was_decided_at() -> None:
+def test_a_plan_is_applied_with_the_time_of_its_decision() -> None:
     async def scenario() -> None:
         store = MemoryStore(clock=lambda: 0.0)
         await store.propose((CreateCluster(Cluster("c1")),))
@@ -100,14 +100,14 @@ def test_a_plan_is_applied_for_the_time_it_was_decided_at() -> None:
     check(scenario)
 
 
-def test_a_plan_too_large_for_one_batch_is_committed_in_portions() -> None:
+def test_a_plan_too_large_for_one_batch_is_split() -> None:
     nodes = [node(f"n{number:04}{'x' * 4000}") for number in range(1500)]
 
     def missing(situation: Situation) -> Plan:
         return Plan(tuple(AddNode(each) for each in nodes if each.id not in situation.state.nodes))
 
     async def scenario() -> None:
-        store = await founded()
+        store = await initialized_store()
         done = asyncio.Event()
         store.subscribe(lambda: done.set() if len(store.state.nodes) == len(nodes) else None)
         loop = asyncio.create_task(LeaderLoop(store, Observations(), missing).run())
@@ -116,15 +116,15 @@ def test_a_plan_too_large_for_one_batch_is_committed_in_portions() -> None:
         loop.cancel()
         await asyncio.gather(loop, return_exceptions=True)
         assert list(store.state.nodes) == [each.id for each in nodes]
-        assert max(len(encode_batch(batch)) for batch in store.batches) <= PORTION_SIZE
+        assert max(len(encode_batch(batch)) for batch in store.batches) <= BATCH_BYTES_MAX
 
     check(scenario)
 
 
-def test_a_plan_that_names_a_time_is_looked_at_again_then() -> None:
+def test_the_deciders_run_again_at_the_wake_up_time() -> None:
     async def scenario() -> None:
-        # The loop sleeps by this clock; the time of day may be set a little back meanwhile.
-        store = await founded(clock.monotonic)
+        # The loop sleeps by the monotonic clock; the wall clock may be stepped back meanwhile.
+        store = await initialized_store(clock.monotonic)
         soon = clock.monotonic() + 0.05
         deciders = Deciders(Plan(wake_at=soon))
         async with running(store, deciders, Observations()):
@@ -134,9 +134,9 @@ def test_a_plan_that_names_a_time_is_looked_at_again_then() -> None:
     check(scenario)
 
 
-def test_nobody_decides_without_leading_and_a_new_leader_starts_with_no_observations() -> None:
+def test_only_the_leader_runs_the_deciders_and_it_starts_without_observations() -> None:
     async def scenario() -> None:
-        store, observations, deciders = await founded(), Observations(), Deciders()
+        store, observations, deciders = await initialized_store(), Observations(), Deciders()
         store.depose()
         async with running(store, deciders, observations):
             await asyncio.sleep(0)
@@ -150,7 +150,7 @@ def test_nobody_decides_without_leading_and_a_new_leader_starts_with_no_observat
     check(scenario)
 
 
-def test_a_fault_in_a_decider_is_logged_and_decided_again(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_decider_exception_is_logged_and_the_loop_continues(caplog: pytest.LogCaptureFixture) -> None:
     class Faulty(Deciders):
         def reconcile(self, situation: Situation) -> Plan:
             plan = super().reconcile(situation)
@@ -159,7 +159,7 @@ def test_a_fault_in_a_decider_is_logged_and_decided_again(caplog: pytest.LogCapt
             return plan
 
     async def scenario() -> None:
-        store = await founded()
+        store = await initialized_store()
         deciders = Faulty(Plan(), Plan((AddNode(node("n1")),)))
         async with running(store, deciders, Observations()):
             await deciders.wait_calls(3)
@@ -172,9 +172,9 @@ def test_a_fault_in_a_decider_is_logged_and_decided_again(caplog: pytest.LogCapt
 
 
 @pytest.mark.parametrize("steps", range(6))
-def test_it_ends_when_told_to_though_something_changed_at_that_moment(steps: int) -> None:
+def test_cancellation_is_not_lost_during_a_simultaneous_state_change(steps: int) -> None:
     async def scenario() -> None:
-        deciders, store = Deciders(Plan(wake_at=clock.now() + 2 * DEADLINE_S)), await founded()
+        deciders, store = Deciders(Plan(wake_at=clock.now() + 2 * DEADLINE_S)), await initialized_store()
         loop = LeaderLoop(store, Observations(), deciders.reconcile)
         task = asyncio.create_task(loop.run())
         await deciders.wait_calls(1)
@@ -189,10 +189,10 @@ def test_it_ends_when_told_to_though_something_changed_at_that_moment(steps: int
     asyncio.run(scenario())
 
 
-def test_what_keeps_a_decider_from_its_work_is_told_once(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_persistent_decider_problem_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     async def scenario() -> None:
         deciders = Deciders(Plan(problems=("no way",)), Plan(problems=("no way",)))
-        async with running(await founded(), deciders, Observations()) as loop:
+        async with running(await initialized_store(), deciders, Observations()) as loop:
             await deciders.wait_calls(1)
             loop.wake()
             await deciders.wait_calls(2)

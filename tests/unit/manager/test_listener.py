@@ -1,4 +1,4 @@
-"""The managers' port closes whole, and silent visitors keep nobody out."""
+"""The management port closes all its connections, and silent clients block no others."""
 
 import asyncio
 import contextlib
@@ -10,17 +10,17 @@ import warnings
 import pytest
 
 from orchestrator import clock
-from orchestrator.manager.listener import HANDSHAKE_DEADLINE_S, HANDSHAKES_AT_ONCE, Listener
+from orchestrator.manager.listener import CONCURRENT_HANDSHAKES_MAX, HANDSHAKE_DEADLINE_S, Listener
 from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.node import NodeRole
 from orchestrator.pki import authority
 
 STEPS = range(8)
-"""Rounds of the event loop between the connection and the close: from not yet accepted to within its handshake."""
+"""Event loop iterations between connecting and closing: from before the accept to during the handshake."""
 
 
 @pytest.mark.parametrize("steps", STEPS)
-def test_a_connection_that_comes_as_the_port_closes_is_closed(steps: int) -> None:
+def test_a_connection_that_arrives_during_close_is_closed(steps: int) -> None:
     cluster = authority.found("c", ClusterSpec(), clock.now())
     context = authority.server_context(authority.issue(cluster, "node-1", NodeRole.MANAGER, clock.now()))
 
@@ -42,7 +42,7 @@ def test_a_connection_that_comes_as_the_port_closes_is_closed(steps: int) -> Non
     assert [str(each.message) for each in unclosed if each.category is ResourceWarning] == []
 
 
-def test_silent_visitors_keep_nobody_waiting_for_long() -> None:
+def test_stalled_handshakes_do_not_block_other_clients_for_long() -> None:
     cluster = authority.found("c", ClusterSpec(), clock.now())
     own = authority.issue(cluster, "node-1", NodeRole.MANAGER, clock.now())
     context = authority.server_context(own)
@@ -50,7 +50,7 @@ def test_silent_visitors_keep_nobody_waiting_for_long() -> None:
     async def scenario() -> None:
         listener = Listener(asyncio.Protocol, lambda: context, is_node=lambda _: True)
         listener.start("127.0.0.1", 0)
-        silent = [socket.create_connection(("127.0.0.1", listener.port)) for _ in range(2 * HANDSHAKES_AT_ONCE)]
+        silent = [socket.create_connection(("127.0.0.1", listener.port)) for _ in range(2 * CONCURRENT_HANDSHAKES_MAX)]
         while len(listener._handshakes) < len(silent):
             await asyncio.sleep(0)
         began = clock.monotonic()

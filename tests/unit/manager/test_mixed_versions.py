@@ -1,4 +1,4 @@
-"""Agents and leaders of before there were differences, and differences that are lost on the way."""
+"""Agents and leaders that predate deltas, and deltas that are lost in transit."""
 
 import asyncio
 
@@ -48,7 +48,7 @@ def test_an_older_leader_may_send_everything(monkeypatch: pytest.MonkeyPatch) ->
     asyncio.run(scenario())
 
 
-def test_an_agent_that_misses_something_is_sent_everything_anew() -> None:
+def test_an_agent_that_misses_a_delta_is_resynchronized() -> None:
     async def scenario() -> None:
         rig = Rig()
         async with rig.running() as session:

@@ -1,4 +1,4 @@
-"""What operators want of nodes meets only what other operators want."""
+"""An operator's node update conflicts only with other operators' updates."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -32,8 +32,8 @@ class Rig:
     def worker(self) -> Node:
         return self.store.state.node("n2")
 
-    async def note(self, action: Action) -> None:
-        """The cluster notes something of a node by itself."""
+    async def commit_internal(self, action: Action) -> None:
+        """Commit a change to the node that the orchestrator itself makes."""
         await self.store.propose((action,))
         await asyncio.sleep(0)
 
@@ -57,18 +57,18 @@ def drained(node: Node) -> UpdateNodeSpec:
     return UpdateNodeSpec(node.id, node.version, replace(node.spec, availability=Availability.DRAIN))
 
 
-def test_what_the_cluster_notes_makes_no_wish_late() -> None:
+def test_an_orchestrator_write_does_not_conflict_with_a_node_update() -> None:
     async def scenario(rig: Rig) -> None:
         read = rig.worker
-        await rig.note(SetNodeState("n2", NodeState.READY))
-        await rig.note(SetNodeRole("n2", NodeRole.WORKER))
+        await rig.commit_internal(SetNodeState("n2", NodeState.READY))
+        await rig.commit_internal(SetNodeRole("n2", NodeRole.WORKER))
         await rig.updates.propose((drained(read),))
         assert rig.worker.spec.availability is Availability.DRAIN
 
     run(scenario)
 
 
-def test_a_note_on_the_way_to_the_log_does_not_either(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_orchestrator_write_during_the_proposal_does_not_conflict(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(rig: Rig) -> None:
         propose, notes = rig.store.propose, 3
 
@@ -86,11 +86,11 @@ def test_a_note_on_the_way_to_the_log_does_not_either(monkeypatch: pytest.Monkey
     run(scenario)
 
 
-def test_what_another_operator_wanted_meanwhile_does() -> None:
+def test_another_operators_update_conflicts() -> None:
     async def scenario(rig: Rig) -> None:
         read = rig.worker
         await rig.updates.propose((drained(read),))
-        await rig.note(SetNodeState("n2", NodeState.READY))
+        await rig.commit_internal(SetNodeState("n2", NodeState.READY))
         with pytest.raises(OutOfSequence):
             await rig.updates.propose((UpdateNodeSpec("n2", read.version, read.spec),))
         with pytest.raises(OutOfSequence):
@@ -100,24 +100,24 @@ def test_what_another_operator_wanted_meanwhile_does() -> None:
     run(scenario)
 
 
-def test_a_promotion_is_over_when_the_node_is_a_manager() -> None:
+def test_a_promotion_returns_once_the_node_is_a_manager() -> None:
     async def scenario(rig: Rig) -> None:
-        await rig.note(SetNodeState("n2", NodeState.READY))
+        await rig.commit_internal(SetNodeState("n2", NodeState.READY))
         promotion = asyncio.create_task(rig.updates.propose((UpdateNodeSpec("n2", rig.worker.version, MANAGER),)))
         await asyncio.sleep(1)
         assert (promotion.done(), rig.worker.spec.role) == (False, NodeRole.MANAGER)
         rig.voters.append("10.1.0.2")
-        await rig.note(SetNodeRole("n2", NodeRole.MANAGER))
+        await rig.commit_internal(SetNodeRole("n2", NodeRole.MANAGER))
         await asyncio.wait_for(promotion, 5.0)
 
     run(scenario)
 
 
-def test_a_promotion_that_takes_long_is_answered_all_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(node_updates, "PROMOTION_PATIENCE_S", 0.01)
+def test_a_slow_promotion_returns_after_the_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(node_updates, "PROMOTION_TIMEOUT_S", 0.01)
 
     async def scenario(rig: Rig) -> None:
-        await rig.note(SetNodeState("n2", NodeState.READY))
+        await rig.commit_internal(SetNodeState("n2", NodeState.READY))
         await rig.updates.propose((UpdateNodeSpec("n2", rig.worker.version, MANAGER),))
         assert (rig.worker.spec.role, rig.worker.role) == (NodeRole.MANAGER, NodeRole.WORKER)
 

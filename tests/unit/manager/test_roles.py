@@ -1,4 +1,4 @@
-"""Demotion and leaving, as the leader does them, over a store of one manager."""
+"""The leader's handling of demotions and departures, on a single manager's store."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -45,7 +45,7 @@ class Rig:
         if address in self.voters:
             self.voters.remove(address)
 
-    async def found(self) -> None:
+    async def initialize(self) -> None:
         roles = (NodeRole.MANAGER, NodeRole.MANAGER, NodeRole.MANAGER, NodeRole.WORKER)
         await self.store.propose(
             (
@@ -66,7 +66,7 @@ class Rig:
             )
         )
 
-    async def want(self, node_id: str, role: NodeRole) -> None:
+    async def set_desired_role(self, node_id: str, role: NodeRole) -> None:
         node = self.store.state.node(node_id)
         await self.store.propose((act.UpdateNodeSpec(node_id, node.version, replace(node.spec, role=role)),))
 
@@ -77,7 +77,7 @@ class Rig:
 def run(scenario: Callable[[Rig], Awaitable[None]], *, keeping: bool = True) -> None:
     async def live() -> None:
         rig = Rig()
-        await rig.found()
+        await rig.initialize()
         keeper = asyncio.create_task(rig.keeper.run()) if keeping else None
         try:
             async with asyncio.timeout(DEADLINE_S):
@@ -90,19 +90,19 @@ def run(scenario: Callable[[Rig], Awaitable[None]], *, keeping: bool = True) -> 
     virtual_time.run(live())
 
 
-def test_a_manager_nobody_wants_is_removed_and_noted() -> None:
+def test_a_demoted_manager_is_removed_from_raft_and_becomes_a_worker() -> None:
     async def scenario(rig: Rig) -> None:
-        await rig.want("n2", NodeRole.WORKER)
+        await rig.set_desired_role("n2", NodeRole.WORKER)
         await until(lambda: rig.role("n2") is NodeRole.WORKER)
         assert rig.removed == ["10.1.0.2"]
 
     run(scenario)
 
 
-def test_the_leader_s_own_turn_comes_last() -> None:
+def test_the_leader_is_demoted_last() -> None:
     async def scenario(rig: Rig) -> None:
-        await rig.want("n1", NodeRole.WORKER)
-        await rig.want("n3", NodeRole.WORKER)
+        await rig.set_desired_role("n1", NodeRole.WORKER)
+        await rig.set_desired_role("n3", NodeRole.WORKER)
         assert rig.removed == []
         keeper = asyncio.create_task(rig.keeper.run())
         await until(lambda: len(rig.removed) == 2)
@@ -112,17 +112,17 @@ def test_the_leader_s_own_turn_comes_last() -> None:
     run(scenario, keeping=False)
 
 
-def test_one_that_is_promoted_again_meanwhile_stays(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_manager_that_is_promoted_again_meanwhile_is_not_demoted(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(rig: Rig) -> None:
         demote = rig.keeper.demote
 
         async def slowly(node: Node) -> None:
-            await rig.want("n3", NodeRole.MANAGER)
+            await rig.set_desired_role("n3", NodeRole.MANAGER)
             await demote(node)
 
         monkeypatch.setattr(rig.keeper, "demote", slowly)
         for node_id in ("n2", "n3"):
-            await rig.want(node_id, NodeRole.WORKER)
+            await rig.set_desired_role(node_id, NodeRole.WORKER)
         keeper = asyncio.create_task(rig.keeper.run())
         await asyncio.sleep(1)
         keeper.cancel()
@@ -132,24 +132,24 @@ def test_one_that_is_promoted_again_meanwhile_stays(monkeypatch: pytest.MonkeyPa
     run(scenario, keeping=False)
 
 
-def test_a_refused_removal_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_removal_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("orchestrator.manager.roles.RETRY_INTERVAL_S", 0.001)
 
     async def scenario(rig: Rig) -> None:
         rig.refusals = [FailedPrecondition("loss of quorum"), Unavailable("no majority")]
-        await rig.want("n2", NodeRole.WORKER)
+        await rig.set_desired_role("n2", NodeRole.WORKER)
         await until(lambda: rig.role("n2") is NodeRole.WORKER)
 
     run(scenario)
 
 
-def test_one_that_cannot_go_yet_keeps_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_demotion_blocks_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("orchestrator.manager.roles.RETRY_INTERVAL_S", 0.001)
 
     async def scenario(rig: Rig) -> None:
         rig.stubborn = {"10.1.0.2"}
-        await rig.want("n2", NodeRole.WORKER)
-        await rig.want("n3", NodeRole.WORKER)
+        await rig.set_desired_role("n2", NodeRole.WORKER)
+        await rig.set_desired_role("n3", NodeRole.WORKER)
         await until(lambda: rig.role("n3") is NodeRole.WORKER)
         assert rig.role("n2") is NodeRole.MANAGER
         rig.stubborn.clear()
@@ -158,27 +158,27 @@ def test_one_that_cannot_go_yet_keeps_no_other(monkeypatch: pytest.MonkeyPatch) 
     run(scenario)
 
 
-def test_a_voter_that_is_no_manager_is_taken_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_stale_voter_is_removed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("orchestrator.manager.roles.RETRY_INTERVAL_S", 0.001)
 
     async def scenario(rig: Rig) -> None:
-        # The node is to be a manager: it has been made a voter, and will ask for the rest again.
-        await rig.want("n4", NodeRole.MANAGER)
+        # A promotion in progress: the node is already a voter, and will retry the remaining step.
+        await rig.set_desired_role("n4", NodeRole.MANAGER)
         rig.voters.append("10.1.0.4")
         rig.store.elect()
         await asyncio.sleep(1)
         assert rig.removed == []
         rig.refusals = [Unavailable("no majority")]
-        await rig.want("n4", NodeRole.WORKER)
+        await rig.set_desired_role("n4", NodeRole.WORKER)
         await until(lambda: rig.removed == ["10.1.0.4"])
         assert rig.role("n4") is NodeRole.WORKER
 
     run(scenario)
 
 
-def test_who_does_not_lead_demotes_nobody() -> None:
+def test_a_follower_demotes_no_manager() -> None:
     async def scenario(rig: Rig) -> None:
-        await rig.want("n2", NodeRole.WORKER)
+        await rig.set_desired_role("n2", NodeRole.WORKER)
         rig.store.depose()
         keeper = asyncio.create_task(rig.keeper.run())
         await asyncio.sleep(1)
@@ -190,7 +190,7 @@ def test_who_does_not_lead_demotes_nobody() -> None:
     run(scenario, keeping=False)
 
 
-def test_a_node_is_let_go_when_its_tasks_are_over() -> None:
+def test_a_leaving_node_is_released_once_its_tasks_have_terminated() -> None:
     async def scenario(rig: Rig) -> None:
         await rig.store.propose(
             (
@@ -201,12 +201,12 @@ def test_a_node_is_let_go_when_its_tasks_are_over() -> None:
                 act.ReportTaskStatus("t", TaskStatus(TaskState.RUNNING)),
             )
         )
-        going = asyncio.create_task(rig.leaving.let_go("n4"))
+        going = asyncio.create_task(rig.leaving.drain("n4"))
         await asyncio.sleep(1)
         node = rig.store.state.node("n4")
         assert not going.done()
         assert (node.is_leaving, node.accepts_tasks, node.state) == (True, False, NodeState.READY)
-        # Unhealthy, and still with somebody's request in hand.
+        # The task is unhealthy, and still has an in-flight request.
         await rig.store.propose((act.ReportTaskStatus("t", TaskStatus(TaskState.FAILED, still_runs=True)),))
         await asyncio.sleep(1)
         assert not going.done()
@@ -217,8 +217,8 @@ def test_a_node_is_let_go_when_its_tasks_are_over() -> None:
     run(scenario)
 
 
-def test_a_node_that_cannot_be_emptied_is_let_go_all_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(leaving, "DRAIN_DEADLINE_S", 0.01)
+def test_a_leaving_node_is_released_after_the_drain_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(leaving, "DRAIN_TIMEOUT_S", 0.01)
 
     async def scenario(rig: Rig) -> None:
         await rig.store.propose(
@@ -229,54 +229,54 @@ def test_a_node_that_cannot_be_emptied_is_let_go_all_the_same(monkeypatch: pytes
                 act.AssignTask("t", "n4"),
             )
         )
-        await rig.leaving.let_go("n4")
+        await rig.leaving.drain("n4")
         assert rig.store.state.node("n4").state is NodeState.DOWN
 
     run(scenario)
 
 
-def test_a_manager_that_leaves_votes_no_more() -> None:
+def test_a_leaving_manager_is_removed_as_a_voter() -> None:
     async def scenario(rig: Rig) -> None:
-        await rig.leaving.let_go("n3")
+        await rig.leaving.drain("n3")
         assert rig.removed == ["10.1.0.3"]
         assert rig.role("n3") is NodeRole.WORKER
 
     run(scenario, keeping=False)
 
 
-def test_the_last_manager_is_not_let_go() -> None:
+def test_the_last_manager_cannot_leave() -> None:
     async def scenario(rig: Rig) -> None:
-        await rig.leaving.let_go("n2")
-        await rig.leaving.let_go("n3")
+        await rig.leaving.drain("n2")
+        await rig.leaving.drain("n3")
         with pytest.raises(FailedPrecondition, match="last manager"):
-            await rig.leaving.let_go("n1")
+            await rig.leaving.drain("n1")
 
     run(scenario, keeping=False)
 
 
-def test_a_machine_that_cannot_be_replaced_stays_what_it_was() -> None:
+def test_a_previous_identity_that_cannot_be_retired_is_unchanged() -> None:
     async def scenario(rig: Rig) -> None:
         rig.stubborn = {"10.1.0.3"}
         with pytest.raises(FailedPrecondition, match="loss of quorum"):
-            await rig.leaving.replaced("10.1.0.3", is_there=True)
+            await rig.leaving.retire_previous("10.1.0.3", is_request_source=True)
         node = rig.store.state.node("n3")
         assert (node.is_leaving, node.state, node.role) == (False, NodeState.READY, NodeRole.MANAGER)
 
     run(scenario, keeping=False)
 
 
-def test_a_machine_that_joins_anew_ends_what_it_was() -> None:
+def test_a_rejoining_host_retires_its_previous_identity() -> None:
     async def scenario(rig: Rig) -> None:
         with pytest.raises(InvalidArgument, match="belongs to node h3, which is up"):
-            await rig.leaving.replaced("10.1.0.3", is_there=False)
+            await rig.leaving.retire_previous("10.1.0.3", is_request_source=False)
         assert rig.removed == []
-        await rig.leaving.replaced("10.1.0.3", is_there=True)
+        await rig.leaving.retire_previous("10.1.0.3", is_request_source=True)
         before = rig.store.state.node("n3")
         assert (before.is_leaving, before.state, before.role) == (True, NodeState.DOWN, NodeRole.WORKER)
         assert rig.removed == ["10.1.0.3"]
         commits = len(rig.store.batches)
-        await rig.leaving.replaced("10.1.0.3", is_there=False)
-        await rig.leaving.replaced("10.1.0.99", is_there=False)
+        await rig.leaving.retire_previous("10.1.0.3", is_request_source=False)
+        await rig.leaving.retire_previous("10.1.0.99", is_request_source=False)
         assert len(rig.store.batches) == commits
 
     run(scenario, keeping=False)

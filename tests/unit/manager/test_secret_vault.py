@@ -1,4 +1,4 @@
-"""What the vault seals only it opens."""
+"""Only the vault that encrypted a secret can decrypt it."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from orchestrator.manager.secret_vault import AesGcmVault, new_key
 from orchestrator.model.errors import Unavailable
 
 
-def test_round_trip_and_never_the_same_twice() -> None:
+def test_encryption_round_trips_and_is_randomized() -> None:
     vault = AesGcmVault(new_key())
     sealed = vault.seal("id", b"payload")
     assert b"payload" not in sealed
@@ -15,7 +15,7 @@ def test_round_trip_and_never_the_same_twice() -> None:
 
 
 @pytest.mark.parametrize("damage", ["key", "id", "bit", "length"])
-def test_anything_else_is_refused(damage: str) -> None:
+def test_tampering_and_wrong_keys_are_rejected(damage: str) -> None:
     vault = AesGcmVault(new_key())
     sealed = vault.seal("id", b"payload")
     if damage == "bit":

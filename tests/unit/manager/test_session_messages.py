@@ -1,4 +1,4 @@
-"""Messages that are too long, and nonsense: what they end, and what they must not."""
+"""Oversized and malformed messages: which sessions they end, and which they must not."""
 
 import asyncio
 
@@ -29,13 +29,13 @@ def test_a_message_that_is_too_long_ends_the_session() -> None:
     asyncio.run(scenario())
 
 
-def test_files_come_as_one_message_takes_them() -> None:
+def test_files_are_limited_to_the_message_size() -> None:
     files = [FilePayload(f"f{number}", b"x" * 2**20) for number in range(40)]
     assert fitting(files, "n1") == tuple(files[: MAX_FILES_BYTES // 2**20])
 
 
 @pytest.mark.parametrize(
-    "word",
+    "message",
     [
         b"",
         b"\xff",
@@ -48,19 +48,19 @@ def test_files_come_as_one_message_takes_them() -> None:
         encode_message(Hello("n1", NodeDescription("n1"), "10.1.0.5; reboot")),
         encode_message(Hello("n2", NodeDescription("n1"), "10.1.0.5")),
     ],
-    ids=lambda word: repr(word[:20]),
+    ids=lambda message: repr(message[:20]),
 )
-def test_a_session_that_begins_with_nonsense_is_ended(word: bytes) -> None:
+def test_a_malformed_first_message_closes_the_session(message: bytes) -> None:
     async def scenario() -> None:
         rig = Rig()
         async with rig.running() as session:
             await until(lambda: session.connected_to is not None)
             url, tls = f"https://{rig.address}/session", authority.client_context(OWN)
             async with aiohttp.ClientSession() as http, http.ws_connect(url, ssl=tls) as socket:
-                await socket.send_bytes(word)
+                await socket.send_bytes(message)
                 received = await socket.receive(timeout=DEADLINE_S)
                 assert received.type in (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSED)
-            # The node's own session goes on. An agent also says this at its next hello: a busy machine may need one.
+            # The node's own session stays open. The next hello repeats the status, in case load causes a reconnect.
             rig.agent.statuses = (("t1", TaskStatus(TaskState.RUNNING)),)
             session.report(*rig.agent.statuses[0])
             await until(lambda: rig.store.state.task("t1").status.state is TaskState.RUNNING)
@@ -70,11 +70,11 @@ def test_a_session_that_begins_with_nonsense_is_ended(word: bytes) -> None:
 
 
 @pytest.mark.parametrize(
-    "word",
+    "message",
     [b"\xff", b"[[], {}]", b"[" * 100_000, b'["LogFrame", {"number": 1, "data": "\xe2\x82\xac"}]'],
     ids=["no text", "no name", "too deep", "an unknown log"],
 )
-def test_nonsense_in_a_session_ends_at_most_that(word: bytes) -> None:
+def test_a_malformed_message_closes_at_most_its_own_session(message: bytes) -> None:
     async def scenario() -> None:
         rig = Rig()
         async with rig.running():
@@ -82,8 +82,8 @@ def test_nonsense_in_a_session_ends_at_most_that(word: bytes) -> None:
             url, tls = f"https://{rig.address}/session", authority.client_context(OWN)
             async with aiohttp.ClientSession() as http, http.ws_connect(url, ssl=tls) as socket:
                 await socket.send_bytes(encode_message(await rig.agent.hello()))
-                await socket.send_bytes(word)
-            # It took over from the node's own, which is soon back and says in its hello what the other did not.
+                await socket.send_bytes(message)
+            # This session superseded the node's own, which reconnects and reports the status in its hello.
             rig.agent.statuses = (("t1", TaskStatus(TaskState.RUNNING)),)
             await until(lambda: rig.store.state.task("t1").status.state is TaskState.RUNNING)
 

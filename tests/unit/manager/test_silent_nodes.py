@@ -1,4 +1,4 @@
-"""A silent node whose machine runs still balances; one that is gone does not, and is not waited for."""
+"""A silent node whose host is up still routes traffic; one whose host is down does not, and is not waited for."""
 
 import asyncio
 import errno
@@ -8,7 +8,7 @@ import pytest
 
 from orchestrator.control.plan import Situation
 from orchestrator.manager.dispatch_rules import Observations
-from orchestrator.manager.silent_nodes import PATIENCE_S, SilentNodeWatch, ask_machine, is_asked
+from orchestrator.manager.silent_nodes import PATIENCE_S, SilentNodeWatch, is_asked, probe_host
 from orchestrator.model.node import Node, NodeState
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import Heartbeat, Machine, NodeObservation
@@ -17,7 +17,7 @@ from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
 from tests.builders import a_node
 
-BEAT = 5.0
+PERIOD = 5.0
 
 
 def situation_at(
@@ -29,89 +29,93 @@ def situation_at(
 
 
 @pytest.mark.parametrize(
-    ("now", "asked"), [(107.0, False), (108.0, True), (107.0 + PATIENCE_S, True), (108.0 + PATIENCE_S, False)]
+    ("now", "probed"), [(107.0, False), (108.0, True), (107.0 + PATIENCE_S, True), (108.0 + PATIENCE_S, False)]
 )
-def test_a_node_is_asked_once_a_heartbeat_is_missing_and_not_for_ever(now: float, asked: bool) -> None:
+def test_a_node_is_probed_for_a_limited_time_after_a_missed_heartbeat(now: float, probed: bool) -> None:
     observations, node = Observations(), a_node("n1")
-    observations.heard("n1", Heartbeat(3), 100.0, BEAT)
+    observations.heard("n1", Heartbeat(3), 100.0, PERIOD)
 
-    assert is_asked(situation_at(now, observations, [node]), node) is asked
+    assert is_asked(situation_at(now, observations, [node]), node) is probed
 
 
-def test_a_new_leader_asks_no_node_that_has_long_been_down() -> None:
+def test_a_new_leader_does_not_probe_a_node_that_has_long_been_down() -> None:
     down = [replace(a_node(f"n{at}", state=NodeState.DOWN), updated_at=at) for at in (10.0, 90.0)]
     now = situation_at(100.0, Observations(), down, leading_since=99.0)
 
     assert [is_asked(now, node) for node in down] == [False, True]
 
 
-def test_the_deciders_hear_of_a_machine_that_runs_and_of_its_end() -> None:
+def test_a_changed_probe_result_wakes_the_deciders() -> None:
     async def run() -> None:
         observations, wakes = Observations(), []
         nodes = [a_node("n1", address="10.9.0.1"), a_node("n2", address="10.9.0.2")]
         running, now = {"10.9.0.1"}, 100.0
         for node in nodes:
-            observations.heard(node.id, Heartbeat(3), 90.0, BEAT)
+            observations.heard(node.id, Heartbeat(3), 90.0, PERIOD)
 
-        async def ask(address: str) -> Machine:
+        async def probe(address: str) -> Machine:
             return Machine.CONNECTS if address in running else Machine.SILENT
 
         watch = SilentNodeWatch(
-            lambda: situation_at(now, observations, nodes), observations, lambda: wakes.append(1), ask
+            lambda: situation_at(now, observations, nodes), observations, lambda: wakes.append(1), probe
         )
-        await watch.look()
-        await watch.look()
+        await watch.probe_all()
+        await watch.probe_all()
         assert {node_id for node_id, seen in observations.by_node.items() if seen.still_balances} == {"n1"}
         assert len(wakes) == 2
         now += PATIENCE_S
-        await watch.look()
+        await watch.probe_all()
         assert not observations.by_node["n1"].still_balances
         assert len(wakes) == 4
 
     asyncio.run(run())
 
 
-def test_a_heartbeat_ends_the_silence() -> None:
+def test_a_heartbeat_clears_the_probe_result() -> None:
     observations = Observations()
     assert observations.note_machine("n1", 99.0, Machine.REFUSES)
     assert observations.heard("n1", Heartbeat(3), 100.0)
     assert observations.by_node["n1"] == NodeObservation(100.0, 3)
-    # The answer to a question from before the heartbeat comes too late.
+    # The result of a probe that started before the heartbeat is ignored.
     assert not observations.note_machine("n1", 99.5, Machine.REFUSES)
 
 
-def test_a_daemon_that_listens_again_is_still_about_to_return() -> None:
+def test_a_daemon_that_listens_again_still_counts_as_restarting() -> None:
     observations = Observations()
     lacking = []
-    for answer in (Machine.CONNECTS, Machine.REFUSES, Machine.CONNECTS, Machine.SILENT):
-        observations.note_machine("n1", 99.0, answer)
+    for result in (Machine.CONNECTS, Machine.REFUSES, Machine.CONNECTS, Machine.SILENT):
+        observations.note_machine("n1", 99.0, result)
         lacking.append(observations.by_node["n1"].lacks_daemon)
 
     assert lacking == [False, True, True, False]
 
 
 @pytest.mark.parametrize(("late", "machine"), [(2, Machine.REFUSES), (3, Machine.SILENT)])
-def test_one_late_answer_is_no_silence(monkeypatch: pytest.MonkeyPatch, late: int, machine: Machine) -> None:
-    """Whoever asks may be the one that is late."""
-    answers = iter([TimeoutError] * late + [ConnectionRefusedError])
+def test_a_single_probe_timeout_does_not_mark_the_host_unreachable(
+    monkeypatch: pytest.MonkeyPatch, late: int, machine: Machine
+) -> None:
+    """The delay may be on the prober's side."""
+    errors = iter([TimeoutError] * late + [ConnectionRefusedError])
 
     async def connect(*_: object) -> None:
-        raise next(answers)
+        raise next(errors)
 
     monkeypatch.setattr(asyncio, "open_connection", connect)
 
-    assert asyncio.run(ask_machine("10.9.0.1")) is machine
+    assert asyncio.run(probe_host("10.9.0.1")) is machine
 
 
 @pytest.mark.parametrize(("reason", "machine"), [(errno.EHOSTUNREACH, Machine.SILENT), (errno.EMFILE, None)])
-def test_who_cannot_ask_knows_nothing(monkeypatch: pytest.MonkeyPatch, reason: int, machine: Machine | None) -> None:
+def test_a_local_probe_error_gives_no_result(
+    monkeypatch: pytest.MonkeyPatch, reason: int, machine: Machine | None
+) -> None:
     async def connect(*_: object) -> None:
         raise OSError(reason, "no connection")
 
     monkeypatch.setattr(asyncio, "open_connection", connect)
 
-    assert asyncio.run(ask_machine("10.9.0.1")) is machine
+    assert asyncio.run(probe_host("10.9.0.1")) is machine
 
 
-def test_a_refusal_is_an_answer() -> None:
-    assert asyncio.run(ask_machine("127.0.0.1")) is Machine.REFUSES
+def test_a_refused_connection_shows_that_the_host_is_up() -> None:
+    assert asyncio.run(probe_host("127.0.0.1")) is Machine.REFUSES

@@ -1,4 +1,4 @@
-"""What counts as news in a node's word: the leader's deciders look again only then."""
+"""Which heartbeats count as changed: only those wake the deciders."""
 
 import pytest
 
@@ -9,19 +9,19 @@ WEB = (("web", 1),)
 
 
 @pytest.mark.parametrize(
-    ("heartbeat", "period", "is_news"),
+    ("heartbeat", "period", "has_changed"),
     [
         (Heartbeat(3, WEB), 5.0, False),
         (Heartbeat(4, WEB), 5.0, True),
         (Heartbeat(3, ()), 5.0, True),
-        # Who waits for its silence waits until the end of the old period.
+        # A decider's timer for the node is still based on the old period.
         (Heartbeat(3, WEB), 1.0, True),
     ],
     ids=["the same", "a revision", "connections", "a period"],
 )
-def test_what_a_node_says_anew(heartbeat: Heartbeat, period: float, is_news: bool) -> None:
+def test_heartbeat_change_detection(heartbeat: Heartbeat, period: float, has_changed: bool) -> None:
     observations = Observations()
     assert observations.heard("n1", Heartbeat(3, WEB), 100.0, 5.0)
-    assert observations.heard("n1", heartbeat, 101.0, period) is is_news
+    assert observations.heard("n1", heartbeat, 101.0, period) is has_changed
     assert observations.by_node["n1"].last_heard == 101.0
     assert observations.by_node["n1"].period == period
