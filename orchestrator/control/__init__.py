@@ -1,1 +1,1 @@
-"""The deciders: pure functions from the state and the time to a Plan. They never act; `control/loop.py` orders them."""
+"""The deciders: pure functions from the state and the time to a `Plan`. `control/loop.py` runs them in order."""

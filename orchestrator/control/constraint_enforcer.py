@@ -1,9 +1,9 @@
-"""Moves tasks off nodes that no longer suit them: drained, relabelled, or too small.
+"""Evicts tasks from nodes that are drained, no longer match their constraints, or lack the resources.
 
-Where tasks may overlap (`overlap.py`), the replacement runs first, and the old task is withdrawn after that. Elsewhere
-the replacement is only prepared, and starts when the old task has ended; if all tasks of a service with clients must
-move, one keeps serving until another does. If no other node can take the task, it is stopped and its replacement waits,
-as in swarm mode. Global services are handled in `per_node`.
+If tasks may overlap (`overlap.py`), the replacement starts first, and the old task is withdrawn afterwards. Otherwise
+the replacement is only prepared, and starts when the old task has terminated; if all tasks of a service with clients
+must move, one keeps serving until another does. If no other node is eligible, the task is stopped and its replacement
+stays pending, as in swarm mode. `per_node` handles global services.
 """
 
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from orchestrator.control.overlap import may_overlap
 from orchestrator.control.placement import may_stay
 from orchestrator.control.plan import Plan, Situation, merged
-from orchestrator.control.scheduler.node_load import without_room
+from orchestrator.control.scheduler.node_load import overcommitted_tasks
 from orchestrator.control.scheduler.scheduler import would_fit
 from orchestrator.control.slots import (
     Slot,
@@ -33,18 +33,18 @@ from orchestrator.state.cluster_state import ClusterState
 def reconcile(situation: Situation) -> Plan:
     """Replace every task that may not stay on its node, and withdraw it once the replacement runs."""
     state = situation.state
-    crowded: dict[str, frozenset[str]] = {}
+    overcommitted: dict[str, frozenset[str]] = {}
     return merged(
-        _move(situation, service, slot, task)
+        _evict(situation, service, slot, task)
         for service in situation.services
-        if is_replicated(service) and (state.sheds_tasks or _is_choosy(state, service))
+        if is_replicated(service) and (state.sheds_tasks or _has_placement_requirements(state, service))
         for slot in slots_of(state, service)
-        for task in _misplaced(state, service, slot, crowded)
+        for task in _to_evict(state, service, slot, overcommitted)
     )
 
 
-def _is_choosy(state: ClusterState, service: Service) -> bool:
-    """Whether some nodes may not suit the service's tasks: by a constraint, old or new, or by their size."""
+def _has_placement_requirements(state: ClusterState, service: Service) -> bool:
+    """Whether the service's spec has constraints, or any of its live tasks has constraints or reservations."""
     placement = service.spec.task.placement
     return (placement is not None and bool(placement.constraints)) or any(
         task.is_live
@@ -56,20 +56,22 @@ def _is_choosy(state: ClusterState, service: Service) -> bool:
     )
 
 
-def _misplaced(state: ClusterState, service: Service, slot: Slot, crowded: dict[str, frozenset[str]]) -> Iterator[Task]:
-    """The slot's tasks that must move to another node; `crowded` caches what is known of nodes."""
+def _to_evict(
+    state: ClusterState, service: Service, slot: Slot, overcommitted: dict[str, frozenset[str]]
+) -> Iterator[Task]:
+    """The slot's tasks that must be evicted. `overcommitted` caches `overcommitted_tasks` by node id."""
     for task in slot.live:
         # `restart` replaces lost tasks.
         if task.status.state < TaskState.ASSIGNED or is_lost(state, task):
             continue
         node = state.nodes.get(task.node_id)
-        if node is not None and task.spec.reservations is not None and node.id not in crowded:
-            crowded[node.id] = without_room(state, node)
-        if not may_stay(state, service, task, crowded.get(task.node_id, frozenset())):
+        if node is not None and task.spec.reservations is not None and node.id not in overcommitted:
+            overcommitted[node.id] = overcommitted_tasks(state, node)
+        if not may_stay(state, service, task, overcommitted.get(task.node_id, frozenset())):
             yield task
 
 
-def _move(situation: Situation, service: Service, slot: Slot, task: Task) -> Plan:
+def _evict(situation: Situation, service: Service, slot: Slot, task: Task) -> Plan:
     stop = SetDesiredState(task.id, TaskState.SHUTDOWN)
     replacement = _replacement(situation.state, service, slot, task)
     if replacement is None and policy_of(task).condition is RestartCondition.NONE:
@@ -83,20 +85,20 @@ def _move(situation: Situation, service: Service, slot: Slot, task: Task) -> Pla
         create = CreateTask(new_task(service, slot.key, situation.new_id, desired))
         return Plan((create,) if is_serving(task) else (create, stop))
     if not may_overlap(service):
-        return _move_alone(situation, service, task, replacement)
+        return _evict_stop_first(situation, service, task, replacement)
     actions: list[Action] = []
     if replacement.desired_state is TaskState.READY and replacement.not_before <= situation.now:
         # A stop-first update was preparing it. The drain takes precedence.
         actions.append(SetDesiredState(replacement.id, TaskState.RUNNING))
-    if not is_serving(task) or is_serving(replacement) or _has_no_place(situation, replacement):
+    if not is_serving(task) or is_serving(replacement) or _is_unschedulable(situation, replacement):
         actions.append(stop)
     return Plan(tuple(actions), replacement.not_before if replacement.not_before > situation.now else None)
 
 
-def _move_alone(situation: Situation, service: Service, task: Task, replacement: Task) -> Plan:
-    """Stop the old task as soon as the new one is prepared. `restart` starts the new one when the old one has ended."""
+def _evict_stop_first(situation: Situation, service: Service, task: Task, replacement: Task) -> Plan:
+    """Stop the old task once the new one is prepared. `restart` starts the new one after the old one terminates."""
     is_prepared = replacement.status.state >= TaskState.READY or replacement.desired_state is not TaskState.READY
-    if is_serving(task) and not is_prepared and not _has_no_place(situation, replacement):
+    if is_serving(task) and not is_prepared and not _is_unschedulable(situation, replacement):
         return Plan()
     if is_serving(task) and _is_last_with_clients(situation, service, task):
         return Plan()
@@ -104,20 +106,20 @@ def _move_alone(situation: Situation, service: Service, task: Task, replacement:
 
 
 def _is_last_with_clients(situation: Situation, service: Service, task: Task) -> bool:
-    """Whether it is the only task that serves, though a task of another slot is on its way."""
+    """Whether this is the last serving task while a task of another slot is still starting."""
     if not service.spec.ports and not service.spec.task.networks:
         return False
     state = situation.state
     others = [other for other in state.tasks_of_service(service.id) if other.is_live and other.slot != task.slot]
     serving = [other for other in others if is_serving(other)]
-    # Of several that must move, the one in the highest slot stays longest.
+    # If several serving tasks must move, the one in the highest slot moves last.
     if any(other.slot > task.slot or may_stay(state, service, other) for other in serving):
         return False
-    return any(not is_serving(other) and not _has_no_place(situation, other) for other in others)
+    return any(not is_serving(other) and not _is_unschedulable(situation, other) for other in others)
 
 
 def _replacement(state: ClusterState, service: Service, slot: Slot, task: Task) -> Task | None:
-    """The slot's other task that may stay: of several, the one that is furthest."""
+    """The slot's other task that may stay on its node; of several, the one in the most advanced state."""
     staying = [
         other
         for other in slot.live
@@ -126,6 +128,6 @@ def _replacement(state: ClusterState, service: Service, slot: Slot, task: Task) 
     return max(staying, key=lambda other: (is_serving(other), other.status.state), default=None)
 
 
-def _has_no_place(situation: Situation, task: Task) -> bool:
-    """Whether the scheduler has found no node for it, and none would take it now either."""
+def _is_unschedulable(situation: Situation, task: Task) -> bool:
+    """Whether the scheduler found no node for the task, and there is still no eligible node."""
     return task.status.is_unplaceable and not would_fit(situation, task)

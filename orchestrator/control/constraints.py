@@ -18,8 +18,8 @@ from orchestrator.model.service import TaskSpec
 _KEY = re.compile(r"[a-z_][a-z0-9\-_.]+", re.IGNORECASE)
 _VALUE = re.compile(r"[a-z0-9:\-_\s.*()?+\[\]\\^$|/]+", re.IGNORECASE)
 
-_REMEMBERED = 4096
-"""Constraints that stay parsed: every node is compared with the same few."""
+_CACHE_SIZE = 4096
+"""Size of the parse cache: every node is matched against the same few constraints."""
 
 NODE_LABEL = "node.labels."
 ENGINE_LABEL = "engine.labels."
@@ -33,9 +33,9 @@ class Constraint(Struct, frozen=True):
     value: str
 
 
-@lru_cache(_REMEMBERED)
+@lru_cache(_CACHE_SIZE)
 def parse_constraint(text: str) -> Constraint:
-    """One constraint. Raises `BadConstraint` with swarmkit's words."""
+    """Parse one constraint. Raises `BadConstraint` with swarmkit's message."""
     for operator in ("==", "!="):
         key, found, value = text.partition(operator)
         if not found:
@@ -50,7 +50,7 @@ def parse_constraint(text: str) -> Constraint:
 
 
 def parse_constraints(texts: Sequence[str]) -> tuple[Constraint, ...]:
-    """All constraints of a placement. Raises `BadConstraint` on the first that is wrong."""
+    """Parse a placement's constraints. Raises `BadConstraint` for the first invalid one."""
     return tuple(parse_constraint(text) for text in texts)
 
 
@@ -60,21 +60,21 @@ def node_matches(node: Node, texts: Sequence[str]) -> bool:
 
 
 def node_suits(node: Node | None, spec: TaskSpec) -> bool:
-    """Whether a task of that spec may be put on the node: it exists, is not drained, and meets the constraints."""
+    """Whether the node is eligible for the spec: it exists, is not drained, and meets the constraints."""
     if node is None or node.sheds_tasks:
         return False
     return spec.placement is None or node_matches(node, spec.placement.constraints)
 
 
-def node_keeps(node: Node | None, spec: TaskSpec) -> bool:
-    """Whether a task of that spec may stay on its node. New labels on a paused node move no task."""
+def node_may_keep(node: Node | None, spec: TaskSpec) -> bool:
+    """Whether a task with this spec may stay on its node. Relabelling a paused node evicts no task."""
     if node is not None and node.spec.availability is Availability.PAUSE and not node.sheds_tasks:
         return True
     return node_suits(node, spec)
 
 
 def node_can_run(node: Node | None, spec: TaskSpec) -> bool:
-    """Whether a task of that spec can run on the node: it suits the task and is not down."""
+    """Whether the node is eligible for the spec and is not down."""
     return node is not None and node.state is not NodeState.DOWN and node_suits(node, spec)
 
 
@@ -86,18 +86,18 @@ def _matches(node: Node, constraint: Constraint) -> bool:
         return _compare(_label(node.spec.labels, constraint.key[len(NODE_LABEL) :]), constraint)
     if key.startswith(ENGINE_LABEL):
         return _compare(_label(node.description.engine_labels, constraint.key[len(ENGINE_LABEL) :]), constraint)
-    facts = {
+    attributes = {
         "node.id": node.id,
         "node.hostname": node.description.hostname,
         "node.role": node.role.value,
         "node.platform.os": node.description.os,
         "node.platform.arch": node.description.architecture,
     }
-    return key in facts and _compare(facts[key], constraint)
+    return key in attributes and _compare(attributes[key], constraint)
 
 
-def _compare(fact: str, constraint: Constraint) -> bool:
-    return (fact.lower() == constraint.value.lower()) is constraint.equal
+def _compare(actual: str, constraint: Constraint) -> bool:
+    return (actual.lower() == constraint.value.lower()) is constraint.equal
 
 
 def _label(labels: Labels, name: str) -> str:
@@ -108,6 +108,6 @@ def _matches_address(address: str, constraint: Constraint) -> bool:
     try:
         inside = ipaddress.ip_address(address) in ipaddress.ip_network(constraint.value, strict=False)
     except ValueError:
-        # Not an address: swarmkit refuses the node, for `==` and `!=` alike.
+        # The value is not an address: swarmkit rejects the node, for both `==` and `!=`.
         return False
     return inside is constraint.equal

@@ -23,64 +23,70 @@ from orchestrator.model.task import EndpointState, Task, TaskState
 from orchestrator.state.actions import SetDesiredState
 from orchestrator.state.cluster_state import ClusterState
 
-KEPT_BY_CLIENTS_S = 1.0
-"""A withdrawn task that drains for longer has clients that keep their connections."""
+EARLY_START_DELAY_S = 1.0
+"""A withdrawn task that drains for longer than this has clients with keep-alive connections."""
 MEMORY_MARGIN = 2
-"""How many times the memory of the old task must be free. The new version may need more, and others need some, too."""
+"""Required free memory, as a multiple of the old task's usage. The new version and other processes may need more."""
 
 
-class Turnover(Struct, frozen=True):
-    """A slot whose next task is there while the container of the last one may still run."""
+class SlotReplacement(Struct, frozen=True):
+    """A slot whose new task exists while the previous task's container may still be running."""
 
     new: Task
     old: tuple[Task, ...]
 
     @property
-    def is_double(self) -> bool:
-        """Whether the new task runs, or is about to."""
+    def is_overlapping(self) -> bool:
+        """Whether the new task's desired state is RUNNING, so that it overlaps the old task."""
         return self.new.desired_state is TaskState.RUNNING
 
 
 def reconcile(situation: Situation) -> Plan:
-    """Start prepared tasks whose old ones have drained for a while."""
+    """Start prepared tasks whose predecessors have been draining for `EARLY_START_DELAY_S`."""
     return EarlyStarts()(situation)
 
 
 class EarlyStarts:
-    """`reconcile` from heartbeat to heartbeat: it looks at the tasks again only after a change."""
+    """Incremental `reconcile`: rescans the tasks only after a state change, not on every heartbeat."""
 
     def __init__(self) -> None:
         self._state: ClusterState | None = None
         self._mutations = 0
-        self._turnovers: Mapping[str, list[Turnover]] = {}
-        """By the id of each service that may need something, as of then."""
+        self._replacements: Mapping[str, list[SlotReplacement]] = {}
+        """By service id, as of `_mutations`; only services that may need an early start."""
 
     def __call__(self, situation: Situation) -> Plan:
         state = situation.state
         if state is not self._state or state.mutations != self._mutations:
-            self._turnovers = _all_turnovers(state)
+            self._replacements = _all_replacements(state)
             self._state, self._mutations = state, state.mutations
-        if not self._turnovers:
+        if not self._replacements:
             return NOTHING
-        needed = _memory_needed(situation, chain.from_iterable(self._turnovers.values()))
-        return merged(_start(situation, state.services[key], found, needed) for key, found in self._turnovers.items())
+        needed = _memory_needed(situation, chain.from_iterable(self._replacements.values()))
+        return merged(
+            _start(situation, state.services[key], found, needed) for key, found in self._replacements.items()
+        )
 
 
-def _all_turnovers(state: ClusterState) -> Mapping[str, list[Turnover]]:
+def _all_replacements(state: ClusterState) -> Mapping[str, list[SlotReplacement]]:
     draining = {task.service_id: None for task in state.leaving_tasks if task.endpoint is EndpointState.DRAINING}
     services = [state.services[service_id] for service_id in draining if service_id in state.services]
-    return {service.id: turnovers_of(state, service) for service in services if _is_updated_stop_first(service)}
+    return {service.id: replacements_of(state, service) for service in services if _is_updated_stop_first(service)}
 
 
-def turnovers_of(state: ClusterState, service: Service) -> list[Turnover]:
+def replacements_of(state: ClusterState, service: Service) -> list[SlotReplacement]:
     slots: dict[int, list[Task]] = {}
     for task in state.tasks_of_service(service.id):
         if may_still_run(state, task):
             slots.setdefault(task.slot, []).append(task)
-    return [Turnover(tasks[-1], tuple(tasks[:-1])) for tasks in slots.values() if len(tasks) > 1 and tasks[-1].is_live]
+    return [
+        SlotReplacement(tasks[-1], tuple(tasks[:-1]))
+        for tasks in slots.values()
+        if len(tasks) > 1 and tasks[-1].is_live
+    ]
 
 
-def most_doubled(service: Service) -> int:
+def max_surge(service: Service) -> int:
     """How many slots of the service may have two running tasks at a time."""
     return (service.spec.desired_replicas + 1) // 2
 
@@ -92,13 +98,13 @@ def _is_updated_stop_first(service: Service) -> bool:
     return service.update_in_force.order is UpdateOrder.STOP_FIRST and service.spec.desired_replicas > 1
 
 
-def _memory_needed(situation: Situation, turnovers: Iterable[Turnover]) -> Mapping[str, float]:
-    """By node id: what the new tasks there take, if each takes as much as the old one. Infinity where that is unknown.
+def _memory_needed(situation: Situation, replacements: Iterable[SlotReplacement]) -> Mapping[str, float]:
+    """Estimated memory of the new tasks by node id, assuming each uses as much as its predecessor; inf if unknown.
 
-    Those that were started a moment ago count, too: their memory still grows.
+    Tasks that have just started are included, because their memory usage is still growing.
     """
     needed: dict[str, float] = defaultdict(float)
-    for each in turnovers:
+    for each in replacements:
         for old in each.old:
             if old.endpoint is EndpointState.DRAINING:
                 needed[each.new.node_id] += _memory_of(situation, old)
@@ -106,36 +112,46 @@ def _memory_needed(situation: Situation, turnovers: Iterable[Turnover]) -> Mappi
 
 
 def _memory_of(situation: Situation, task: Task) -> float:
-    seen = situation.observations.get(task.node_id)
-    return dict(seen.memory.used).get(task.id, inf) if seen is not None and seen.memory is not None else inf
+    observation = situation.observations.get(task.node_id)
+    return (
+        dict(observation.memory.used).get(task.id, inf)
+        if observation is not None and observation.memory is not None
+        else inf
+    )
 
 
-def _start(situation: Situation, service: Service, turnovers: list[Turnover], needed: Mapping[str, float]) -> Plan:
-    left = most_doubled(service) - sum(each.is_double for each in turnovers)
+def _start(
+    situation: Situation, service: Service, replacements: list[SlotReplacement], needed: Mapping[str, float]
+) -> Plan:
+    surge_left = max_surge(service) - sum(each.is_overlapping for each in replacements)
     plans: list[Plan] = []
-    for each in turnovers:
-        if left <= 0:
+    for each in replacements:
+        if surge_left <= 0:
             break
-        if each.is_double or not _may_double(situation.state, each):
+        if each.is_overlapping or not _may_start_early(situation.state, each):
             continue
-        seen = situation.observations.get(each.new.node_id)
-        if seen is None or seen.memory is None or seen.memory.free < MEMORY_MARGIN * needed[each.new.node_id]:
+        observation = situation.observations.get(each.new.node_id)
+        if (
+            observation is None
+            or observation.memory is None
+            or observation.memory.free < MEMORY_MARGIN * needed[each.new.node_id]
+        ):
             continue
-        begins_at = max(each.old[0].confirmed_at + KEPT_BY_CLIENTS_S, each.new.not_before)
+        begins_at = max(each.old[0].confirmed_at + EARLY_START_DELAY_S, each.new.not_before)
         if situation.now < begins_at:
             plans.append(Plan(wake_at=begins_at))
         else:
             plans.append(Plan((SetDesiredState(each.new.id, TaskState.RUNNING),)))
-            left -= 1
+            surge_left -= 1
     return merged(plans)
 
 
-def _may_double(state: ClusterState, turnover: Turnover) -> bool:
-    """Whether the slot has one old task that runs and drains, and a new one that is prepared, and both may run."""
-    if len(turnover.old) > 1 or turnover.new.status.state is not TaskState.READY:
+def _may_start_early(state: ClusterState, replacement: SlotReplacement) -> bool:
+    """Whether the slot has one running, draining old task and one prepared new task, and the two may overlap."""
+    if len(replacement.old) > 1 or replacement.new.status.state is not TaskState.READY:
         return False
-    (old,) = turnover.old
+    (old,) = replacement.old
     if old.endpoint is not EndpointState.DRAINING or old.status.state is not TaskState.RUNNING:
         return False
-    both = (old, turnover.new)
+    both = (old, replacement.new)
     return switches_for(state, old).early_start and all(is_interchangeable(state, task) for task in both)

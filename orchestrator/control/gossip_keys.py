@@ -17,23 +17,23 @@ from orchestrator.state.actions import RotateGossipKeys
 from orchestrator.state.cluster_state import ClusterState
 
 ROTATION_S = 12 * 3600.0
-KNOWN_AFTER_S = 3600.0
-"""When nodes begin to seal with a fresh key. A node that has not been told by then has long been down."""
+PROPAGATION_DELAY_S = 3600.0
+"""Delay before nodes encrypt with a new key. A node that has not received it by then has long been down."""
 
 
 def reconcile(situation: Situation) -> Plan:
-    """Make the first key, and rotate the keys when it is time."""
+    """Generate the first key, and rotate the keys when due."""
     cluster = situation.state.cluster
     if cluster is None:
         return NOTHING
     due = _next_step_at(cluster)
     if situation.now < due:
         return Plan(wake_at=due)
-    return Plan((RotateGossipKeys(cluster.gossip_keys, _turned(situation, cluster)),))
+    return Plan((RotateGossipKeys(cluster.gossip_keys, _rotated(situation, cluster)),))
 
 
 def keyring(state: ClusterState) -> Keyring:
-    """The keys as every node is to have them."""
+    """The keyring that is distributed to every node."""
     cluster = state.cluster
     if cluster is None:
         return Keyring()
@@ -45,14 +45,14 @@ def _next_step_at(cluster: Cluster) -> float:
     if not keys:
         return 0.0
     newest = max(key.made_at for key in keys)
-    return newest + (ROTATION_S if keys[0].made_at == newest else KNOWN_AFTER_S)
+    return newest + (ROTATION_S if keys[0].made_at == newest else PROPAGATION_DELAY_S)
 
 
-def _turned(situation: Situation, cluster: Cluster) -> tuple[GossipKey, ...]:
+def _rotated(situation: Situation, cluster: Cluster) -> tuple[GossipKey, ...]:
     keys = cluster.gossip_keys
-    is_waiting = len(keys) > 1 and keys[1].made_at > keys[0].made_at
-    if is_waiting:
+    has_staged_key = len(keys) > 1 and keys[1].made_at > keys[0].made_at
+    if has_staged_key:
         return (keys[1], keys[0])
-    # Two ids of 136 bits each: more than a key of 256 bits can hold.
+    # Two ids of 136 bits each: enough entropy for a 256-bit key.
     fresh = GossipKey(situation.new_id() + situation.new_id(), situation.now)
     return (*keys[:1], fresh)

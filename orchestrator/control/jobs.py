@@ -8,11 +8,11 @@ Within an iteration a completed task is never repeated; a failed one is, by its 
 import itertools
 from collections.abc import Iterator
 
-from orchestrator.control.constraints import node_can_run, node_keeps
-from orchestrator.control.overlap import held_slots, must_wait
+from orchestrator.control.constraints import node_can_run, node_may_keep
+from orchestrator.control.overlap import blocked_slots, must_wait
 from orchestrator.control.placement import is_kept_by_pause
 from orchestrator.control.plan import Plan, Situation, merged
-from orchestrator.control.restart import is_unfinished, replacement, should_restart
+from orchestrator.control.restart import meets_restart_condition, replacement, should_restart
 from orchestrator.control.slots import Slot, SlotKey, by_slot, has_ended_by_itself, is_lost, new_task
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import Service, ServiceMode
@@ -29,38 +29,38 @@ def _reconcile_job(situation: Situation, service: Service) -> Plan:
     ended = Plan(tuple(_end_earlier_iterations(situation, service)))
     tasks = situation.state.tasks_of_service(service.id)
     slots = by_slot(task for task in tasks if task.job_iteration == service.job_iteration)
-    tended = [_tend(situation, service, slot) for slot in slots]
-    return merged((ended, *tended, Plan(tuple(_begin(situation, service, slots)))))
+    slot_plans = [_reconcile_slot(situation, service, slot) for slot in slots]
+    return merged((ended, *slot_plans, Plan(tuple(_create_tasks(situation, service, slots)))))
 
 
 def _end_earlier_iterations(situation: Situation, service: Service) -> Iterator[Action]:
     for task in situation.state.tasks_of_service(service.id):
         if task.job_iteration == service.job_iteration or not task.is_wanted:
             continue
-        # Tasks that have ended stay as history.
+        # Terminated tasks are kept as history.
         yield SetDesiredState(task.id, TaskState.SHUTDOWN if task.status.state.is_terminal else TaskState.REMOVE)
 
 
 def _is_completed(slot: Slot) -> bool:
-    """Whether any of its tasks has done the work, even one that was to be replaced."""
+    """Whether any task of the slot has completed, even one that was being replaced."""
     return any(task.status.state is TaskState.COMPLETE for task in slot.tasks)
 
 
-def _tend(situation: Situation, service: Service, slot: Slot) -> Plan:
-    """Replace the slot's latest task if it cannot complete any more; start a replacement whose delay is over."""
+def _reconcile_slot(situation: Situation, service: Service, slot: Slot) -> Plan:
+    """Replace the slot's latest task if it can no longer complete; start a replacement whose delay has elapsed."""
     task = slot.latest
-    is_everywhere = service.spec.mode is ServiceMode.GLOBAL_JOB
+    is_global_job = service.spec.mode is ServiceMode.GLOBAL_JOB
     if task.status.state is TaskState.COMPLETE:
         return Plan()
     if not task.is_wanted:
-        return _remove_all(slot) if is_everywhere and _was_stopped(task) and not _is_completed(slot) else Plan()
+        return _remove_all(slot) if is_global_job and _was_evicted(task) and not _is_completed(slot) else Plan()
     if _is_completed(slot) and (task.desired_state is TaskState.READY or task.status.state.is_terminal):
-        # The task before it finished after all. That one stays as the slot's latest, so the reaper keeps it.
+        # The predecessor completed after all. It becomes the slot's latest task again, so the reaper keeps it.
         return Plan((SetDesiredState(task.id, TaskState.REMOVE),))
-    if is_everywhere and _must_leave(situation, service, task):
-        is_begun = TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING
-        if is_begun and task.desired_state is not TaskState.READY:
-            # It may still complete before it is stopped. Then it stays, and the node need not run it again.
+    if is_global_job and _must_evict(situation, service, task):
+        has_started = TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING
+        if has_started and task.desired_state is not TaskState.READY:
+            # The task may complete before it is stopped. It is then kept, and the node need not run the job again.
             return Plan((SetDesiredState(task.id, TaskState.SHUTDOWN),))
         return _remove_all(slot)
     if task.status.state.is_terminal or is_lost(situation.state, task):
@@ -68,48 +68,52 @@ def _tend(situation: Situation, service: Service, slot: Slot) -> Plan:
         if not should_restart(task, situation.now):
             return Plan((stop,))
         return Plan((CreateTask(_for_job(service, replacement(situation, service, slot.key, task))), stop))
-    if task.status.state >= TaskState.ASSIGNED and not node_keeps(situation.state.nodes.get(task.node_id), task.spec):
-        # Its node is drained or no longer matches. That is no failure, and costs no attempt.
-        again = new_task(service, slot.key, situation.new_id, TaskState.READY, restarts=task.restarts)
-        return Plan((CreateTask(_for_job(service, again)), SetDesiredState(task.id, TaskState.SHUTDOWN)))
+    if task.status.state >= TaskState.ASSIGNED and not node_may_keep(
+        situation.state.nodes.get(task.node_id), task.spec
+    ):
+        # The node is drained or no longer matches. An eviction does not count as a restart attempt.
+        rescheduled = new_task(service, slot.key, situation.new_id, TaskState.READY, restarts=task.restarts)
+        return Plan((CreateTask(_for_job(service, rescheduled)), SetDesiredState(task.id, TaskState.SHUTDOWN)))
     if task.desired_state is TaskState.READY:
         if task.not_before > situation.now:
             return Plan(wake_at=task.not_before)
-        if must_wait(situation.state, service, slot.key, but=task):
+        if must_wait(situation.state, service, slot.key, excluding=task):
             return Plan()
         return Plan((SetDesiredState(task.id, TaskState.COMPLETE),))
     return Plan()
 
 
-def _was_stopped(task: Task) -> bool:
-    """Whether an unwanted task has ended because its node was to run it no more, and not because it was given up.
+def _was_evicted(task: Task) -> bool:
+    """Whether a task that is no longer desired was evicted from its node, as opposed to running out of restarts.
 
-    Then it may have failed, too: its container ends with the power of its node. Like a task that was lost with its
-    node, such a one uses up no attempt.
+    An evicted task may also have failed, because a power loss kills its container. Like a task that was lost with its
+    node, it does not count as a restart attempt.
     """
     if has_ended_by_itself(task):
-        was_told = 0 < task.withdrawn_at < task.state_since
-        return is_unfinished(task) if was_told else should_restart(task, task.state_since)
+        was_withdrawn = 0 < task.withdrawn_at < task.state_since
+        return meets_restart_condition(task) if was_withdrawn else should_restart(task, task.state_since)
     return task.status.state in (TaskState.SHUTDOWN, TaskState.ORPHANED)
 
 
 def _remove_all(slot: Slot) -> Plan:
-    """Remove every attempt. Otherwise the node would get no task when it comes back."""
+    """Remove all tasks of the slot. Otherwise the node would get no task when it returns."""
     return Plan(tuple(SetDesiredState(attempt.id, TaskState.REMOVE) for attempt in slot.tasks))
 
 
-def _must_leave(situation: Situation, service: Service, task: Task) -> bool:
+def _must_evict(situation: Situation, service: Service, task: Task) -> bool:
     node = situation.state.nodes.get(task.node_id)
     return not (node_can_run(node, service.spec.task) or is_kept_by_pause(node, service, [task]))
 
 
-def _begin(situation: Situation, service: Service, slots: list[Slot]) -> Iterator[Action]:
-    keys = _global_keys(situation, service) if service.spec.mode is ServiceMode.GLOBAL_JOB else _turns(service, slots)
-    taken, held = {slot.key for slot in slots}, held_slots(situation.state, service)
+def _create_tasks(situation: Situation, service: Service, slots: list[Slot]) -> Iterator[Action]:
+    keys = (
+        _global_keys(situation, service) if service.spec.mode is ServiceMode.GLOBAL_JOB else _next_slots(service, slots)
+    )
+    taken, blocked = {slot.key for slot in slots}, blocked_slots(situation.state, service)
     for key in keys:
         if key not in taken:
-            wish = TaskState.READY if key in held else TaskState.COMPLETE
-            yield CreateTask(_for_job(service, new_task(service, key, situation.new_id, wish)))
+            desired = TaskState.READY if key in blocked else TaskState.COMPLETE
+            yield CreateTask(_for_job(service, new_task(service, key, situation.new_id, desired)))
 
 
 def _global_keys(situation: Situation, service: Service) -> list[SlotKey]:
@@ -117,20 +121,20 @@ def _global_keys(situation: Situation, service: Service) -> list[SlotKey]:
     return [node.id for node in nodes if node.accepts_tasks and node_can_run(node, service.spec.task)]
 
 
-def _turns(service: Service, slots: list[Slot]) -> list[SlotKey]:
-    """Slots to start now: the lowest that never started, as far as `max_concurrent` allows."""
-    at_a_time = 1 if service.spec.max_concurrent is None else service.spec.max_concurrent
-    total = at_a_time if service.spec.total_completions is None else service.spec.total_completions
+def _next_slots(service: Service, slots: list[Slot]) -> list[SlotKey]:
+    """The slots to start now: the lowest that never started, up to `max_concurrent`."""
+    max_concurrent = 1 if service.spec.max_concurrent is None else service.spec.max_concurrent
+    total = max_concurrent if service.spec.total_completions is None else service.spec.total_completions
     taken = {slot.key for slot in slots}
     free = (number for number in range(1, total + 1) if number not in taken)
-    under_way = sum(_is_under_way(slot) for slot in slots)
-    return list(itertools.islice(free, max(at_a_time - under_way, 0)))
+    active = sum(_is_active(slot) for slot in slots)
+    return list(itertools.islice(free, max(max_concurrent - active, 0)))
 
 
-def _is_under_way(slot: Slot) -> bool:
+def _is_active(slot: Slot) -> bool:
     """Whether the slot counts against `max_concurrent`.
 
-    A failed task counts as long as it is wanted, for this plan replaces it. After that nothing will.
+    A failed task counts while it is still desired, because this plan replaces it. Afterwards it is never replaced.
     """
     return bool(slot.live) or (slot.latest.is_wanted and slot.latest.status.state is not TaskState.COMPLETE)
 

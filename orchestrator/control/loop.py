@@ -35,7 +35,7 @@ from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
 
 OBSERVERS: tuple[Decider, ...] = (node_liveness.reconcile, withdrawal.reconcile, early_start.reconcile)
-"""Deciders that use what nodes report: any heartbeat may change their decision."""
+"""Deciders that depend on node reports: any heartbeat may change their result."""
 
 PLANNERS: tuple[Decider, ...] = (
     per_node.reconcile,
@@ -51,24 +51,24 @@ PLANNERS: tuple[Decider, ...] = (
     root_rotation.reconcile,
     gossip_keys.reconcile,
 )
-"""Deciders that use the state and the time alone."""
+"""Deciders that depend only on the state and the time."""
 
-RETRYING: tuple[Decider, ...] = (constraint_enforcer.reconcile, allocator.reconcile)
-"""Planners that may want to look again at a service that has not changed. The others look again only at services that
-they see each time (`ClusterState.services_changed_since`)."""
+FULL_SCAN_PLANNERS: tuple[Decider, ...] = (constraint_enforcer.reconcile, allocator.reconcile)
+"""Planners whose timers may concern an unchanged service, and so require a full scan. The other planners' timers only
+concern services that every pass includes (`ClusterState.services_changed_since`)."""
 
 DECIDERS: tuple[Decider, ...] = (*OBSERVERS, *PLANNERS)
 
 MAX_ROUNDS = 12
-"""Rounds of all deciders for one batch. What is left then comes with the next batch."""
+"""Maximum passes over all deciders for one batch. Remaining work goes into the next batch."""
 
 
 def reconcile(situation: Situation, deciders: Sequence[Decider] = DECIDERS) -> Plan:
-    """All that is to be done now, as one batch, and when to look again.
+    """Return all actions that are due, as one batch, and the time of the next reconciliation.
 
-    Without actions there is nothing to do until `wake_at` or a change. The leader loop proposes the actions and calls
-    again after the commit. If a batch is refused because a user was quicker, the next call decides again. If the state
-    refuses the actions of one decider, they are left out, and the others go on.
+    An empty plan means that nothing is due until `wake_at` or a state change. The leader loop proposes the actions and
+    calls this again after the commit, or after a conflict with a user's write. If the state rejects one decider's
+    actions, they are skipped, and the other deciders continue.
     """
     decision = _decide(situation, deciders)
     return Plan(decision.actions, earliest(decision.wake_at.values()), decision.problems)
@@ -81,8 +81,8 @@ class _Decision(Struct, frozen=True):
     wake_at: Mapping[Decider, float | None]
     problems: tuple[str, ...]
 
-    def next_look(self, deciders: Sequence[Decider]) -> float | None:
-        """When the first of these wants to look again."""
+    def next_wake_at(self, deciders: Sequence[Decider]) -> float | None:
+        """The earliest wake-up time of these deciders."""
         return earliest(self.wake_at[decide] for decide in deciders)
 
 
@@ -103,84 +103,86 @@ def _decide(situation: Situation, deciders: Sequence[Decider]) -> _Decision:
                 draft = replace(situation, state=situation.state.draft())
             try:
                 apply(draft.state, Batch(situation.now, planned))
-            except ClusterError as refusal:
-                problems[f"{decide.__module__}: {refusal}"] = None
+            except ClusterError as error:
+                problems[f"{decide.__module__}: {error}"] = None
             else:
                 found = True
                 actions.extend(planned)
         if not found:
             return _Decision(tuple(actions), wake_at, tuple(problems))
-    # Not settled within one batch: look again at once.
+    # No fixed point within one batch: reconcile again immediately.
     return _Decision(tuple(actions), dict.fromkeys(deciders, situation.now), tuple(problems))
 
 
-class _Settled(Struct, frozen=True):
-    """A moment at which nothing was to be done."""
+class _Converged(Struct, frozen=True):
+    """A point at which the state had converged: no decider had an action."""
 
     state: ClusterState
     mutations: int
     cluster: Cluster | None
     leading_since: float
-    look_again_at: float | None
-    """When a planner wants to decide again though nothing changes."""
-    look_at_all_at: float | None
-    """When one wants to see everything for that."""
+    timer_at: float | None
+    """When a planner's timer expires."""
+    full_scan_at: float | None
+    """When a planner's timer requires a full scan."""
 
-    def holds_elsewhere(self, situation: Situation) -> bool:
-        """Whether what has not changed since is still settled."""
+    def allows_incremental_pass(self, situation: Situation) -> bool:
+        """Whether the unchanged objects are still converged, so that an incremental pass suffices."""
         state = situation.state
         return (
             state is self.state
             and state.cluster is self.cluster
             and state.changed_for_all_services <= self.mutations
             and situation.leading_since == self.leading_since
-            and (self.look_at_all_at is None or situation.now < self.look_at_all_at)
+            and (self.full_scan_at is None or situation.now < self.full_scan_at)
         )
 
-    def holds_everywhere(self, situation: Situation) -> bool:
-        """Whether nothing has changed, and no planner wants to decide again yet."""
-        is_due = self.look_again_at is not None and situation.now >= self.look_again_at
+    def is_still_converged(self, situation: Situation) -> bool:
+        """Whether the state is unchanged and no planner's timer has expired."""
+        is_due = self.timer_at is not None and situation.now >= self.timer_at
         return situation.state.mutations == self.mutations and not is_due
 
 
 class Reconciler:
-    """`reconcile` for one state over time. A call costs as much as has changed, and next to nothing if nothing has.
+    """Incremental `reconcile` for one state: the cost of a call is proportional to the changes since the last one.
 
-    It remembers only when nothing was to be done; forgetting that costs time, never correctness. After that moment the
-    planners see only what may need something since (`Situation.since`). They see everything again when something has
-    changed that concerns every service, or when one of `RETRYING` asks for it.
+    It caches only the last point of convergence; losing that costs time, never correctness. Planners then see only the
+    objects that changed since (`Situation.since`). They do a full scan after a change that affects every service, or
+    when a timer of `FULL_SCAN_PLANNERS` expires.
     """
 
     def __init__(self) -> None:
-        self._settled: _Settled | None = None
+        self._converged: _Converged | None = None
         self._observers: tuple[Decider, ...] = (
             node_liveness.NodeWatch(),
             withdrawal.WithdrawalWatch(),
             early_start.EarlyStarts(),
         )
-        """As `OBSERVERS`."""
+        """The incremental equivalents of `OBSERVERS`."""
 
     def __call__(self, situation: Situation) -> Plan:
-        settled = self._settled
-        if settled is not None and not settled.holds_elsewhere(situation):
-            settled = None
-        if settled is not None and settled.holds_everywhere(situation):
-            heard = reconcile(situation, self._observers)
-            if not heard.actions:
-                return Plan(wake_at=earliest((settled.look_again_at, settled.look_at_all_at, heard.wake_at)))
-        since = None if settled is None else settled.mutations
+        converged = self._converged
+        if converged is not None and not converged.allows_incremental_pass(situation):
+            converged = None
+        if converged is not None and converged.is_still_converged(situation):
+            observed = reconcile(situation, self._observers)
+            if not observed.actions:
+                return Plan(wake_at=earliest((converged.timer_at, converged.full_scan_at, observed.wake_at)))
+        since = None if converged is None else converged.mutations
         decision = _decide(replace(situation, since=since), (*self._observers, *PLANNERS))
-        look_at_all_at = earliest((decision.next_look(RETRYING), settled.look_at_all_at if settled else None))
-        self._settled = settled
+        full_scan_at = earliest(
+            (decision.next_wake_at(FULL_SCAN_PLANNERS), converged.full_scan_at if converged else None)
+        )
+        self._converged = converged
         if decision.problems:
-            self._settled = None
+            self._converged = None
         elif not decision.actions:
-            self._settled = _Settled(
+            self._converged = _Converged(
                 situation.state,
                 situation.state.mutations,
                 situation.state.cluster,
                 situation.leading_since,
-                decision.next_look([decide for decide in PLANNERS if decide not in RETRYING]),
-                look_at_all_at,
+                decision.next_wake_at([decide for decide in PLANNERS if decide not in FULL_SCAN_PLANNERS]),
+                full_scan_at,
             )
-        return Plan(decision.actions, earliest((*decision.wake_at.values(), look_at_all_at)), decision.problems)
+        return Plan(decision.actions, earliest((*decision.wake_at.values(), full_scan_at)), decision.problems)

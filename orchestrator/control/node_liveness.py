@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from math import inf
 
 from orchestrator.control.plan import NOTHING, Plan, Situation, earliest, merged
-from orchestrator.control.slots import is_overdue
+from orchestrator.control.slots import missed_readiness_timeout
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.node import Node, NodeRole, NodeState, Reachability
 from orchestrator.model.session import Machine
@@ -17,18 +17,18 @@ from orchestrator.state.actions import Action, LoseTask, SetNodeState, SetReacha
 from orchestrator.state.cluster_state import ClusterState
 
 GRACE_PERIODS = 3
-"""Heartbeat periods without a word until a node is down (swarmkit `dispatcher.go`, defaultGracePeriodMultiplier)."""
-GRACE_PERIODS_WITHOUT_MACHINE = 2
-"""The same for a node whose machine answers no connection either. Two heartbeats that are missing could be an accident,
-if they were all that is known."""
-RETURN_S = 15.0
-"""The least time that a new leader gives nodes to find it. Each manager that does not answer costs an agent 6 s at most
-if it held a session there, 5 s if it begins one. Swarmkit doubles the grace, because its agents wait up to 8 s before
-they try again (`dispatcher/nodes.go`). An update that the old leader's node holds up waits this long, too."""
-ACKNOWLEDGE_DEADLINE_S = 20.0
-"""How long a node that still reports may hold up a withdrawal."""
+"""Missed heartbeat periods after which a node is down (swarmkit `dispatcher.go`, defaultGracePeriodMultiplier)."""
+GRACE_PERIODS_HOST_DOWN = 2
+"""The grace for a node whose host does not respond to a TCP probe either. Without the probe, two missed heartbeats
+would not be enough evidence."""
+RECONNECT_GRACE_S = 15.0
+"""The minimum time that a new leader gives agents to reconnect. Each unresponsive manager costs an agent at most 6 s
+with an open session, and 5 s when opening one. Swarmkit doubles the grace instead, because its agents back off for up
+to 8 s (`dispatcher/nodes.go`). An update that is blocked by the old leader's node also waits this long."""
+ACKNOWLEDGE_TIMEOUT_S = 20.0
+"""How long a node that still sends heartbeats may block a withdrawal."""
 ORPHAN_AFTER_S = 24 * 3600.0
-"""When the tasks of a node that stays down are given up (swarmkit defaultNodeDownPeriod)."""
+"""Downtime after which a node's tasks are orphaned (swarmkit's defaultNodeDownPeriod)."""
 
 
 def reconcile(situation: Situation) -> Plan:
@@ -38,142 +38,146 @@ def reconcile(situation: Situation) -> Plan:
 
 
 class NodeWatch:
-    """`reconcile` from heartbeat to heartbeat, mostly without a look at every node.
+    """Incremental `reconcile`, which avoids scanning every node on each heartbeat.
 
-    A healthy node may be silent until a moment that each heartbeat can only put off. Before the first such moment, only
-    those nodes are looked at that were not healthy, or that have changed.
+    A heartbeat can only extend a healthy node's deadline. Until the earliest such deadline, only the nodes that were
+    unhealthy or have changed are checked.
     """
 
     def __init__(self) -> None:
-        self._basis: tuple[ClusterState, Cluster | None, float] | None = None
-        """The state, the cluster's settings, and when this manager began to lead. Any other makes it begin anew."""
+        self._cache_key: tuple[ClusterState, Cluster | None, float] | None = None
+        """(state, cluster object, start of leadership). A change of any of them forces a full scan."""
         self._mutations = 0
-        """The latest write to the state that it knows of."""
-        self._look_at_all_at = inf
-        self._doubtful: dict[str, None] = {}
-        """Ids of the nodes to look at each time."""
+        """`ClusterState.mutations` at the last call."""
+        self._full_scan_at = inf
+        self._to_check: dict[str, None] = {}
+        """Ids of the nodes to check on every call."""
 
     def __call__(self, situation: Situation) -> Plan:
-        """As `reconcile`, though it may want to look again sooner."""
+        """Return the same actions as `reconcile`; the wake-up time may be earlier."""
         state = situation.state
         withdrawing = [task for task in state.leaving_tasks if task.endpoint is EndpointState.WITHDRAWING]
-        due = acknowledge_by(situation, withdrawing)
+        due = acknowledge_deadline(situation, withdrawing)
         if situation.now >= due:
-            # Then it matters what each node has acknowledged.
+            # An acknowledgement is overdue, so every node's revision must be checked.
             return reconcile(situation)
-        basis = (state.base, state.base.cluster, situation.leading_since)
-        if basis != self._basis or situation.now >= self._look_at_all_at:
-            self._basis, self._look_at_all_at = basis, inf
-            self._doubtful = dict.fromkeys(state.nodes)
-        self._doubtful.update(dict.fromkeys(state.nodes_changed_since(self._mutations)))
+        cache_key = (state.base, state.base.cluster, situation.leading_since)
+        if cache_key != self._cache_key or situation.now >= self._full_scan_at:
+            self._cache_key, self._full_scan_at = cache_key, inf
+            self._to_check = dict.fromkeys(state.nodes)
+        self._to_check.update(dict.fromkeys(state.nodes_changed_since(self._mutations)))
         if state.base is state:
             self._mutations = state.mutations
-        looks = list(self._look(situation))
-        wake_at = min(due, self._look_at_all_at)
-        plan = merged((*looks, Plan(wake_at=None if wake_at == inf else wake_at)))
+        plans = list(self._check_nodes(situation))
+        wake_at = min(due, self._full_scan_at)
+        plan = merged((*plans, Plan(wake_at=None if wake_at == inf else wake_at)))
         if not plan.actions:
             return plan
-        # What there is to do is to be in the order of the nodes.
-        doubtful = [node for node in state.nodes.values() if node.id in self._doubtful]
-        return Plan(merged(judge(situation, node) for node in doubtful).actions, plan.wake_at)
+        # Emit the actions in node order, as `reconcile` does.
+        checked = [node for node in state.nodes.values() if node.id in self._to_check]
+        return Plan(merged(judge(situation, node) for node in checked).actions, plan.wake_at)
 
-    def _look(self, situation: Situation) -> Iterator[Plan]:
-        for node_id in list(self._doubtful):
+    def _check_nodes(self, situation: Situation) -> Iterator[Plan]:
+        for node_id in list(self._to_check):
             node = situation.state.nodes.get(node_id)
-            deadline = None if node is None else well_until(situation, node)
+            deadline = None if node is None else healthy_until(situation, node)
             if node is not None and deadline is None:
                 yield judge(situation, node)
                 continue
             if deadline is not None:
-                self._look_at_all_at = min(self._look_at_all_at, deadline)
+                self._full_scan_at = min(self._full_scan_at, deadline)
             if situation.state.base is situation.state:
-                # What a draft says of the node may never become true.
-                del self._doubtful[node_id]
+                # A draft may never be committed, so only the real state clears the mark.
+                del self._to_check[node_id]
 
 
 def is_heard(situation: Situation, node_id: str) -> bool:
-    """Whether the leader has heard from the node within the grace, whatever its state."""
+    """Whether the node's last heartbeat is within the grace period, regardless of the node's state."""
     node = situation.state.nodes.get(node_id)
-    deadline = None if node is None else _heard_until(situation, node)
+    deadline = None if node is None else _heartbeat_deadline(situation, node)
     return deadline is not None and situation.now < deadline
 
 
-def heard_at(situation: Situation, node: Node) -> float | None:
-    """When this leader last heard from the node; None if it has not yet."""
-    seen = situation.observations.get(node.id)
-    return None if seen is None or seen.last_heard < situation.leading_since else seen.last_heard
+def last_heartbeat_at(situation: Situation, node: Node) -> float | None:
+    """When this leader received the node's last heartbeat; None if it has received none."""
+    observation = situation.observations.get(node.id)
+    return None if observation is None or observation.last_heard < situation.leading_since else observation.last_heard
 
 
-def beat_of(situation: Situation, node: Node) -> float:
-    """The node's heartbeat period. A shorter one counts from its next heartbeat on: it may not know of it yet."""
-    seen = situation.observations.get(node.id)
-    return (seen.period if seen else 0.0) or situation.state.settings.beat
+def heartbeat_period_of(situation: Situation, node: Node) -> float:
+    """The node's heartbeat period. A shorter setting applies from its next heartbeat: it may not have received it."""
+    observation = situation.observations.get(node.id)
+    return (observation.period if observation else 0.0) or situation.state.settings.beat
 
 
-def well_until(situation: Situation, node: Node) -> float | None:
-    """Until when a healthy node may be silent whatever its machine answers; None when it needs a closer look."""
-    seen, cluster = situation.observations.get(node.id), situation.state.cluster
-    if seen is None or cluster is None or seen.period not in (0.0, cluster.spec.beat):
-        # With its next heartbeat, a node may begin to send them more often. Then its deadline may come sooner.
+def healthy_until(situation: Situation, node: Node) -> float | None:
+    """A healthy node's heartbeat deadline for any probe result; None if the node needs a full check."""
+    observation, cluster = situation.observations.get(node.id), situation.state.cluster
+    if observation is None or cluster is None or observation.period not in (0.0, cluster.spec.beat):
+        # The node may switch to a shorter period with its next heartbeat, which can make its deadline earlier.
         return None
     if not node.is_ready or node.is_shutting_down:
         return None
     if node.role is NodeRole.MANAGER and node.reachability is not Reachability.REACHABLE:
         return None
-    heard = heard_at(situation, node)
-    deadline = -inf if heard is None else heard + GRACE_PERIODS_WITHOUT_MACHINE * beat_of(situation, node)
+    heartbeat_at = last_heartbeat_at(situation, node)
+    deadline = (
+        -inf if heartbeat_at is None else heartbeat_at + GRACE_PERIODS_HOST_DOWN * heartbeat_period_of(situation, node)
+    )
     return deadline if situation.now < deadline else None
 
 
 def judge(situation: Situation, node: Node, withdrawing: Sequence[Task] = ()) -> Plan:
-    """What there is to say of one node. `withdrawing` are all tasks whose withdrawal it may have to acknowledge."""
+    """The liveness actions for one node. `withdrawing` has the tasks whose withdrawal it may have to acknowledge."""
     if node.has_left:
-        return _gone(situation, node)
-    heard_until = _heard_until(situation, node)
-    was_heard = heard_until is not None
-    found_by = max(situation.leading_since, node.created_at) + _grace(situation, node, least=RETURN_S)
-    deadline = found_by if heard_until is None else heard_until
+        return _handle_departure(situation, node)
+    expires_at = _heartbeat_deadline(situation, node)
+    has_reported = expires_at is not None
+    reconnect_deadline = max(situation.leading_since, node.created_at) + _grace(
+        situation, node, minimum=RECONNECT_GRACE_S
+    )
+    deadline = reconnect_deadline if expires_at is None else expires_at
     if situation.now >= deadline:
-        return _silent(situation, node)
+        return _handle_timeout(situation, node)
     actions: list[Action] = []
-    if was_heard and node.role is NodeRole.MANAGER and node.reachability is not Reachability.REACHABLE:
+    if has_reported and node.role is NodeRole.MANAGER and node.reachability is not Reachability.REACHABLE:
         actions.append(SetReachability(node.id, Reachability.REACHABLE))
     if node.is_ready and node.is_shutting_down and has_handed_over(situation.state, node):
-        # From now on nobody waits for its word, so it may go.
+        # Withdrawals do not wait for a DOWN node's acknowledgement, so the host may now shut down.
         return Plan((*actions, SetNodeState(node.id, NodeState.DOWN, node.message)), deadline)
     overdue = _overdue(situation, node, withdrawing) if withdrawing else NOTHING
     if node.is_ready and overdue.actions:
         return Plan((*actions, *overdue.actions), deadline)
-    if was_heard and not node.is_ready and not node.is_shutting_down and _is_caught_up(situation, node):
+    if has_reported and not node.is_ready and not node.is_shutting_down and _is_caught_up(situation, node):
         actions.append(SetNodeState(node.id, NodeState.READY))
     return Plan(tuple(actions), earliest((deadline, overdue.wake_at)))
 
 
-def _heard_until(situation: Situation, node: Node) -> float | None:
-    """When the node will have been silent for too long; None if this leader has not heard from it yet."""
-    heard = heard_at(situation, node)
-    return None if heard is None else heard + _grace(situation, node)
+def _heartbeat_deadline(situation: Situation, node: Node) -> float | None:
+    """When the node's grace period expires; None if this leader has received no heartbeat from it."""
+    heartbeat_at = last_heartbeat_at(situation, node)
+    return None if heartbeat_at is None else heartbeat_at + _grace(situation, node)
 
 
-def _grace(situation: Situation, node: Node, least: float = 0.0) -> float:
-    """How long a node may be silent. `least` is for one whose machine answers, or was not asked."""
-    beat, seen = beat_of(situation, node), situation.observations.get(node.id)
-    if seen is not None and seen.machine is Machine.SILENT:
-        return GRACE_PERIODS_WITHOUT_MACHINE * beat
-    return max(GRACE_PERIODS * beat, least)
+def _grace(situation: Situation, node: Node, minimum: float = 0.0) -> float:
+    """The node's grace period. The minimum `minimum` applies only if its host responds or was not probed."""
+    period, observation = heartbeat_period_of(situation, node), situation.observations.get(node.id)
+    if observation is not None and observation.machine is Machine.SILENT:
+        return GRACE_PERIODS_HOST_DOWN * period
+    return max(GRACE_PERIODS * period, minimum)
 
 
-def _silent(situation: Situation, node: Node) -> Plan:
-    seen = situation.observations.get(node.id)
+def _handle_timeout(situation: Situation, node: Node) -> Plan:
+    observation = situation.observations.get(node.id)
     actions: list[Action] = []
-    # While a daemon starts again, its node's tasks serve: others in their place would only cost a gap.
-    if node.state is not NodeState.DOWN and not (seen and seen.lacks_daemon):
+    # Tasks keep serving while their daemon restarts; rescheduling them would only cause downtime.
+    if node.state is not NodeState.DOWN and not (observation and observation.lacks_daemon):
         actions.append(SetNodeState(node.id, NodeState.DOWN, "heartbeat failure"))
     if node.role is NodeRole.MANAGER and node.reachability is not Reachability.UNREACHABLE:
         actions.append(SetReachability(node.id, Reachability.UNREACHABLE))
     if node.state is not NodeState.DOWN:
         return Plan(tuple(actions))
-    # `updated_at` is when it went down, or later: a change by the operator restarts the wait.
+    # `updated_at` is when the node went down, or later: an operator's change restarts the timer.
     orphaned_at = node.updated_at + ORPHAN_AFTER_S
     running = [task for task in situation.state.tasks_on_node(node.id) if _may_run(task.status.state)]
     if running and situation.now >= orphaned_at:
@@ -181,10 +185,10 @@ def _silent(situation: Situation, node: Node) -> Plan:
     return Plan(tuple(actions), orphaned_at if running and situation.now < orphaned_at else None)
 
 
-def _gone(situation: Situation, node: Node) -> Plan:
-    """It has left: nothing more will be heard from it, nor of tasks that it did not end."""
-    left = [task for task in situation.state.tasks_on_node(node.id) if _may_run(task.status.state)]
-    return Plan(tuple(LoseTask(task.id, TaskState.ORPHANED, "node left the swarm") for task in left))
+def _handle_departure(situation: Situation, node: Node) -> Plan:
+    """Orphan the remaining tasks of a node that has left: it will never report on them."""
+    remaining = [task for task in situation.state.tasks_on_node(node.id) if _may_run(task.status.state)]
+    return Plan(tuple(LoseTask(task.id, TaskState.ORPHANED, "node left the swarm") for task in remaining))
 
 
 def _may_run(state: TaskState) -> bool:
@@ -192,60 +196,60 @@ def _may_run(state: TaskState) -> bool:
 
 
 def _overdue(situation: Situation, node: Node, withdrawing: Sequence[Task]) -> Plan:
-    """Declare a node down that reports, but does not apply the network revision that a withdrawal waits for."""
+    """Mark a node DOWN that sends heartbeats but does not apply the network revision that a withdrawal waits for."""
     observation = situation.observations.get(node.id)
     if observation is None or not node.is_ready:
         return NOTHING
-    held_up = _held_up(observation.revision, withdrawing)
-    if not held_up:
+    blocked = _blocked_withdrawals(observation.revision, withdrawing)
+    if not blocked:
         return NOTHING
-    deadline = acknowledge_by(situation, held_up)
+    deadline = acknowledge_deadline(situation, blocked)
     if situation.now < deadline:
         return Plan(wake_at=deadline)
-    revision = min(held_up, key=lambda task: task.withdrawn_at).withdrawn_revision
+    revision = min(blocked, key=lambda task: task.withdrawn_at).withdrawn_revision
     message = f"did not acknowledge network revision {revision}"
     return Plan((SetNodeState(node.id, NodeState.DOWN, message),))
 
 
-def _held_up(revision: int, withdrawing: Sequence[Task]) -> list[Task]:
+def _blocked_withdrawals(revision: int, withdrawing: Sequence[Task]) -> list[Task]:
     """The tasks whose withdrawal waits for a node that has this revision."""
     return [task for task in withdrawing if revision < task.withdrawn_revision]
 
 
-def acknowledge_by(situation: Situation, held_up: Sequence[Task]) -> float:
-    """When their withdrawals must have been acknowledged.
+def acknowledge_deadline(situation: Situation, blocked: Sequence[Task]) -> float:
+    """The deadline for acknowledging the withdrawal of these tasks.
 
-    A new leader gives every node time to find it and to hear of the revision.
+    It restarts with a new leader, so that every node has time to reconnect and receive the revision.
     """
-    begun = min((task.withdrawn_at for task in held_up), default=inf)
-    return max(begun, situation.leading_since) + ACKNOWLEDGE_DEADLINE_S
+    started_at = min((task.withdrawn_at for task in blocked), default=inf)
+    return max(started_at, situation.leading_since) + ACKNOWLEDGE_TIMEOUT_S
 
 
 def _is_caught_up(situation: Situation, node: Node) -> bool:
-    """Whether the node's balancers hold no withdrawn endpoint, and nothing from before it went away."""
-    seen, state = situation.observations.get(node.id), situation.state
+    """Whether the node's load balancers have no withdrawn endpoint, and no state from before the node went down."""
+    observation, state = situation.observations.get(node.id), situation.state
     revision = max(state.withdrawn_revision, min(node.version, state.network_revision))
-    return seen is not None and seen.revision >= revision
+    return observation is not None and observation.revision >= revision
 
 
 def has_handed_over(state: ClusterState, node: Node) -> bool:
-    """Whether the node has no task in hand, and each that takes over from one of its tasks runs, or does not get there.
+    """Whether the node has no active task, and each replacement of its tasks is running or is stuck.
 
-    If the machine is the only manager, nobody would let a prepared task begin meanwhile, or send clients to it.
+    If the node is the only manager, no leader would start a prepared task or route traffic to it while the host is off.
     """
     if state.has_tasks_in_hand(node.id):
         return False
-    return not any(_is_coming(_successor(state, task)) for task in state.tasks_on_node(node.id))
+    return not any(_is_starting(_successor(state, task)) for task in state.tasks_on_node(node.id))
 
 
 def _successor(state: ClusterState, task: Task) -> Task | None:
-    """The next task of its slot. What came after that one is another matter: tasks may fail again and again."""
+    """The next task in the same slot. Later tasks are ignored, because the slot may be in a crash loop."""
     slot = [other for other in state.tasks_of_service(task.service_id) if other.slot == task.slot]
     later = slot[slot.index(task) + 1 :] if task.slot else []
     return later[0] if later else None
 
 
-def _is_coming(task: Task | None) -> bool:
-    if task is None or not task.is_live or is_overdue(task):
+def _is_starting(task: Task | None) -> bool:
+    if task is None or not task.is_live or missed_readiness_timeout(task):
         return False
     return task.status.state < TaskState.RUNNING and not task.status.is_unplaceable

@@ -18,16 +18,16 @@ def may_overlap(service: Service) -> bool:
         return False
     if default_update_config(service.spec.update).order is UpdateOrder.START_FIRST:
         return True
-    return bool(service.spec.ports) and not _has_data_of_its_own(service)
+    return bool(service.spec.ports) and not _has_per_slot_volume(service)
 
 
 def is_interchangeable(state: ClusterState, task: Task) -> bool:
-    """Whether nothing says which of its service's tasks it is: no data that it leaves behind, no word with its slot.
+    """Whether the task has no identity: no persistent data, and no template that refers to the task or its slot.
 
-    Then two tasks of one slot are nothing else than tasks of two slots.
+    Two such tasks in one slot are equivalent to tasks in two slots.
     """
     container, placement = task.spec.container, task.spec.placement
-    if any(_outlives_its_task(mount) for mount in container.mounts) or (placement and placement.max_replicas):
+    if any(_is_persistent(mount) for mount in container.mounts) or (placement and placement.max_replicas):
         return False
     if any("{{" in text and ".Task" in text for text in (container.hostname, *container.env)):
         return False
@@ -38,18 +38,17 @@ def is_interchangeable(state: ClusterState, task: Task) -> bool:
     return not any(file.templating for file in files if file is not None)
 
 
-def _has_data_of_its_own(service: Service) -> bool:
-    """Whether each slot writes to a volume that no other slot has. A second task of the slot would be the first to
-    share it.
+def _has_per_slot_volume(service: Service) -> bool:
+    """Whether each slot writes to its own volume, which an overlapping task would be the first to share.
 
-    The tasks of several replicas share a volume anyway, unless its name has a placeholder.
+    The replicas of a service share a volume anyway, unless its name is a template.
     """
-    is_alone = service.spec.mode is ServiceMode.GLOBAL or service.spec.desired_replicas <= 1
-    kept = [mount for mount in service.spec.task.container.mounts if _outlives_its_task(mount)]
-    return any(is_alone or "{{" in mount.source for mount in kept)
+    is_singleton = service.spec.mode is ServiceMode.GLOBAL or service.spec.desired_replicas <= 1
+    persistent = [mount for mount in service.spec.task.container.mounts if _is_persistent(mount)]
+    return any(is_singleton or "{{" in mount.source for mount in persistent)
 
 
-def _outlives_its_task(mount: Mount) -> bool:
+def _is_persistent(mount: Mount) -> bool:
     return mount.type in ("volume", "bind") and bool(mount.source) and not mount.read_only
 
 
@@ -61,25 +60,25 @@ def may_still_run(state: ClusterState, task: Task) -> bool:
     return node is not None and node.state is not NodeState.DOWN
 
 
-def must_wait(state: ClusterState, service: Service, key: SlotKey, but: Task | None = None) -> bool:
-    """Whether a task for the slot may not start yet, because another task of it may still be running.
+def must_wait(state: ClusterState, service: Service, key: SlotKey, excluding: Task | None = None) -> bool:
+    """Whether a task for the slot may not start yet, because another task in the slot may still be running.
 
-    Tasks that are to be removed count, too. `but` is the task itself.
+    Tasks that are marked for removal count too. `excluding` is the waiting task itself.
     """
     return not may_overlap(service) and any(
-        other is not but and (other.slot or other.node_id) == key and may_still_run(state, other)
+        other is not excluding and (other.slot or other.node_id) == key and may_still_run(state, other)
         for other in state.tasks_of_service(service.id)
     )
 
 
-def held_slots(state: ClusterState, service: Service) -> frozenset[SlotKey]:
-    """The slots for which `must_wait` is true of a new task. Ask this about many slots."""
+def blocked_slots(state: ClusterState, service: Service) -> frozenset[SlotKey]:
+    """The slots in which `must_wait` is true for a new task. Faster than `must_wait` for many slots."""
     if may_overlap(service):
         return frozenset()
     tasks = state.tasks_of_service(service.id)
     return frozenset(task.slot or task.node_id for task in tasks if may_still_run(state, task))
 
 
-def first_wish(state: ClusterState, service: Service, key: SlotKey) -> TaskState:
-    """The desired state of a new task for the slot: RUNNING, or READY until the task before it has ended."""
+def initial_desired_state(state: ClusterState, service: Service, key: SlotKey) -> TaskState:
+    """The desired state of a new task in the slot: RUNNING, or READY until its predecessor has terminated."""
     return TaskState.READY if must_wait(state, service, key) else TaskState.RUNNING

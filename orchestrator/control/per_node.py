@@ -1,13 +1,13 @@
 """Global services: one task on every eligible node.
 
-The slot is the node. If the node has left, died, is drained or no longer matches, its task is to be removed. When the
-node comes back, it gets a new one.
+The slot is the node. If the node has left, is down or drained, or no longer matches, its task is marked for removal.
+When the node is eligible again, it gets a new task.
 """
 
 from collections.abc import Iterator
 
 from orchestrator.control.constraints import node_can_run
-from orchestrator.control.overlap import held_slots
+from orchestrator.control.overlap import blocked_slots
 from orchestrator.control.placement import is_kept_by_pause
 from orchestrator.control.plan import Plan, Situation, planned
 from orchestrator.control.slots import is_global, new_task, slots_of
@@ -17,7 +17,7 @@ from orchestrator.state.actions import Action, CreateTask, SetDesiredState
 
 
 def reconcile(situation: Situation) -> Plan:
-    """Create a task on every suitable node without one; remove tasks from nodes that no longer suit."""
+    """Create a task on every eligible node without one; remove tasks from nodes that are no longer eligible."""
     services = [service for service in situation.services if is_global(service)]
     return planned(action for service in services for action in _reconcile_service(situation, service))
 
@@ -30,11 +30,11 @@ def _reconcile_service(situation: Situation, service: Service) -> Iterator[Actio
         if not (node_can_run(node, service.spec.task) or is_kept_by_pause(node, service, slot.live)):
             yield from (SetDesiredState(task.id, TaskState.REMOVE) for task in slot.tasks)
         elif len(slot.live) > 1 and not (service.update_status and service.update_status.state.is_active):
-            # An interrupted update prepared it beside the running task.
+            # An interrupted update left a prepared task beside the running one.
             best = max(slot.live, key=lambda task: (task.status.state is TaskState.RUNNING, task.desired_state))
             yield from (SetDesiredState(task.id, TaskState.SHUTDOWN) for task in slot.live if task is not best)
-    held = held_slots(situation.state, service)
+    blocked = blocked_slots(situation.state, service)
     for candidate in nodes.values():
         if candidate.id not in slots and candidate.accepts_tasks and node_can_run(candidate, service.spec.task):
-            wish = TaskState.READY if candidate.id in held else TaskState.RUNNING
-            yield CreateTask(new_task(service, candidate.id, situation.new_id, wish))
+            desired = TaskState.READY if candidate.id in blocked else TaskState.RUNNING
+            yield CreateTask(new_task(service, candidate.id, situation.new_id, desired))

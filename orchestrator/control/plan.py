@@ -19,63 +19,63 @@ class Plan(Struct, frozen=True):
     wake_at: float | None = None
     """Seconds since the epoch; None = only when the state changes."""
     problems: tuple[str, ...] = ()
-    """Why actions of deciders were left out, for the log. Each is a bug in that decider."""
+    """Why deciders' actions were skipped, for the log. Each entry is a bug in that decider."""
 
 
 NOTHING = Plan()
 
 
 class Situation(Struct, frozen=True):
-    """All that a decider may know: the state, the clock, fresh ids, and what the leader heard from nodes."""
+    """A decider's entire input: the state, the time, an id generator, and the nodes' reports to the leader."""
 
     state: ClusterState
     now: float
     """Seconds since the epoch."""
     new_id: Callable[[], str]
     observations: Mapping[str, NodeObservation]
-    """By node id. Nodes that this leader has not heard from yet are absent."""
+    """By node id. Nodes that have not reported to this leader yet are absent."""
     leading_since: float
-    """When this manager became leader, seconds since the epoch. A node's silence counts from here at the earliest."""
+    """When this manager became leader, in seconds since the epoch. No heartbeat timeout starts earlier."""
     since: int | None = None
-    """A value of `ClusterState.mutations` at which there was nothing to do; None when none is known."""
+    """`ClusterState.mutations` when the state last converged; None requests a full scan."""
 
     @property
     def services(self) -> Iterable[Service]:
-        """The services that may need something, the oldest first."""
+        """The services to reconcile, oldest first."""
         services = self.state.services
         if self.since is None:
             return services.values()
-        touched = self.state.services_changed_since(self.since)
-        return _oldest_first(services[service_id] for service_id in touched if service_id in services)
+        changed = self.state.services_changed_since(self.since)
+        return _oldest_first(services[service_id] for service_id in changed if service_id in services)
 
     @property
     def services_with_tasks(self) -> Iterable[str]:
-        """Ids of the services that may need something, including removed ones that still have tasks."""
+        """Ids of the services to reconcile, including removed ones that still have tasks."""
         if self.since is None:
             return self.state.services_with_tasks()
         return self.state.services_changed_since(self.since)
 
     @property
     def nodes_with_tasks(self) -> Iterable[str]:
-        """Ids of the nodes whose tasks may need something, including removed nodes that still have tasks."""
+        """Ids of the nodes whose tasks are to be reconciled, including removed nodes that still have tasks."""
         return self.state.nodes_with_tasks() if self.since is None else self.state.nodes_changed_since(self.since)
 
     @property
-    def nodes_to_connect(self) -> Iterable[Node]:
-        """The nodes whose networks may have to change, the oldest first."""
+    def nodes_to_allocate(self) -> Iterable[Node]:
+        """The nodes whose network attachments may have to change, oldest first."""
         nodes = self.state.nodes
         if self.since is None:
             return nodes.values()
-        touched = self.state.nodes_changed_since(self.since)
-        return _oldest_first(nodes[node_id] for node_id in touched if node_id in nodes)
+        changed = self.state.nodes_changed_since(self.since)
+        return _oldest_first(nodes[node_id] for node_id in changed if node_id in nodes)
 
 
-_Aged = TypeVar("_Aged", bound=Service | Node)
+_Timestamped = TypeVar("_Timestamped", bound=Service | Node)
 
 
-def _oldest_first(touched: Iterable[_Aged]) -> list[_Aged]:
-    """In the state's own order: a decision must not depend on what was touched last."""
-    items = list(touched)
+def _oldest_first(changed: Iterable[_Timestamped]) -> list[_Timestamped]:
+    """Sort into the state's order: a decision must not depend on which object changed last."""
+    items = list(changed)
     items.reverse()
     return sorted(items, key=lambda item: item.created_at)
 

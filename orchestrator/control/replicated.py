@@ -1,14 +1,14 @@
 """Replicated services: as many slots as the spec requests, each with one task.
 
-This module only counts slots. `restart` replaces tasks that have ended, `rolling_update` outdated ones.
+This module only counts slots. `restart` replaces terminated tasks, and `rolling_update` outdated ones.
 """
 
 from collections.abc import Iterator
 
-from orchestrator.control.overlap import held_slots
+from orchestrator.control.overlap import blocked_slots
 from orchestrator.control.placement import may_stay
 from orchestrator.control.plan import Plan, Situation, planned
-from orchestrator.control.slots import Slot, is_lost, is_overdue, is_replicated, new_task, slots_of
+from orchestrator.control.slots import Slot, is_lost, is_replicated, missed_readiness_timeout, new_task, slots_of
 from orchestrator.model.service import Service
 from orchestrator.model.task import Task, TaskState
 from orchestrator.state.actions import Action, CreateTask, SetDesiredState
@@ -27,29 +27,29 @@ def _reconcile_service(situation: Situation, service: Service) -> Iterator[Actio
     if missing > 0:
         yield from _fill(situation, service, slots, missing)
     elif missing < 0:
-        kept = _worth_keeping(slots)[: service.spec.desired_replicas]
+        kept = _by_priority(slots)[: service.spec.desired_replicas]
         kept_keys = {slot.key for slot in kept}
         for slot in slots:
             if slot.key not in kept_keys:
                 yield from (SetDesiredState(task.id, TaskState.REMOVE) for task in slot.tasks)
         slots = [slot for slot in slots if slot.key in kept_keys]
     for slot in slots:
-        yield from _remove_doubles(situation.state, service, slot)
+        yield from _stop_duplicates(situation.state, service, slot)
 
 
 def _fill(situation: Situation, service: Service, slots: list[Slot], missing: int) -> Iterator[Action]:
-    taken, held = {slot.key for slot in slots}, held_slots(situation.state, service)
+    taken, blocked = {slot.key for slot in slots}, blocked_slots(situation.state, service)
     number = 0
     while missing:
         number += 1
         if number not in taken:
             missing -= 1
-            wish = TaskState.READY if number in held else TaskState.RUNNING
-            yield CreateTask(new_task(service, number, situation.new_id, wish))
+            desired = TaskState.READY if number in blocked else TaskState.RUNNING
+            yield CreateTask(new_task(service, number, situation.new_id, desired))
 
 
-def _worth_keeping(slots: list[Slot]) -> list[Slot]:
-    """Best first: running, then so that nodes stay balanced, then the lowest number (swarmkit's `slot.go`)."""
+def _by_priority(slots: list[Slot]) -> list[Slot]:
+    """Sort slots by priority in a scale-down: running, then node balance, then lowest number (swarmkit's `slot.go`)."""
     by_running = sorted(slots, key=lambda slot: (not _runs(slot), slot.key))
     on_node: dict[str, int] = {}
     ranked: list[tuple[bool, int, int, Slot]] = []
@@ -65,31 +65,31 @@ def _runs(slot: Slot) -> bool:
     return any(task.status.state is TaskState.RUNNING for task in slot.live)
 
 
-def _remove_doubles(state: ClusterState, service: Service, slot: Slot) -> Iterator[Action]:
-    """Remove what an interrupted update or drain left in the slot: it has one task, and during an update one new one.
+def _stop_duplicates(state: ClusterState, service: Service, slot: Slot) -> Iterator[Action]:
+    """Stop duplicates from an interrupted update or drain: a slot has one task, plus one new task during an update.
 
-    A task whose node is lost or unsuitable is being replaced, and is no double. Nor is a new task that is not ready
-    yet, and for which the update was paused: it may be slow, and takes over when it is ready.
+    A task on a lost or ineligible node is being replaced, and is not a duplicate. Neither is an unready new task that
+    paused the update: it may be slow, and takes over when it is ready.
     """
     if len(slot.live) < 2:
         return
     status = service.update_status
-    if status is not None and status.state.is_paused and any(is_overdue(task) for task in slot.live):
+    if status is not None and status.state.is_paused and any(missed_readiness_timeout(task) for task in slot.live):
         return
-    there = [task for task in slot.live if not is_lost(state, task)]
-    staying = [task for task in there if not task.node_id or may_stay(state, service, task)]
+    reachable = [task for task in slot.live if not is_lost(state, task)]
+    staying = [task for task in reachable if not task.node_id or may_stay(state, service, task)]
     if status is not None and status.state.is_active:
-        # `rolling_update` decides about the old ones.
+        # `rolling_update` handles the outdated tasks.
         staying = [task for task in staying if task.spec_version == service.spec_version]
     if len(staying) < 2:
         return
 
-    def worth(task: Task) -> tuple[bool, bool, bool]:
+    def priority(task: Task) -> tuple[bool, bool, bool]:
         return (
             task.status.state is TaskState.RUNNING,
             task.desired_state is TaskState.RUNNING,
             task.spec_version == service.spec_version,
         )
 
-    best = max(staying, key=worth)
+    best = max(staying, key=priority)
     yield from (SetDesiredState(task.id, TaskState.SHUTDOWN) for task in staying if task is not best)

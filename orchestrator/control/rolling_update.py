@@ -1,4 +1,4 @@
-"""Rolling updates and rollbacks: which slot is replaced when, and what a failure means for the others.
+"""Rolling updates and rollbacks: which slot is replaced when, and how a failure affects the other slots.
 
 The table STEPS leads each slot through its phases, one step per call. The phase is derived from `situation.state`
 alone, so a new leader continues where the old one stopped. Unlike in swarm mode (moby#28312), a stop-first replacement
@@ -36,16 +36,16 @@ from orchestrator.state.cluster_state import ClusterState
 
 
 class Phase(Enum):
-    """How far a slot has come towards the service's present spec."""
+    """A slot's progress towards the service's current spec."""
 
     OUTDATED = auto()
-    """It has only old tasks, and waits for its turn."""
+    """The slot has only old tasks, and its update has not started."""
     PREPARING = auto()
-    """A new task is being prepared beside the old one, and is not to start yet."""
+    """The new task is being prepared beside the old one, and must not start yet."""
     PREPARED = auto()
-    """The new task could start now; the old one still runs."""
+    """The new task is ready to start; the old one is still running."""
     STARTING = auto()
-    """The new task is to run; the old one, if any, still serves."""
+    """The new task is starting; the old one, if any, is still serving."""
     STARTED = auto()
     """The new task runs beside the old one."""
     CURRENT = auto()
@@ -58,16 +58,16 @@ class Progress(Struct, frozen=True):
     slot: Slot
     phase: Phase
     new: Task | None
-    """The live task of the present spec."""
+    """The live task with the current spec."""
     old: tuple[Task, ...]
-    """Wanted tasks of other specs."""
+    """Tasks with other specs that are still desired."""
 
 
 Step = Callable[[Situation, Update, Progress], Plan]
 
 
 def reconcile(situation: Situation) -> Plan:
-    """Advance every running update by one step per slot, and resume those that left out a node."""
+    """Advance every running update by one step per slot, and resume those that skipped a node."""
     return merged(
         _reconcile_service(situation, service)
         for service in situation.services
@@ -79,16 +79,16 @@ def _reconcile_service(situation: Situation, service: Service) -> Plan:
     status = service.update_status
     if status is not None and status.state.is_active:
         return _advance(situation, service, status)
-    return _catch_up(situation, service) if is_global(service) else NOTHING
+    return _resume_for_skipped_nodes(situation, service) if is_global(service) else NOTHING
 
 
-def _catch_up(situation: Situation, service: Service) -> Plan:
-    """Update again when a node that was left out takes tasks again (swarmkit's `global.go`)."""
+def _resume_for_skipped_nodes(situation: Situation, service: Service) -> Plan:
+    """Resume the update when a skipped node accepts tasks again (swarmkit's `global.go`)."""
     last = service.update_status
     behind = (
         slot.live and not any(is_current(situation.state, service, task) for task in slot.live)
         for slot in slots_of(situation.state, service)
-        if not _is_closed(situation.state, service, slot) and not _was_given_up(service, slot)
+        if not _is_node_unavailable(situation.state, service, slot) and not _had_exhausted_attempts(service, slot)
     )
     if (last is not None and last.state.is_paused) or not any(behind):
         return NOTHING
@@ -96,7 +96,7 @@ def _catch_up(situation: Situation, service: Service) -> Plan:
     return Plan((SetUpdateStatus(service.id, service.spec_version, status),))
 
 
-def _was_given_up(service: Service, slot: Slot) -> bool:
+def _had_exhausted_attempts(service: Service, slot: Slot) -> bool:
     """Whether the last update kept the slot's old task, because the new one failed and had no attempts left."""
     last = service.update_status
     if last is None or last.completed_at is None:
@@ -108,67 +108,67 @@ def _was_given_up(service: Service, slot: Slot) -> bool:
 def _advance(situation: Situation, service: Service, status: UpdateStatus) -> Plan:
     config = service.update_in_force
     update = Update(service, status, config, tuple(slots_of(situation.state, service)))
-    verdict = update_failures.judge(situation.state, update)
-    if verdict is not None:
-        return Plan((verdict,))
+    failure_action = update_failures.judge(situation.state, update)
+    if failure_action is not None:
+        return Plan((failure_action,))
     slots = (classify(situation.state, update, slot) for slot in update.slots)
-    progress = [item for item in slots if not _is_left_out(situation.state, update, item)]
+    progress = [item for item in slots if not _is_skipped(situation.state, update, item)]
     steps = [STEPS[item.phase, config.order](situation, update, item) for item in progress]
-    return merged((*steps, _begin(situation, update, progress), _complete(situation, update, progress)))
+    return merged((*steps, _start_slots(situation, update, progress), _complete(situation, update, progress)))
 
 
-def _is_given_up(situation: Situation, update: Update, item: Progress) -> bool:
-    """Whether the restart policy allows the slot no further attempt. Then the old task goes on serving."""
+def _has_exhausted_attempts(situation: Situation, update: Update, item: Progress) -> bool:
+    """Whether the slot has exhausted its restart attempts. The old task then keeps serving."""
     failed = failed_attempt(update, item.slot)
     return item.phase is Phase.OUTDATED and failed is not None and not should_restart(failed, situation.now)
 
 
-def _is_left_out(state: ClusterState, update: Update, item: Progress) -> bool:
-    """Whether the slot's node takes no tasks and has no new one yet. Waiting for it would never end."""
+def _is_skipped(state: ClusterState, update: Update, item: Progress) -> bool:
+    """Whether the slot's node is unavailable and has no new task yet. Waiting for it would block the update."""
     is_placed = item.new is not None and item.new.status.state >= TaskState.ASSIGNED
-    return item.phase is not Phase.CURRENT and not is_placed and _is_closed(state, update.service, item.slot)
+    return item.phase is not Phase.CURRENT and not is_placed and _is_node_unavailable(state, update.service, item.slot)
 
 
-def _is_closed(state: ClusterState, service: Service, slot: Slot) -> bool:
-    """Whether the slot is the node of a global service, and takes no tasks now."""
+def _is_node_unavailable(state: ClusterState, service: Service, slot: Slot) -> bool:
+    """Whether the slot belongs to a global service, and its node currently accepts no tasks."""
     node = state.nodes.get(str(slot.key)) if is_global(service) else None
     return node is not None and not node.accepts_tasks
 
 
 def classify(state: ClusterState, update: Update, slot: Slot) -> Progress:
-    """The slot's phase: by its tasks, and by their nodes if only the placement has changed."""
+    """Derive the slot's phase from its tasks, and from their nodes if only the placement has changed."""
     version = update.service.spec_version
     old = tuple(task for task in slot.wanted if task.spec_version != version)
     new = next((task for task in reversed(slot.live) if task.spec_version == version), None)
     if new is None:
-        # Once there is a new task, the replacement goes on, even if the old one would be allowed to stay by now.
+        # Only before there is a new task: a replacement that has begun continues even if the old task may stay.
         old = tuple(task for task in old if not is_current(state, update.service, task))
-        needs_nothing = not old and is_current(state, update.service, slot.latest)
-        return Progress(slot, Phase.CURRENT if needs_nothing else Phase.OUTDATED, None, old)
+        is_up_to_date = not old and is_current(state, update.service, slot.latest)
+        return Progress(slot, Phase.CURRENT if is_up_to_date else Phase.OUTDATED, None, old)
     if not old:
-        return Progress(slot, Phase.STARTING if _is_coming_up(update, slot, new) else Phase.CURRENT, new, old)
+        return Progress(slot, Phase.STARTING if _is_starting(update, slot, new) else Phase.CURRENT, new, old)
     if new.desired_state is TaskState.READY:
         is_ready = new.status.state >= TaskState.READY
         return Progress(slot, Phase.PREPARED if is_ready else Phase.PREPARING, new, old)
     return Progress(slot, Phase.STARTED if is_serving(new) else Phase.STARTING, new, old)
 
 
-def _is_coming_up(update: Update, slot: Slot, new: Task) -> bool:
-    """Whether the slot's only task is about to run. Until it does, the slot counts as being replaced.
+def _is_starting(update: Update, slot: Slot, new: Task) -> bool:
+    """Whether the slot's only task is still starting. Until it runs, the slot counts as in progress.
 
-    An earlier update with the same tasks may have made it. A task that waits for a node for other reasons does not
-    count, nor does a slot that has failed before: neither may hold up the update for ever.
+    An earlier update with the same template may have created the task. A task that is pending for unrelated reasons
+    does not count, nor does a slot that has failed before: neither may block the update indefinitely.
     """
     if new.status.state is TaskState.RUNNING or failed_attempt(update, slot):
         return False
-    follows = any(not task.status.state.is_terminal for task in slot.tasks[: slot.tasks.index(new)])
-    return update.has_made(new) or new.status.state >= TaskState.ASSIGNED or follows
+    has_predecessor = any(not task.status.state.is_terminal for task in slot.tasks[: slot.tasks.index(new)])
+    return update.has_created(new) or new.status.state >= TaskState.ASSIGNED or has_predecessor
 
 
 # Steps -----------------------------------------------------------------------------------------------------
 
 
-def _nothing(situation: Situation, update: Update, progress: Progress) -> Plan:
+def _no_op(situation: Situation, update: Update, progress: Progress) -> Plan:
     return Plan()
 
 
@@ -176,8 +176,8 @@ def _stop_old(situation: Situation, update: Update, progress: Progress) -> Plan:
     return Plan(tuple(SetDesiredState(task.id, TaskState.SHUTDOWN) for task in progress.old))
 
 
-def _stop_old_in_time(situation: Situation, update: Update, progress: Progress) -> Plan:
-    """A second attempt waits for the restart delay. The old task serves until then."""
+def _stop_old_after_delay(situation: Situation, update: Update, progress: Progress) -> Plan:
+    """A retry waits for the restart delay. The old task serves until then."""
     if progress.new and progress.new.not_before > situation.now:
         return Plan(wake_at=progress.new.not_before)
     return _stop_old(situation, update, progress)
@@ -191,10 +191,10 @@ def _start_new(situation: Situation, update: Update, progress: Progress) -> Plan
     return Plan((SetDesiredState(progress.new.id, TaskState.RUNNING), *_stop_idle(progress)))
 
 
-def _stop_what_stands_in_the_way(situation: Situation, update: Update, progress: Progress) -> Plan:
-    """Stop-first: stop idle old tasks now, and serving ones only if the new task cannot be placed beside them.
+def _stop_blocking_old(situation: Situation, update: Update, progress: Progress) -> Plan:
+    """Stop-first: stop non-serving old tasks now, and serving ones only if the new task cannot be placed beside them.
 
-    The new task may be wanted RUNNING already, if it was made while the order was start-first.
+    The new task's desired state may already be RUNNING, if it was created while the order was start-first.
     """
     new = progress.new
     if new and new.status.is_unplaceable:
@@ -213,7 +213,7 @@ def _stop_idle(progress: Progress) -> list[Action]:
 
 
 def _keep_one_old(situation: Situation, update: Update, progress: Progress) -> Plan:
-    """An update that was replaced by another may have left two old tasks. Keep the one that serves."""
+    """A superseded update may have left two old tasks. Keep the one that is serving."""
     live = [task for task in progress.old if task.is_live]
     best = max(live, key=lambda task: (is_serving(task), task.status.state), default=None)
     return Plan(tuple(SetDesiredState(task.id, TaskState.SHUTDOWN) for task in live if task is not best))
@@ -224,52 +224,58 @@ _STOP, _START = UpdateOrder.STOP_FIRST, UpdateOrder.START_FIRST
 STEPS: Mapping[tuple[Phase, UpdateOrder], Step] = {
     (Phase.OUTDATED, _STOP): _keep_one_old,
     (Phase.OUTDATED, _START): _keep_one_old,
-    (Phase.PREPARING, _STOP): _stop_what_stands_in_the_way,
+    (Phase.PREPARING, _STOP): _stop_blocking_old,
     (Phase.PREPARING, _START): _start_new,
-    (Phase.PREPARED, _STOP): _stop_old_in_time,
+    (Phase.PREPARED, _STOP): _stop_old_after_delay,
     (Phase.PREPARED, _START): _start_new,
-    (Phase.STARTING, _STOP): _stop_what_stands_in_the_way,
+    (Phase.STARTING, _STOP): _stop_blocking_old,
     (Phase.STARTING, _START): _stop_idle_old,
     (Phase.STARTED, _STOP): _stop_old,
     (Phase.STARTED, _START): _stop_old,
-    (Phase.CURRENT, _STOP): _nothing,
-    (Phase.CURRENT, _START): _nothing,
+    (Phase.CURRENT, _STOP): _no_op,
+    (Phase.CURRENT, _START): _no_op,
 }
-"""What to do next for a slot in a phase. `_begin` takes up OUTDATED slots, as far as parallelism allows."""
+"""The next step for a slot, by phase and update order. `_start_slots` starts OUTDATED slots, up to the parallelism."""
 
 
 # The whole service -----------------------------------------------------------------------------------------
 
 
-def _begin(situation: Situation, update: Update, progress: list[Progress]) -> Plan:
-    """Take up outdated slots while fewer than `parallelism` are under way or waiting for `delay`."""
-    outdated = [item for item in progress if item.phase is Phase.OUTDATED and not _is_given_up(situation, update, item)]
+def _start_slots(situation: Situation, update: Update, progress: list[Progress]) -> Plan:
+    """Start updating outdated slots while fewer than `parallelism` are in progress or waiting for `delay`."""
+    outdated = [
+        item
+        for item in progress
+        if item.phase is Phase.OUTDATED and not _has_exhausted_attempts(situation, update, item)
+    ]
     if not outdated:
         return Plan()
-    resting_until = [
-        until for item in progress if (until := _resting_until(update, item)) is not None and until > situation.now
+    delay_ends = [
+        until for item in progress if (until := _delay_ends_at(update, item)) is not None and until > situation.now
     ]
-    under_way = sum(_is_under_way(update, item) and not _lacks_room(situation, update, item) for item in progress)
-    free = _limit(update, len(progress)) - len(resting_until) - under_way
-    wake_at = earliest(resting_until)
+    in_progress = sum(
+        _is_in_progress(update, item) and not _lacks_resources(situation, update, item) for item in progress
+    )
+    free = _parallelism(update, len(progress)) - len(delay_ends) - in_progress
+    wake_at = earliest(delay_ends)
     actions: list[Action] = []
-    for item in sorted(outdated, key=lambda item: _urgency(update, item)):
+    for item in sorted(outdated, key=lambda item: _slot_priority(update, item)):
         if free <= 0:
             break
         failed = failed_attempt(update, item.slot)
         if failed and retry_at(failed) > situation.now:
             wake_at = earliest((wake_at, retry_at(failed)))
             continue
-        actions.append(CreateTask(_made_for(situation, update, item)))
+        actions.append(CreateTask(_new_task_for(situation, update, item)))
         free -= 1
     return Plan(tuple(actions), wake_at)
 
 
-def _limit(update: Update, slots: int) -> int:
-    """How many slots may be under way. If the service has clients, one slot is left to serve them where possible.
+def _parallelism(update: Update, slots: int) -> int:
+    """The effective parallelism. If the service has clients, one slot is left to serve them where possible.
 
-    Swarm mode would replace all slots at once if stop-first has a parallelism of 0 or as many as there are. Then no
-    task serves until the first new one is ready.
+    With stop-first and a parallelism of 0 or at least the replica count, swarm mode replaces all slots at once. No task
+    then serves until the first new one is ready.
     """
     limit = update.config.parallelism or slots
     has_clients = bool(update.service.spec.ports or update.service.spec.task.networks)
@@ -278,35 +284,35 @@ def _limit(update: Update, slots: int) -> int:
     return limit
 
 
-def _urgency(update: Update, item: Progress) -> tuple[bool, bool]:
-    """The order of slots: first those where no task serves, last those that failed before, lest they block others."""
+def _slot_priority(update: Update, item: Progress) -> tuple[bool, bool]:
+    """Sort key: slots without a serving task go first; slots that have failed go last, so that they block no others."""
     return failed_attempt(update, item.slot) is not None, any(is_serving(task) for task in item.old)
 
 
-def _made_for(situation: Situation, update: Update, item: Progress) -> Task:
-    # The new task waits for the old one even if that is already leaving.
-    is_after = update.config.order is UpdateOrder.STOP_FIRST and any(
+def _new_task_for(situation: Situation, update: Update, item: Progress) -> Task:
+    # The new task waits for the old one even if that is already shutting down.
+    starts_after_old = update.config.order is UpdateOrder.STOP_FIRST and any(
         not task.status.state.is_terminal and not is_lost(situation.state, task) for task in item.slot.tasks
     )
-    # A task that failed its health check counts as ended, but its container may still run.
-    is_after = is_after or must_wait(situation.state, update.service, item.slot.key)
-    desired = TaskState.READY if is_after else TaskState.RUNNING
+    # An unhealthy task is in a terminal state, but its container may still be running.
+    starts_after_old = starts_after_old or must_wait(situation.state, update.service, item.slot.key)
+    desired = TaskState.READY if starts_after_old else TaskState.RUNNING
     failed = failed_attempt(update, item.slot)
     attempts = attempts_with(failed, situation.now) if failed else ()
     return new_task(update.service, item.slot.key, situation.new_id, desired, restarts=attempts)
 
 
-def _is_under_way(update: Update, item: Progress) -> bool:
+def _is_in_progress(update: Update, item: Progress) -> bool:
     if item.phase in (Phase.OUTDATED, Phase.CURRENT):
         return False
-    # If failures are tolerated, a slot that keeps failing must not hold up the others.
+    # If failures are tolerated, a slot that keeps failing must not block the others.
     return bool(item.old) or failed_attempt(update, item.slot) is None
 
 
-def _lacks_room(situation: Situation, update: Update, item: Progress) -> bool:
-    """Whether a global service's node has no room for the new task, even without the old. Others need not wait for it.
+def _lacks_resources(situation: Situation, update: Update, item: Progress) -> bool:
+    """Whether a global service's new task does not fit on its node, even without the old task.
 
-    Swarm mode waits, and one full node keeps the service from being updated on all others.
+    Other slots do not wait for it. In swarm mode they do, so one full node blocks the update on all other nodes.
     """
     new = item.new
     if not is_global(update.service) or not item.old or new is None or not new.status.is_unplaceable:
@@ -315,27 +321,27 @@ def _lacks_room(situation: Situation, update: Update, item: Progress) -> bool:
     return not would_fit(situation, new, without=leaving)
 
 
-def _resting_until(update: Update, item: Progress) -> float | None:
-    if item.phase is not Phase.CURRENT or item.new is None or not update.has_made(item.new):
+def _delay_ends_at(update: Update, item: Progress) -> float | None:
+    if item.phase is not Phase.CURRENT or item.new is None or not update.has_created(item.new):
         return None
     return item.new.running_since + update.config.delay
 
 
 def _complete(situation: Situation, update: Update, progress: list[Progress]) -> Plan:
-    """After the last slot, the update counts as completed when one more `monitor` has passed.
+    """Complete the update one `monitor` period after the last slot.
 
-    If failures are tolerated, it completes even if some slots keep their old tasks. Its message says so.
+    If failures are tolerated, it completes even if some slots keep their old tasks, which its message reports.
     """
-    given_up = sum(_is_given_up(situation, update, item) for item in progress)
-    if sum(item.phase is not Phase.CURRENT for item in progress) > given_up:
+    exhausted = sum(_has_exhausted_attempts(situation, update, item) for item in progress)
+    if sum(item.phase is not Phase.CURRENT for item in progress) > exhausted:
         return Plan()
-    watched_until = max((update_failures.watched_until(update, item.slot) for item in progress), default=0.0)
-    if update.config.failure_action is not FailureAction.CONTINUE and watched_until > situation.now:
-        return Plan(wake_at=watched_until)
+    monitor_ends_at = max((update_failures.watched_until(update, item.slot) for item in progress), default=0.0)
+    if update.config.failure_action is not FailureAction.CONTINUE and monitor_ends_at > situation.now:
+        return Plan(wake_at=monitor_ends_at)
     is_rollback = update.status.state is UpdateState.ROLLBACK_STARTED
     message = "rollback completed" if is_rollback else "update completed"
-    if given_up:
-        message += f"; {given_up} of {len(progress)} tasks were kept because their replacements failed"
+    if exhausted:
+        message += f"; {exhausted} of {len(progress)} tasks were kept because their replacements failed"
     completed = UpdateStatus(
         state=UpdateState.ROLLBACK_COMPLETED if is_rollback else UpdateState.COMPLETED,
         started_at=update.status.started_at,

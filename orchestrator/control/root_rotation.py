@@ -10,7 +10,7 @@ from orchestrator.state.actions import FinishRootRotation
 
 
 def reconcile(situation: Situation) -> Plan:
-    """The end of the rotation, with new join tokens, once all nodes have followed."""
+    """Finish the rotation and generate new join tokens, once all nodes have new certificates."""
     cluster = situation.state.cluster
     if cluster is None or cluster.rotation is None:
         return NOTHING
@@ -18,6 +18,6 @@ def reconcile(situation: Situation) -> Plan:
     staying = [node for node in situation.state.nodes.values() if not node.has_left]
     if any(node.description.trust.issuer_public_key != rotation.issuer_public_key for node in staying):
         return NOTHING
-    # An id is as random and as long as a token's secret.
+    # An id has the same length and entropy as a token's secret.
     worker, manager = (f"SWMTKN-1-{rotation.digest}-{situation.new_id()}" for _ in range(2))
     return Plan((FinishRootRotation(rotation.ca_certificate, worker, manager),))

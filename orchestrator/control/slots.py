@@ -1,7 +1,7 @@
 """Slot queries that several deciders share: which task fills a slot, which is starting, and which is leaving.
 
-A slot is a number of a replicated service or a node of a global one. A task that is to be removed has left its slot.
-This module makes no decisions.
+A slot is a replica number of a replicated service, or a node of a global service. A task that is marked for removal no
+longer occupies its slot. This module makes no decisions.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -20,7 +20,7 @@ SlotKey = int | str
 
 
 class Slot(Struct, frozen=True):
-    """One place of a service, with every task that holds or held it."""
+    """One slot of a service, with its current and past tasks."""
 
     key: SlotKey
     tasks: tuple[Task, ...]
@@ -32,22 +32,22 @@ class Slot(Struct, frozen=True):
 
     @property
     def wanted(self) -> list[Task]:
-        """Tasks that the cluster wants to run, including ended ones that `restart` has yet to deal with."""
+        """Tasks that are desired to run, including terminated ones that `restart` has not handled yet."""
         return [task for task in self.tasks if task.is_wanted]
 
     @property
     def live(self) -> list[Task]:
-        """Wanted and not over."""
+        """Tasks that are desired to run and have not terminated."""
         return [task for task in self.tasks if task.is_live]
 
     @property
     def is_finished(self) -> bool:
-        """Whether its task ended and the restart policy allows no other. Only then is the latest task to shut down."""
+        """Whether the task terminated and will not be restarted: only then is the latest task desired SHUTDOWN."""
         return not self.wanted and self.latest.desired_state is TaskState.SHUTDOWN
 
 
 def by_slot(tasks: Iterable[Task]) -> list[Slot]:
-    """The tasks of one service by their slots, without those that are to be removed."""
+    """Group one service's tasks by slot, excluding those that are marked for removal."""
     grouped: dict[SlotKey, list[Task]] = {}
     for task in tasks:
         if task.desired_state < TaskState.REMOVE:
@@ -56,7 +56,7 @@ def by_slot(tasks: Iterable[Task]) -> list[Slot]:
 
 
 def slots_of(state: ClusterState, service: Service) -> list[Slot]:
-    """The service's occupied slots, lowest number first; of a global service, by the age of their oldest task."""
+    """The service's occupied slots, lowest number first; for a global service, by the age of their oldest task."""
     occupied = [slot for slot in by_slot(state.tasks_of_service(service.id)) if slot.wanted or slot.is_finished]
     return sorted(occupied, key=lambda slot: slot.tasks[0].slot)
 
@@ -68,7 +68,7 @@ def new_task(
     desired_state: TaskState = TaskState.RUNNING,
     restarts: tuple[float, ...] = (),
 ) -> Task:
-    """A task for the slot, made from the service's present spec."""
+    """Create a task for the slot from the service's current spec."""
     return Task(
         id=new_id(),
         service_id=service.id,
@@ -83,24 +83,24 @@ def new_task(
 
 
 def with_known_ports(state: ClusterState, actions: Sequence[Action]) -> tuple[Action, ...]:
-    """The actions, with the ports on which the service's earlier tasks accepted connections in each task they create.
+    """Annotate each created task with the ports on which the service's earlier tasks listened.
 
-    Also those published ones on which none did. So a node waits for a task as long as it takes where clients expect it,
-    and not where nobody ever listened.
+    The published ports on which they did not listen are added too. An agent thus waits for readiness on the ports that
+    clients use, and not on ports that never had a listener.
     """
     created = {action.task.service_id for action in actions if isinstance(action, CreateTask)}
     known = {service_id: _known_ports(state, service_id) for service_id in created}
 
-    def informed(task: Task) -> Task:
+    def with_ports(task: Task) -> Task:
         return replace(task, status=task.status.listening_on(*known[task.service_id]))
 
-    return tuple(CreateTask(informed(each.task)) if isinstance(each, CreateTask) else each for each in actions)
+    return tuple(CreateTask(with_ports(each.task)) if isinstance(each, CreateTask) else each for each in actions)
 
 
 def _known_ports(state: ClusterState, service_id: str) -> tuple[list[int], list[int]]:
-    """The ports on which the last task to be ready accepted connections, and the published ones on which it did not.
+    """The ports on which the most recently ready task listened, and the published ports on which it did not.
 
-    Earlier ones may have had another version. If none is left, any has what it was told itself.
+    Earlier tasks may have had another version. If no task that was ready remains, any task has the inherited ports.
     """
     service = state.services.get(service_id)
     published = service.spec.ports if service else ()
@@ -110,8 +110,8 @@ def _known_ports(state: ClusterState, service_id: str) -> tuple[list[int], list[
 
 
 def _expected_after(last: Task, published: Iterable[PortConfig]) -> set[int]:
-    """Where clients of that task expect a server now: a published port may lead to another port of the tasks."""
-    # Earlier versions report no port that is published, but have waited for all of them.
+    """The target ports on which clients of `last` now expect a server: a published port's target may have changed."""
+    # Older agents do not report published ports, but have waited for all of them.
     listens_on = {*last.status.listens_on, *last.published_targets}.difference(last.status.unserved)
     served = {(port.protocol, port.published_port) for port in last.ports if port.target_port in listens_on}
     return listens_on.union(
@@ -120,12 +120,12 @@ def _expected_after(last: Task, published: Iterable[PortConfig]) -> set[int]:
 
 
 def restart_policy(task: Task) -> RestartPolicy:
-    """The restart policy the task was made with."""
+    """The restart policy that the task was created with."""
     return default_restart_policy(task.spec.restart)
 
 
 def is_serving(task: Task) -> bool:
-    """Whether balancers send requests to it."""
+    """Whether load balancers route requests to the task."""
     return task.endpoint is EndpointState.SERVING
 
 
@@ -137,26 +137,26 @@ def is_lost(state: ClusterState, task: Task) -> bool:
     return node is None or node.state is NodeState.DOWN
 
 
-def is_overdue(task: Task) -> bool:
-    """Whether its container runs, but was not ready in time. The error says what the node still waits for."""
+def missed_readiness_timeout(task: Task) -> bool:
+    """Whether the container is running but missed its readiness timeout. The status error gives the reason."""
     return task.status.state is TaskState.STARTING and bool(task.status.error)
 
 
 def has_ended_by_itself(task: Task) -> bool:
-    """Whether it ended without being told to."""
+    """Whether the task terminated without a stop request."""
     return task.status.state in (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
 def retry_at(failed: Task) -> float:
-    """When another attempt may be made after one that failed, seconds since the epoch."""
+    """The earliest time of the next attempt after a failure, in seconds since the epoch."""
     return failed.state_since + restart_policy(failed).delay_in_force
 
 
 def is_replicated(service: Service) -> bool:
-    """A fixed number of long-running tasks."""
+    """Whether the service has a fixed number of long-running tasks."""
     return service.spec.mode is ServiceMode.REPLICATED
 
 
 def is_global(service: Service) -> bool:
-    """One long-running task per node."""
+    """Whether the service has one long-running task per node."""
     return service.spec.mode is ServiceMode.GLOBAL

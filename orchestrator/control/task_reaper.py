@@ -1,4 +1,4 @@
-"""Removes tasks that have ended, and ends those that never started or whose node is gone."""
+"""Removes terminated tasks, and terminates tasks that were never assigned or whose node was removed."""
 
 from collections.abc import Iterator
 
@@ -11,22 +11,22 @@ from orchestrator.state.cluster_state import ClusterState
 
 
 def reconcile(situation: Situation) -> Plan:
-    """Remove ended tasks that are to go or exceed the history limit; end those that cannot end by themselves."""
+    """Remove terminated tasks that are marked for removal or exceed the history limit; terminate orphans."""
     state = situation.state
-    actions: list[Action] = [*_never_placed(state), *_of_removed_nodes(situation)]
+    actions: list[Action] = [*_shut_down_unassigned(state), *_orphan_on_removed_nodes(situation)]
     limit = state.settings.task_history_limit
     for service_id in situation.services_with_tasks:
         actions.extend(_reap(state, state.tasks_of_service(service_id), limit))
     return planned(actions)
 
 
-def _never_placed(state: ClusterState) -> Iterator[Action]:
+def _shut_down_unassigned(state: ClusterState) -> Iterator[Action]:
     for task in state.waiting_tasks:
         if not task.is_wanted:
             yield LoseTask(task.id, TaskState.SHUTDOWN, "task was stopped before it had a node")
 
 
-def _of_removed_nodes(situation: Situation) -> Iterator[Action]:
+def _orphan_on_removed_nodes(situation: Situation) -> Iterator[Action]:
     state = situation.state
     for node_id in situation.nodes_with_tasks:
         if node_id not in state.nodes:
@@ -36,20 +36,19 @@ def _of_removed_nodes(situation: Situation) -> Iterator[Action]:
 
 
 def _reap(state: ClusterState, tasks: list[Task], limit: int) -> Iterator[Action]:
-    """`limit` is for all tasks of a slot, including running ones, as in swarm mode. A negative one means no limit.
+    """As in swarm mode, `limit` counts all tasks of a slot, including running ones. Negative means unlimited.
 
-    The latest task of a slot always stays: it shows that the slot is filled, even if the restart policy allows no other
-    task. A task that failed its health check stays until its container has ended: its replacement may have to wait for
-    that.
+    A slot's latest task is always kept: it marks the slot as occupied, even if the restart policy allows no other task.
+    An unhealthy task is kept until its container has exited, because its replacement may have to wait for that.
     """
 
-    def is_over(task: Task) -> bool:
+    def is_removable(task: Task) -> bool:
         return task.is_gone and not task.is_wanted and not may_still_run(state, task)
 
-    yield from (RemoveTask(task.id) for task in tasks if task.desired_state >= TaskState.REMOVE and is_over(task))
+    yield from (RemoveTask(task.id) for task in tasks if task.desired_state >= TaskState.REMOVE and is_removable(task))
     if limit < 0:
         return
     for slot in by_slot(tasks):
         surplus = len(slot.tasks) - max(limit, 1)
         if surplus > 0:
-            yield from (RemoveTask(task.id) for task in list(filter(is_over, slot.tasks[:-1]))[:surplus])
+            yield from (RemoveTask(task.id) for task in list(filter(is_removable, slot.tasks[:-1]))[:surplus])

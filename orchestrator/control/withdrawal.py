@@ -9,14 +9,15 @@ Four components take a step each, and each step waits for the one before it:
    their responses, and then stops the container.
 
 Clients that look up tasks by name may cache a DNS response until its TTL expires. A task therefore stays that long
-after the last response with its address, plus a moment to detect a last connection. Each node counts such clients among
+after the last response with its address, plus a margin to detect a last connection. Each node counts such clients among
 the connections, unless it runs an older version.
 
-A host-mode port is behind none of our balancers. An external load balancer learns of the withdrawal from the API and
-cannot acknowledge it, so such a task keeps running for a fixed time.
+A host-mode port is behind none of our load balancers. An external load balancer learns of the withdrawal from the API
+and cannot acknowledge it, so such a task keeps running for a fixed time.
 
-Otherwise no timer guesses the withdrawal: nodes acknowledge it. Silence is not an acknowledgement: if every node seems
-to be down, the leader may be the one that is cut off. Then only the drain timeout ends the wait.
+In all other cases, the withdrawal waits for acknowledgements instead of a timer. A missing heartbeat is not an
+acknowledgement: if every node seems to be down, the leader may be partitioned. Then only the drain timeout ends the
+wait.
 """
 
 from collections.abc import Mapping
@@ -46,80 +47,79 @@ def reconcile(situation: Situation) -> Plan:
 
 
 class WithdrawalWatch:
-    """`reconcile` from heartbeat to heartbeat, mostly without a look at every node."""
+    """Incremental `reconcile`, which avoids scanning every node on each heartbeat."""
 
     def __init__(self) -> None:
         self._reports = _Reports()
 
     def __call__(self, situation: Situation) -> Plan:
-        self._reports.look(situation)
-        return merged(_move_on(situation, task, self._reports) for task in situation.state.leaving_tasks)
+        self._reports.reset(situation)
+        return merged(_advance(situation, task, self._reports) for task in situation.state.leaving_tasks)
 
 
 class _Known(Struct):
-    """What the nodes know of withdrawals, and of connections to withdrawn tasks."""
+    """The nodes' aggregated reports: acknowledged revisions, and connections to withdrawn tasks."""
 
     live_revision: float = inf
-    """The lowest network revision that a live node has acknowledged; -1 when one has said nothing yet."""
-    heard_revision: float = inf
-    """The lowest of all nodes that report, whatever their state, and of silent ones whose machines still balance. One
-    that was declared down for being late still reports connections. They count as long as it does."""
+    """The lowest network revision that a live node has acknowledged; -1 if one has not reported yet."""
+    reported_revision: float = inf
+    """The lowest revision among nodes that send heartbeats, in any state, and silent nodes whose hosts still route
+    traffic. A node that was marked DOWN for a late acknowledgement still reports connections, and they count."""
     flows: dict[str, tuple[int, str]] = field(default_factory=dict)
-    """By task id: the most connections to it that any one node sees, and that node. The task's own node sees all of
-    them, other nodes only those that they forward."""
+    """By task id: the highest connection count that any node reports, and that node. The task's own node sees all
+    connections, other nodes only those that they forward."""
     resolved: set[str] = field(default_factory=set)
     """Ids of the tasks that a client may just have resolved by DNS."""
-    all_count_askers: bool = True
-    """Whether every node counts clients that have looked up the task (`Hello.counts_askers`)."""
-    all_count_all_askers: bool = True
-    """Whether that is also true where clients repeat their requests (`Hello.counts_all_askers`)."""
+    all_track_dns_clients: bool = True
+    """Whether every node counts clients with a cached DNS response for the task (`Hello.counts_askers`)."""
+    all_track_all_dns_clients: bool = True
+    """Whether every node also does so for services whose clients retry requests (`Hello.counts_all_askers`)."""
 
 
 def _known_to(situation: Situation) -> _Known:
     known = _Known()
     for node in situation.state.nodes.values():
-        seen = situation.observations.get(node.id)
+        observation = situation.observations.get(node.id)
         if node.is_ready:
-            known.live_revision = min(known.live_revision, -1 if seen is None else seen.revision)
-            # Whoever has fallen silent may have named the task just before.
-            known.all_count_askers &= is_heard(situation, node.id)
-            known.all_count_all_askers &= is_heard(situation, node.id)
-        if seen is not None and is_heard(situation, node.id):
-            known.all_count_askers &= seen.counts_askers
-            known.all_count_all_askers &= seen.counts_all_askers
-            known.heard_revision = min(known.heard_revision, seen.revision)
-            for task_id, count in seen.flows:
+            known.live_revision = min(known.live_revision, -1 if observation is None else observation.revision)
+            # A silent node may have returned the task in a DNS response just before its heartbeats stopped.
+            known.all_track_dns_clients &= is_heard(situation, node.id)
+            known.all_track_all_dns_clients &= is_heard(situation, node.id)
+        if observation is not None and is_heard(situation, node.id):
+            known.all_track_dns_clients &= observation.counts_askers
+            known.all_track_all_dns_clients &= observation.counts_all_askers
+            known.reported_revision = min(known.reported_revision, observation.revision)
+            for task_id, count in observation.flows:
                 known.flows[task_id] = max(known.flows.get(task_id, (0, "")), (count, node.id))
-                if count and (seen.resolved is None or task_id in seen.resolved):
+                if count and (observation.resolved is None or task_id in observation.resolved):
                     known.resolved.add(task_id)
-        elif seen is not None and seen.still_balances:
-            known.heard_revision = min(known.heard_revision, seen.revision)
+        elif observation is not None and observation.still_balances:
+            known.reported_revision = min(known.reported_revision, observation.revision)
     return known
 
 
 class _Reports:
-    """What nodes report of withdrawals, found out only as far as somebody asks.
+    """The nodes' reports on withdrawals, aggregated lazily.
 
-    The leader looks again whenever a node has acknowledged something. So the nodes that held up a withdrawal are
-    remembered: while one of them still does, no other has to be looked at. What is outdated costs time, never
-    correctness.
+    The leader reconciles after every acknowledgement, so the nodes that blocked a withdrawal are cached: while one of
+    them still does, no other node has to be checked. A stale entry costs time, never correctness.
     """
 
     def __init__(self) -> None:
         self._situation: Situation
         self._known: _Known | None = None
         self._behind: list[str] = []
-        """Ids of live nodes that had yet to acknowledge the last revision that was waited for."""
+        """Ids of the live nodes that had not acknowledged the most recently awaited revision."""
         self._flows: Mapping[str, tuple[int, str]] = {}
-        """`_Known.flows`, when all nodes were last looked at."""
+        """`_Known.flows` as of the last full scan."""
 
-    def look(self, situation: Situation) -> None:
-        """Answer by this situation from now on."""
+    def reset(self, situation: Situation) -> None:
+        """Use this situation for subsequent queries."""
         self._situation, self._known = situation, None
 
     @property
     def known(self) -> _Known:
-        """From all nodes."""
+        """The aggregate over all nodes, computed on first use."""
         if self._known is None:
             self._known = _known_to(self._situation)
             self._flows = self._known.flows
@@ -138,41 +138,43 @@ class _Reports:
     def is_connected(self, task_id: str) -> bool:
         """Whether a node has a connection to the task."""
         _, node_id = self._flows.get(task_id, (0, ""))
-        return _sees(self._situation, node_id, task_id) or self.connections(task_id) > 0
+        return _reports_connection(self._situation, node_id, task_id) or self.connections(task_id) > 0
 
     def connections(self, task_id: str) -> int:
-        """The most that any one node has to the task."""
+        """The highest number of connections to the task that any node reports."""
         return self.known.flows.get(task_id, (0, ""))[0]
 
 
 def _lacks(situation: Situation, node_id: str, revision: int) -> bool:
-    node, seen = situation.state.nodes.get(node_id), situation.observations.get(node_id)
-    return node is not None and node.is_ready and (seen is None or seen.revision < revision)
+    node, observation = situation.state.nodes.get(node_id), situation.observations.get(node_id)
+    return node is not None and node.is_ready and (observation is None or observation.revision < revision)
 
 
-def _sees(situation: Situation, node_id: str, task_id: str) -> bool:
+def _reports_connection(situation: Situation, node_id: str, task_id: str) -> bool:
     """Whether the node reports a connection to the task."""
-    seen = situation.observations.get(node_id)
+    observation = situation.observations.get(node_id)
     return (
-        seen is not None and any(key == task_id and count for key, count in seen.flows) and is_heard(situation, node_id)
+        observation is not None
+        and any(key == task_id and count for key, count in observation.flows)
+        and is_heard(situation, node_id)
     )
 
 
 def switches_for(state: ClusterState, task: Task) -> ZeroLossSwitches:
-    """The switches that hold for a task: those of its service, or, once that is gone, those it was made with."""
+    """The task's safeguard settings: from its service's labels, or from its own once the service is removed."""
     service = state.services.get(task.service_id)
     try:
         return switches_of(service.spec.labels if service else task.labels)
     except InvalidArgument:
-        # The state accepts any labels. Where they cannot be read, all safeguards are on.
+        # The state accepts any labels. If they are invalid, all safeguards are enabled.
         return ZeroLossSwitches()
 
 
 def longest_drain(state: ClusterState, task: Task) -> float:
-    """How many seconds after the withdrawal open connections may keep the task.
+    """The task's effective drain timeout, in seconds after the withdrawal.
 
-    If the replacement of a task that failed its health check waits for it to end, connections keep it no longer than
-    the restart delay, which the replacement waits for anyway: meanwhile other clients find no task.
+    If an unhealthy task's replacement must wait for it to terminate, clients have no task in the meantime. The timeout
+    is then capped at the restart delay, which the replacement waits for anyway.
     """
     timeout = switches_for(state, task).drain_timeout
     service = state.services.get(task.service_id)
@@ -181,7 +183,7 @@ def longest_drain(state: ClusterState, task: Task) -> float:
     return min(timeout, restart_policy(task).delay_in_force)
 
 
-def _move_on(situation: Situation, task: Task, reports: _Reports) -> Plan:
+def _advance(situation: Situation, task: Task, reports: _Reports) -> Plan:
     switches = switches_for(situation.state, task)
     if task.endpoint is EndpointState.WITHDRAWING:
         return _confirm(situation, task, switches, reports)
@@ -193,9 +195,9 @@ def _move_on(situation: Situation, task: Task, reports: _Reports) -> Plan:
         if situation.now < deadline:
             return Plan(wake_at=deadline)
         cut_off = reports.connections(task.id)
-    rests_until = max(_names_rest_until(situation.state, task, switches, reports), _notice_until(task, switches))
-    if situation.now < rests_until:
-        return Plan(wake_at=rests_until)
+    release_at = max(_dns_expires_at(situation.state, task, switches, reports), _notice_until(task, switches))
+    if situation.now < release_at:
+        return Plan(wake_at=release_at)
     return Plan((ReleaseEndpoint(task.id, cut_off),))
 
 
@@ -204,24 +206,24 @@ def _notice_until(task: Task, switches: ZeroLossSwitches) -> float:
     return task.withdrawn_at + (HOST_PORT_NOTICE_S if has_host_port and switches.withdraw else 0.0)
 
 
-def _names_rest_until(state: ClusterState, task: Task, switches: ZeroLossSwitches, reports: _Reports) -> float:
-    """When no client can still use an answer that names the task, seconds since the epoch.
+def _dns_expires_at(state: ClusterState, task: Task, switches: ZeroLossSwitches, reports: _Reports) -> float:
+    """When all cached DNS responses with the task's address have expired, in seconds since the epoch.
 
-    Nodes count the clients that may among the connections. If the drain has waited for all of these, nobody can. Where
-    clients repeat their requests, it has waited for the task's own node alone, so the others are looked at here: only
-    for DNS responses, because a busy client's connections through their balancers never pause.
+    Nodes count clients with such a response as connections, so none is left if the drain has waited for all nodes. If
+    clients retry requests, the drain has waited only for the task's own node, so the other nodes are checked here: only
+    for DNS responses, because a busy client's connections through their load balancers never pause.
     """
     if not switches.withdraw or not state.is_on_named_network(task):
         return task.confirmed_at
-    if switches.drain and longest_drain(state, task) >= NAMES_REST_S and _has_no_askers(task, switches, reports):
+    if switches.drain and longest_drain(state, task) >= NAMES_REST_S and _has_no_dns_clients(task, switches, reports):
         return task.confirmed_at
     return task.confirmed_at + NAMES_REST_S
 
 
-def _has_no_askers(task: Task, switches: ZeroLossSwitches, reports: _Reports) -> bool:
+def _has_no_dns_clients(task: Task, switches: ZeroLossSwitches, reports: _Reports) -> bool:
     if switches.repeats_requests:
-        return reports.known.all_count_all_askers and task.id not in reports.known.resolved
-    return reports.known.all_count_askers
+        return reports.known.all_track_all_dns_clients and task.id not in reports.known.resolved
+    return reports.known.all_track_dns_clients
 
 
 def _confirm(situation: Situation, task: Task, switches: ZeroLossSwitches, reports: _Reports) -> Plan:
@@ -230,7 +232,7 @@ def _confirm(situation: Situation, task: Task, switches: ZeroLossSwitches, repor
     if reports.is_awaited(task.withdrawn_revision):
         return Plan()
     if reports.known.live_revision == inf and is_heard(situation, task.node_id):
-        # No node is up to acknowledge, though the task's own node reports. Others may still serve clients, unheard.
+        # No node is READY to acknowledge, but the task's node reports. Partitioned nodes may still serve clients.
         deadline = max(task.withdrawn_at, situation.leading_since) + switches.drain_timeout
         if situation.now < deadline:
             return Plan(wake_at=deadline)
@@ -238,17 +240,21 @@ def _confirm(situation: Situation, task: Task, switches: ZeroLossSwitches, repor
 
 
 def _is_drained(situation: Situation, task: Task, switches: ZeroLossSwitches, reports: _Reports) -> bool:
-    """Whether its own node, and every other that reports, knows of the withdrawal and has no connection to it.
+    """Whether the task's node and all reporting nodes have applied the withdrawal and have no connection to the task.
 
-    It does not matter whether its own node is up: one that was declared down for being late still serves. Nodes that do
-    not know of the withdrawal are waited for only if the switch `withdraw` is on.
+    The state of the task's node is irrelevant: one that was marked DOWN for a late acknowledgement still serves. Nodes
+    that have not applied the withdrawal are waited for only if the `withdraw` safeguard is enabled.
 
-    Other nodes cannot tell a request in hand from one that comes right after the last answer. If clients repeat such
-    requests, the task's own node holds them back (`agent/task_runner.py`), and it alone is asked.
+    Other nodes cannot distinguish an in-flight request from one that arrives just after the last response. If clients
+    retry such requests, the task's node blocks them (`agent/task_runner.py`), and only its report counts.
     """
-    sees_any = _sees(situation, task.node_id, task.id) if switches.repeats_requests else reports.is_connected(task.id)
-    if sees_any or not is_heard(situation, task.node_id):
+    has_connections = (
+        _reports_connection(situation, task.node_id, task.id)
+        if switches.repeats_requests
+        else reports.is_connected(task.id)
+    )
+    if has_connections or not is_heard(situation, task.node_id):
         return False
     if not switches.withdraw:
         return situation.observations[task.node_id].revision >= task.withdrawn_revision
-    return min(reports.known.live_revision, reports.known.heard_revision) >= task.withdrawn_revision
+    return min(reports.known.live_revision, reports.known.reported_revision) >= task.withdrawn_revision

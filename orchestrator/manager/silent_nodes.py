@@ -10,7 +10,7 @@ import asyncio
 import errno
 from collections.abc import Awaitable, Callable
 
-from orchestrator.control.node_liveness import beat_of, heard_at
+from orchestrator.control.node_liveness import heartbeat_period_of, last_heartbeat_at
 from orchestrator.control.plan import Situation
 from orchestrator.manager.dispatch_rules import Observations
 from orchestrator.model.gossip import GOSSIP_PORT
@@ -33,11 +33,11 @@ def is_asked(situation: Situation, node: Node) -> bool:
     """Whether the node has missed a heartbeat and is still within the probe window. Pure."""
     if node.is_leaving or node.is_shutting_down:
         return False  # the node has removed its load balancers, or loses them when its host shuts down
-    heartbeat_at = heard_at(situation, node)
+    heartbeat_at = last_heartbeat_at(situation, node)
     if heartbeat_at is None and node.state is NodeState.DOWN:
         silent_since = node.updated_at  # marked DOWN by the previous leader, which has probed it since
     else:
-        period = beat_of(situation, node)
+        period = heartbeat_period_of(situation, node)
         silent_since = (heartbeat_at or situation.leading_since) + MISSED_HEARTBEATS * period
     return silent_since <= situation.now < silent_since + PATIENCE_S
 

@@ -13,26 +13,26 @@ from orchestrator.state.table import Identified
 
 
 class Use(Enum):
-    """What an address is for."""
+    """The purpose of an allocated address."""
 
     VIRTUAL = "virtual"
-    """A service is reached by it, or tasks of it still are."""
+    """A service's virtual IP, held by the service or by its remaining tasks."""
     TASK = "task"
     GATEWAY = "gateway"
-    """Of a node's bridge."""
+    """The address of a node's bridge."""
     RANGE = "range"
-    """Not an address, but a subnet of them: a node's engine gives them out."""
+    """A subnet from which a node's engine allocates addresses."""
 
 
 class AddressesInUse:
-    """`ClusterState.derived(AddressesInUse)`."""
+    """A materialized view (`ClusterState.derived`) of the allocated addresses."""
 
     def __init__(self) -> None:
         self._holders: Ordered[Ordered[int]] = {}
-        """By use and network, then by address: how many hold it. All tasks of a service hold its virtual address."""
+        """Reference counts by use and network, then by address. All tasks of a service reference its virtual IP."""
 
     def on(self, network_id: str, use: Use) -> Mapping[str, int]:
-        """The addresses in that use on the network, each with the number of its holders."""
+        """The network's addresses with this use, each with its reference count."""
         return self._holders.get(_group(network_id, use)) or {}
 
     def follow(self, before: Identified | None, after: Identified | None) -> None:
@@ -53,7 +53,7 @@ class AddressesInUse:
                 del self._holders[group]
 
     def catch_up(self, state: ClusterObjects) -> None:
-        """Nothing is left to do."""
+        """A no-op: `follow` defers no work."""
 
     def draft(self) -> Self:
         draft = type(self)()
@@ -62,12 +62,12 @@ class AddressesInUse:
 
 
 def _holds_the_same(before: Task, after: Task) -> bool:
-    """Nearly every write of a task changes neither."""
+    """Fast path: nearly every write of a task leaves its addresses unchanged."""
     return before.attachments == after.attachments and before.is_gone == after.is_gone
 
 
 def _held(item: Identified | None) -> Iterator[tuple[str, str]]:
-    """(group, address) of all that it holds. A task gives its addresses back when it is gone."""
+    """(group, address) for each address that the object holds. A task that `is_gone` holds none."""
     if isinstance(item, Task) and not item.is_gone:
         for attachment in item.attachments:
             yield _group(attachment.network_id, Use.TASK), attachment.address

@@ -1,6 +1,6 @@
 """Allocates what users leave unspecified: the ingress network, node gateways, published ports, task addresses.
 
-Allocation never raises. A task that gets no address reports this in its status, and gets one when one is freed.
+Allocation never raises. A task without an address reports this in its status, and gets one when one is released.
 """
 
 from collections.abc import Iterator
@@ -9,7 +9,7 @@ from orchestrator.control.allocator.addresses import AddressPool
 from orchestrator.control.allocator.networks import (
     missing_gateways,
     missing_ingress,
-    nodes_to_come,
+    nodes_needing_gateway,
     removed_networks,
     subnets_of_nodes,
 )
@@ -23,52 +23,52 @@ from orchestrator.state.actions import Action, AllocateService, AllocateTask, Ex
 from orchestrator.state.cluster_state import ClusterState
 
 RETRY_S = 60.0
-"""When to look again for what was not free. Most often a change is seen before."""
+"""Retry interval after a pool was exhausted. Usually a state change triggers the retry sooner."""
 
-FIRST_NODE_S = 3.0
-"""For so long a new cluster waits for its first node to say which networks it is on, before it chooses the mesh's."""
+FIRST_NODE_TIMEOUT_S = 3.0
+"""How long a new cluster waits for its first node to report its host subnets before it picks the ingress subnet."""
 
 
 def reconcile(situation: Situation) -> Plan:
-    """Allocate for the cluster, its nodes and services; when they have everything, for new tasks."""
+    """Allocate for the cluster, its nodes and its services; once those are fully allocated, for new tasks."""
     state = situation.state
     if state.cluster is None:
         return NOTHING
     if state.ingress is None and not state.cluster.has_had_ingress:
-        is_unheard = not any(node.is_ready for node in state.nodes.values())
-        if is_unheard and situation.now < situation.leading_since + FIRST_NODE_S:
-            return Plan(wake_at=situation.leading_since + FIRST_NODE_S)
+        has_no_ready_node = not any(node.is_ready for node in state.nodes.values())
+        if has_no_ready_node and situation.now < situation.leading_since + FIRST_NODE_TIMEOUT_S:
+            return Plan(wake_at=situation.leading_since + FIRST_NODE_TIMEOUT_S)
         node_subnets = subnets_of_nodes(situation.observations.values())
-        made = tuple(missing_ingress(state, state.cluster, situation.new_id(), node_subnets))
-        if made:
-            return Plan(made)
+        created = tuple(missing_ingress(state, state.cluster, situation.new_id(), node_subnets))
+        if created:
+            return Plan(created)
     pools = Pools(state)
-    gateways = missing_gateways(state, situation.nodes_to_connect)
+    gateways = missing_gateways(state, situation.nodes_to_allocate)
     actions: list[Action] = [*removed_networks(state), *gateways.actions]
-    wake_at = situation.now + RETRY_S if gateways.are_wanting else None
+    wake_at = situation.now + RETRY_S if gateways.is_pool_exhausted else None
     if not actions:
-        given: set[str] = set()
-        """Published ports that services get in this run."""
+        allocated: set[str] = set()
+        """Published ports that were allocated in this pass."""
         for service in situation.services:
-            if not _has_all(state, service):
-                found = tuple(_service(pools, service, given))
+            if not _is_allocated(state, service):
+                found = tuple(_allocate_service(pools, service, allocated))
                 actions.extend(found)
                 if not found:
                     wake_at = situation.now + RETRY_S
     if not actions:
         for task in state.waiting_tasks:
             if task.status.state is TaskState.NEW and task.is_wanted:
-                actions.extend(_task(pools, task))
+                actions.extend(_allocate_task(pools, task))
     return Plan(tuple(actions), wake_at) if actions or wake_at is not None else NOTHING
 
 
 class Pools:
-    """Address pools of networks, each made when it is first asked for."""
+    """The networks' address pools, created lazily."""
 
     def __init__(self, state: ClusterState) -> None:
         self.state = state
         self._pools: dict[str, AddressPool] = {}
-        self._to_come: dict[str, int] = {}
+        self._without_gateway: dict[str, int] = {}
 
     def of(self, network_id: str) -> AddressPool | None:
         """The network's pool; None when there is no such network."""
@@ -80,39 +80,39 @@ class Pools:
         return self._pools[network_id]
 
     def next_address(self, network_id: str) -> str | None:
-        """The next for a task or a service; None without the network, or when the rest is kept for nodes."""
+        """Allocate a task or service address; None if the network is missing or the rest is reserved for nodes."""
         pool = self.of(network_id)
         if pool is None:
             return None
-        # Nearly always more addresses are free than would be kept for all nodes together.
-        may_be_short = pool.free <= pool.kept_for(len(self.state.nodes))
-        if may_be_short and pool.free <= pool.kept_for(self._nodes_to_come(network_id)):
+        # Fast path: nearly always, more addresses are free than all nodes together could reserve.
+        may_be_exhausted = pool.free <= pool.kept_for(len(self.state.nodes))
+        if may_be_exhausted and pool.free <= pool.kept_for(self._nodes_needing_gateway(network_id)):
             return None
         return pool.next()
 
-    def _nodes_to_come(self, network_id: str) -> int:
-        if network_id not in self._to_come:
-            self._to_come[network_id] = nodes_to_come(self.state, self.state.networks[network_id])
-        return self._to_come[network_id]
+    def _nodes_needing_gateway(self, network_id: str) -> int:
+        if network_id not in self._without_gateway:
+            self._without_gateway[network_id] = nodes_needing_gateway(self.state, self.state.networks[network_id])
+        return self._without_gateway[network_id]
 
 
-def _has_all(state: ClusterState, service: Service) -> bool:
-    """Whether nothing is missing: the usual case, found without a look at other services."""
-    asked = service.spec.ports
-    given = service.ports
-    if len(asked) != len(given) or not all(
-        a in (g, replace(g, published_port=0)) for a, g in zip(asked, given, strict=True)
+def _is_allocated(state: ClusterState, service: Service) -> bool:
+    """Whether the service is fully allocated: the common case, checked without reading other services."""
+    requested = service.spec.ports
+    allocated = service.ports
+    if len(requested) != len(allocated) or not all(
+        a in (g, replace(g, published_port=0)) for a, g in zip(requested, allocated, strict=True)
     ):
         return False
-    if any(port.publish_mode is PublishMode.INGRESS and not port.published_port for port in given):
+    if any(port.publish_mode is PublishMode.INGRESS and not port.published_port for port in allocated):
         return False
     return [network_id for network_id, _ in service.virtual_addresses] == _virtual_networks(state, service)
 
 
-def _service(pools: Pools, service: Service, given: set[str]) -> Iterator[Action]:
-    ports = allocated_ports(pools.state, service, given)
+def _allocate_service(pools: Pools, service: Service, allocated: set[str]) -> Iterator[Action]:
+    ports = allocated_ports(pools.state, service, allocated)
     if ports is None:
-        # The range is full: the service keeps what it has until another gives a port back.
+        # The port range is exhausted: the service keeps its allocation until another service releases a port.
         return
     virtual = tuple(_virtual_addresses(pools, service))
     if ports != service.ports or virtual != service.virtual_addresses:
@@ -120,18 +120,18 @@ def _service(pools: Pools, service: Service, given: set[str]) -> Iterator[Action
 
 
 def _virtual_addresses(pools: Pools, service: Service) -> Iterator[tuple[str, str]]:
-    """One for each network the service is to be reached on by name; a full network gives none."""
-    had = dict(service.virtual_addresses)
+    """One virtual IP for each network that needs one; an exhausted network yields none."""
+    existing = dict(service.virtual_addresses)
     for task in pools.state.tasks_of_service(service.id):
-        # The service left the network and came back while older tasks are still there. Clients still use their address.
+        # The service may have left and rejoined the network while old tasks remain. Clients still use their VIP.
         if not task.is_gone:
             for attachment in task.attachments:
                 network = pools.state.networks.get(attachment.network_id)
                 if network is not None and attachment.virtual_address:
-                    had.setdefault(network.id, _with_prefix(attachment.virtual_address, network))
+                    existing.setdefault(network.id, _with_prefix(attachment.virtual_address, network))
     for network_id in _virtual_networks(pools.state, service):
-        if network_id in had:
-            yield network_id, had[network_id]
+        if network_id in existing:
+            yield network_id, existing[network_id]
         elif (address := pools.next_address(network_id)) is not None:
             yield network_id, _with_prefix(address, pools.state.networks[network_id])
 
@@ -141,7 +141,7 @@ def _with_prefix(address: str, network: Network) -> str:
 
 
 def _virtual_networks(state: ClusterState, service: Service) -> list[str]:
-    """Ids of the networks on which the service has a virtual address, that of the mesh first."""
+    """Ids of the networks on which the service has a virtual IP, the ingress network first."""
     if service.spec.endpoint is not None and service.spec.endpoint.mode is EndpointMode.DNSRR:
         return []
     mesh = [state.ingress.id] if state.ingress is not None and _is_in_mesh(service.spec.ports) else []
@@ -153,30 +153,30 @@ def _is_in_mesh(ports: tuple[PortConfig, ...]) -> bool:
     return any(port.publish_mode is PublishMode.INGRESS for port in ports)
 
 
-def _task(pools: Pools, task: Task) -> Iterator[Action]:
-    wanted = {reference.network_id: reference.aliases for reference in task.spec.networks}
+def _allocate_task(pools: Pools, task: Task) -> Iterator[Action]:
+    requested = {reference.network_id: reference.aliases for reference in task.spec.networks}
     if pools.state.ingress is not None and _is_in_mesh(task.ports):
-        wanted.setdefault(pools.state.ingress.id, ())
+        requested.setdefault(pools.state.ingress.id, ())
     service = pools.state.services.get(task.service_id)
     virtual = dict(service.virtual_addresses) if service is not None else {}
     attachments: list[NetworkAttachment] = []
-    for network_id, aliases in wanted.items():
+    for network_id, aliases in requested.items():
         address = pools.next_address(network_id)
         if address is None:
-            _give_back(pools, attachments)
+            _release(pools, attachments)
             problem = "could not find an available IP address" if pools.of(network_id) else "network not found"
             yield from _explain(task, f"{problem} while allocating network {network_id}")
             return
-        reached_by = virtual.get(network_id, "").partition("/")[0]
-        attachments.append(NetworkAttachment(network_id, address, aliases, reached_by))
+        virtual_address = virtual.get(network_id, "").partition("/")[0]
+        attachments.append(NetworkAttachment(network_id, address, aliases, virtual_address))
     yield AllocateTask(task.id, tuple(attachments))
 
 
-def _give_back(pools: Pools, attachments: list[NetworkAttachment]) -> None:
+def _release(pools: Pools, attachments: list[NetworkAttachment]) -> None:
     for attachment in attachments:
         pool = pools.of(attachment.network_id)
         if pool is not None:
-            pool.give_back(attachment.address)
+            pool.release(attachment.address)
 
 
 def _explain(task: Task, error: str) -> Iterator[Action]:

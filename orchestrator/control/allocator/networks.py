@@ -21,12 +21,11 @@ _LARGEST_RANGE = 26
 
 
 def attachment_prefix_length(subnet: str) -> int:
-    """Prefix length of each node's share of an attachable network, for containers that are started by hand.
+    """Prefix length of each node's block of an attachable network, for standalone containers.
 
-    The share is a 32nd of the subnet or its range, between 8 and 64 addresses, or an 8th of a subnet with fewer than
-    64: a /24 gives each node 8, a /16 gives 64. So a /24 has room for 20 nodes with some 70 tasks; a larger cluster
-    wants a larger subnet. A node that finds no free share carries the network without one: there nothing can be
-    attached.
+    The block is 1/32 of the subnet or its IP range, between 8 and 64 addresses, or 1/8 of a subnet with fewer than 64:
+    a /24 gives each node 8, a /16 gives 64. A /24 thus fits 20 nodes with about 70 tasks; a larger cluster needs a
+    larger subnet. A node for which no block is free joins the network without one, and cannot attach containers to it.
     """
     prefix_length = subnet_of(subnet).prefixlen
     share = max(prefix_length + 5, _LARGEST_RANGE)
@@ -40,7 +39,7 @@ def subnets_of_nodes(observations: Iterable[NodeObservation]) -> frozenset[str]:
 def ingress_network(
     state: ClusterState, cluster: Cluster, network_id: str, node_subnets: Collection[str] = ()
 ) -> Network | None:
-    """The network of the routing mesh, on the first free subnet; None when the pools are full."""
+    """The routing mesh's network, on the first free subnet; None if the address pools are exhausted."""
     addresses = [node.address for node in state.nodes.values()]
     subnet = free_subnet(cluster, state.networks.values(), addresses, node_subnets)
     if subnet is None:
@@ -53,17 +52,17 @@ def free_subnet(
 ) -> str | None:
     """The first free subnet of the cluster's address pools; None when there is none.
 
-    It overlaps no network and holds none of the `addresses`: those of the nodes, which it would make unreachable. If
-    possible, it overlaps none of the `node_subnets` either: there are other machines that nodes may have to reach.
+    The subnet overlaps no network and contains none of the node `addresses`, which it would make unreachable. If
+    possible, it also avoids `node_subnets`, which contain other hosts that nodes may have to reach.
     """
     taken = [*(network.subnet for network in networks), *(address for address in addresses if address)]
-    found = _free_beside([*taken, *node_subnets], cluster)
+    found = _first_free_subnet([*taken, *node_subnets], cluster)
     # Nodes may be on a network as large as the pools, such as 10.0.0.0/8.
-    return found or (_free_beside(taken, cluster) if node_subnets else None)
+    return found or (_first_free_subnet(taken, cluster) if node_subnets else None)
 
 
-def _free_beside(taken: Collection[str], cluster: Cluster) -> str | None:
-    """Leaps over what is taken: a network that nodes are on may hold all the thousands of subnets of a pool."""
+def _first_free_subnet(taken: Collection[str], cluster: Cluster) -> str | None:
+    """Skip used ranges in one step each: a host subnet may cover thousands of a pool's subnets."""
     size = 2 ** (32 - cluster.subnet_size)
     ranges = sorted((int(each.network_address), int(each.broadcast_address)) for each in map(subnet_of, taken))
     for pool in map(subnet_of, cluster.default_address_pools or DEFAULT_ADDRESS_POOLS):
@@ -84,47 +83,47 @@ def free_vni(networks: Iterable[Network]) -> int:
 
 
 class Gateways(Struct, frozen=True):
-    """Addresses to give to nodes and to take back, and whether some nodes find none free."""
+    """Actions that allocate and release node gateways, and whether any node found its pool exhausted."""
 
     actions: tuple[Action, ...]
-    are_wanting: bool
+    is_pool_exhausted: bool
 
 
 def missing_gateways(state: ClusterState, nodes: Iterable[Node]) -> Gateways:
-    """Addresses for node bridges: every node carries ingress and attachable networks, others where tasks are on them.
+    """Allocate bridge addresses: for every node on ingress and attachable networks, on others only where tasks run.
 
-    A node gives back the addresses of networks that it no longer carries.
+    A node's addresses are released when it no longer needs the network.
     """
     pools: dict[str, AddressPool] = {}
     actions: list[Action] = []
-    given: list[tuple[Node, Network, str]] = []
-    are_wanting = False
+    allocated: list[tuple[Node, Network, str]] = []
+    is_pool_exhausted = False
     for node in nodes:
-        have = dict(node.gateways)
-        carried = _carried(state, node)
-        for network in carried.values():
-            if network.id in have:
+        existing = dict(node.gateways)
+        required = _required_networks(state, node)
+        for network in required.values():
+            if network.id in existing:
                 continue
             if network.id not in pools:
                 pools[network.id] = AddressPool(state, network)
             pool = pools[network.id]
             address = pool.next_gateway()
             if address is None:
-                # Without a free address the node does not carry the network. Its tasks there say so in their status.
-                are_wanting = True
+                # Without an address the node cannot join the network. Its tasks report that in their status.
+                is_pool_exhausted = True
                 continue
-            given.append((node, network, address))
-        actions.extend(RemoveNodeGateway(node.id, network_id) for network_id in have if network_id not in carried)
-    for node, network, address in given:
-        # Last: another node's place on the network matters more than a share for containers started by hand.
+            allocated.append((node, network, address))
+        actions.extend(RemoveNodeGateway(node.id, network_id) for network_id in existing if network_id not in required)
+    for node, network, address in allocated:
+        # Blocks are allocated last: another node's gateway matters more than a block for standalone containers.
         length = attachment_prefix_length(network.address_range or network.subnet)
         block = pools[network.id].highest_block(length) if network.attachable else None
         actions.append(SetNodeGateway(node.id, network.id, address, block or ""))
-    return Gateways(tuple(actions), are_wanting)
+    return Gateways(tuple(actions), is_pool_exhausted)
 
 
-def nodes_to_come(state: ClusterState, network: Network) -> int:
-    """How many nodes without an address on the network may need one, because tasks may be put there."""
+def nodes_needing_gateway(state: ClusterState, network: Network) -> int:
+    """The number of nodes that have no gateway on the network but may be assigned a task on it."""
     without = [node for node in state.nodes.values() if network.id not in dict(node.gateways)]
     if network.ingress or network.attachable:
         return len(without)
@@ -139,7 +138,7 @@ def nodes_to_come(state: ClusterState, network: Network) -> int:
 def missing_ingress(
     state: ClusterState, cluster: Cluster, network_id: str, node_subnets: Collection[str] = ()
 ) -> Iterator[Action]:
-    """The mesh's network, made only once: a user may have removed it since."""
+    """Create the ingress network, but only once: a user may have removed it since."""
     if state.ingress is None and not cluster.has_had_ingress:
         network = ingress_network(state, cluster, network_id, node_subnets)
         if network is not None:
@@ -147,14 +146,14 @@ def missing_ingress(
 
 
 def removed_networks(state: ClusterState) -> Iterator[Action]:
-    """Removed networks whose last task has ended."""
+    """Finish removing networks whose last task has terminated."""
     for network in state.networks.values():
         if network.removing and not state.derived(AddressesInUse).on(network.id, Use.TASK):
             yield RemoveNetwork(network.id)
 
 
-def _carried(state: ClusterState, node: Node) -> dict[str, Network]:
-    carried = {
+def _required_networks(state: ClusterState, node: Node) -> dict[str, Network]:
+    required = {
         network.id: network
         for network in state.networks.values()
         if (network.ingress or network.attachable) and not network.removing
@@ -164,5 +163,5 @@ def _carried(state: ClusterState, node: Node) -> dict[str, Network]:
             for attachment in task.attachments:
                 network = state.networks.get(attachment.network_id)
                 if network is not None:
-                    carried[network.id] = network
-    return carried
+                    required[network.id] = network
+    return required

@@ -8,37 +8,37 @@ from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.ports import other_holders
 
 DYNAMIC_PORTS = range(30000, 32768)
-"""Where open ingress ports are taken from (swarmkit `allocator/portallocator.go`)."""
+"""The range for ingress ports without a published port number (swarmkit `allocator/portallocator.go`)."""
 
 
-def allocated_ports(state: ClusterState, service: Service, given: set[str]) -> tuple[PortConfig, ...] | None:
-    """The service's ports with numbers for those left open; numbers it had are kept. None: the range is full.
+def allocated_ports(state: ClusterState, service: Service, allocated: set[str]) -> tuple[PortConfig, ...] | None:
+    """The service's ports with dynamic port numbers filled in, keeping existing ones; None if the range is exhausted.
 
-    Host-mode ports left open are the engine's to choose. `given` are keys of ports that others have got since the
-    state; the service's own are added.
+    The engine chooses unspecified host-mode ports. `allocated` has the keys of the ports that were allocated earlier in
+    this pass; this service's ports are added to it.
     """
     own = {port.key for port in service.spec.ports if _is_ingress(port) and port.published_port}
 
     def is_taken(port: PortConfig) -> bool:
         return (
             port.key in own
-            or port.key in given
+            or port.key in allocated
             or any(_is_ingress(held) for held, _ in other_holders(state, port, service.id))
         )
 
-    had = {replace(port, published_port=0): port for port in service.ports}
+    existing = {replace(port, published_port=0): port for port in service.ports}
     ports = []
     for port in service.spec.ports:
         chosen: PortConfig | None = port
         if _is_ingress(port) and not port.published_port:
-            kept = had.pop(port, None)
+            kept = existing.pop(port, None)
             chosen = kept if kept and not is_taken(kept) else _first_free(port, is_taken)
         if chosen is None:
             return None
         if _is_ingress(chosen):
             own.add(chosen.key)
         ports.append(chosen)
-    given |= own
+    allocated |= own
     return tuple(ports)
 
 

@@ -13,27 +13,27 @@ _ARCHITECTURES = {"x86_64": "amd64", "x86-64": "amd64", "aarch64": "arm64"}
 
 
 class Filter(Protocol):
-    """One reason to refuse a node."""
+    """One condition that a node must meet."""
 
     reason: str = ""
-    """Swarmkit's words."""
+    """Swarmkit's explanation for a rejected node."""
 
     def admits(self, load: NodeLoad, task: Task) -> bool:
         """Whether the node passes."""
 
     def explain(self, nodes: int) -> str:
-        """Why so many nodes were refused."""
-        return f"{self.reason} on {_counted(nodes)}"
+        """The explanation for this number of rejected nodes."""
+        return f"{self.reason} on {_node_count(nodes)}"
 
 
 class ReadyFilter(Filter):
-    """The node is up, and takes new tasks."""
+    """The node is ready and its availability is active."""
 
     def admits(self, load: NodeLoad, task: Task) -> bool:
         return load.node.accepts_tasks
 
     def explain(self, nodes: int) -> str:
-        return f"{_counted(nodes)} not available for new tasks"
+        return f"{_node_count(nodes)} not available for new tasks"
 
 
 class ResourceFilter(Filter):
@@ -42,13 +42,13 @@ class ResourceFilter(Filter):
     reason = "insufficient resources"
 
     def admits(self, load: NodeLoad, task: Task) -> bool:
-        wanted = task.spec.reservations
+        reservations = task.spec.reservations
         # Swarm mode accepts a reservation of a named resource, but never finds a node for it.
-        return wanted is None or (load.has_room_for(task) and not wanted.named)
+        return reservations is None or (load.has_room_for(task) and not reservations.named)
 
 
 class PluginFilter(Filter):
-    """The node's engine has the log driver and the volume drivers. One that lists no log drivers may have any."""
+    """The node's engine has the log driver and the volume drivers. An engine that lists no log drivers accepts any."""
 
     reason = "missing plugin"
 
@@ -69,7 +69,7 @@ class ConstraintFilter(Filter):
 
 
 class PlatformFilter(Filter):
-    """The image exists for the node's architecture and operating system. One without platforms fits every node."""
+    """The image supports the node's architecture and operating system. An empty platform list matches every node."""
 
     reason = "unsupported platform"
 
@@ -77,9 +77,9 @@ class PlatformFilter(Filter):
         platforms = (task.spec.placement or Placement()).platforms
         if not platforms:
             return True
-        here = (_architecture(load.node.description.architecture), load.node.description.os.lower())
+        platform = (_architecture(load.node.description.architecture), load.node.description.os.lower())
         return any(
-            (not arch or _architecture(arch) == here[0]) and (not system or system.lower() == here[1])
+            (not arch or _architecture(arch) == platform[0]) and (not system or system.lower() == platform[1])
             for arch, system in platforms
         )
 
@@ -94,7 +94,7 @@ class HostPortFilter(Filter):
 
 
 class MaxReplicasFilter(Filter):
-    """The node may take one more of the service (`--replicas-max-per-node`)."""
+    """The node is below the service's `--replicas-max-per-node`."""
 
     def admits(self, load: NodeLoad, task: Task) -> bool:
         limit = (task.spec.placement or Placement()).max_replicas
@@ -113,12 +113,12 @@ FILTERS: tuple[Filter, ...] = (
     HostPortFilter(),
     MaxReplicasFilter(),
 )
-"""In swarmkit's order: a node is refused by the first that does not admit it."""
+"""In swarmkit's order: a rejection is attributed to the first filter that fails."""
 
 
 def refused_by(load: NodeLoad, task: Task) -> Filter | None:
-    """The first filter that refuses the node, None when it may take the task."""
-    # Every new task asks this of many nodes, so it is a plain loop.
+    """The first filter that rejects the node; None if the node is eligible."""
+    # A plain loop, because this is the hot path: it runs for many nodes per new task.
     for each in FILTERS:
         if not each.admits(load, task):
             return each
@@ -126,14 +126,14 @@ def refused_by(load: NodeLoad, task: Task) -> Filter | None:
 
 
 def explain(loads: Iterable[NodeLoad], task: Task) -> str:
-    """Why none of the nodes takes it, most frequent reason first, as `docker service ps` shows it."""
-    refusals = Counter(refusing for load in loads if (refusing := refused_by(load, task)) is not None)
-    ranked = sorted(refusals, key=lambda refusing: (-refusals[refusing], FILTERS.index(refusing)))
-    reasons = "; ".join(refusing.explain(refusals[refusing]) for refusing in ranked)
+    """Why no node is eligible, most frequent reason first, as `docker service ps` shows it."""
+    rejections = Counter(failed for load in loads if (failed := refused_by(load, task)) is not None)
+    ranked = sorted(rejections, key=lambda failed: (-rejections[failed], FILTERS.index(failed)))
+    reasons = "; ".join(failed.explain(rejections[failed]) for failed in ranked)
     return f"no suitable node ({reasons})" if reasons else "no suitable node"
 
 
-def _counted(nodes: int) -> str:
+def _node_count(nodes: int) -> str:
     return f"{nodes} node{'' if nodes == 1 else 's'}"
 
 
@@ -142,18 +142,18 @@ def _architecture(name: str) -> str:
 
 
 def _plugins(load: NodeLoad, kind: str) -> set[str]:
-    return {_plain(name) for of_kind, name in load.node.description.plugins if of_kind == kind}
+    return {_without_tag(name) for of_kind, name in load.node.description.plugins if of_kind == kind}
 
 
 def _log_drivers(task: Task) -> set[str]:
     driver = task.spec.log_driver
-    return {_plain(driver.name)} - {"", "none"} if driver is not None else set()
+    return {_without_tag(driver.name)} - {"", "none"} if driver is not None else set()
 
 
 def _volume_drivers(task: Task) -> set[str]:
-    return {_plain(mount.volume_options.driver) for mount in task.spec.container.mounts} - {"", "local"}
+    return {_without_tag(mount.volume_options.driver) for mount in task.spec.container.mounts} - {"", "local"}
 
 
-def _plain(plugin: str) -> str:
+def _without_tag(plugin: str) -> str:
     """Engines list a plugin with its tag; services name it without."""
     return plugin.removesuffix(":latest")

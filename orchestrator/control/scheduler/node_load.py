@@ -19,22 +19,22 @@ PortKey = tuple[str, int]
 
 
 class NodeLoad(Struct):
-    """A node with its tasks, including those placed in this run."""
+    """A node's task counts and reservations, including tasks placed in this pass (swarmkit's `NodeInfo`)."""
 
     node: Node
     position: int
-    """Higher than that of every older node: it breaks the last ties."""
+    """Join order of the node: the final tie-breaker."""
     total: int = 0
-    """Wanted tasks."""
+    """The number of tasks that are desired to run."""
     by_service: dict[str, int] = field(default_factory=dict)
     reserved_nano_cpus: int = 0
     reserved_memory_bytes: int = 0
     reserved_generic: dict[str, int] = field(default_factory=dict)
     claimed: set[tuple[str, str]] = field(default_factory=set)
-    """(kind, name) of generic resources that tasks have."""
+    """(kind, name) of the generic resources that are assigned to tasks."""
     host_ports: set[PortKey] = field(default_factory=set)
     failed_at: dict[tuple[str, int], list[float]] = field(default_factory=dict)
-    """When tasks of (service id, spec version) failed here lately."""
+    """Times of recent task failures on this node, by (service id, spec version)."""
 
     def add(self, task: Task) -> None:
         """Count a task that is, or is about to be, on the node."""
@@ -52,7 +52,7 @@ class NodeLoad(Struct):
             self.host_ports.update(host_ports(task))
 
     def copy(self) -> "NodeLoad":
-        """One to add tasks to, while this one stays as it is."""
+        """A copy that tasks can be added to without affecting the original."""
         return replace(
             self,
             by_service=dict(self.by_service),
@@ -62,7 +62,7 @@ class NodeLoad(Struct):
         )
 
     def place(self, task: Task) -> AssignTask:
-        """Put the task here. It gets the first free ones of the generic resources that it reserves."""
+        """Assign the task to this node, with the first free generic resources that satisfy its reservation."""
         claims = tuple(
             claim
             for kind, count in (task.spec.reservations or Resources()).generic
@@ -73,12 +73,12 @@ class NodeLoad(Struct):
 
     def has_room_for(self, task: Task) -> bool:
         """Whether CPU, memory and generic resources suffice for what the task reserves."""
-        wanted = task.spec.reservations or Resources()
-        has = self.node.description.resources
+        reservations = task.spec.reservations or Resources()
+        capacity = self.node.description.resources
         return (
-            self.reserved_nano_cpus + wanted.nano_cpus <= has.nano_cpus
-            and self.reserved_memory_bytes + wanted.memory_bytes <= has.memory_bytes
-            and all(self.free_generic(kind) >= count for kind, count in wanted.generic)
+            self.reserved_nano_cpus + reservations.nano_cpus <= capacity.nano_cpus
+            and self.reserved_memory_bytes + reservations.memory_bytes <= capacity.memory_bytes
+            and all(self.free_generic(kind) >= count for kind, count in reservations.generic)
         )
 
     def free_generic(self, kind: str) -> int:
@@ -90,7 +90,7 @@ class NodeLoad(Struct):
             return [(kind, str(count))]
         return [claim for claim in named if claim not in self.claimed][:count]
 
-    def note_failure(self, task: Task) -> None:
+    def record_failure(self, task: Task) -> None:
         self.failed_at.setdefault((task.service_id, task.spec_version), []).append(task.state_since)
 
     def recent_failures(self, task: Task, now: float) -> int:
@@ -100,7 +100,7 @@ class NodeLoad(Struct):
 
 
 def host_ports(task: Task) -> list[PortKey]:
-    """Ports the task takes on its node itself."""
+    """The task's host-mode ports."""
     return [
         (port.protocol, port.published_port)
         for port in task.ports
@@ -108,28 +108,28 @@ def host_ports(task: Task) -> list[PortKey]:
     ]
 
 
-def without_room(state: ClusterState, node: Node) -> frozenset[str]:
-    """Ids of the youngest tasks whose reservations the node cannot hold any more; nearly always none.
+def overcommitted_tasks(state: ClusterState, node: Node) -> frozenset[str]:
+    """Ids of the newest tasks whose reservations exceed the node's resources; nearly always empty.
 
-    Tasks of global services and jobs keep their place: they have no other node, or end soon. One that still waits for
-    room has no place yet, and moves no other. A node that has not reported its memory yet is not judged.
+    Tasks of global services and jobs are never evicted: they have no other node, or finish soon. A task that is still
+    pending reserves nothing, and evicts no other task. A node that has not reported its memory yet is skipped.
     """
-    has = node.description.resources
-    if not has.memory_bytes:
+    capacity = node.description.resources
+    if not capacity.memory_bytes:
         return frozenset()
-    there = [
+    reserving = [
         task
         for task in state.tasks_on_node(node.id)
         if task.is_live and task.status.state >= TaskState.ASSIGNED and task.spec.reservations is not None
     ]
     load = NodeLoad(node, 0)
-    crowded = []
-    for task in sorted(there, key=lambda task: task.slot > 0 and task.job_iteration is None):
+    overcommitted = []
+    for task in sorted(reserving, key=lambda task: task.slot > 0 and task.job_iteration is None):
         if load.has_room_for(task):
             load.add(task)
         elif task.slot and task.job_iteration is None:
-            crowded.append(task.id)
-    return frozenset(crowded)
+            overcommitted.append(task.id)
+    return frozenset(overcommitted)
 
 
 def loads_of(state: ClusterState, nodes: Iterable[Node], without: frozenset[str] = frozenset()) -> list[NodeLoad]:
@@ -138,12 +138,12 @@ def loads_of(state: ClusterState, nodes: Iterable[Node], without: frozenset[str]
 
 
 def load_of(node: Node, position: int, tasks: Iterable[Task], without: Collection[str] = frozenset()) -> NodeLoad:
-    """The node's load by these tasks of it, as if those in `without` were not there."""
+    """The node's load from `tasks`, excluding the ids in `without`."""
     load = NodeLoad(node, position)
     for task in tasks:
         state = task.status.state
         if state in (TaskState.FAILED, TaskState.REJECTED):
-            load.note_failure(task)
+            load.record_failure(task)
         if state > TaskState.PENDING and not task.is_gone and task.id not in without:
             load.add(task)
     return load

@@ -1,4 +1,4 @@
-"""The loads of all nodes, kept from run to run: only nodes that have changed are counted again."""
+"""The loads of all nodes, cached between passes: only nodes that have changed are recomputed."""
 
 from bisect import bisect_left, insort
 from collections.abc import Iterator
@@ -12,28 +12,28 @@ from orchestrator.state.layer import Layer, Ordered
 from orchestrator.state.objects import ClusterObjects
 from orchestrator.state.table import Identified
 
-Place = tuple[int, int, str]
-"""(wanted tasks, position, node id): the lowest has the fewest tasks, and is the oldest of those."""
+SortKey = tuple[int, int, str]
+"""Sort key (task count, position, node id): the least loaded node first, and the oldest on a tie."""
 
 
 class NodeLoads:
-    """`ClusterState.derived(NodeLoads)`: every node's load, and the nodes in the order in which tasks fill them.
+    """A materialized view (`ClusterState.derived`) of every node's load, with the nodes sorted by task count.
 
-    To place tasks, take a draft.
+    Place tasks only on a draft.
     """
 
     def __init__(self) -> None:
         self._loads: Ordered[NodeLoad] = {}
-        self._places: list[Place] = []
-        """Sorted."""
+        self._order: list[SortKey] = []
+        """Kept sorted."""
         self._changed: dict[str, None] = {}
-        """Ids of nodes to count again."""
+        """Ids of the nodes to recompute."""
         self._joined = 0
-        """How many nodes have ever come."""
-        self._are_others = False
-        """Whether a node has come or gone since the last count."""
+        """The number of nodes ever added."""
+        self._has_membership_changed = False
+        """Whether a node was added or removed since the last recomputation."""
         self.mutations = 0
-        """The latest write to the state at which any load had changed, or a later one."""
+        """An upper bound for `ClusterState.mutations` at the last change of any load."""
 
     def follow(self, before: Identified | None, after: Identified | None) -> None:
         item = after if after is not None else before
@@ -44,32 +44,32 @@ class NodeLoads:
             if before is None:
                 self._joined += 1
                 self._put(NodeLoad(after, self._joined))
-                self._are_others = True
+                self._has_membership_changed = True
             self._changed[after.id] = None
         elif isinstance(before, Node):
             load = self._loads.pop(before.id)
             self._changed.pop(before.id, None)
-            self._are_others = True
-            del self._places[bisect_left(self._places, _place(load))]
+            self._has_membership_changed = True
+            del self._order[bisect_left(self._order, _sort_key(load))]
 
     def draft(self) -> Self:
         draft = type(self)()
-        draft._loads, draft._places = Layer(self._loads), list(self._places)
+        draft._loads, draft._order = Layer(self._loads), list(self._order)
         draft._changed, draft._joined, draft.mutations = dict(self._changed), self._joined, self.mutations
         return draft
 
     def catch_up(self, state: ClusterObjects) -> None:
-        """Count the changed nodes again."""
-        is_other = self._are_others
+        """Recompute the loads of the changed nodes."""
+        has_changed = self._has_membership_changed
         for node_id in self._changed:
             old = self._loads[node_id]
             load = load_of(state.nodes[node_id], old.position, state.tasks_on_node(node_id))
             if load != old:
                 self._put(load)
-                is_other = True
+                has_changed = True
         self._changed.clear()
-        self._are_others = False
-        if is_other:
+        self._has_membership_changed = False
+        if has_changed:
             self.mutations = state.mutations
 
     def place(self, task: Task, node_id: str) -> AssignTask:
@@ -78,29 +78,29 @@ class NodeLoads:
         self._put(load)
         return action
 
-    def now(self, load: NodeLoad) -> NodeLoad:
+    def latest(self, load: NodeLoad) -> NodeLoad:
         return self._loads[load.node.id]
 
     def of(self, node_id: str) -> NodeLoad | None:
         return self._loads.get(node_id)
 
     def all(self) -> Iterator[NodeLoad]:
-        """The oldest node first."""
+        """All loads, oldest node first."""
         return iter(self._loads.values())
 
-    def idlest_first(self) -> Iterator[NodeLoad]:
-        """The node with the fewest tasks first, of several the oldest. What is placed meanwhile changes no order."""
-        return (self._loads[node_id] for _, _, node_id in list(self._places))
+    def least_loaded_first(self) -> Iterator[NodeLoad]:
+        """The loads by task count, oldest node first on a tie. Placements during iteration do not affect the order."""
+        return (self._loads[node_id] for _, _, node_id in list(self._order))
 
     def _put(self, load: NodeLoad) -> None:
         old = self._loads.get(load.node.id)
         self._loads[load.node.id] = load
         if old is None:
-            insort(self._places, _place(load))
+            insort(self._order, _sort_key(load))
         elif old.total != load.total:
-            del self._places[bisect_left(self._places, _place(old))]
-            insort(self._places, _place(load))
+            del self._order[bisect_left(self._order, _sort_key(old))]
+            insort(self._order, _sort_key(load))
 
 
-def _place(load: NodeLoad) -> Place:
+def _sort_key(load: NodeLoad) -> SortKey:
     return (load.total, load.position, load.node.id)

@@ -8,13 +8,13 @@ from orchestrator.control.scheduler.node_load import NodeLoad
 from orchestrator.model.task import Task
 
 MAX_FAILURES = 5
-"""A node with this many recent failures is taken only when no better one is left (swarmkit `scheduler.go`)."""
+"""A node with this many recent failures is chosen only as a last resort (swarmkit `scheduler.go`)."""
 
 Rank = tuple[int, int, int, int]
 
 
 def rank(load: NodeLoad, task: Task, now: float) -> Rank:
-    """Lower is better: few recent failures, few tasks of this service, few tasks at all, then the oldest node."""
+    """Sort key, lowest is best: recent failures, tasks of this service, total tasks, then node age."""
     failures = load.recent_failures(task, now)
     return (
         failures if failures >= MAX_FAILURES else 0,
@@ -25,15 +25,15 @@ def rank(load: NodeLoad, task: Task, now: float) -> Rank:
 
 
 class Candidates:
-    """Nodes that may take a task, the best first."""
+    """A heap of the nodes that are eligible for a task, best first."""
 
     def __init__(self, task: Task, now: float) -> None:
         self._task, self._now = task, now
         self._heap: list[tuple[Rank, NodeLoad]] = []
         self._positions: dict[int, None] = {}
-        """Of the nodes, in the order in which they were added."""
+        """The nodes' positions, in insertion order."""
         self.replicas = 0
-        """Tasks of the service on these nodes."""
+        """The number of the service's tasks on these nodes."""
 
     def __len__(self) -> int:
         return len(self._heap)
@@ -55,11 +55,11 @@ class Candidates:
         heapq.heappush(self._heap, (rank(load, self._task, self._now), load))
 
     def are_worse_than(self, load: NodeLoad) -> bool:
-        """Whether the node would be the best of them."""
+        """Whether the node ranks above all candidates."""
         return not self._heap or rank(load, self._task, self._now) < self._heap[0][0]
 
     def replace_best(self, load: NodeLoad | None) -> None:
-        """Note the best node's new load, or that it takes no more (None)."""
+        """Update the best node's load, or remove the node if `load` is None."""
         _, before = heapq.heappop(self._heap)
         self.replicas -= before.by_service.get(self._task.service_id, 0)
         if load is not None:
@@ -69,13 +69,13 @@ class Candidates:
 
 
 Branches = dict[tuple[str, ...], Candidates]
-"""Nodes by their values of the labels over which a service is spread."""
+"""Nodes grouped by their values of the spread labels: the leaves of swarmkit's `decisionTree`."""
 
 
 def branches_of(loads: Iterable[NodeLoad], task: Task, now: float) -> Branches:
-    """The branches of these nodes, the oldest of which comes first.
+    """Group the nodes by spread labels. `loads` must be ordered oldest node first.
 
-    Nodes without a label form a value of their own, as in swarm mode.
+    Nodes without a label form their own group, as in swarm mode.
     """
     spread = task.spec.placement.spread if task.spec.placement else ()
     branches: Branches = {}
@@ -88,16 +88,16 @@ def branches_of(loads: Iterable[NodeLoad], task: Task, now: float) -> Branches:
 
 
 def emptiest(branches: Branches) -> Candidates | None:
-    """The branch with the fewest of the service's tasks, label by label; of several the one with the oldest node."""
-    left = {values: branch for values, branch in branches.items() if branch}
-    for level in range(max(map(len, left), default=0)):
+    """The branch with the fewest tasks of the service, label by label; on a tie, the one with the oldest node."""
+    remaining = {values: branch for values, branch in branches.items() if branch}
+    for level in range(max(map(len, remaining), default=0)):
         totals: dict[str, tuple[int, int]] = {}
-        for values, branch in left.items():
+        for values, branch in remaining.items():
             replicas, first = totals.get(values[level], (0, branch.first))
             totals[values[level]] = (replicas + branch.replicas, min(first, branch.first))
         chosen = min(totals, key=totals.__getitem__)
-        left = {values: branch for values, branch in left.items() if values[level] == chosen}
-    return next(iter(left.values()), None)
+        remaining = {values: branch for values, branch in remaining.items() if values[level] == chosen}
+    return next(iter(remaining.values()), None)
 
 
 def _value(load: NodeLoad, descriptor: str) -> str:

@@ -23,95 +23,101 @@ def reconcile(situation: Situation) -> Plan:
         return NOTHING
     loads = state.derived(NodeLoads)
     if situation.since is not None and loads.mutations <= situation.since:
-        # No node took the tasks that have been told why, and no node has changed.
+        # No node has changed, so the tasks that were unschedulable still are.
         pending = [task for task in pending if not task.status.error]
     loads = loads.draft()
     actions: list[Action] = []
     groups: dict[tuple[str, int], list[Task]] = {}
     for task in pending:
         if task.node_id:
-            actions.extend(_confirm_place(loads, task))
+            actions.extend(_place_preassigned(loads, task))
         else:
             groups.setdefault((task.service_id, task.spec_version), []).append(task)
-    known: dict[str, dict[str, None]] = {}
-    """By service id: ids of nodes that have, or had, tasks of it. All others have none."""
+    nodes_of_service: dict[str, dict[str, None]] = {}
+    """By service id: ids of the nodes that have or had its tasks."""
     for (service_id, _), tasks in groups.items():
-        if service_id not in known:
-            known[service_id] = {task.node_id: None for task in state.tasks_of_service(service_id) if task.node_id}
-        for action in _place_group(loads, tasks, known[service_id], situation.now):
+        if service_id not in nodes_of_service:
+            nodes_of_service[service_id] = {
+                task.node_id: None for task in state.tasks_of_service(service_id) if task.node_id
+            }
+        for action in _place_group(loads, tasks, nodes_of_service[service_id], situation.now):
             actions.append(action)
             if isinstance(action, AssignTask):
-                known[service_id][action.node_id] = None
+                nodes_of_service[service_id][action.node_id] = None
     return planned(actions)
 
 
 def would_fit(situation: Situation, task: Task, without: frozenset[str] = frozenset()) -> bool:
-    """Whether some node would take the task if the tasks in `without` were not there."""
+    """Whether any node would be eligible for the task if the tasks in `without` were gone."""
     state = situation.state
     loads = state.derived(NodeLoads)
-    left = {state.tasks[task_id].node_id for task_id in without if task_id in state.tasks}
+    vacated = {state.tasks[task_id].node_id for task_id in without if task_id in state.tasks}
 
-    def takes(load: NodeLoad) -> bool:
-        if load.node.id in left:
+    def is_eligible(load: NodeLoad) -> bool:
+        if load.node.id in vacated:
             load = load_of(load.node, load.position, state.tasks_on_node(load.node.id), without)
         return refused_by(load, task) is None
 
     if task.node_id:
         own = loads.of(task.node_id)
-        return own is not None and takes(own)
-    return any(takes(load) for load in loads.idlest_first())
+        return own is not None and is_eligible(own)
+    return any(is_eligible(load) for load in loads.least_loaded_first())
 
 
-def _confirm_place(loads: NodeLoads, task: Task) -> Iterator[Action]:
-    """A global service's task has its node already, but the node must still take it.
+def _place_preassigned(loads: NodeLoads, task: Task) -> Iterator[Action]:
+    """Check a preassigned task, which belongs to a global service, against the filters for its node.
 
-    If it does not, swarm mode gives only the reason, because no other node comes into question.
+    On a rejection, swarm mode reports only the reason, because no other node is a candidate.
     """
-    here = loads.of(task.node_id)
-    if here is None:
+    load = loads.of(task.node_id)
+    if load is None:
         yield from _explain(explain((), task), task)
         return
-    refusing = refused_by(here, task)
-    if refusing is None:
+    failed = refused_by(load, task)
+    if failed is None:
         yield loads.place(task, task.node_id)
     else:
-        yield from _explain(refusing.explain(1), task)
+        yield from _explain(failed.explain(1), task)
 
 
-def _place_group(loads: NodeLoads, tasks: list[Task], known: Iterable[str], now: float) -> Iterator[Action]:
-    """Place tasks of one service and version: what suits one of them suits all."""
+def _place_group(loads: NodeLoads, tasks: list[Task], nodes_of_service: Iterable[str], now: float) -> Iterator[Action]:
+    """Place tasks of one service and spec version: the same nodes are eligible for all of them."""
     first = tasks[0]
     is_spread = first.spec.placement is not None and bool(first.spec.placement.spread)
-    turns = _over_labels(loads, first, now) if is_spread else _over_nodes(loads, first, known, now)
+    candidate_sets = (
+        _spread_over_labels(loads, first, now) if is_spread else _spread_over_nodes(loads, first, nodes_of_service, now)
+    )
     error: str | None = None
     for task in tasks:
-        candidates = next(turns, None)
+        candidates = next(candidate_sets, None)
         if candidates is None:
             error = explain(loads.all(), first) if error is None else error
             yield from _explain(error, task)
             continue
         yield loads.place(task, candidates.best.node.id)
-        load = loads.now(candidates.best)
+        load = loads.latest(candidates.best)
         candidates.replace_best(load if refused_by(load, first) is None else None)
 
 
-def _over_labels(loads: NodeLoads, task: Task, now: float) -> Iterator[Candidates]:
-    """Nodes for one task after the other: each time those of the branch with the fewest tasks of the service."""
-    branches = branches_of(_admitting(loads.all(), task), task, now)
+def _spread_over_labels(loads: NodeLoads, task: Task, now: float) -> Iterator[Candidates]:
+    """Yield the candidates for each successive task: the branch with the fewest tasks of the service."""
+    branches = branches_of(_eligible(loads.all(), task), task, now)
     while (branch := emptiest(branches)) is not None:
         yield branch
 
 
-def _over_nodes(loads: NodeLoads, task: Task, known: Iterable[str], now: float) -> Iterator[Candidates]:
-    """Nodes for one task after the other. Those without tasks of the service join when they may be the best.
+def _spread_over_nodes(
+    loads: NodeLoads, task: Task, nodes_of_service: Iterable[str], now: float
+) -> Iterator[Candidates]:
+    """Yield the candidates for each successive task. Nodes without the service are added lazily, when they rank best.
 
-    `known` are the ids of all nodes that have, or had, tasks of the service.
+    `nodes_of_service` has the ids of all nodes that have or had tasks of the service.
     """
     found = Candidates(task, now)
-    seen = {node_id: load for node_id in known if (load := loads.of(node_id)) is not None}
-    for load in _admitting(seen.values(), task):
+    seen = {node_id: load for node_id in nodes_of_service if (load := loads.of(node_id)) is not None}
+    for load in _eligible(seen.values(), task):
         found.add(load)
-    others = _admitting((load for load in loads.idlest_first() if load.node.id not in seen), task)
+    others = _eligible((load for load in loads.least_loaded_first() if load.node.id not in seen), task)
     other = next(others, None)
     while True:
         if other is not None and found.are_worse_than(other):
@@ -122,7 +128,7 @@ def _over_nodes(loads: NodeLoads, task: Task, known: Iterable[str], now: float) 
         yield found
 
 
-def _admitting(loads: Iterable[NodeLoad], task: Task) -> Iterator[NodeLoad]:
+def _eligible(loads: Iterable[NodeLoad], task: Task) -> Iterator[NodeLoad]:
     return (load for load in loads if refused_by(load, task) is None)
 
 

@@ -1,4 +1,4 @@
-"""Small clusters to which everything happens that deciders look at, step by step. A scene is its seed."""
+"""Small random clusters, seeded and advanced step by step through every kind of event that deciders handle."""
 
 from collections.abc import Iterator
 from random import Random
@@ -26,12 +26,12 @@ STEPS = 25
 
 
 def steps_of(seed: int) -> Iterator[Scene]:
-    """The scene after each step. Tasks may be waiting in it."""
+    """Yield the scene after each step. It may have unassigned tasks."""
     random = Random(f"scene {seed}")
     scene = Scene([_node(random, f"n{number}") for number in range(random.randint(2, 8))])
     scene.hear()
     scene.apply(CreateNetwork(Network("front-id", "front", "10.1.0.0/24", 4097, attachable=random.random() < 0.5)))
-    deeds = (
+    events = (
         _create,
         _create,
         _create,
@@ -40,16 +40,16 @@ def steps_of(seed: int) -> Iterator[Scene]:
         _remove,
         _join,
         _leave,
-        _turn,
-        _go_down,
+        _set_availability,
+        _set_node_state,
         _run,
         _run,
         _run,
-        _end,
+        _fail,
     )
     for number in range(STEPS):
         scene.now += random.choice((0.1, 1.0, 70.0))
-        random.choice(deeds)(scene, random, number)
+        random.choice(events)(scene, random, number)
         yield scene
         if random.random() < 0.7:
             scene.apply(*reconcile(scene.situation).actions)
@@ -105,13 +105,13 @@ def _leave(scene, random, number):
         scene.apply(RemoveNode(random.choice(list(scene.state.nodes)), force=True))
 
 
-def _turn(scene, random, number):
+def _set_availability(scene, random, number):
     node = random.choice(list(scene.state.nodes.values()))
     spec = replace(node.spec, availability=random.choice(list(Availability)))
     scene.apply(UpdateNodeSpec(node.id, node.version, spec))
 
 
-def _go_down(scene, random, number):
+def _set_node_state(scene, random, number):
     scene.apply(SetNodeState(random.choice(list(scene.state.nodes)), random.choice((NodeState.DOWN, NodeState.READY))))
 
 
@@ -122,7 +122,7 @@ def _run(scene, random, number):
             scene.apply(ReportTaskStatus(task.id, TaskStatus(task.ordered_state, at=scene.now)))
 
 
-def _end(scene, random, number):
+def _fail(scene, random, number):
     for task in list(scene.state.tasks.values()):
         if TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING and random.random() < 0.5:
             scene.apply(ReportTaskStatus(task.id, TaskStatus(TaskState.FAILED, at=scene.now)))

@@ -1,4 +1,4 @@
-"""A service of three tasks whose update the test leads step by step, playing the nodes."""
+"""A three-task service whose update a test drives step by step, acting as the agents."""
 
 from orchestrator.control import loop
 from orchestrator.model.replacing import replace
@@ -9,7 +9,7 @@ from tests.builders import Scene, a_node, a_spec
 
 
 class Rollout:
-    """A service of three running tasks on three nodes; the test plays the nodes."""
+    """A service with three running tasks on three nodes; the test acts as the agents."""
 
     def __init__(
         self,
@@ -41,14 +41,14 @@ class Rollout:
         return next(t for t in reversed(self.tasks()) if (t.slot, t.spec_version) == (slot, version))
 
     def settle(self) -> float | None:
-        """Commit plans until there is nothing to do; all nodes have heard of everything."""
+        """Commit plans until the state converges, with every node acknowledging every revision."""
         for _ in range(10):
             self.scene.hear()
             plan = loop.reconcile(self.scene.situation)
             if not plan.actions:
                 return plan.wake_at
             self.scene.apply(*plan.actions)
-        raise AssertionError("the deciders never rest")
+        raise AssertionError("the deciders never converge")
 
     def update(self, image: str = "web:2") -> None:
         container = replace(self.spec.task.container, image=image)
@@ -65,7 +65,7 @@ class Rollout:
         self.settle()
 
     def play(self) -> None:
-        """Let every node do at once what it is told, until nothing more happens."""
+        """Move every task to its desired state immediately, until nothing changes."""
         for _ in range(50):
             for task in self.tasks():
                 done = task.status.state
@@ -78,10 +78,10 @@ class Rollout:
                     break
             else:
                 return
-        raise AssertionError("the tasks never rest")
+        raise AssertionError("the tasks never converge")
 
     def replace_slot(self, slot: int, old_version: int) -> None:
-        """Play a whole stop-first replacement."""
+        """Run a complete stop-first replacement of the slot."""
         self.report(self.named(slot), TaskState.READY)
         self.report(self.named(slot, old_version), TaskState.SHUTDOWN)
         self.report(self.named(slot), TaskState.RUNNING)

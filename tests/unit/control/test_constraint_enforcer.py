@@ -1,4 +1,4 @@
-"""Drain, relabelling and shrunken nodes: who goes, and whether before or after its replacement."""
+"""Eviction from drained, relabelled and shrunken nodes, and its order relative to the replacement."""
 
 import pytest
 
@@ -72,7 +72,7 @@ DATA = TaskSpec(ContainerSpec("db:1", mounts=(Mount("volume", "/data", "data"),)
     ],
     ids=["published", "start-first", "start-first with data", "published with shared data"],
 )
-def test_the_old_task_leaves_when_its_replacement_serves(spec: ServiceSpec) -> None:
+def test_the_old_task_is_stopped_once_its_replacement_serves(spec: ServiceSpec) -> None:
     scene, task = a_drain(spec)
     (create,) = step(scene)
     assert isinstance(create, CreateTask)
@@ -91,7 +91,7 @@ def test_the_old_task_leaves_when_its_replacement_serves(spec: ServiceSpec) -> N
     [a_spec(), replace(a_spec(ports=PUBLISHED), task=DATA)],
     ids=["stop-first", "published with data of its own"],
 )
-def test_a_task_that_may_not_run_twice_is_over_before_its_replacement_starts(spec: ServiceSpec) -> None:
+def test_a_task_that_may_not_overlap_terminates_before_its_replacement_starts(spec: ServiceSpec) -> None:
     scene, task = a_drain(spec)
     (create,) = step(scene)
     assert isinstance(create, CreateTask)
@@ -105,7 +105,7 @@ def test_a_task_that_may_not_run_twice_is_over_before_its_replacement_starts(spe
     assert restart.reconcile(scene.situation).actions == (SetDesiredState(new_id, TaskState.RUNNING),)
 
 
-def test_of_several_tasks_with_clients_one_serves_until_another_does() -> None:
+def test_the_last_serving_task_is_kept_until_a_replacement_serves() -> None:
     scene = Scene([a_node("n1"), a_node("n2")])
     scene.apply(CreateNetwork(Network("net1", "back", "10.1.0.0/24", 5000)))
     scene.create(a_spec(replicas=2, networks=(NetworkReference("net1"),)))
@@ -123,7 +123,7 @@ def test_of_several_tasks_with_clients_one_serves_until_another_does() -> None:
     assert step(scene) == (SetDesiredState(second.id, TaskState.SHUTDOWN),)
 
 
-def test_where_no_other_node_takes_it_the_old_task_is_stopped_as_in_swarm_mode() -> None:
+def test_the_old_task_is_stopped_if_no_other_node_is_eligible() -> None:
     scene, task = a_drain()
     set_availability(scene, "n2", Availability.PAUSE)
     step(scene)
@@ -134,8 +134,8 @@ def test_where_no_other_node_takes_it_the_old_task_is_stopped_as_in_swarm_mode()
     assert step(scene) == (SetDesiredState(task.id, TaskState.SHUTDOWN),)
 
 
-def test_yesterdays_verdict_is_not_trusted() -> None:
-    """Found by simulation: a node came up in the same batch in which the old refusal was acted upon."""
+def test_a_stale_scheduling_failure_does_not_stop_the_old_task() -> None:
+    """Found by simulation: a node became ready in the batch that acted on an earlier scheduling failure."""
     scene, _ = a_drain()
     step(scene)
     new = replacement(scene)
@@ -143,7 +143,7 @@ def test_yesterdays_verdict_is_not_trusted() -> None:
     assert step(scene) == ()
 
 
-def test_a_replacement_that_fails_is_tried_again_after_the_restart_delay() -> None:
+def test_a_failed_replacement_is_retried_after_the_restart_delay() -> None:
     scene, _ = a_drain()
     step(scene)
     new = replacement(scene)
@@ -194,7 +194,7 @@ def test_a_paused_node_that_is_relabelled_keeps_its_tasks(mode: ServiceMode) -> 
     assert actions != ()
 
 
-def test_a_node_with_less_memory_keeps_what_fits() -> None:
+def test_a_node_with_less_memory_evicts_only_the_tasks_that_do_not_fit() -> None:
     scene = Scene([a_node("n1", resources=Resources(4_000_000_000, 8 << 30)), a_node("n2")])
     scene.create(a_spec(replicas=2, reservations=Resources(0, 3 << 30)))
     first, second = (a_task_running(scene, "web-id", "n1", slot=slot) for slot in (1, 2))
@@ -211,7 +211,7 @@ def test_a_node_with_less_memory_keeps_what_fits() -> None:
     assert scene.state.task(first.id).is_live
 
 
-def test_a_global_task_that_waits_for_room_moves_no_other() -> None:
+def test_a_pending_global_task_evicts_no_other_task() -> None:
     scene = Scene([a_node("n1", resources=Resources(4_000_000_000, 8 << 30)), a_node("n2")])
     most = Resources(0, 5 << 30)
     scene.create(a_spec(reservations=most))

@@ -1,4 +1,4 @@
-"""Placement constraints, with swarmkit's keys and words."""
+"""Placement constraints, with swarmkit's keys and error messages."""
 
 import pytest
 
@@ -45,7 +45,7 @@ def test_match(text: str, expected: bool) -> None:
     assert node_matches(NODE, [text]) is expected
 
 
-def test_all_must_hold() -> None:
+def test_all_constraints_must_match() -> None:
     assert node_matches(NODE, ["node.labels.zone==east", "node.labels.disk==ssd"])
     assert not node_matches(NODE, ["node.labels.zone==east", "node.labels.disk==hdd"])
 
@@ -66,14 +66,14 @@ def test_parse() -> None:
         ("node.role==m%r", "value 'm%r' is invalid"),
     ],
 )
-def test_refusals(text: str, message: str) -> None:
+def test_invalid_constraints_are_rejected(text: str, message: str) -> None:
     with pytest.raises(BadConstraint) as refusal:
         parse_constraint(text)
     assert str(refusal.value) == message
     assert isinstance(refusal.value, InvalidArgument)
 
 
-def test_a_node_that_is_gone_suits_no_task() -> None:
+def test_a_missing_node_is_not_eligible() -> None:
     from tests.builders import Scene, a_spec, a_task_running
 
     scene = Scene([a_node("n1")])

@@ -1,10 +1,10 @@
-"""Which keys nodes have, over days."""
+"""Gossip key rotation over several days."""
 
 import itertools
 
 import pytest
 
-from orchestrator.control.gossip_keys import KNOWN_AFTER_S, ROTATION_S, keyring, reconcile
+from orchestrator.control.gossip_keys import PROPAGATION_DELAY_S, ROTATION_S, keyring, reconcile
 from orchestrator.control.plan import Situation
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.errors import OutOfSequence
@@ -16,14 +16,14 @@ from orchestrator.state.cluster_state import ClusterState
 START = 1_000.0
 
 
-def founded() -> ClusterState:
+def new_cluster() -> ClusterState:
     state = ClusterState()
     apply(state, Batch(START, (CreateCluster(Cluster("c1")),)))
     return state
 
 
 def keyrings(state: ClusterState, until: float) -> list[tuple[float, Keyring]]:
-    """(when, keys) at each step until then."""
+    """(time, keyring) after each rotation step up to `until`."""
     steps = []
     now = START
     ids = (f"{number:025}" for number in itertools.count())
@@ -38,8 +38,8 @@ def keyrings(state: ClusterState, until: float) -> list[tuple[float, Keyring]]:
     return steps
 
 
-def test_the_first_key_is_made_with_the_cluster() -> None:
-    state = founded()
+def test_the_first_key_is_generated_for_a_new_cluster() -> None:
+    state = new_cluster()
     assert keyring(state) == Keyring("c1", ())
     ((when, ring),) = keyrings(state, START)
     assert when == START
@@ -47,8 +47,8 @@ def test_the_first_key_is_made_with_the_cluster() -> None:
     assert len(ring.secrets[0]) >= 50
 
 
-def test_neighbouring_steps_share_the_keys_either_seals_with() -> None:
-    steps = keyrings(founded(), START + 10 * ROTATION_S)
+def test_consecutive_keyrings_contain_each_others_primary_key() -> None:
+    steps = keyrings(new_cluster(), START + 10 * ROTATION_S)
     assert len(steps) >= 18
     for (_, earlier), (_, later) in itertools.pairwise(steps):
         assert earlier.secrets[0] in later.secrets
@@ -56,25 +56,25 @@ def test_neighbouring_steps_share_the_keys_either_seals_with() -> None:
         assert len(later.secrets) == 2
 
 
-def test_a_key_is_known_for_a_while_before_it_is_sealed_with_and_is_gone_after_two_rotations() -> None:
-    steps = keyrings(founded(), START + 10 * ROTATION_S)
+def test_a_key_propagates_before_use_and_expires_after_two_rotations() -> None:
+    steps = keyrings(new_cluster(), START + 10 * ROTATION_S)
     first_known: dict[str, float] = {}
-    sealed_since: dict[str, float] = {}
+    primary_since: dict[str, float] = {}
     last_known: dict[str, float] = {}
     for when, ring in steps:
-        sealed_since.setdefault(ring.secrets[0], when)
+        primary_since.setdefault(ring.secrets[0], when)
         for secret in ring.secrets:
             first_known.setdefault(secret, when)
             last_known[secret] = when
-    later = [secret for secret, since in sealed_since.items() if since > START]
+    later = [secret for secret, since in primary_since.items() if since > START]
     assert later
     for secret in later:
-        assert sealed_since[secret] - first_known[secret] == KNOWN_AFTER_S
-        assert last_known[secret] - first_known[secret] <= 2 * (ROTATION_S + KNOWN_AFTER_S)
+        assert primary_since[secret] - first_known[secret] == PROPAGATION_DELAY_S
+        assert last_known[secret] - first_known[secret] <= 2 * (ROTATION_S + PROPAGATION_DELAY_S)
 
 
-def test_a_leader_with_an_old_view_turns_nothing() -> None:
-    state = founded()
+def test_a_rotation_from_a_stale_view_is_rejected() -> None:
+    state = new_cluster()
     keyrings(state, START)
     assert state.cluster is not None
     version = state.cluster.version
@@ -83,8 +83,8 @@ def test_a_leader_with_an_old_view_turns_nothing() -> None:
     assert state.cluster.version == version
 
 
-def test_users_do_not_come_too_late_because_of_a_rotation() -> None:
-    state = founded()
+def test_a_rotation_does_not_change_the_cluster_version() -> None:
+    state = new_cluster()
     assert state.cluster is not None
     before = state.cluster.version
     keyrings(state, START + 2 * ROTATION_S)

@@ -1,4 +1,4 @@
-"""When a machine that shuts down may go."""
+"""When a host that is shutting down may power off."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from tests.builders import Scene, a_node, a_spec, a_task_running
 
 
 def a_scene_with_a_successor() -> Scene:
-    """The task "old" on n1 has ended, and "new" is to take its place."""
+    """The old task on n1 has terminated, and the task "new" replaces it."""
     scene = Scene([a_node("n1"), a_node("n2")])
     service = scene.create(a_spec())
     old = a_task_running(scene, service.id, "n1")
@@ -26,14 +26,14 @@ def a_scene_with_a_successor() -> Scene:
     ("state", "expected"),
     [(TaskState.READY, False), (TaskState.STARTING, False), (TaskState.RUNNING, True), (TaskState.FAILED, True)],
 )
-def test_it_waits_until_the_successor_runs_or_has_failed(state: TaskState, expected: bool) -> None:
+def test_handover_waits_until_the_successor_runs_or_has_failed(state: TaskState, expected: bool) -> None:
     scene = a_scene_with_a_successor()
     scene.apply(AssignTask("new", "n2"))
     scene.report("new", state)
     assert has_handed_over(scene.state, scene.state.node("n1")) is expected
 
 
-def test_it_does_not_wait_for_a_task_without_a_place() -> None:
+def test_handover_does_not_wait_for_an_unschedulable_task() -> None:
     scene = a_scene_with_a_successor()
     assert not has_handed_over(scene.state, scene.state.node("n1"))
     scene.apply(ExplainPending("new", "no suitable node"))

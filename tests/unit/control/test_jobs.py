@@ -1,4 +1,4 @@
-"""Jobs, step by step: the decider against a state that tests move on by hand."""
+"""The jobs decider, on a state that the tests advance step by step."""
 
 from itertools import count
 
@@ -36,7 +36,7 @@ class Rig:
         apply(self.state, act.Batch(self.now, actions))
 
     def decide(self) -> Plan:
-        """One round; what is decided takes effect, and fresh tasks are placed and run."""
+        """Run the decider once, apply its plan, and assign the new tasks."""
         plan = jobs.reconcile(Situation(self.state, self.now, lambda: f"t{next(self._ids)}", {}, 0.0))
         self.do(*plan.actions)
         for task in [task for task in self.state.waiting_tasks if task.is_wanted]:
@@ -64,18 +64,18 @@ class Rig:
         self.do(act.UpdateService("job", service.version, spec or service.spec))
 
 
-def replicated(total: int, at_a_time: int, restart: RestartPolicy | None = None) -> ServiceSpec:
+def replicated(total: int, max_concurrent: int, restart: RestartPolicy | None = None) -> ServiceSpec:
     return ServiceSpec(
         "job",
         TaskSpec(ContainerSpec("work:1"), restart=restart),
         mode=ServiceMode.REPLICATED_JOB,
-        max_concurrent=at_a_time,
+        max_concurrent=max_concurrent,
         total_completions=total,
     )
 
 
-def test_only_so_many_run_at_a_time_until_all_have_completed() -> None:
-    rig = Rig(replicated(total=5, at_a_time=2))
+def test_concurrency_is_limited_until_all_tasks_have_completed() -> None:
+    rig = Rig(replicated(total=5, max_concurrent=2))
     rig.decide()
     for _ in range(5):
         assert len(rig.live) <= 2
@@ -87,7 +87,7 @@ def test_only_so_many_run_at_a_time_until_all_have_completed() -> None:
     assert all(task.desired_state is TaskState.COMPLETE for task in rig.state.tasks.values())
 
 
-def test_a_failed_task_is_tried_again_in_its_slot_after_the_delay() -> None:
+def test_a_failed_task_is_retried_in_its_slot_after_the_delay() -> None:
     rig = Rig(replicated(1, 1, RestartPolicy(RestartCondition.ON_FAILURE, delay=7.0)))
     rig.decide()
     rig.end(rig.live[0], TaskState.FAILED)
@@ -101,7 +101,7 @@ def test_a_failed_task_is_tried_again_in_its_slot_after_the_delay() -> None:
     assert rig.live[0].endpoint is EndpointState.ABSENT, "it is withdrawn before it has run"
 
 
-def test_a_task_that_may_not_be_tried_again_holds_up_no_other() -> None:
+def test_a_task_without_restarts_left_blocks_no_other() -> None:
     rig = Rig(replicated(2, 1, RestartPolicy(RestartCondition.NONE)))
     rig.decide()
     rig.end(rig.live[0], TaskState.FAILED)
@@ -124,7 +124,7 @@ def test_attempts_are_limited() -> None:
     assert len(rig.state.tasks) == 3
 
 
-def test_an_update_runs_the_job_again_and_stops_what_still_ran() -> None:
+def test_an_update_reruns_the_job_and_stops_the_previous_iteration() -> None:
     rig = Rig(replicated(2, 1))
     rig.decide()
     rig.end(rig.live[0], TaskState.COMPLETE)
@@ -139,7 +139,7 @@ def test_an_update_runs_the_job_again_and_stops_what_still_ran() -> None:
     assert [(task.slot, task.job_iteration) for task in rig.live] == [(1, 1)]
 
 
-def test_a_task_of_a_dead_node_is_done_elsewhere() -> None:
+def test_a_task_on_a_dead_node_is_rescheduled() -> None:
     rig = Rig(replicated(1, 1, RestartPolicy(RestartCondition.ON_FAILURE)))
     rig.decide()
     (lost,) = rig.live
@@ -149,7 +149,7 @@ def test_a_task_of_a_dead_node_is_done_elsewhere() -> None:
     assert rig.state.task("other").is_live
 
 
-def test_a_drained_node_gives_its_task_away_without_costing_an_attempt() -> None:
+def test_eviction_from_a_drained_node_does_not_count_as_an_attempt() -> None:
     rig = Rig(replicated(1, 1, RestartPolicy(RestartCondition.NONE)))
     rig.decide()
     rig.set_availability("n1", Availability.DRAIN)
@@ -170,7 +170,7 @@ def test_a_task_that_finishes_on_its_drained_node_is_not_repeated() -> None:
     assert not rig.decide().actions
 
 
-def test_a_global_job_is_tried_again_on_a_node_that_was_drained_between_two_attempts() -> None:
+def test_a_global_job_is_retried_on_a_node_that_was_drained_between_two_attempts() -> None:
     rig = Rig(ServiceSpec("job", TaskSpec(ContainerSpec("work:1")), mode=ServiceMode.GLOBAL_JOB), nodes=1)
     rig.decide()
     rig.end(rig.live[0], TaskState.FAILED)
@@ -209,7 +209,7 @@ def test_a_global_job_that_was_stopped_on_its_drained_node_runs_when_the_node_is
     assert [task.node_id for task in rig.live] == ["n1"]
 
 
-def test_a_global_jobs_last_attempt_is_not_used_up_by_its_node() -> None:
+def test_a_node_failure_does_not_consume_a_global_jobs_last_attempt() -> None:
     twice = TaskSpec(ContainerSpec("work:1"), restart=RestartPolicy(delay=0.0, max_attempts=1))
     rig = Rig(ServiceSpec("job", twice, mode=ServiceMode.GLOBAL_JOB), nodes=1)
     rig.decide()
@@ -228,7 +228,7 @@ def test_a_global_jobs_last_attempt_is_not_used_up_by_its_node() -> None:
     assert [task.node_id for task in rig.live] == ["n1"]
 
 
-def test_a_global_job_that_may_not_be_tried_again_is_given_up() -> None:
+def test_a_global_job_without_restarts_left_is_not_retried() -> None:
     once = TaskSpec(ContainerSpec("work:1"), restart=RestartPolicy(RestartCondition.NONE))
     rig = Rig(ServiceSpec("job", once, mode=ServiceMode.GLOBAL_JOB), nodes=1)
     rig.decide()
@@ -238,7 +238,7 @@ def test_a_global_job_that_may_not_be_tried_again_is_given_up() -> None:
     assert not rig.live
 
 
-def test_a_global_job_runs_once_on_every_node_and_on_those_that_come() -> None:
+def test_a_global_job_runs_once_on_every_node_including_new_ones() -> None:
     rig = Rig(ServiceSpec("job", TaskSpec(ContainerSpec("work:1")), mode=ServiceMode.GLOBAL_JOB))
     rig.decide()
     assert sorted(task.node_id for task in rig.live) == ["n1", "n2"]

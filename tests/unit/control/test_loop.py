@@ -1,4 +1,4 @@
-"""How plans become one batch."""
+"""How the control loop merges plans into one batch."""
 
 import pytest
 
@@ -28,7 +28,7 @@ def test_one_batch_carries_tasks_from_creation_to_their_nodes() -> None:
     assert reconcile(scene.situation).actions == ()
 
 
-def test_deciding_changes_nothing() -> None:
+def test_reconcile_does_not_modify_the_state() -> None:
     scene = Scene([a_node("n1")])
     scene.create(a_spec())
     index, tasks = scene.state.index, dict(scene.state.tasks)
@@ -36,7 +36,7 @@ def test_deciding_changes_nothing() -> None:
     assert (scene.state.index, dict(scene.state.tasks)) == (index, tasks)
 
 
-def test_later_deciders_see_what_earlier_ones_want() -> None:
+def test_later_deciders_see_the_actions_of_earlier_ones() -> None:
     scene = Scene([a_node("n1")])
     service = scene.create(a_spec())
 
@@ -52,50 +52,50 @@ def test_later_deciders_see_what_earlier_ones_want() -> None:
     assert plan.wake_at == 7.0
 
 
-def test_a_decider_that_wants_what_cannot_be_had_does_not_keep_the_others_from_their_work() -> None:
+def test_a_decider_with_rejected_actions_does_not_block_the_others() -> None:
     scene = Scene([a_node("n1")])
     service = scene.create(a_spec())
 
-    def confused(situation: Situation) -> Plan:
+    def invalid(situation: Situation) -> Plan:
         return Plan((CreateTask(new_task(service, 1, lambda: "half")), RemoveTask("unknown")), wake_at=7.0)
 
     def create(situation: Situation) -> Plan:
         return Plan() if situation.state.tasks else Plan((CreateTask(new_task(service, 1, lambda: "t1")),))
 
-    plan = reconcile(scene.situation, (confused, create))
+    plan = reconcile(scene.situation, (invalid, create))
     assert plan.actions == (CreateTask(new_task(service, 1, lambda: "t1")),)
     assert plan.problems == (f"{__name__}: task unknown not found",)
     assert plan.wake_at == 7.0
 
 
-def test_a_decider_that_never_rests_does_not_hang_the_leader() -> None:
+def test_a_decider_that_never_converges_does_not_hang_the_leader() -> None:
     scene = Scene([a_node("n1")])
     scene.create(a_spec())
     numbers = iter(range(1000))
 
-    def restless(situation: Situation) -> Plan:
+    def never_converges(situation: Situation) -> Plan:
         service = situation.state.service("web-id")
         return Plan((CreateTask(new_task(service, 1, lambda: f"t{next(numbers)}")),))
 
-    plan = reconcile(scene.situation, (restless,))
+    plan = reconcile(scene.situation, (never_converges,))
     assert (len(plan.actions), plan.wake_at) == (MAX_ROUNDS, scene.now)
 
 
-def test_a_heartbeat_at_rest_is_answered_from_memory_and_a_change_is_not() -> None:
+def test_the_incremental_reconciler_detects_changes_and_timeouts() -> None:
     scene = Scene([a_node("n1")])
     scene.apply(*reconcile(scene.situation).actions)
     scene.hear()
-    remembering = Reconciler()
-    assert remembering(scene.situation).actions == ()
+    reconciler = Reconciler()
+    assert reconciler(scene.situation).actions == ()
     scene.now += 1.0
     scene.hear()
-    assert remembering(scene.situation).actions == ()
+    assert reconciler(scene.situation).actions == ()
     scene.create(a_spec())
-    assert remembering(scene.situation).actions != ()
-    scene.apply(*remembering(scene.situation).actions)
-    assert remembering(scene.situation).actions == ()
+    assert reconciler(scene.situation).actions != ()
+    scene.apply(*reconciler(scene.situation).actions)
+    assert reconciler(scene.situation).actions == ()
     scene.now += 15.0
-    assert isinstance(remembering(scene.situation).actions[0], SetNodeState)
+    assert isinstance(reconciler(scene.situation).actions[0], SetNodeState)
 
 
 def test_merged_and_earliest() -> None:
@@ -105,7 +105,7 @@ def test_merged_and_earliest() -> None:
     assert earliest((None, None)) is None
 
 
-def test_a_new_task_knows_where_the_last_ready_one_listened() -> None:
+def test_a_new_task_inherits_the_listening_ports_of_the_last_ready_task() -> None:
     scene = Scene([a_node("n1")])
     service = scene.create(a_spec(replicas=3))
     for number, port in enumerate((80, 8080), 1):
@@ -122,13 +122,13 @@ def test_a_new_task_knows_where_the_last_ready_one_listened() -> None:
     ("listens_on", "unserved", "known"),
     [
         pytest.param([8080], [], ((80, 8080), ()), id="clients of port 8000 are now sent to port 80"),
-        pytest.param([3306], [8080], ((3306,), (80,)), id="nobody served port 8000"),
+        pytest.param([3306], [8080], ((3306,), (80,)), id="port 8000 had no listener"),
         pytest.param([], [], ((80, 8080), ()), id="an earlier version waited for all published ports"),
         pytest.param([], [8080], ((), (80,)), id="a task that listens nowhere"),
     ],
 )
 @pytest.mark.parametrize("ending", [None, TaskState.COMPLETE, TaskState.FAILED])
-def test_a_new_task_is_expected_where_clients_of_a_published_port_are_sent(
+def test_expected_ports_follow_a_changed_target_of_a_published_port(
     listens_on: list[int],
     unserved: list[int],
     known: tuple[tuple[int, ...], tuple[int, ...]],
@@ -148,18 +148,18 @@ def test_a_new_task_is_expected_where_clients_of_a_published_port_are_sent(
     assert {(task.status.listens_on, task.status.unserved) for task in fresh} == {known}
 
 
-def test_what_earlier_tasks_served_is_known_though_only_tasks_that_never_ran_are_left() -> None:
+def test_known_ports_survive_when_only_tasks_that_never_ran_remain() -> None:
     scene = Scene([a_node("n1")])
     service = scene.create(a_spec(replicas=2, ports=(PortConfig(8080, 8000), PortConfig(8443, 443))))
     failing = new_task(service, 1, lambda: "t1")
-    told = failing.status.listening_on([8080], unserved=[8443])
-    scene.apply(CreateTask(replace(failing, status=told)))
+    inherited = failing.status.listening_on([8080], unserved=[8443])
+    scene.apply(CreateTask(replace(failing, status=inherited)))
     scene.apply(*reconcile(scene.situation).actions)
     (fresh,) = (task for task in scene.state.tasks.values() if task.id != "t1")
     assert (fresh.status.listens_on, fresh.status.unserved) == ((8080,), (8443,))
 
 
-def test_the_first_tasks_are_told_that_nobody_has_listened_yet() -> None:
+def test_the_first_tasks_have_all_published_ports_marked_as_unserved() -> None:
     scene = Scene([a_node("n1")])
     scene.create(a_spec(ports=(PortConfig(8080, 8000), PortConfig(53, 53, "udp"))))
     scene.apply(*reconcile(scene.situation).actions)

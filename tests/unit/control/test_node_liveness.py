@@ -1,4 +1,4 @@
-"""When a node counts as up."""
+"""When a node is marked READY or DOWN."""
 
 import pytest
 
@@ -29,13 +29,13 @@ def actions(scene: Scene) -> tuple[object, ...]:
 @pytest.mark.parametrize(
     ("machine", "periods"), [(Machine.SILENT, 2), (Machine.CONNECTS, 3), (Machine.REFUSES, 3), (None, 3)]
 )
-@pytest.mark.parametrize("was_heard", [True, False])
-def test_a_node_is_down_after_three_silent_periods_or_two_if_its_machine_is_silent_too(
-    machine: Machine | None, periods: int, was_heard: bool
+@pytest.mark.parametrize("has_reported", [True, False])
+def test_a_node_is_down_after_three_missed_heartbeats_or_two_if_its_host_is_unreachable(
+    machine: Machine | None, periods: int, has_reported: bool
 ) -> None:
     scene = Scene([a_node("n1")])
     watch = NodeWatch()
-    if was_heard:
+    if has_reported:
         scene.hear()
     assert watch(scene.situation).actions == ()
     seen = scene.observations.get("n1", NodeObservation(0.0))
@@ -52,29 +52,29 @@ def test_a_node_is_down_after_three_silent_periods_or_two_if_its_machine_is_sile
     )
 
 
-def test_a_node_whose_daemon_starts_again_keeps_its_tasks() -> None:
-    """They serve meanwhile, and may be the only ones of their service."""
+def test_a_node_whose_daemon_restarts_keeps_its_tasks() -> None:
+    """The tasks keep serving meanwhile, and may be their service's only ones."""
     scene = Scene([replace(a_node("n1", role=NodeRole.MANAGER), reachability=Reachability.REACHABLE)])
     scene.hear()
     scene.now += 4 * PERIOD
-    heard = scene.observations["n1"]
-    scene.observations["n1"] = replace(heard, lacks_daemon=True)
+    observation = scene.observations["n1"]
+    scene.observations["n1"] = replace(observation, lacks_daemon=True)
     assert actions(scene) == (SetReachability("n1", Reachability.UNREACHABLE),)
 
-    scene.observations["n1"] = heard
+    scene.observations["n1"] = observation
     assert SetNodeState("n1", NodeState.DOWN, "heartbeat failure") in actions(scene)
 
 
-@pytest.mark.parametrize(("period", "patience"), [(10.0, 30.0), (PERIOD, 15.0), (1.0, 15.0)])
-def test_a_new_leader_waits_for_nodes_it_never_heard_though_their_beat_be_short(period: float, patience: float) -> None:
+@pytest.mark.parametrize(("period", "timeout"), [(10.0, 30.0), (PERIOD, 15.0), (1.0, 15.0)])
+def test_a_new_leader_gives_nodes_a_minimum_time_to_reconnect(period: float, timeout: float) -> None:
     scene = Scene([a_node("n1")], ClusterSpec(heartbeat_period=period))
-    scene.now = scene.leading_since + patience - 0.1
+    scene.now = scene.leading_since + timeout - 0.1
     assert actions(scene) == ()
     scene.now += 0.1
     assert actions(scene) == (SetNodeState("n1", NodeState.DOWN, "heartbeat failure"),)
 
 
-def test_what_an_earlier_leader_heard_does_not_count() -> None:
+def test_heartbeats_from_an_earlier_term_are_ignored() -> None:
     scene = Scene([a_node("n1")])
     scene.hear()
     scene.now += 20.0
@@ -82,7 +82,7 @@ def test_what_an_earlier_leader_heard_does_not_count() -> None:
     assert actions(scene) == ()
 
 
-def test_a_node_comes_up_when_it_holds_the_newest_withdrawal() -> None:
+def test_a_node_becomes_ready_once_it_acknowledges_the_latest_withdrawal() -> None:
     scene = Scene([a_node("n1"), a_node("n2", state=NodeState.DOWN)])
     scene.create(a_spec())
     task = a_task_running(scene, "web-id", "n1")
@@ -94,7 +94,7 @@ def test_a_node_comes_up_when_it_holds_the_newest_withdrawal() -> None:
     assert actions(scene) == (SetNodeState("n2", NodeState.READY),)
 
 
-def test_a_machine_that_shuts_down_is_down_when_its_tasks_have_ended_and_until_it_is_back() -> None:
+def test_a_host_that_shuts_down_is_down_from_the_end_of_its_tasks_until_it_reboots() -> None:
     scene = Scene([a_node("n1")])
     scene.create(a_spec())
     task = a_task_running(scene, "web-id", "n1")
@@ -111,7 +111,7 @@ def test_a_machine_that_shuts_down_is_down_when_its_tasks_have_ended_and_until_i
     assert actions(scene) == (SetNodeState("n1", NodeState.READY),)
 
 
-def test_a_withdrawal_counts_though_its_task_is_forgotten() -> None:
+def test_a_withdrawal_must_be_acknowledged_even_after_its_task_is_reaped() -> None:
     scene = Scene([a_node("n1"), a_node("n2", state=NodeState.DOWN)])
     scene.create(a_spec())
     task = a_task_running(scene, "web-id", "n1")
@@ -155,7 +155,7 @@ def test_a_new_leader_gives_nodes_time_to_acknowledge_an_old_withdrawal() -> Non
     assert [type(action) for action in actions(scene)] == [SetNodeState]
 
 
-def test_tasks_of_a_node_that_stays_down_for_a_day_are_given_up() -> None:
+def test_tasks_of_a_node_that_is_down_for_a_day_are_orphaned() -> None:
     scene = Scene([a_node("n1")])
     scene.create(a_spec())
     task = a_task_running(scene, "web-id", "n1")
@@ -168,7 +168,7 @@ def test_tasks_of_a_node_that_stays_down_for_a_day_are_given_up() -> None:
     assert actions(scene) == (LoseTask(task.id, TaskState.ORPHANED, "node is down for too long"),)
 
 
-def test_managers_are_reachable_when_heard() -> None:
+def test_manager_reachability_follows_heartbeats() -> None:
     manager = replace(a_node("n1", role=NodeRole.MANAGER), reachability=Reachability.UNKNOWN)
     scene = Scene([manager])
     scene.hear()

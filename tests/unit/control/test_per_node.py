@@ -1,4 +1,4 @@
-"""Global services: a task on every node that takes it."""
+"""Global services: one task on every eligible node."""
 
 from typing import Any
 
@@ -28,19 +28,19 @@ def set_availability(scene: Scene, node_id: str, availability: Availability) -> 
     scene.apply(UpdateNodeSpec(node_id, node.version, replace(node.spec, availability=availability)))
 
 
-def test_every_node_gets_one() -> None:
+def test_every_node_gets_a_task() -> None:
     scene = a_scene()
     assert created(scene) == ["n1", "n2"]
     scene.apply(*per_node.reconcile(scene.situation).actions)
     assert per_node.reconcile(scene.situation).actions == ()
 
 
-def test_only_matching_nodes_get_one() -> None:
+def test_only_matching_nodes_get_a_task() -> None:
     assert created(a_scene(placement=Placement(("node.labels.zone==a",)))) == ["n1"]
 
 
 @pytest.mark.parametrize("availability", [Availability.PAUSE, Availability.DRAIN])
-def test_closed_nodes_get_none(availability: Availability) -> None:
+def test_paused_and_drained_nodes_get_no_task(availability: Availability) -> None:
     scene = a_scene()
     set_availability(scene, "n2", availability)
     assert created(scene) == ["n1"]
@@ -59,7 +59,7 @@ def test_a_drained_or_dead_node_loses_its_task_and_a_paused_one_keeps_it() -> No
     )
 
 
-def test_a_node_that_comes_back_gets_a_new_one() -> None:
+def test_a_recovered_node_gets_a_new_task() -> None:
     scene = a_scene()
     scene.apply(*per_node.reconcile(scene.situation).actions, SetNodeState("n2", NodeState.DOWN))
     scene.apply(*per_node.reconcile(scene.situation).actions)

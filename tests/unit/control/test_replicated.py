@@ -1,4 +1,4 @@
-"""How many slots a service has, and which go first."""
+"""Scaling a replicated service: which slots are filled, and which are removed first."""
 
 from orchestrator.control import replicated
 from orchestrator.model.replacing import replace
@@ -33,13 +33,13 @@ def test_fills_the_lowest_free_slots() -> None:
     assert [a.task.slot for a in plan.actions if isinstance(a, CreateTask)] == [2, 4]
 
 
-def test_rests_when_all_slots_are_filled() -> None:
+def test_no_actions_when_all_slots_are_filled() -> None:
     scene = a_scene(2)
     scene.apply(*replicated.reconcile(scene.situation).actions)
     assert replicated.reconcile(scene.situation).actions == ()
 
 
-def test_scale_down_takes_what_does_not_run_first() -> None:
+def test_scale_down_removes_non_running_tasks_first() -> None:
     scene = a_scene(3)
     waiting = a_task_running(scene, "web-id", "n1", slot=1)
     scene.report(waiting.id, TaskState.FAILED)
@@ -57,7 +57,7 @@ def test_scale_down_keeps_nodes_balanced() -> None:
     assert removed_slots(scene) == [2]
 
 
-def test_scale_down_takes_the_highest_of_equals() -> None:
+def test_scale_down_removes_the_highest_slot_on_a_tie() -> None:
     scene = a_scene(4)
     for slot, node_id in ((1, "n1"), (2, "n2"), (3, "n1"), (4, "n2")):
         a_task_running(scene, "web-id", node_id, slot)
@@ -67,7 +67,7 @@ def test_scale_down_takes_the_highest_of_equals() -> None:
     assert removed_slots(scene) == [1, 2, 3, 4]
 
 
-def test_a_slot_that_was_left_is_used_again() -> None:
+def test_a_vacated_slot_is_reused() -> None:
     scene = a_scene(1)
     a_task_running(scene, "web-id", "n1", slot=1)
     scale(scene, 0)
@@ -77,7 +77,7 @@ def test_a_slot_that_was_left_is_used_again() -> None:
     assert [a.task.slot for a in plan.actions if isinstance(a, CreateTask)] == [1]
 
 
-def test_of_two_tasks_left_in_a_slot_the_running_one_stays() -> None:
+def test_a_duplicate_task_in_a_slot_is_stopped() -> None:
     scene = a_scene(1)
     keeps = a_task_running(scene, "web-id", "n1", slot=1)
     double = a_task_running(scene, "web-id", "n2", slot=1)

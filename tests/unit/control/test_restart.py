@@ -54,7 +54,7 @@ def test_condition(condition: RestartCondition, ended: TaskState, restarts: bool
     assert SetDesiredState(task.id, TaskState.SHUTDOWN) in plan.actions
 
 
-def test_the_replacement_is_prepared_at_once_and_started_after_the_delay() -> None:
+def test_the_replacement_is_prepared_immediately_and_started_after_the_delay() -> None:
     scene, task = a_scene(RestartPolicy(delay=5.0))
     scene.now += 100.0
     scene.report(task.id, TaskState.FAILED)
@@ -66,7 +66,7 @@ def test_the_replacement_is_prepared_at_once_and_started_after_the_delay() -> No
     assert restart.reconcile(scene.situation).actions == (SetDesiredState(new.id, TaskState.RUNNING),)
 
 
-def test_what_cannot_be_prepared_is_tried_once_in_a_delay() -> None:
+def test_a_failing_preparation_is_retried_once_per_delay() -> None:
     scene, task = a_scene(RestartPolicy(delay=5.0))
     scene.now += 100.0
     first_failure = scene.now
@@ -84,7 +84,7 @@ def test_what_cannot_be_prepared_is_tried_once_in_a_delay() -> None:
 
 
 @pytest.mark.parametrize("how", ["down", "drained"])
-def test_no_delay_when_the_node_is_to_blame(how: str) -> None:
+def test_no_delay_if_the_node_is_down_or_drained(how: str) -> None:
     scene, task = a_scene()
     if how == "down":
         scene.apply(SetNodeState("n1", NodeState.DOWN))
@@ -97,7 +97,7 @@ def test_no_delay_when_the_node_is_to_blame(how: str) -> None:
     assert new.desired_state is TaskState.RUNNING
 
 
-def test_the_death_of_nodes_uses_up_no_attempt() -> None:
+def test_a_node_failure_does_not_count_as_an_attempt() -> None:
     scene, task = a_scene(RestartPolicy(delay=0.0, max_attempts=1))
     scene.now += 1.0
     scene.report(task.id, TaskState.FAILED)
@@ -115,7 +115,7 @@ def test_the_death_of_nodes_uses_up_no_attempt() -> None:
     assert created(scene) == []
 
 
-def test_another_version_starts_at_once_and_with_a_clean_record() -> None:
+def test_another_version_starts_immediately_with_an_empty_restart_history() -> None:
     scene, task = a_scene(RestartPolicy(delay=5.0, max_attempts=3))
     scene.now += 100.0
     service = scene.state.service("web-id")
@@ -131,7 +131,7 @@ def test_another_version_starts_at_once_and_with_a_clean_record() -> None:
     )
 
 
-def test_attempts_are_limited_for_ever_without_a_window() -> None:
+def test_attempts_never_expire_without_a_window() -> None:
     scene, task = a_scene(RestartPolicy(delay=0.0, max_attempts=2))
     for _ in range(2):
         scene.now += 1000.0
@@ -157,7 +157,7 @@ def test_attempts_outside_the_window_do_not_count() -> None:
     assert created(scene) == []
 
 
-def test_a_slot_let_to_rest_counts_as_filled() -> None:
+def test_a_slot_that_will_not_restart_counts_as_filled() -> None:
     scene, task = a_scene(RestartPolicy(NONE))
     scene.report(task.id, TaskState.COMPLETE)
     run(scene)
@@ -165,7 +165,9 @@ def test_a_slot_let_to_rest_counts_as_filled() -> None:
 
 
 @pytest.mark.parametrize("ports", [(), (PortConfig(80, 8080),)], ids=["stop-first", "published"])
-def test_what_replaces_an_unhealthy_task_waits_for_its_end_unless_it_has_clients(ports: tuple[PortConfig, ...]) -> None:
+def test_the_replacement_of_an_unhealthy_task_waits_for_its_exit_unless_ports_are_published(
+    ports: tuple[PortConfig, ...],
+) -> None:
     scene = Scene([a_node("n1"), a_node("n2")])
     scene.create(a_spec(ports=ports))
     task = a_task_running(scene, "web-id", "n1")
@@ -190,7 +192,7 @@ def test_nothing_waits_for_an_unhealthy_task_of_a_dead_node() -> None:
     assert restart.reconcile(scene.situation).actions == (SetDesiredState(new.id, TaskState.RUNNING),)
 
 
-def test_a_slot_that_is_filled_again_waits_for_the_task_that_left_it() -> None:
+def test_a_refilled_slot_waits_for_its_previous_task() -> None:
     scene, task = a_scene()
     scene.apply(SetDesiredState(task.id, TaskState.REMOVE))
     scene.apply(*replicated.reconcile(scene.situation).actions)

@@ -1,4 +1,4 @@
-"""The updater, step by step, on one service whose tasks obey the test."""
+"""The updater, step by step, on one service whose task states the test controls."""
 
 import pytest
 
@@ -54,7 +54,7 @@ def test_start_first_withdraws_the_old_task_only_when_the_new_one_runs() -> None
 
 
 @pytest.mark.parametrize(("parallelism", "expected"), [(1, 1), (2, 2), (0, 3)])
-def test_parallelism_bounds_the_slots_under_way(parallelism: int, expected: int) -> None:
+def test_parallelism_limits_the_slots_in_progress(parallelism: int, expected: int) -> None:
     rollout = Rollout(UpdateConfig(parallelism=parallelism))
     rollout.update()
     assert sum(task.spec_version == rollout.service.spec_version for task in rollout.tasks()) == expected
@@ -98,7 +98,7 @@ def test_completes_one_monitor_after_the_last_slot() -> None:
     assert status.completed_at == rollout.scene.now
 
 
-def test_an_update_back_to_what_ran_before_leaves_alone_what_still_runs_it() -> None:
+def test_reverting_an_update_keeps_the_tasks_that_were_not_replaced() -> None:
     rollout = Rollout(UpdateConfig())
     old_version = rollout.service.spec_version
     untouched = [rollout.named(slot).id for slot in (2, 3)]
@@ -113,7 +113,7 @@ def test_an_update_back_to_what_ran_before_leaves_alone_what_still_runs_it() -> 
 
 
 def images(rollout: Rollout) -> list[str]:
-    """What runs on each node."""
+    """The image on each node, ordered by node id."""
     live = [task for task in rollout.tasks() if task.is_live]
     return [task.spec.container.image for task in sorted(live, key=lambda task: task.node_id)]
 
@@ -126,7 +126,7 @@ def set_availability(rollout: Rollout, availability: Availability, node_id: str 
 
 @pytest.mark.parametrize("order", UpdateOrder)
 @pytest.mark.parametrize("parallelism", [0, 1, 2])
-def test_an_update_leaves_a_paused_node_out_until_it_takes_tasks_again(order: UpdateOrder, parallelism: int) -> None:
+def test_an_update_skips_a_paused_node_until_it_is_active_again(order: UpdateOrder, parallelism: int) -> None:
     rollout = Rollout(UpdateConfig(order=order, parallelism=parallelism, monitor=0.0), mode=ServiceMode.GLOBAL)
 
     set_availability(rollout, Availability.PAUSE)
@@ -143,7 +143,7 @@ def test_an_update_leaves_a_paused_node_out_until_it_takes_tasks_again(order: Up
     assert state_of(rollout) is UpdateState.COMPLETED
 
 
-def test_a_node_that_was_paused_after_a_failed_attempt_is_tried_again() -> None:
+def test_a_node_that_was_paused_after_a_failed_attempt_is_retried() -> None:
     config = UpdateConfig(parallelism=0, order=UpdateOrder.START_FIRST, failure_action=FailureAction.CONTINUE)
     rollout = Rollout(config, mode=ServiceMode.GLOBAL)
     rollout.update()
@@ -161,7 +161,7 @@ def test_a_node_that_was_paused_after_a_failed_attempt_is_tried_again() -> None:
     assert state_of(rollout) is UpdateState.COMPLETED
 
 
-def test_a_drain_that_is_taken_back_does_not_hold_up_the_update() -> None:
+def test_a_cancelled_drain_does_not_block_the_update() -> None:
     rollout = Rollout(UpdateConfig(monitor=0.0))
     old_version = rollout.service.spec_version
     rollout.update()
@@ -177,41 +177,41 @@ def test_a_drain_that_is_taken_back_does_not_hold_up_the_update() -> None:
 
 
 def relabel(rollout: Rollout) -> None:
-    """Begin another update with the same tasks."""
+    """Start another update that does not change the task template."""
     rollout.scene.now += 1.0
     spec = replace(rollout.service.spec, labels=(("team", "shop"),))
     rollout.scene.apply(UpdateService("web-id", rollout.service.version, spec))
     rollout.settle()
 
 
-def taken_up(rollout: Rollout) -> list[int]:
+def updated_slots(rollout: Rollout) -> list[int]:
     """Slots with a task of the new version."""
     return [task.slot for task in rollout.tasks() if task.spec_version == rollout.service.spec_version]
 
 
-def test_a_task_of_an_earlier_update_that_is_starting_counts_as_under_way() -> None:
+def test_a_starting_task_of_an_earlier_update_counts_as_in_progress() -> None:
     rollout = Rollout(UpdateConfig())
     old_version = rollout.service.spec_version
     rollout.update()
     rollout.report(rollout.named(1), TaskState.READY)
     rollout.report(rollout.named(1, old_version), TaskState.SHUTDOWN)
     relabel(rollout)
-    assert taken_up(rollout) == [1]
+    assert updated_slots(rollout) == [1]
     rollout.report(rollout.named(1), TaskState.RUNNING)
-    assert taken_up(rollout) == [1, 2]
+    assert updated_slots(rollout) == [1, 2]
 
 
-def test_a_task_of_an_earlier_update_that_waits_for_the_old_ones_port_counts_as_under_way() -> None:
+def test_a_task_of_an_earlier_update_that_waits_for_a_host_port_counts_as_in_progress() -> None:
     rollout = Rollout(UpdateConfig(), ports=(PortConfig(80, 8080, publish_mode=PublishMode.HOST),))
     old_version = rollout.service.spec_version
     rollout.update()
     assert not rollout.named(1, old_version).is_wanted
     assert rollout.named(1).status.state is TaskState.PENDING
     relabel(rollout)
-    assert taken_up(rollout) == [1]
+    assert updated_slots(rollout) == [1]
 
 
-def test_a_newer_spec_takes_over_and_no_slot_is_left_with_two_tasks() -> None:
+def test_a_newer_spec_supersedes_the_update_without_leaving_duplicates() -> None:
     rollout = Rollout(UpdateConfig())
     first_version = rollout.service.spec_version
     rollout.update("web:2")
@@ -225,7 +225,7 @@ def test_a_newer_spec_takes_over_and_no_slot_is_left_with_two_tasks() -> None:
 
 
 @pytest.mark.parametrize("mode", [ServiceMode.REPLICATED, ServiceMode.GLOBAL])
-def test_start_first_that_found_no_room_goes_on_when_the_order_becomes_stop_first(mode: ServiceMode) -> None:
+def test_a_blocked_start_first_update_continues_after_switching_to_stop_first(mode: ServiceMode) -> None:
     port = PortConfig(80, 8080, publish_mode=PublishMode.HOST)
     rollout = Rollout(UpdateConfig(order=UpdateOrder.START_FIRST), ports=(port,), mode=mode)
     rollout.update()
@@ -248,17 +248,17 @@ def test_start_first_that_found_no_room_goes_on_when_the_order_becomes_stop_firs
     assert len(live) == 3
 
 
-def test_an_update_of_no_tasks_completes_at_once() -> None:
+def test_an_update_without_tasks_completes_immediately() -> None:
     rollout = Rollout(UpdateConfig(), replicas=0)
     rollout.update()
     assert rollout.service.update_status is None
 
 
-def test_reconcile_rests_without_updates() -> None:
+def test_no_actions_without_an_update() -> None:
     assert rolling_update.reconcile(Scene([a_node("n1")]).situation).actions == ()
 
 
-def test_a_rollback_goes_by_its_own_settings() -> None:
+def test_a_rollback_uses_the_rollback_config() -> None:
     rollback = UpdateConfig(parallelism=2, delay=30.0, order=UpdateOrder.START_FIRST)
     rollout = Rollout(UpdateConfig(monitor=0.0), rollback=rollback)
     first_version = rollout.service.spec_version
@@ -292,7 +292,7 @@ def place(rollout: Rollout, **placement: object) -> None:
 
 
 @pytest.mark.parametrize("mode", [ServiceMode.REPLICATED, ServiceMode.GLOBAL])
-def test_another_placement_replaces_only_tasks_it_does_not_allow(mode: ServiceMode) -> None:
+def test_a_placement_change_replaces_only_the_tasks_that_violate_it(mode: ServiceMode) -> None:
     rollout = Rollout(UpdateConfig(monitor=0.0), mode=mode)
     before = {task.id: task.node_id for task in rollout.tasks()}
     place(rollout, constraints=("node.id!=n9",))
@@ -307,7 +307,7 @@ def test_another_placement_replaces_only_tasks_it_does_not_allow(mode: ServiceMo
     assert state_of(rollout) is UpdateState.COMPLETED
 
 
-def test_a_limit_per_node_moves_what_is_too_many() -> None:
+def test_a_lower_per_node_limit_moves_the_excess_tasks() -> None:
     rollout = Rollout(UpdateConfig(monitor=0.0), replicas=4)
     place(rollout, max_replicas=2)
     assert len(rollout.tasks()) == 4
@@ -318,7 +318,7 @@ def test_a_limit_per_node_moves_what_is_too_many() -> None:
     assert len(rollout.tasks()) == 5
 
 
-def test_a_task_that_was_left_alone_goes_by_the_new_placement() -> None:
+def test_the_new_placement_applies_to_tasks_that_were_not_replaced() -> None:
     rollout = Rollout(UpdateConfig(monitor=0.0))
     place(rollout, constraints=("node.labels.zone!=b",))
     moved = next(task for task in rollout.tasks() if task.node_id == "n1")
@@ -331,7 +331,7 @@ def test_a_task_that_was_left_alone_goes_by_the_new_placement() -> None:
 
 
 @pytest.mark.parametrize("order", list(UpdateOrder))
-def test_a_node_without_room_does_not_keep_a_global_service_from_the_others(order: UpdateOrder) -> None:
+def test_a_full_node_does_not_block_the_global_update_of_other_nodes(order: UpdateOrder) -> None:
     rollout = Rollout(UpdateConfig(order=order, monitor=0.0), mode=ServiceMode.GLOBAL)
     scene = rollout.scene
     big = scene.create(

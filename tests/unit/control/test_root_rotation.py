@@ -1,4 +1,4 @@
-"""When the rotation of the root certificate begins, and when it is over."""
+"""When a root CA rotation starts and finishes."""
 
 import re
 
@@ -41,7 +41,7 @@ def cluster(scene: Scene) -> Cluster:
     return scene.state.cluster
 
 
-def test_it_waits_for_every_node_and_then_makes_new_tokens() -> None:
+def test_the_rotation_waits_for_every_node_and_then_generates_new_tokens() -> None:
     scene = scene_of("n1", "n2")
     certify(scene, "n1")
     certify(scene, "n2", "old")
@@ -58,7 +58,7 @@ def test_it_waits_for_every_node_and_then_makes_new_tokens() -> None:
     assert reconcile(scene.situation).actions == ()
 
 
-def test_a_node_that_is_down_holds_it_up_until_it_is_removed() -> None:
+def test_a_down_node_blocks_the_rotation_until_it_is_removed() -> None:
     scene = scene_of("n1", "n2")
     certify(scene, "n1")
     scene.apply(SetNodeState("n2", NodeState.DOWN))
@@ -67,14 +67,14 @@ def test_a_node_that_is_down_holds_it_up_until_it_is_removed() -> None:
     assert reconcile(scene.situation).actions
 
 
-def test_a_node_that_has_left_does_not() -> None:
+def test_a_node_that_has_left_does_not_block_the_rotation() -> None:
     scene = scene_of("n1", "n2")
     certify(scene, "n1")
     scene.apply(BeginLeaving("n2"), SetNodeState("n2", NodeState.DOWN))
     assert reconcile(scene.situation).actions
 
 
-def test_another_rotation_takes_its_place_and_the_end_of_the_first_is_refused() -> None:
+def test_a_superseded_rotation_cannot_finish() -> None:
     scene = scene_of("n1")
     certify(scene, "n1")
     (finish,) = reconcile(scene.situation).actions
@@ -110,16 +110,18 @@ CHOSEN = replace(PRESENT, spec=ClusterSpec(force_rotate=1, signing_certificate="
             "key",
             RotationStep.NONE,
         ),
-        # Sent back as it was shown, for the sake of another setting.
+        # The client sends the spec back unchanged in order to update another setting.
         (CHOSEN, CHOSEN.spec, "", RotationStep.NONE),
         (CHOSEN, ClusterSpec(force_rotate=2), "", RotationStep.BEGIN),
     ],
 )
-def test_what_settings_mean_for_the_root(present: Cluster, spec: ClusterSpec, key: str, step: RotationStep) -> None:
+def test_the_rotation_step_follows_from_the_ca_settings(
+    present: Cluster, spec: ClusterSpec, key: str, step: RotationStep
+) -> None:
     assert rotation_step(present, spec, key) is step
 
 
-def test_settings_that_mean_nothing() -> None:
+def test_incomplete_ca_settings_are_rejected() -> None:
     with pytest.raises(InvalidArgument, match="the signing CA cert must also be provided"):
         rotation_step(PRESENT, ClusterSpec(force_rotate=1), "key")
     with pytest.raises(InvalidArgument, match="external CA"):

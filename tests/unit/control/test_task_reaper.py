@@ -1,4 +1,4 @@
-"""What is forgotten, and when."""
+"""Which tasks the reaper removes, and when."""
 
 from orchestrator.control import task_reaper
 from orchestrator.control.slots import new_task
@@ -18,7 +18,7 @@ from tests.builders import Scene, a_node, a_spec, a_task_running
 
 
 def a_history(scene: Scene, length: int) -> list[str]:
-    """Ids of ended tasks in one slot."""
+    """Create terminated tasks in one slot, and return their ids."""
     ids = []
     for _ in range(length):
         task = a_task_running(scene, "web-id", "n1")
@@ -38,26 +38,26 @@ def actions(scene: Scene) -> tuple[object, ...]:
     return task_reaper.reconcile(scene.situation).actions
 
 
-def test_a_slot_keeps_as_many_tasks_as_the_limit_the_running_one_included() -> None:
+def test_the_history_limit_includes_the_running_task() -> None:
     scene = a_scene(limit=5)
     ids = a_history(scene, 6)
     a_task_running(scene, "web-id", "n1")
     assert actions(scene) == (RemoveTask(ids[0]), RemoveTask(ids[1]))
 
 
-def test_the_latest_task_stays_whatever_the_limit() -> None:
+def test_the_latest_task_is_kept_regardless_of_the_limit() -> None:
     scene = a_scene(limit=0)
     ids = a_history(scene, 2)
     assert actions(scene) == (RemoveTask(ids[0]),)
 
 
-def test_a_negative_limit_forgets_nothing() -> None:
+def test_a_negative_limit_keeps_all_tasks() -> None:
     scene = a_scene(limit=-1)
     a_history(scene, 8)
     assert actions(scene) == ()
 
 
-def test_tasks_of_a_removed_service_go_when_they_are_over() -> None:
+def test_tasks_of_a_removed_service_are_reaped_once_terminated() -> None:
     scene = a_scene()
     task = a_task_running(scene, "web-id", "n1")
     scene.apply(RemoveService("web-id"))
@@ -66,7 +66,7 @@ def test_tasks_of_a_removed_service_go_when_they_are_over() -> None:
     assert actions(scene) == (RemoveTask(task.id),)
 
 
-def test_a_failed_task_that_still_answers_is_not_forgotten() -> None:
+def test_a_failed_task_whose_container_still_runs_is_not_reaped() -> None:
     scene = a_scene(limit=1)
     task = a_task_running(scene, "web-id", "n1")
     scene.report(task.id, TaskState.FAILED, still_runs=True)
@@ -79,7 +79,7 @@ def test_a_failed_task_that_still_answers_is_not_forgotten() -> None:
     assert actions(scene) == (RemoveTask(task.id),)
 
 
-def test_a_task_that_never_had_a_node_is_ended_here() -> None:
+def test_an_unassigned_task_is_shut_down_by_the_reaper() -> None:
     scene = a_scene()
     scene.apply(CreateTask(new_task(scene.state.service("web-id"), 1, lambda: "t1")))
     assert actions(scene) == ()

@@ -1,4 +1,4 @@
-"""What tasks that fail do to the update that made them, on one service whose tasks obey the test."""
+"""How task failures affect the update that created the tasks."""
 
 import pytest
 
@@ -19,7 +19,7 @@ from tests.builders import a_spec
 from tests.unit.control.rollout import Rollout, state_of
 
 
-def test_a_rejected_task_pauses_the_update_and_the_old_one_runs_on() -> None:
+def test_a_rejected_task_pauses_the_update_and_the_old_one_keeps_running() -> None:
     rollout = Rollout(UpdateConfig())
     old_version = rollout.service.spec_version
     rollout.update("no-such-image")
@@ -33,7 +33,7 @@ def test_a_rejected_task_pauses_the_update_and_the_old_one_runs_on() -> None:
     assert all(task.is_live for task in old)
 
 
-def test_a_paused_update_goes_on_when_it_is_asked_for_again() -> None:
+def test_a_new_update_resumes_a_paused_one() -> None:
     rollout = Rollout(UpdateConfig())
     old_version = rollout.service.spec_version
     rollout.update("no-such-image")
@@ -59,7 +59,7 @@ def test_a_failure_within_monitor_rolls_back_and_the_old_spec_returns() -> None:
     assert status.message == f"update rolled back due to failure or early termination of task {failed.id}"
 
 
-def test_an_update_that_cannot_be_rolled_back_is_paused_and_says_why() -> None:
+def test_an_update_that_cannot_be_rolled_back_is_paused_with_the_reason() -> None:
     rollout = Rollout(UpdateConfig(failure_action=FailureAction.ROLLBACK), ports=(PortConfig(80, 8080),))
     old_version = rollout.service.spec_version
     unpublished = replace(rollout.service.spec, endpoint=None)
@@ -104,7 +104,7 @@ def test_a_failure_after_monitor_does_not_count() -> None:
     assert state_of(rollout) is UpdateState.UPDATING
 
 
-def test_failures_up_to_the_ratio_are_noted_and_tolerated() -> None:
+def test_failures_up_to_the_ratio_are_recorded_and_tolerated() -> None:
     rollout = Rollout(UpdateConfig(max_failure_ratio=0.4))
     rollout.update()
     first = rollout.named(1)
@@ -116,7 +116,7 @@ def test_failures_up_to_the_ratio_are_noted_and_tolerated() -> None:
     assert state_of(rollout) is UpdateState.PAUSED
 
 
-def test_continue_goes_on_with_the_other_slots_and_tries_again_after_the_restart_delay() -> None:
+def test_continue_updates_the_other_slots_and_retries_after_the_restart_delay() -> None:
     rollout = Rollout(UpdateConfig(failure_action=FailureAction.CONTINUE))
     rollout.update()
     rollout.report(rollout.named(1), TaskState.REJECTED)
@@ -130,7 +130,7 @@ def test_continue_goes_on_with_the_other_slots_and_tries_again_after_the_restart
     assert len(rollout.tasks()) == count + 1
 
 
-def test_the_way_back_to_a_version_that_once_crashed_takes_one_slot_at_a_time() -> None:
+def test_a_rollback_to_a_version_that_once_crashed_replaces_one_slot_at_a_time() -> None:
     rollout = Rollout(UpdateConfig(monitor=1.0), ports=(PortConfig(80, 8080),))
     first_version = rollout.service.spec_version
     for slot in (1, 2, 3):
@@ -154,7 +154,7 @@ def test_the_way_back_to_a_version_that_once_crashed_takes_one_slot_at_a_time() 
     assert sum(task.endpoint is EndpointState.SERVING for task in rollout.tasks()) == 2
 
 
-def test_failures_that_arrive_together_count_each() -> None:
+def test_simultaneous_failures_are_all_counted() -> None:
     config = UpdateConfig(parallelism=3, max_failure_ratio=0.5, order=UpdateOrder.START_FIRST)
     rollout = Rollout(config)
     rollout.update()
@@ -177,7 +177,7 @@ def test_failures_that_arrive_together_count_each() -> None:
     ids=["none", "two more"],
 )
 @pytest.mark.parametrize("mode", [ServiceMode.REPLICATED, ServiceMode.GLOBAL])
-def test_an_update_that_goes_on_ends_when_the_restart_policy_grants_no_other_attempt(
+def test_continue_completes_once_the_restart_attempts_are_exhausted(
     policy: RestartPolicy, attempts: int, mode: ServiceMode
 ) -> None:
     rollout = Rollout(UpdateConfig(failure_action=FailureAction.CONTINUE), mode=mode)
@@ -242,10 +242,10 @@ def test_a_slow_task_takes_over_though_its_update_was_paused() -> None:
     ],
 )
 @pytest.mark.parametrize("has_run", [True, False])
-def test_a_task_that_may_end_and_ends_well_is_no_failure(
+def test_a_one_off_task_that_exits_with_zero_is_not_a_failure(
     condition: RestartCondition, state: UpdateState, has_run: bool
 ) -> None:
-    """A migration runs for a moment with each new version."""
+    """A migration runs briefly with each new version."""
     rollout = Rollout(UpdateConfig(), replicas=2, restart=RestartPolicy(condition, delay=1.0))
     for image in ("web:2", "web:3"):
         before = {task.id for task in rollout.tasks()}
@@ -269,15 +269,17 @@ def test_a_task_that_may_end_and_ends_well_is_no_failure(
 
 
 @pytest.mark.parametrize("condition", [RestartCondition.ON_FAILURE, RestartCondition.NONE])
-def test_a_server_that_ends_well_is_a_failure_whatever_its_restart_policy_says(condition: RestartCondition) -> None:
-    """The new image prints its help, say."""
+def test_a_server_that_exits_with_zero_is_a_failure_regardless_of_its_restart_policy(
+    condition: RestartCondition,
+) -> None:
+    """For example, the new image prints its usage and exits."""
     rollout = Rollout(UpdateConfig(), ports=(PortConfig(8080, 80),), restart=RestartPolicy(condition, delay=1.0))
     old_version = rollout.service.spec_version
     rollout.update()
     new = rollout.named(1)
     rollout.report(new, TaskState.READY)
     rollout.report(rollout.named(1, old_version), TaskState.SHUTDOWN)
-    # Nodes keep what they were told of the tasks before.
+    # Agents preserve the ports that the task inherited from its predecessors.
     rollout.scene.apply(ReportTaskStatus(new.id, replace(new.status, state=TaskState.COMPLETE)))
     rollout.settle()
     assert state_of(rollout) is UpdateState.PAUSED

@@ -1,4 +1,4 @@
-"""The way out of the balancers, acknowledged by every live node."""
+"""Withdrawal from the load balancers, acknowledged by every live node."""
 
 import pytest
 
@@ -18,7 +18,7 @@ from tests.builders import Scene, a_node, a_spec, a_task_running
 
 
 def a_scene(labels: dict[str, str] | None = None, ports: tuple[PortConfig, ...] = ()) -> tuple[Scene, Task]:
-    """Three nodes, a task on n1 that was just told to stop; nobody has heard of it yet."""
+    """Three nodes, and a task on n1 whose withdrawal has just started and is not acknowledged yet."""
     scene = Scene([a_node("n1"), a_node("n2"), a_node("n3")])
     scene.create(a_spec(labels=labels, ports=ports))
     task = a_task_running(scene, "web-id", node_id="n1")
@@ -47,7 +47,7 @@ def test_a_node_that_is_down_is_not_waited_for() -> None:
     assert actions(scene) == (ConfirmWithdrawal(task.id),)
 
 
-def test_a_live_node_unheard_by_a_new_leader_is_waited_for() -> None:
+def test_a_live_node_that_has_not_reported_to_a_new_leader_is_waited_for() -> None:
     scene, _ = a_scene()
     scene.hear()
     del scene.observations["n2"]
@@ -83,8 +83,8 @@ def test_external_load_balancers_get_time_to_leave_a_host_port(
     assert actions(scene) == (ReleaseEndpoint(task.id),)
 
 
-def test_where_clients_repeat_their_requests_only_the_tasks_own_node_is_asked() -> None:
-    """The others see a busy client's packets, and not whether a request is in hand."""
+def test_only_the_tasks_own_node_counts_if_clients_retry() -> None:
+    """Other nodes see a busy client's packets, but not whether a request is in flight."""
     scene, task = a_scene({"swarm.drain-idle": "0s"})
     scene.apply(ConfirmWithdrawal(task.id))
     scene.hear("n1", "n2", flows=((task.id, 2),))
@@ -94,7 +94,7 @@ def test_where_clients_repeat_their_requests_only_the_tasks_own_node_is_asked() 
     assert actions(scene) == (ReleaseEndpoint(task.id),)
 
 
-def test_releases_when_the_drain_runs_out_of_time() -> None:
+def test_releases_when_the_drain_times_out() -> None:
     scene, task = a_scene({"swarm.drain-timeout": "10s"})
     scene.apply(ConfirmWithdrawal(task.id))
     scene.hear("n2", "n3", flows=((task.id, 1),))
@@ -105,8 +105,8 @@ def test_releases_when_the_drain_runs_out_of_time() -> None:
     assert actions(scene) == (ReleaseEndpoint(task.id, cut_off=2),)
 
 
-def test_a_task_on_a_node_that_is_down_is_drained_while_connections_to_it_live() -> None:
-    """Found by simulation, seed 842: a node declared down for being late was serving its connections all the while."""
+def test_a_task_on_a_down_node_drains_while_it_has_connections() -> None:
+    """Found by simulation, seed 842: a node marked DOWN for a late acknowledgement was still serving connections."""
     scene, task = a_scene()
     scene.apply(ConfirmWithdrawal(task.id), SetNodeState("n1", NodeState.DOWN))
     scene.hear("n2", "n3")
@@ -116,7 +116,7 @@ def test_a_task_on_a_node_that_is_down_is_drained_while_connections_to_it_live()
     assert actions(scene) == (ReleaseEndpoint(task.id),)
 
 
-def test_what_a_dead_node_said_of_connections_does_not_hold_up_a_drain() -> None:
+def test_stale_connection_reports_of_a_dead_node_do_not_block_a_drain() -> None:
     scene, task = a_scene()
     scene.apply(ConfirmWithdrawal(task.id), SetNodeState("n3", NodeState.DOWN))
     scene.hear("n3", flows=((task.id, 1),))
@@ -125,14 +125,14 @@ def test_what_a_dead_node_said_of_connections_does_not_hold_up_a_drain() -> None
     assert actions(scene) == (ReleaseEndpoint(task.id),)
 
 
-def everyone_down(scene: Scene) -> None:
+def mark_all_down(scene: Scene) -> None:
     scene.apply(*(SetNodeState(node_id, NodeState.DOWN) for node_id in ("n1", "n2", "n3")))
 
 
-def test_when_every_node_is_down_nothing_is_confirmed_while_the_tasks_own_node_talks() -> None:
+def test_nothing_is_confirmed_while_all_nodes_are_down_and_the_tasks_node_reports() -> None:
     scene, task = a_scene()
     behind = scene.state.network_revision - 1
-    everyone_down(scene)
+    mark_all_down(scene)
     scene.hear("n1")
     scene.hear("n2", "n3", revision=behind)
     assert actions(scene) == ()
@@ -141,21 +141,21 @@ def test_when_every_node_is_down_nothing_is_confirmed_while_the_tasks_own_node_t
     assert actions(scene) == (ConfirmWithdrawal(task.id),)
 
 
-def test_nodes_that_stay_down_hold_up_a_withdrawal_no_longer_than_a_drain() -> None:
+def test_down_nodes_block_a_withdrawal_for_at_most_the_drain_timeout() -> None:
     scene, task = a_scene()
-    everyone_down(scene)
+    mark_all_down(scene)
     scene.now += 60.0
     scene.hear("n1")
     assert actions(scene) == (ConfirmWithdrawal(task.id),)
 
 
-@pytest.mark.parametrize("own_node_talks", [False, True])
-def test_silence_releases_nothing_before_the_drain_is_over(own_node_talks: bool) -> None:
+@pytest.mark.parametrize("own_node_reports", [False, True])
+def test_missing_reports_release_nothing_before_the_drain_timeout(own_node_reports: bool) -> None:
     scene, task = a_scene()
     scene.apply(ConfirmWithdrawal(task.id))
-    everyone_down(scene)
+    mark_all_down(scene)
     scene.observations.clear()
-    if own_node_talks:
+    if own_node_reports:
         scene.hear("n1", revision=task.withdrawn_revision - 1)
     plan = withdrawal.reconcile(scene.situation)
     assert (plan.actions, plan.wake_at) == ((), task.withdrawn_at + 60.0)
@@ -163,7 +163,7 @@ def test_silence_releases_nothing_before_the_drain_is_over(own_node_talks: bool)
     assert actions(scene) == (ReleaseEndpoint(task.id),)
 
 
-def test_a_node_that_talks_but_has_not_heard_of_the_withdrawal_does_not_say_it_is_drained() -> None:
+def test_a_reporting_node_without_the_withdrawal_blocks_the_release() -> None:
     scene, task = a_scene()
     scene.apply(ConfirmWithdrawal(task.id), SetNodeState("n3", NodeState.DOWN))
     scene.hear("n1", "n2")
@@ -184,15 +184,15 @@ def test_a_task_whose_node_was_removed_is_released() -> None:
     ("labels", "endpoint"),
     [({"swarm.withdraw": "off"}, EndpointState.WITHDRAWING), ({"swarm.drain": "off"}, EndpointState.DRAINING)],
 )
-def test_switches_open_each_hole_again(labels: dict[str, str], endpoint: EndpointState) -> None:
+def test_each_safeguard_can_be_disabled(labels: dict[str, str], endpoint: EndpointState) -> None:
     scene, task = a_scene(labels)
     if endpoint is EndpointState.DRAINING:
         scene.apply(ConfirmWithdrawal(task.id))
     assert len(actions(scene)) == 1
 
 
-def test_without_withdrawal_the_drain_asks_the_tasks_own_node_alone() -> None:
-    """Else the other nodes' acknowledgement would be waited for all the same."""
+def test_without_withdrawal_the_drain_needs_only_the_acknowledgement_of_the_tasks_node() -> None:
+    """Otherwise the drain would still wait for the other nodes' acknowledgements."""
     scene, task = a_scene({"swarm.withdraw": "off"})
     scene.apply(ConfirmWithdrawal(task.id))
     assert actions(scene) == ()
@@ -204,18 +204,18 @@ def test_without_withdrawal_the_drain_asks_the_tasks_own_node_alone() -> None:
     assert actions(scene) == ()
 
 
-def test_a_removed_services_tasks_keep_the_switches_they_were_made_with() -> None:
+def test_tasks_of_a_removed_service_keep_their_safeguard_labels() -> None:
     scene, task = a_scene({"swarm.withdraw": "off"})
     scene.apply(RemoveService("web-id"))
     assert actions(scene) == (ConfirmWithdrawal(task.id),)
 
 
-def test_a_label_that_means_nothing_is_read_as_the_careful_way() -> None:
+def test_an_invalid_label_leaves_the_safeguard_enabled() -> None:
     scene, _ = a_scene({"swarm.withdraw": "perhaps"})
     assert actions(scene) == ()
 
 
-def test_connections_to_an_unhealthy_task_hold_its_replacement_for_the_restart_delay_at_most() -> None:
+def test_an_unhealthy_task_drains_for_at_most_the_restart_delay() -> None:
     scene = Scene([a_node("n1"), a_node("n2")])
     scene.create(a_spec(restart=RestartPolicy(delay=5.0)))
     task = a_task_running(scene, "web-id", node_id="n1")

@@ -1,4 +1,4 @@
-"""Networks, addresses and ports."""
+"""Allocation of networks, addresses and ports."""
 
 import time
 
@@ -49,7 +49,7 @@ def a_task(scene: Scene, name: str) -> Task:
     return scene.state.task(name)
 
 
-def test_founding_makes_the_ingress_network_and_every_node_its_gateway() -> None:
+def test_a_new_cluster_gets_the_ingress_network_and_a_gateway_for_every_node() -> None:
     scene, _ = a_scene()
     ingress = scene.state.ingress
     assert ingress is not None
@@ -60,7 +60,7 @@ def test_founding_makes_the_ingress_network_and_every_node_its_gateway() -> None
     ]
 
 
-def test_open_ports_get_numbers_and_keep_them() -> None:
+def test_dynamic_ports_are_allocated_and_kept() -> None:
     spec = a_spec(ports=(PortConfig(80), PortConfig(81, 8081), PortConfig(82)))
     scene, service = a_scene(spec=spec)
     assert [port.published_port for port in service.ports] == [30000, 8081, 30001]
@@ -70,7 +70,7 @@ def test_open_ports_get_numbers_and_keep_them() -> None:
     assert [port.published_port for port in scene.state.service(service.id).ports] == [30001, 30000]
 
 
-def test_services_that_come_together_share_nothing() -> None:
+def test_services_allocated_in_one_pass_get_distinct_resources() -> None:
     scene, _ = a_scene()
     for name in ("one", "two", "three"):
         scene.create(a_spec(name, ports=(PortConfig(80),)))
@@ -80,7 +80,7 @@ def test_services_that_come_together_share_nothing() -> None:
     assert len({address for service in services for address in service.virtual_addresses}) == 3
 
 
-def test_host_ports_left_open_are_the_engines_to_choose() -> None:
+def test_unspecified_host_ports_are_left_to_the_engine() -> None:
     _, service = a_scene(spec=a_spec(ports=(PortConfig(80, publish_mode=PublishMode.HOST),)))
     assert service.ports[0].published_port == 0
     assert service.virtual_addresses == ()
@@ -97,7 +97,7 @@ def test_a_service_without_load_balancer_has_none() -> None:
     assert a_scene(spec=spec)[1].virtual_addresses == ()
 
 
-def test_tasks_get_addresses_in_turn() -> None:
+def test_task_addresses_are_allocated_round_robin() -> None:
     scene, _ = a_scene()
     assert [a_task(scene, name).attachments[0].address for name in ("t1", "t2")] == ["10.0.0.5", "10.0.0.6"]
 
@@ -108,7 +108,7 @@ def test_a_service_without_published_ports_needs_no_address() -> None:
     assert (task.attachments, task.status.state) == ((), TaskState.PENDING)
 
 
-def test_a_freed_address_rests_as_long_as_possible() -> None:
+def test_reuse_of_a_released_address_is_delayed() -> None:
     scene, _ = a_scene()
     task = a_task(scene, "t1")
     scene.apply(AssignTask(task.id, "n1"))
@@ -116,7 +116,7 @@ def test_a_freed_address_rests_as_long_as_possible() -> None:
     assert a_task(scene, "t2").attachments[0].address == "10.0.0.6"
 
 
-def test_an_address_is_not_given_twice_while_its_task_may_run() -> None:
+def test_an_address_is_not_reused_while_its_task_may_run() -> None:
     scene, _ = a_scene()
     first = a_task(scene, "t1")
     scene.apply(AssignTask(first.id, "n1"))
@@ -128,7 +128,7 @@ def test_an_address_is_not_given_twice_while_its_task_may_run() -> None:
     assert first.attachments[0].address not in given
 
 
-def test_a_full_network_leaves_the_task_new_with_a_reason_until_there_is_room() -> None:
+def test_an_exhausted_network_leaves_the_task_new_with_a_reason_until_an_address_is_free() -> None:
     scene, _ = a_scene()
     for i in range(250):
         a_task(scene, f"x{i}")
@@ -141,8 +141,8 @@ def test_a_full_network_leaves_the_task_new_with_a_reason_until_there_is_room() 
     assert scene.state.task("late").attachments == scene.state.task("x7").attachments
 
 
-def test_a_network_with_too_few_addresses_for_all_nodes_does_not_hold_up_the_leader() -> None:
-    """The default mesh has 253. A leader with 1,000 nodes searched all of them for each of the others, at each look."""
+def test_an_exhausted_network_does_not_stall_the_leader() -> None:
+    """The default ingress subnet has 253 addresses. Each pass must not scan them for every one of 1,000 nodes."""
     scene = Scene([a_node(f"n{number}") for number in range(1000)])
     settle(scene)
     began = time.process_time()
@@ -171,17 +171,17 @@ def test_free_subnet(taken: tuple[str, ...], expected: str) -> None:
     assert free_vni(networks) == 4096 + len(networks)
 
 
-def test_no_subnet_when_the_pools_are_used_up() -> None:
+def test_no_subnet_when_the_pools_are_exhausted() -> None:
     cluster = Cluster("c", default_address_pools=("10.5.0.0/24",))
     assert free_subnet(cluster, [Network("n", "n", "10.5.0.0/24", 4096)]) is None
 
 
-def test_a_pool_smaller_than_a_subnet_is_passed_over() -> None:
+def test_a_pool_smaller_than_a_subnet_is_skipped() -> None:
     assert free_subnet(Cluster("c", default_address_pools=("10.20.0.0/25",)), ()) is None
     assert free_subnet(Cluster("c", default_address_pools=("10.20.0.0/25", "10.21.0.0/16")), ()) == "10.21.0.0/24"
 
 
-def test_allocation_goes_with_the_batch_that_creates() -> None:
+def test_a_task_is_allocated_in_the_batch_that_creates_it() -> None:
     scene, _ = a_scene()
     scene.apply(CreateTask(new_task(scene.state.service("web-id"), 1, lambda: "t1")))
     (allocate,) = allocator.reconcile(scene.situation).actions

@@ -1,4 +1,4 @@
-"""Networks of services: addresses, virtual addresses, nodes' shares; and what becomes of all of them at the end."""
+"""Allocation and release of task addresses, virtual IPs and per-node blocks on service networks."""
 
 from ipaddress import IPv4Address, IPv4Network
 
@@ -7,7 +7,7 @@ import pytest
 from orchestrator.admission.service_admission import admit_rollback
 from orchestrator.assignments.network_configuration import reached_services
 from orchestrator.control.allocator.addresses import AddressPool
-from orchestrator.control.allocator.allocator import FIRST_NODE_S
+from orchestrator.control.allocator.allocator import FIRST_NODE_TIMEOUT_S
 from orchestrator.control.allocator.allocator import reconcile as allocate
 from orchestrator.control.allocator.networks import attachment_prefix_length, free_subnet
 from orchestrator.control.loop import PLANNERS, reconcile
@@ -67,7 +67,7 @@ def settle(scene: Scene) -> None:
 
 
 def serve(scene: Scene, service: Service) -> None:
-    """Settle, and let all tasks of the service run."""
+    """Reconcile until converged, and report all tasks of the service as running."""
     settle(scene)
     for task in scene.state.tasks_of_service(service.id):
         if task.is_live and task.status.state < TaskState.RUNNING:
@@ -87,7 +87,7 @@ def test_a_task_has_an_address_and_its_service_a_virtual_one_on_each_network(sce
     assert {a.network_id: a.virtual_address for a in task.attachments} == virtual
 
 
-def test_by_name_alone_there_is_no_virtual_address(scene: Scene) -> None:
+def test_dns_round_robin_has_no_virtual_address(scene: Scene) -> None:
     service = scene.create(replace(on("front"), endpoint=EndpointSpec(EndpointMode.DNSRR)))
     serve(scene, service)
     assert scene.state.service(service.id).virtual_addresses == ()
@@ -98,7 +98,7 @@ def test_by_name_alone_there_is_no_virtual_address(scene: Scene) -> None:
     ]
 
 
-def test_only_nodes_with_tasks_carry_a_network_and_give_it_back(scene: Scene) -> None:
+def test_a_node_has_a_gateway_only_while_it_has_tasks_on_the_network(scene: Scene) -> None:
     service = scene.create(on("front"))
     serve(scene, service)
     (task,) = scene.state.tasks_of_service(service.id)
@@ -112,7 +112,7 @@ def test_only_nodes_with_tasks_carry_a_network_and_give_it_back(scene: Scene) ->
     assert all("front-id" not in dict(node.gateways) for node in scene.state.nodes.values())
 
 
-def test_every_node_carries_an_attachable_network_with_a_share_of_its_own(scene: Scene) -> None:
+def test_every_node_gets_its_own_block_of_an_attachable_network(scene: Scene) -> None:
     scene.apply(CreateNetwork(a_network("open", 3, attachable=True)))
     service = scene.create(on("open", replicas=30))
     settle(scene)
@@ -128,12 +128,12 @@ def test_every_node_carries_an_attachable_network_with_a_share_of_its_own(scene:
     ("subnet", "length"),
     [("10.0.0.0/16", 26), ("10.0.0.0/20", 26), ("10.0.0.0/24", 29), ("10.0.0.0/26", 29), ("10.0.0.0/28", 31)],
 )
-def test_shares_follow_the_size_of_the_subnet(subnet: str, length: int) -> None:
+def test_the_block_size_follows_the_subnet_size(subnet: str, length: int) -> None:
     assert attachment_prefix_length(subnet) == length
 
 
 def shares_of(network: Network, nodes: int) -> list[str]:
-    """What each of so many nodes gives to containers that are started by hand; empty where there is nothing."""
+    """Each node's block for standalone containers; empty for a node without one."""
     scene = Scene([a_node(f"n{number}") for number in range(nodes)])
     settle(scene)
     scene.apply(CreateNetwork(network))
@@ -141,17 +141,17 @@ def shares_of(network: Network, nodes: int) -> list[str]:
     return [dict(node.attachment_ranges).get(network.id, "") for node in scene.state.nodes.values()]
 
 
-def test_shares_of_the_smallest_subnet_are_one_address_each_and_never_the_last() -> None:
+def test_blocks_of_the_smallest_subnet_have_one_address_and_exclude_the_broadcast_address() -> None:
     network = replace(a_network(attachable=True), subnet="10.1.3.0/29")
     assert shares_of(network, 2) == ["10.1.3.6/32", "10.1.3.5/32"]
 
 
-def test_shares_are_of_the_users_range() -> None:
+def test_blocks_are_within_the_ip_range() -> None:
     network = a_network(attachable=True, address_range="10.1.1.64/26")
     assert shares_of(network, 2) == ["10.1.1.120/29", "10.1.1.112/29"]
 
 
-def test_nobody_gets_what_the_user_keeps_or_leaves_the_users_range() -> None:
+def test_allocation_respects_reserved_addresses_and_the_ip_range() -> None:
     reserved = (("nas", "10.1.1.133"),)
     network = a_network(gateway="10.1.1.130", address_range="10.1.1.128/29", reserved_addresses=reserved)
     scene = Scene([a_node("n1")])
@@ -162,7 +162,7 @@ def test_nobody_gets_what_the_user_keeps_or_leaves_the_users_range() -> None:
 
 
 def running_on(nodes: int, subnet: str, **options: object) -> tuple[int, int, Scene]:
-    """How many of 20 tasks got an address, and of them how many a node that carries the network; the settled scene."""
+    """(tasks of 20 that got an address, those of them on a node attached to the network, the converged scene)."""
     scene = Scene([a_node(f"n{number}") for number in range(1, nodes + 1)])
     settle(scene)
     scene.apply(CreateNetwork(replace(a_network(), subnet=subnet)))
@@ -176,7 +176,7 @@ def running_on(nodes: int, subnet: str, **options: object) -> tuple[int, int, Sc
 @pytest.mark.parametrize(
     ("nodes", "subnet", "options", "expected"),
     [
-        # Of 16 addresses two are the ends, one is nobody's and one the service's: 12 are left.
+        # Of 16 addresses, the network, broadcast, gateway and virtual IP take four, which leaves 12.
         (4, "10.1.1.0/28", {}, 8),
         (1, "10.1.1.0/28", {}, 11),
         (20, "10.1.1.0/28", {}, 6),
@@ -194,7 +194,7 @@ def test_on_a_small_network_as_many_tasks_run_as_fit_beside_their_nodes(
     assert all(task.status.error.startswith("could not find an available IP address") for task in waiting)
 
 
-def test_on_a_full_network_a_task_that_ends_makes_room_for_its_successor() -> None:
+def test_on_a_full_network_a_terminated_task_frees_an_address_for_its_successor() -> None:
     expected, _, scene = running_on(4, "10.1.1.0/28")
     for _ in range(6):
         ended = next(task for task in scene.state.tasks.values() if task.attachments and task.is_live)
@@ -208,7 +208,7 @@ def test_on_a_full_network_a_task_that_ends_makes_room_for_its_successor() -> No
         assert {task.node_id for task in live} <= carrying
 
 
-def test_shares_for_containers_started_by_hand_leave_every_node_its_place() -> None:
+def test_attachment_blocks_leave_a_gateway_for_every_node() -> None:
     scene = Scene([a_node(f"n{number}") for number in range(8)])
     settle(scene)
     scene.apply(CreateNetwork(replace(a_network(attachable=True), subnet="10.1.1.0/28")))
@@ -216,7 +216,7 @@ def test_shares_for_containers_started_by_hand_leave_every_node_its_place() -> N
     assert all("front-id" in dict(node.gateways) for node in scene.state.nodes.values())
 
 
-def test_a_gateway_takes_no_address_that_a_task_had_just_now(scene: Scene) -> None:
+def test_a_gateway_does_not_reuse_a_recently_released_task_address(scene: Scene) -> None:
     service = scene.create(on("front"))
     serve(scene, service)
     (task,) = scene.state.tasks_of_service(service.id)
@@ -228,7 +228,7 @@ def test_a_gateway_takes_no_address_that_a_task_had_just_now(scene: Scene) -> No
     assert attachment.address not in gateways
 
 
-def test_gateways_leave_the_users_range_to_tasks() -> None:
+def test_gateways_are_allocated_outside_the_ip_range() -> None:
     network = a_network(address_range="10.1.1.128/29")
     scene = Scene([a_node("n1")])
     scene.apply(CreateNetwork(network))
@@ -236,7 +236,7 @@ def test_gateways_leave_the_users_range_to_tasks() -> None:
     assert [pool.next_gateway(), pool.next_gateway(), pool.next()] == ["10.1.1.2", "10.1.1.3", "10.1.1.129"]
 
 
-def test_a_freed_address_rests_as_long_as_possible(scene: Scene) -> None:
+def test_reuse_of_a_released_address_is_delayed(scene: Scene) -> None:
     first = scene.create(on("front"))
     settle(scene)
     address = scene.state.service(first.id).virtual_addresses
@@ -247,7 +247,7 @@ def test_a_freed_address_rests_as_long_as_possible(scene: Scene) -> None:
     assert scene.state.service(second.id).virtual_addresses != address
 
 
-def test_leaving_a_network_keeps_its_virtual_address_until_the_last_task_there_is_over(scene: Scene) -> None:
+def test_leaving_a_network_keeps_the_virtual_address_until_the_last_task_there_terminates(scene: Scene) -> None:
     service = scene.create(on("front", "back"))
     serve(scene, service)
     virtual = dict(balanced_services(scene.state)[0].virtual_addresses)
@@ -258,7 +258,7 @@ def test_leaving_a_network_keeps_its_virtual_address_until_the_last_task_there_i
     assert [key for key, _ in scene.state.service(service.id).virtual_addresses] == ["front-id"]
     (balanced,) = balanced_services(scene.state)
     assert dict(balanced.virtual_addresses) == virtual
-    # Back before the old task is gone: its clients' address is the service's again.
+    # The service rejoins before the old task is gone, and gets back the virtual IP that its clients use.
     current = scene.state.service(service.id)
     scene.apply(UpdateService(service.id, current.version, on("front", "back")))
     settle(scene)
@@ -266,7 +266,7 @@ def test_leaving_a_network_keeps_its_virtual_address_until_the_last_task_there_i
     assert given == virtual
 
 
-def test_tasks_learn_of_a_virtual_address_that_their_service_is_given_later(scene: Scene) -> None:
+def test_existing_tasks_get_a_virtual_address_that_is_allocated_later(scene: Scene) -> None:
     service = scene.create(replace(on("front"), endpoint=EndpointSpec(EndpointMode.DNSRR)))
     serve(scene, service)
     current = scene.state.service(service.id)
@@ -289,7 +289,7 @@ def test_a_removed_service_is_reached_by_its_address_while_it_drains(scene: Scen
     assert after.draining == before.endpoints
 
 
-def test_there_is_no_way_back_to_a_network_that_is_gone(scene: Scene) -> None:
+def test_a_rollback_to_a_removed_network_is_rejected(scene: Scene) -> None:
     service = scene.create(on("back"))
     scene.apply(UpdateService(service.id, service.version, on("front")), RemoveNetwork("back-id"))
     with pytest.raises(NotFound, match="network back-id not found"):
@@ -298,7 +298,7 @@ def test_there_is_no_way_back_to_a_network_that_is_gone(scene: Scene) -> None:
         admit_rollback(scene.state, scene.state.service(service.id))
 
 
-def test_a_removed_network_is_carried_until_its_last_task_is_over(scene: Scene) -> None:
+def test_a_removed_network_remains_until_its_last_task_terminates(scene: Scene) -> None:
     service = scene.create(on("front"))
     serve(scene, service)
     (task,) = scene.state.tasks_of_service(service.id)
@@ -309,7 +309,7 @@ def test_a_removed_network_is_carried_until_its_last_task_is_over(scene: Scene) 
     settle(scene)
     assert "front-id" in [network.network_id for network in configuration_for(scene.state, task.node_id).networks]
     assert scene.state.network_named("front") is None
-    # Its name is free, its subnet is not.
+    # The network's name is available again, but its subnet is not.
     with pytest.raises(Forbidden, match="Pool overlaps"):
         scene.apply(CreateNetwork(a_network("other", 1)))
     scene.apply(CreateNetwork(Network("new-id", "front", "10.1.9.0/24", 4200)))
@@ -323,7 +323,7 @@ def test_a_removed_network_is_carried_until_its_last_task_is_over(scene: Scene) 
     assert "front-id" not in scene.state.networks
 
 
-def test_a_network_is_in_use_by_a_task_that_is_wanted(scene: Scene) -> None:
+def test_a_network_is_in_use_by_a_desired_task(scene: Scene) -> None:
     service = scene.create(on("front"))
     serve(scene, service)
     (task,) = scene.state.tasks_of_service(service.id)
@@ -335,7 +335,7 @@ def test_a_network_is_in_use_by_a_task_that_is_wanted(scene: Scene) -> None:
     scene.apply(RemoveNetwork("front-id"))
 
 
-def test_the_mesh_can_be_removed_and_made_anew_but_does_not_come_back_by_itself(scene: Scene) -> None:
+def test_the_ingress_network_can_be_removed_and_recreated_but_is_not_recreated_automatically(scene: Scene) -> None:
     mesh = scene.state.ingress
     assert mesh is not None
     with pytest.raises(AlreadyExists, match="already present"):
@@ -348,19 +348,19 @@ def test_the_mesh_can_be_removed_and_made_anew_but_does_not_come_back_by_itself(
     assert all("second-id" in dict(node.gateways) for node in scene.state.nodes.values())
 
 
-def test_a_free_subnet_holds_no_node() -> None:
+def test_a_free_subnet_contains_no_node_address() -> None:
     assert free_subnet(Cluster("c"), [], ["10.0.0.7", "10.0.1.9"]) == "10.0.2.0/24"
 
 
-def test_a_free_subnet_overlaps_no_network_that_a_node_is_on_if_there_is_another() -> None:
+def test_a_free_subnet_avoids_host_subnets_if_possible() -> None:
     assert free_subnet(Cluster("c"), [], ["192.168.1.7"], ["10.0.0.0/23", "192.168.1.0/24"]) == "10.0.2.0/24"
     assert free_subnet(Cluster("c"), [], ["10.0.0.7"], ["10.0.0.0/8"]) == "10.0.1.0/24"
 
 
-def test_the_mesh_waits_for_the_first_node_to_say_which_networks_it_is_on() -> None:
+def test_ingress_allocation_waits_for_the_host_subnets_of_the_first_node() -> None:
     scene = Scene([a_node("n1", state=NodeState.UNKNOWN)])
     plan = allocate(scene.situation)
-    assert (plan.actions, plan.wake_at) == ((), scene.now + FIRST_NODE_S)
+    assert (plan.actions, plan.wake_at) == ((), scene.now + FIRST_NODE_TIMEOUT_S)
 
     scene.observations["n1"] = NodeObservation(scene.now, subnets=("10.0.0.0/24",))
     scene.apply(SetNodeState("n1", NodeState.READY))

@@ -1,4 +1,4 @@
-"""`--generic-resource`: what a task reserves it is given, and nobody else."""
+"""`--generic-resource`: a task gets exclusive use of what it reserves."""
 
 from orchestrator.control.scheduler.scheduler import reconcile
 from orchestrator.model.replacing import replace
@@ -28,7 +28,7 @@ def test_amounts_and_names_are_claimed() -> None:
     )
 
 
-def test_each_task_gets_its_own_until_none_is_left() -> None:
+def test_each_task_gets_its_own_resource_until_none_is_left() -> None:
     assert placed(("GPU", 1), tasks=3) == (
         AssignTask("t0", "n1", (("GPU", "uuid-1"),)),
         AssignTask("t1", "n1", (("GPU", "uuid-2"),)),
@@ -36,13 +36,13 @@ def test_each_task_gets_its_own_until_none_is_left() -> None:
     )
 
 
-def test_a_kind_no_node_has_is_waited_for() -> None:
+def test_a_task_stays_pending_if_no_node_has_the_resource_kind() -> None:
     (action,) = placed(("FPGA", 1))
     assert isinstance(action, ExplainPending)
 
 
-def test_a_certain_resource_is_never_enough() -> None:
-    """As in swarm mode: it can be asked for, and the task then waits."""
+def test_a_reservation_of_a_named_resource_is_never_satisfied() -> None:
+    """As in swarm mode, the reservation is accepted, and the task stays pending."""
     scene = Scene([a_node("n1", resources=HAS)])
     spec = a_spec(replicas=1)
     service = scene.create(replace(spec, task=replace(spec.task, reservations=Resources(named=(("GPU", "uuid-1"),)))))
@@ -52,7 +52,7 @@ def test_a_certain_resource_is_never_enough() -> None:
     assert action == ExplainPending("t0", "no suitable node (insufficient resources on 1 node)")
 
 
-def test_what_a_running_task_holds_stays_its_own() -> None:
+def test_the_resources_of_a_running_task_stay_reserved() -> None:
     scene = Scene([a_node("n1", resources=HAS)])
     spec = a_spec(replicas=2)
     service = scene.create(replace(spec, task=replace(spec.task, reservations=Resources(generic=(("GPU", 1),)))))

@@ -1,4 +1,4 @@
-"""Where tasks go, and why they do not."""
+"""Task placement, and the explanations for unschedulable tasks."""
 
 from collections import Counter
 from functools import partial
@@ -64,7 +64,7 @@ def test_spreads_a_service_evenly() -> None:
     assert sorted(placed(plan).values()) == [2, 2, 3, 3]
 
 
-def test_of_equals_the_emptier_node_is_taken() -> None:
+def test_the_less_loaded_node_wins_a_tie() -> None:
     scene = Scene([a_node("n1"), a_node("n2")])
     scene.create(a_spec("other"))
     a_task_running(scene, "other-id", "n1")
@@ -77,7 +77,7 @@ def test_spreads_over_labels_before_nodes() -> None:
     assert placed(plan)["a1"] == 3
 
 
-def test_a_node_where_the_service_failed_often_is_left_for_last() -> None:
+def test_a_node_where_the_service_failed_often_is_chosen_last() -> None:
     scene = Scene([a_node("n1"), a_node("n2")])
     scene.create(a_spec())
     for slot in range(1, 6):
@@ -146,7 +146,7 @@ def test_a_node_where_the_service_failed_often_is_left_for_last() -> None:
         ([], a_spec(), 1, "no suitable node"),
     ],
 )
-def test_explains_in_swarm_modes_words(nodes: list[Node], spec: ServiceSpec, count: int, expected: str) -> None:
+def test_explanations_match_swarm_mode(nodes: list[Node], spec: ServiceSpec, count: int, expected: str) -> None:
     assert error(schedule(nodes, spec, count)) == expected
 
 
@@ -160,7 +160,7 @@ def test_explains_in_swarm_modes_words(nodes: list[Node], spec: ServiceSpec, cou
         ((), with_mount(Mount("volume", "/data", "named"))),
     ],
 )
-def test_plugins_that_are_enough(plugins: tuple[tuple[str, str], ...], spec: ServiceSpec) -> None:
+def test_matching_plugins_are_accepted(plugins: tuple[tuple[str, str], ...], spec: ServiceSpec) -> None:
     assert placed(schedule([a_node("n1", plugins=plugins)], spec)) == {"n1": 1}
 
 
@@ -171,7 +171,7 @@ def test_resources_are_counted_as_tasks_are_placed() -> None:
     assert error(plan) == "no suitable node (insufficient resources on 2 nodes)"
 
 
-def test_a_failed_task_that_still_answers_keeps_its_resources() -> None:
+def test_a_failed_task_whose_container_still_runs_keeps_its_resources() -> None:
     scene = Scene([a_node("n1", resources=Resources(1_000_000_000))])
     scene.create(a_spec(reservations=ONE_CPU))
     failed = a_task_running(scene, "web-id", "n1")
@@ -189,7 +189,7 @@ def test_the_same_explanation_is_not_written_twice() -> None:
     assert scheduler.reconcile(scene.situation).actions == ()
 
 
-def test_a_task_that_no_node_took_is_placed_again_when_a_node_comes_or_changes() -> None:
+def test_an_unschedulable_task_is_retried_when_a_node_joins_or_changes() -> None:
     scene = Scene([a_node("n1")])
     scene.apply(*schedule([], a_spec(placement=Placement(("node.labels.zone==b",))), scene=scene).actions)
 
@@ -206,7 +206,7 @@ def test_a_task_that_no_node_took_is_placed_again_when_a_node_comes_or_changes()
     assert placed(since(UpdateNodeSpec("n1", scene.state.node("n1").version, spec))) == {"n1": 1}
 
 
-def test_an_architecture_has_two_names() -> None:
+def test_architecture_aliases_match() -> None:
     plan = schedule([a_node("n1")], a_spec(placement=Placement(platforms=(("amd64", "linux"),))))
     assert placed(plan) == {"n1": 1}
 
@@ -219,7 +219,7 @@ def test_a_global_services_task_keeps_its_node() -> None:
     assert scheduler.reconcile(scene.situation).actions == (AssignTask("t1", "n2"),)
 
 
-def test_a_global_services_task_waits_for_its_node_by_the_bare_reason() -> None:
+def test_a_pending_global_task_reports_only_the_filter_reason() -> None:
     scene = Scene([a_node("n1"), a_node("n2", resources=Resources())])
     service = scene.create(a_spec(mode=ServiceMode.GLOBAL, reservations=ONE_CPU))
     scene.apply(CreateTask(new_task(service, "n2", lambda: "t1")), AllocateTask("t1", ()))

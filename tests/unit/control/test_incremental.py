@@ -1,4 +1,4 @@
-"""What is kept from decision to decision says the same as what is worked out anew."""
+"""Incrementally maintained results equal those of a full recomputation."""
 
 from operator import attrgetter
 from random import Random
@@ -28,40 +28,40 @@ SEEDS = range(3)
 
 
 def loads(state: ClusterState) -> object:
-    kept = state.derived(NodeLoads)
-    assert sorted(kept.all(), key=attrgetter("position")) == list(kept.all())
-    return [replace(load, position=0) for load in kept.all()], [load.node.id for load in kept.idlest_first()]
+    view = state.derived(NodeLoads)
+    assert sorted(view.all(), key=attrgetter("position")) == list(view.all())
+    return [replace(load, position=0) for load in view.all()], [load.node.id for load in view.least_loaded_first()]
 
 
 def addresses(state: ClusterState) -> object:
-    kept = state.derived(AddressesInUse)
-    return [dict(kept.on(network_id, use)) for network_id in state.networks for use in Use]
+    view = state.derived(AddressesInUse)
+    return [dict(view.on(network_id, use)) for network_id in state.networks for use in Use]
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_what_a_state_and_its_drafts_keep_is_what_a_new_one_finds(seed: int) -> None:
+def test_materialized_views_of_a_state_and_its_drafts_match_a_rebuild(seed: int) -> None:
     for scene in steps_of(seed):
         plan = reconcile(scene.situation)
         draft = scene.state.draft()
         apply(draft, Batch(scene.now, plan.actions))
         for state in (scene.state, draft):
-            anew = decode_state(encode_state(state))
-            assert loads(state) == loads(anew)
-            assert addresses(state) == addresses(anew)
+            rebuilt = decode_state(encode_state(state))
+            assert loads(state) == loads(rebuilt)
+            assert addresses(state) == addresses(rebuilt)
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_a_pool_counts_what_it_gives_out(seed: int) -> None:
+def test_the_free_count_of_a_pool_equals_the_addresses_it_allocates(seed: int) -> None:
     for scene in steps_of(seed):
         pool = AddressPool(scene.state, scene.state.network("front-id"))
         free = pool.free
-        given = list(iter(pool.next, None))
-        assert len(set(given)) == free
+        allocated = list(iter(pool.next, None))
+        assert len(set(allocated)) == free
         assert pool.free == 0
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_the_watch_finds_what_a_look_at_every_node_finds(seed: int) -> None:
+def test_incremental_liveness_matches_a_full_scan(seed: int) -> None:
     watch = NodeWatch()
     for scene in steps_of(seed):
         seen, all_seen = watch(scene.situation), node_liveness.reconcile(scene.situation)
@@ -70,23 +70,23 @@ def test_the_watch_finds_what_a_look_at_every_node_finds(seed: int) -> None:
             assert scene.now < seen.wake_at <= all_seen.wake_at
 
 
-def test_the_watch_over_withdrawals_finds_what_a_look_at_every_node_finds() -> None:
-    """While nodes acknowledge late, in any order, and report connections."""
+def test_incremental_withdrawal_matches_a_full_scan() -> None:
+    """Nodes acknowledge late and in any order, and report connections."""
     found: list[object] = []
     for seed in range(12):
         random, watch = Random(seed), WithdrawalWatch()
         for scene in steps_of(seed):
             for _ in range(6):
-                hear_some(scene, random)
+                send_random_heartbeats(scene, random)
                 plan = watch(scene.situation)
                 assert plan == withdrawal.reconcile(scene.situation)
                 found.append(plan.actions or len(scene.state.leaving_tasks))
-    # Most looks find that somebody is still waited for, and some that nobody is.
+    # Both outcomes must be covered: passes that produce actions, and passes that still wait for a node.
     assert sum(isinstance(each, tuple) for each in found) > 100
     assert sum(isinstance(each, int) and each > 0 for each in found) > 100
 
 
-def hear_some(scene: Scene, random: Random) -> None:
+def send_random_heartbeats(scene: Scene, random: Random) -> None:
     newest, leaving = scene.state.network_revision, [task.id for task in scene.state.leaving_tasks]
     for node_id in random.sample(list(scene.state.nodes), random.randint(0, min(3, len(scene.state.nodes)))):
         flows = tuple((task_id, random.randint(1, 3)) for task_id in leaving if random.random() < 0.1)
@@ -105,15 +105,15 @@ def test_each_task_gets_the_best_of_all_nodes() -> None:
         }
         for action in scheduler.reconcile(replace(scene.situation, state=state)).actions:
             task = state.task(action.task_id)
-            able = [load for load in nodes.values() if all(one.admits(load, task) for one in FILTERS)]
+            eligible = [load for load in nodes.values() if all(one.admits(load, task) for one in FILTERS)]
             if isinstance(action, AssignTask):
                 if not task.node_id:
-                    best = min(of_emptiest_branch(able, task), key=lambda load: rank(load, task, scene.now))
+                    best = min(of_emptiest_branch(eligible, task), key=lambda load: rank(load, task, scene.now))
                     assert action.node_id == best.node.id
                     placed += 1
                 nodes[action.node_id].place(task)
             else:
-                assert not [load for load in able if task.node_id in ("", load.node.id)]
+                assert not [load for load in eligible if task.node_id in ("", load.node.id)]
     assert placed > 25
 
 
