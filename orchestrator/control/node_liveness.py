@@ -237,7 +237,7 @@ def has_handed_over(state: ClusterState, node: Node) -> bool:
 
     If the node is the only manager, no leader would start a prepared task or route traffic to it while the host is off.
     """
-    if state.has_tasks_in_hand(node.id):
+    if state.has_active_tasks(node.id):
         return False
     return not any(_is_starting(_successor(state, task)) for task in state.tasks_on_node(node.id))
 

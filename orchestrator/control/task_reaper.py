@@ -21,7 +21,7 @@ def reconcile(situation: Situation) -> Plan:
 
 
 def _shut_down_unassigned(state: ClusterState) -> Iterator[Action]:
-    for task in state.waiting_tasks:
+    for task in state.unassigned_tasks:
         if not task.is_wanted:
             yield LoseTask(task.id, TaskState.SHUTDOWN, "task was stopped before it had a node")
 

@@ -235,7 +235,7 @@ class Dispatch:
 
 
 def _may_shut_down(state: ClusterState, node: Node | None) -> bool:
-    return node is not None and node.is_shutting_down and not node.is_ready and not state.has_tasks_in_hand(node.id)
+    return node is not None and node.is_shutting_down and not node.is_ready and not state.has_active_tasks(node.id)
 
 
 def merged(messages: Sequence[AgentMessage]) -> tuple[AgentMessage, ...]:

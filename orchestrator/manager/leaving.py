@@ -64,4 +64,4 @@ class Leaving:
 
     def _has_ended_tasks(self, node_id: str) -> bool:
         """Whether the node has stopped its tasks, or this manager has lost leadership and cannot know."""
-        return not self._store.is_leader or not self._store.state.has_tasks_in_hand(node_id)
+        return not self._store.is_leader or not self._store.state.has_active_tasks(node_id)

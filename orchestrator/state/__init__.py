@@ -1,1 +1,1 @@
-"""The replicated state: what is kept, the actions that change it, and the one function that applies them. Pure."""
+"""The replicated state machine: its objects, the actions that change them, and the function that applies them."""

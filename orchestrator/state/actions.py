@@ -19,34 +19,34 @@ from orchestrator.model.task import NetworkAttachment, Task, TaskState, TaskStat
 
 
 class Action(Struct, frozen=True):
-    """One change. `state/apply.py` has the function that makes it."""
+    """A single state change. `state/apply.py` maps each action to its handler."""
 
 
 # The cluster -----------------------------------------------------------------------------------------------
 
 
 class CreateCluster(Action, frozen=True):
-    """Found the cluster; once."""
+    """Initialize the cluster; rejected if it already exists."""
 
     cluster: Cluster
 
 
 class UpdateClusterSpec(Action, frozen=True):
-    """`docker swarm update`; refused unless `version` is the current one."""
+    """`docker swarm update`; rejected unless `version` is current."""
 
     version: int
     spec: ClusterSpec
 
 
 class RotateJoinTokens(Action, frozen=True):
-    """Replace one or both join tokens; None keeps the present one."""
+    """Replace one or both join tokens; None keeps the current token."""
 
     worker_token: str | None = None
     manager_token: str | None = None
 
 
 class SetUnlockKey(Action, frozen=True):
-    """Seal all managers' keys under this one from now on; "" leaves them in clear."""
+    """Set the autolock key that encrypts the managers' keys at rest; "" disables autolock."""
 
     __repr__ = shown_without("unlock_key")
 
@@ -54,43 +54,43 @@ class SetUnlockKey(Action, frozen=True):
 
 
 class BeginRootRotation(Action, frozen=True):
-    """Replace the root, and sign all certificates anew. A rotation that is under way ends."""
+    """Start a root CA rotation, which reissues all certificates. It supersedes a rotation in progress."""
 
     rotation: RootRotation
 
 
 class AbortRootRotation(Action, frozen=True):
-    """Keep the present root."""
+    """Cancel the rotation and keep the current root CA."""
 
 
 class FinishRootRotation(Action, frozen=True):
-    """Every node has a certificate of the new root: from now on only that is trusted, and join tokens name it."""
+    """Switch to the new root CA and its join tokens, once it has issued every node's certificate."""
 
     ca_certificate: str
-    """The new root of this rotation. Refused if another rotation has begun since."""
+    """The new root certificate. The action is rejected if another rotation has started since."""
     worker_token: str
     manager_token: str
 
 
 class RotateGossipKeys(Action, frozen=True):
-    """Replace the keys that seal the nodes' probes; refused unless the present ones are `before`."""
+    """Replace the gossip encryption keys; rejected unless the current keys equal `before`."""
 
     before: tuple[GossipKey, ...]
     keys: tuple[GossipKey, ...]
 
 
 class LeapRevisions(Action, frozen=True):
-    """Raise versions and revisions by this much, from this batch on. It must be the batch's first action.
+    """Advance versions and revisions by `by`, starting with this batch. Must be the batch's first action.
 
-    A manager that goes on alone may lack the latest changes, while nodes have seen their revisions. A node's
-    acknowledgement of a lost revision must not count for a new one with the same number.
+    A manager that forces a new cluster may lack the latest changes, whose revisions nodes have already seen. A node's
+    acknowledgement of a lost revision must not count for a new revision with the same number.
     """
 
     by: int
 
 
 class RaiseLevel(Action, frozen=True):
-    """Every manager understands the changes of this level (`state/levels.py`). It must be the batch's only action."""
+    """Raise the feature level once all managers support it (`state/levels.py`). Must be the batch's only action."""
 
     level: int
 
@@ -105,7 +105,7 @@ class AddNode(Action, frozen=True):
 
 
 class UpdateNodeSpec(Action, frozen=True):
-    """`docker node update`; refused unless `version` is the current one."""
+    """`docker node update`; rejected unless `version` is current."""
 
     node_id: str
     version: int
@@ -113,7 +113,7 @@ class UpdateNodeSpec(Action, frozen=True):
 
 
 class DescribeNode(Action, frozen=True):
-    """A node registered: its description and its address."""
+    """Record the description and address that a node registered with."""
 
     node_id: str
     description: NodeDescription
@@ -121,7 +121,7 @@ class DescribeNode(Action, frozen=True):
 
 
 class SetNodeState(Action, frozen=True):
-    """`control/node_liveness.py` changed its verdict on the node."""
+    """Record a node's liveness, as determined by `control/node_liveness.py`."""
 
     node_id: str
     state: NodeState
@@ -129,7 +129,7 @@ class SetNodeState(Action, frozen=True):
 
 
 class SetNodeRole(Action, frozen=True):
-    """The node has taken the role that its spec asks for."""
+    """Record that the node's observed role now matches its desired role."""
 
     node_id: str
     role: NodeRole
@@ -143,30 +143,30 @@ class SetReachability(Action, frozen=True):
 
 
 class SetNodeGateway(Action, frozen=True):
-    """The allocator gave the node's bridge an address on a network."""
+    """Record the address allocated to the node's bridge on a network."""
 
     node_id: str
     network_id: str
     address: str
     attachment_range: str = ""
-    """Attachable networks: the subnet whose addresses the node's own engine gives out."""
+    """For attachable networks: the subnet from which the node's engine allocates addresses."""
 
 
 class RemoveNodeGateway(Action, frozen=True):
-    """The node no longer carries the network: its addresses there are free."""
+    """Release the node's addresses on a network that it is no longer attached to."""
 
     node_id: str
     network_id: str
 
 
 class BeginLeaving(Action, frozen=True):
-    """The node is to leave the swarm: its tasks go elsewhere first."""
+    """Start draining a node that is leaving the swarm."""
 
     node_id: str
 
 
 class NoteShutdown(Action, frozen=True):
-    """The node's machine shuts down for a while, so its tasks go elsewhere first; or it is back."""
+    """Record that the node's host is shutting down, which drains the node, or that it has booted again."""
 
     node_id: str
     is_shutting_down: bool
@@ -174,7 +174,7 @@ class NoteShutdown(Action, frozen=True):
 
 
 class RemoveNode(Action, frozen=True):
-    """`docker node rm`; refused while the node is up unless forced."""
+    """`docker node rm`; rejected while the node is up, unless forced."""
 
     node_id: str
     force: bool = False
@@ -184,13 +184,13 @@ class RemoveNode(Action, frozen=True):
 
 
 class CreateNetwork(Action, frozen=True):
-    """A network with its subnet and VXLAN identifier already chosen."""
+    """Create a network whose subnet and VNI are already allocated."""
 
     network: Network
 
 
 class RemoveNetwork(Action, frozen=True):
-    """Remove a network; refused while a service uses it. Nodes carry it until its last task has ended."""
+    """Remove a network; rejected while a service uses it. Nodes stay attached until its last task has terminated."""
 
     network_id: str
 
@@ -199,13 +199,13 @@ class RemoveNetwork(Action, frozen=True):
 
 
 class CreateSecret(Action, frozen=True):
-    """A new secret, its payload sealed; refused when the name is taken."""
+    """Create a secret with an encrypted payload; rejected if the name is in use."""
 
     secret: Secret
 
 
 class UpdateSecretLabels(Action, frozen=True):
-    """Replace a secret's labels, all that can change of it; refused unless `version` is the current one."""
+    """Replace a secret's labels, its only mutable field; rejected unless `version` is current."""
 
     secret_id: str
     version: int
@@ -213,19 +213,19 @@ class UpdateSecretLabels(Action, frozen=True):
 
 
 class RemoveSecret(Action, frozen=True):
-    """Forget a secret; refused while a service names it."""
+    """Remove a secret; rejected while a service references it."""
 
     secret_id: str
 
 
 class CreateConfig(Action, frozen=True):
-    """A new config; refused when the name is taken."""
+    """Create a config; rejected if the name is in use."""
 
     config: ConfigObject
 
 
 class UpdateConfigLabels(Action, frozen=True):
-    """As `UpdateSecretLabels`."""
+    """Replace a config's labels, its only mutable field; rejected unless `version` is current."""
 
     config_id: str
     version: int
@@ -233,7 +233,7 @@ class UpdateConfigLabels(Action, frozen=True):
 
 
 class RemoveConfig(Action, frozen=True):
-    """Forget a config; refused while a service names it."""
+    """Remove a config; rejected while a service references it."""
 
     config_id: str
 
@@ -242,33 +242,33 @@ class RemoveConfig(Action, frozen=True):
 
 
 class CreateService(Action, frozen=True):
-    """A new service; refused when the name or a published port is taken."""
+    """Create a service; rejected if the name or a published port is in use."""
 
     service: Service
 
 
 class UpdateService(Action, frozen=True):
-    """A new spec for a service; refused unless `version` is the current one."""
+    """Replace a service's spec; rejected unless `version` is current."""
 
     service_id: str
     version: int
     spec: ServiceSpec
     repeats: bool = False
-    """Whether it asks for the present version again. A rollback then still leads to the one before it."""
+    """Whether the update redeploys the current version. If so, the rollback target does not change."""
 
 
 class RollbackService(Action, frozen=True):
-    """Return to the previous spec, by order of the user (`version` given) or of the updater (`between` given)."""
+    """Roll back to the previous spec, at the request of a user (`version` is set) or the updater (`between` is set)."""
 
     service_id: str
     version: int | None = None
     between: tuple[int, int] | None = None
-    """(spec version to leave, spec version to restore), as the updater saw them: refused if they differ now."""
+    """(current spec version, previous spec version) as the updater read them; the action is rejected on a mismatch."""
     message: str = "rollback in progress"
 
 
 class SetUpdateStatus(Action, frozen=True):
-    """Progress of the service's update, as the updater sees it; refused if a user has updated the service since."""
+    """Record the updater's progress; rejected if a user has updated the service since."""
 
     service_id: str
     spec_version: int
@@ -277,7 +277,7 @@ class SetUpdateStatus(Action, frozen=True):
 
 
 class AllocateService(Action, frozen=True):
-    """The allocator filled in published ports and virtual addresses."""
+    """Record a service's allocated published ports and virtual IPs."""
 
     service_id: str
     ports: tuple[PortConfig, ...]
@@ -285,7 +285,7 @@ class AllocateService(Action, frozen=True):
 
 
 class RemoveService(Action, frozen=True):
-    """Forget a service; its tasks are withdrawn, drained, stopped and reaped."""
+    """Remove a service; its tasks are withdrawn, drained, stopped and reaped."""
 
     service_id: str
 
@@ -294,50 +294,50 @@ class RemoveService(Action, frozen=True):
 
 
 class CreateTask(Action, frozen=True):
-    """A new task, in state new."""
+    """Create a task in state NEW."""
 
     task: Task
 
 
 class AllocateTask(Action, frozen=True):
-    """The allocator gave the task its addresses: new -> pending."""
+    """Record a task's allocated addresses: NEW -> PENDING."""
 
     task_id: str
     attachments: tuple[NetworkAttachment, ...]
 
 
 class AssignTask(Action, frozen=True):
-    """The scheduler chose a node: pending -> assigned."""
+    """Record the node that the scheduler chose: PENDING -> ASSIGNED."""
 
     task_id: str
     node_id: str
     claims: tuple[tuple[str, str], ...] = ()
-    """(kind, name or number) of the node's generic resources the task gets."""
+    """(kind, name or count) of the node's generic resources that are assigned to the task."""
 
 
 class ExplainPending(Action, frozen=True):
-    """The allocator found no address, or the scheduler no node, and says why."""
+    """Record why the allocator found no address, or the scheduler no node, for a task."""
 
     task_id: str
     error: str
 
 
 class SetDesiredState(Action, frozen=True):
-    """The state that the cluster wants the task to be in. It is never lowered."""
+    """Advance a task's desired state, which is monotonic."""
 
     task_id: str
     state: TaskState
 
 
 class ReportTaskStatus(Action, frozen=True):
-    """The task's node reports its state."""
+    """Record a task status that its agent reported."""
 
     task_id: str
     status: TaskStatus
 
 
 class LoseTask(Action, frozen=True):
-    """The managers end a task that no node can end: it was never assigned, or its node is gone for good."""
+    """Mark a task as terminal when no agent can: it was never assigned, or its node is permanently gone."""
 
     task_id: str
     state: TaskState
@@ -351,21 +351,21 @@ class ConfirmWithdrawal(Action, frozen=True):
 
 
 class ReleaseEndpoint(Action, frozen=True):
-    """No node has a connection to it, or the drain timeout is over: draining -> released."""
+    """The task has no connections left, or the drain timeout has expired: draining -> released."""
 
     task_id: str
     cut_off: int = 0
-    """How many connections it still had at the timeout."""
+    """The number of connections that were still open at the timeout."""
 
 
 class RemoveTask(Action, frozen=True):
-    """Remove a task that has ended."""
+    """Remove a terminated task."""
 
     task_id: str
 
 
 class Batch(Struct, frozen=True):
-    """Actions that take effect together or not at all, stamped by their proposer."""
+    """Actions that are applied atomically, with the proposer's timestamp."""
 
     at: float
     """Seconds since the epoch, by the proposer's clock."""

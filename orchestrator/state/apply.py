@@ -1,7 +1,7 @@
-"""The one way the replicated state changes. `state/actions.py` documents what each action means.
+"""The state machine's apply function. `state/actions.py` documents each action.
 
-`apply` is deterministic: the same batches in the same order give the same state on every manager. A batch is atomic. An
-action that the current state does not allow raises a `ClusterError`. The proposer gets it, and decides again.
+`apply` is deterministic: the same batches in the same order produce the same state on every manager. A batch is atomic.
+An action that is invalid in the current state raises a `ClusterError`, which is returned to the proposer.
 """
 
 from collections.abc import Callable
@@ -61,24 +61,24 @@ HANDLERS: dict[type, Callable[[Change, Any], None]] = {
 
 
 def apply(state: ClusterState, batch: act.Batch) -> None:
-    """Apply a committed batch, whole or not at all.
+    """Apply a committed batch atomically.
 
-    Raises the `ClusterError` of the first action that is refused; the state is then as before. Any other exception
-    means that this manager cannot follow the others.
+    Raises the `ClusterError` of the first rejected action, and leaves the state unchanged. Any other exception means
+    that this replica can no longer apply the log.
     """
     with state.transaction():
-        _change(state, batch)
-    state.remember(batch.at)
+        _apply_actions(state, batch)
+    state.record_history(batch.at)
 
 
 def try_out(state: ClusterState, batch: act.Batch) -> None:
-    """Apply a batch to a draft of the state: raises what `apply` would raise now, and changes nothing."""
+    """Dry-run a batch on a draft of the state: raises what `apply` would raise, and changes nothing."""
     draft = state.draft()
     with draft.transaction():
-        _change(draft, batch)
+        _apply_actions(draft, batch)
 
 
-def _change(state: ClusterState, batch: act.Batch) -> None:
+def _apply_actions(state: ClusterState, batch: act.Batch) -> None:
     state.index += 1
     change = Change(state=state, at=batch.at, index=state.index)
     for action in batch.actions:

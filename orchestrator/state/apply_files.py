@@ -37,7 +37,7 @@ def remove_config(change: Change, action: act.RemoveConfig) -> None:
 
 
 def check_files_exist(state: ClusterState, spec: ServiceSpec) -> None:
-    """Raise `InvalidArgument` with the secrets, or else the configs, that the spec names and the cluster lacks."""
+    """Raise `InvalidArgument` listing the spec's missing secrets, or else its missing configs."""
     container = spec.task.container
     _check_exist(FileKind.SECRET, state.secrets, container.secrets)
     _check_exist(FileKind.CONFIG, state.configs, container.configs)

@@ -10,7 +10,7 @@ from orchestrator.state.cluster_state import Change, ClusterState
 
 
 def create_network(change: Change, action: act.CreateNetwork) -> None:
-    """Add a network. Its name, subnet and VXLAN number must be free, and only one can be the mesh's."""
+    """Add a network. Its name, subnet and VNI must be unused, and there can be only one ingress network."""
     network = action.network
     state = change.state
     if state.network_named(network.name) is not None:
@@ -28,9 +28,9 @@ def create_network(change: Change, action: act.CreateNetwork) -> None:
 
 
 def remove_network(change: Change, action: act.RemoveNetwork) -> None:
-    """Forget a network that nothing uses.
+    """Remove an unused network.
 
-    As in swarm mode, tasks that are leaving do not count as use. Nodes carry the network until they have ended.
+    As in swarm mode, tasks that are shutting down do not block the removal. Nodes stay attached until they terminate.
     """
     network = change.state.network(action.network_id)
     for service in change.state.services.values():
@@ -46,12 +46,12 @@ def remove_network(change: Change, action: act.RemoveNetwork) -> None:
     if attached:
         change.state.put(replace(network, removing=True, version=change.index))
     else:
-        _forget(change, network)
+        _delete(change, network)
     change.touch_network()
 
 
 def check_networks_exist(state: ClusterState, spec: ServiceSpec) -> None:
-    """Raise `NotFound` when a network that the spec names is gone or being removed."""
+    """Raise `NotFound` if the spec references a network that is missing or being removed."""
     for reference in spec.task.networks:
         network = state.networks.get(reference.network_id)
         if network is None or network.removing:
@@ -65,7 +65,7 @@ def _check_unused(network: Network, spec: ServiceSpec, service_id: str) -> None:
         raise FailedPrecondition(f"ingress network cannot be removed because service {service_id} depends on it")
 
 
-def _forget(change: Change, network: Network) -> None:
+def _delete(change: Change, network: Network) -> None:
     change.state.delete(network)
     for node in list(change.state.nodes.values()):
         if network.id in dict(node.gateways):

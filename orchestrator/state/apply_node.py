@@ -12,7 +12,7 @@ from orchestrator.state.cluster_state import Change
 
 
 def add_node(change: Change, action: act.AddNode) -> None:
-    """Admit a node. One that is already a member stays as it is: it only asked twice."""
+    """Add a node. Adding an existing member is a no-op, so that a join can be retried."""
     if action.node.id in change.state.nodes:
         return
     change.put(action.node, created_at=change.at)
@@ -41,7 +41,7 @@ def describe_node(change: Change, action: act.DescribeNode) -> None:
 def set_node_state(change: Change, action: act.SetNodeState) -> None:
     node = change.state.node(action.node_id)
     if node.state is not action.state and NodeState.READY in (node.state, action.state):
-        # The endpoints of its tasks join or leave the balancers with it.
+        # The endpoints of the node's tasks are added to or removed from the load balancers.
         change.touch_network()
     change.put(node, state=action.state, message=action.message)
 
@@ -58,7 +58,7 @@ def set_reachability(change: Change, action: act.SetReachability) -> None:
 
 
 def begin_leaving(change: Change, action: act.BeginLeaving) -> None:
-    """Note that the node leaves. A manager is demoted first; the last one may not leave."""
+    """Mark the node as leaving. A manager is demoted first; the last manager may not leave."""
     node = change.state.node(action.node_id)
     if node.is_leaving:
         return
@@ -69,32 +69,31 @@ def begin_leaving(change: Change, action: act.BeginLeaving) -> None:
 
 
 def note_shutdown(change: Change, action: act.NoteShutdown) -> None:
-    """Note that the node's machine shuts down, or is back. What the operator wants of the node stays as it is."""
+    """Record that the node's host is shutting down or has booted again. The node's spec is not changed."""
     node = change.state.node(action.node_id)
     change.put(node, is_shutting_down=action.is_shutting_down, message=action.message)
 
 
 def set_node_gateway(change: Change, action: act.SetNodeGateway) -> None:
-    """Give the node's bridge its address on a network."""
+    """Record the address of the node's bridge on a network."""
     node = change.state.node(action.node_id)
     network = change.state.network(action.network_id)
-    bare = node.without_network(action.network_id)
+    detached = node.without_network(action.network_id)
     ranges = ((action.network_id, action.attachment_range),) if action.attachment_range else ()
-    gateways = (*bare.gateways, (action.network_id, action.address))
-    change.put(bare, gateways=gateways, attachment_ranges=(*bare.attachment_ranges, *ranges))
+    gateways = (*detached.gateways, (action.network_id, action.address))
+    change.put(detached, gateways=gateways, attachment_ranges=(*detached.attachment_ranges, *ranges))
     if not network.address_range or ip_address(action.address) in subnet_of(network.address_range):
         change.state.put(replace(network, last_address=action.address))
     change.touch_network()
 
 
 def remove_node_gateway(change: Change, action: act.RemoveNodeGateway) -> None:
-    """Free the node's addresses on a network that it no longer carries."""
     change.put(change.state.node(action.node_id).without_network(action.network_id))
     change.touch_network()
 
 
 def remove_node(change: Change, action: act.RemoveNode) -> None:
-    """Remove a node: one that is up only by force, a manager never."""
+    """Remove a worker; a ready one requires `force`. Managers cannot be removed."""
     node = change.state.node(action.node_id)
     if node.role is NodeRole.MANAGER:
         raise FailedPrecondition(

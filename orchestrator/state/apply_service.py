@@ -19,7 +19,7 @@ from orchestrator.state.apply_files import check_files_exist
 from orchestrator.state.apply_network import check_networks_exist
 from orchestrator.state.apply_task import want
 from orchestrator.state.cluster_state import Change, ClusterState
-from orchestrator.state.levels import STEADY_VERSIONS
+from orchestrator.state.levels import STABLE_VERSIONS_LEVEL
 from orchestrator.state.ports import port_conflicts
 
 
@@ -51,14 +51,14 @@ def update_service(change: Change, action: act.UpdateService) -> None:
     if not action.repeats:
         updated = replace(updated, previous_spec=service.spec, previous_spec_version=service.spec_version)
     if action.spec.is_job:
-        change.put(_executed_again(change, updated))
+        change.put(_next_iteration(change, updated))
     else:
-        change.put(updated, update_status=_fresh_status(change, updated, UpdateState.UPDATING))
+        change.put(updated, update_status=_initial_update_status(change, updated, UpdateState.UPDATING))
     change.touch_network()
 
 
 def rollback_service(change: Change, action: act.RollbackService) -> None:
-    """Return to the previous spec; tasks made from it count as up to date again."""
+    """Restore the previous spec; tasks that were created from it are up to date again."""
     service = change.state.service(action.service_id)
     if action.version is not None and service.version != action.version:
         raise OutOfSequence
@@ -72,32 +72,32 @@ def rollback_service(change: Change, action: act.RollbackService) -> None:
         service,
         spec=service.previous_spec,
         spec_version=service.previous_spec_version,
-        # A user can undo a rollback by another one. The updater never returns to the spec that failed.
+        # A user can undo a rollback with another rollback. The updater never restores the spec that failed.
         previous_spec=service.spec if by_user else None,
         previous_spec_version=service.spec_version if by_user else 0,
         repeated_spec=None,
     )
     status = UpdateStatus(UpdateState.ROLLBACK_STARTED, change.at, message=action.message)
     is_job = restored.spec.is_job
-    change.put(_executed_again(change, restored) if is_job else replace(restored, update_status=status))
+    change.put(_next_iteration(change, restored) if is_job else replace(restored, update_status=status))
     change.touch_network()
 
 
 def set_update_status(change: Change, action: act.SetUpdateStatus) -> None:
-    """Record the updater's progress: that of the running update, or the beginning of one."""
+    """Record the progress of the running update, or the start of a new one."""
     service = change.state.service(action.service_id)
     before = service.update_status
-    under_way = before.started_at if before is not None and before.state.is_active else None
-    begins = under_way is None and action.status.state is UpdateState.UPDATING
-    if service.spec_version != action.spec_version or not (begins or action.status.started_at == under_way):
+    active_since = before.started_at if before is not None and before.state.is_active else None
+    begins = active_since is None and action.status.state is UpdateState.UPDATING
+    if service.spec_version != action.spec_version or not (begins or action.status.started_at == active_since):
         raise OutOfSequence
-    _note(change, replace(service, update_status=action.status))
+    _put_keeping_version(change, replace(service, update_status=action.status))
 
 
 def allocate_service(change: Change, action: act.AllocateService) -> None:
     service = change.state.service(action.service_id)
-    _note(change, replace(service, ports=action.ports, virtual_addresses=action.virtual_addresses))
-    _tell_tasks(change, service.id, dict(action.virtual_addresses))
+    _put_keeping_version(change, replace(service, ports=action.ports, virtual_addresses=action.virtual_addresses))
+    _propagate_virtual_addresses(change, service.id, dict(action.virtual_addresses))
     for network_id, address in action.virtual_addresses:
         network = change.state.networks.get(network_id)
         if network is not None and (network_id, address) not in service.virtual_addresses:
@@ -105,8 +105,8 @@ def allocate_service(change: Change, action: act.AllocateService) -> None:
     change.touch_network()
 
 
-def _tell_tasks(change: Change, service_id: str, virtual_addresses: Mapping[str, str]) -> None:
-    """Tasks that are older than their service's virtual address are reached by it from now on, too."""
+def _propagate_virtual_addresses(change: Change, service_id: str, virtual_addresses: Mapping[str, str]) -> None:
+    """Add the service's virtual IPs to tasks that were allocated before the service had them."""
     for task in change.state.tasks_of_service(service_id):
         attachments = tuple(
             attachment
@@ -119,7 +119,7 @@ def _tell_tasks(change: Change, service_id: str, virtual_addresses: Mapping[str,
 
 
 def remove_service(change: Change, action: act.RemoveService) -> None:
-    """Remove the service and order its tasks to end. Each is still withdrawn and drained before it stops."""
+    """Remove the service and mark its tasks for removal. Each task is withdrawn and drained before it stops."""
     service = change.state.service(action.service_id)
     for task in change.state.tasks_of_service(service.id):
         want(change, task, TaskState.REMOVE)
@@ -128,10 +128,10 @@ def remove_service(change: Change, action: act.RemoveService) -> None:
 
 
 def check_references(state: ClusterState, spec: ServiceSpec, service_id: str) -> None:
-    """Raise a `ClusterError` when something that the spec names is missing or taken.
+    """Raise a `ClusterError` if the spec references a missing object or a port that is in use.
 
-    That is networks, secrets or configs that are gone or being removed, and ports that another service publishes in
-    ingress mode.
+    This covers networks, secrets and configs that are missing or being removed, and ports that another service
+    publishes in ingress mode.
     """
     check_networks_exist(state, spec)
     _check_ports_free(state, spec, service_id)
@@ -139,32 +139,32 @@ def check_references(state: ClusterState, spec: ServiceSpec, service_id: str) ->
 
 
 def _check_ports_free(state: ClusterState, spec: ServiceSpec, service_id: str) -> None:
-    """Compares only ports of the mesh with one another: managers of all versions have to agree."""
-    wanted = [port for port in spec.ports if port.publish_mode is PublishMode.INGRESS]
-    for port, holder in port_conflicts(state, wanted, service_id):
+    """Check only ingress ports against each other: managers of all versions must reach the same result."""
+    requested = [port for port in spec.ports if port.publish_mode is PublishMode.INGRESS]
+    for port, holder in port_conflicts(state, requested, service_id):
         if port.publish_mode is PublishMode.INGRESS:
             raise InvalidArgument(
                 f"port '{port.published_port}' is already in use by service '{holder.name}' ({holder.id})"
             )
 
 
-def _note(change: Change, service: Service) -> None:
-    """Store what the cluster itself has changed. A user who has read the service before may still update it."""
-    if change.state.level < STEADY_VERSIONS:
+def _put_keeping_version(change: Change, service: Service) -> None:
+    """Store a change made by the orchestrator. The version is kept, so that it does not conflict with user updates."""
+    if change.state.level < STABLE_VERSIONS_LEVEL:
         change.put(service)
     else:
         change.state.put(replace(service, updated_at=change.at))
 
 
-def _executed_again(change: Change, job: Service) -> Service:
-    """Each update of a job is another execution of it (swarmkit's `JobStatus`)."""
+def _next_iteration(change: Change, job: Service) -> Service:
+    """Start the job's next iteration, as every update of a job does (swarmkit's `JobStatus`)."""
     return replace(job, job_iteration=job.job_iteration + 1, job_executed_at=change.at, update_status=None)
 
 
 def _version_of_template(change: Change, service: Service, spec: ServiceSpec) -> int:
-    """The version for tasks made from the spec: a new one, unless its template is the present or the previous one.
+    """The spec version for new tasks: a new one, unless the task template equals the current or the previous one.
 
-    So if a user undoes an update by another one, tasks that were not replaced yet are up to date again.
+    If a user reverts an update with another update, the tasks that were not replaced yet are thus up to date again.
     """
     if _same_template(service.spec, spec):
         return service.spec_version
@@ -178,18 +178,18 @@ def _same_template(before: ServiceSpec, after: ServiceSpec) -> bool:
 
 
 def template_of(spec: ServiceSpec) -> TaskSpec:
-    """The template of tasks, without differences that do not call for new tasks.
+    """The task template, normalized to ignore differences that do not require new tasks.
 
-    docker-py sends back what `insertDefaults` filled in. A user who only scales with it must not replace every task.
-    Nor do new credentials for the image matter to a task that has it already (swarmkit's `task.go`).
+    docker-py sends back the values that `insertDefaults` filled in, and scaling with it must not replace every task.
+    New registry credentials do not affect a task that already has its image (swarmkit's `task.go`).
     """
     task = with_defaults(spec).task
     return replace(task, container=replace(task.container, registry_auth=""))
 
 
-def _fresh_status(change: Change, service: Service, state: UpdateState) -> UpdateStatus | None:
+def _initial_update_status(change: Change, service: Service, state: UpdateState) -> UpdateStatus | None:
     tasks = change.state.tasks_of_service(service.id)
-    # Tasks come oldest first, so this keeps the last of each slot, even one that has ended for good.
+    # Tasks are ordered oldest first, so this keeps each slot's latest task, even one that will not be restarted.
     latest = {(task.slot, "" if task.slot else task.node_id): task for task in tasks}
     candidates = (*(task for task in tasks if task.is_wanted), *latest.values())
     outdated = any(t.spec_version != service.spec_version and t.desired_state < TaskState.REMOVE for t in candidates)

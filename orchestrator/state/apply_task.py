@@ -19,7 +19,7 @@ def create_task(change: Change, action: act.CreateTask) -> None:
     if service is None:
         raise TransitionRefused(f"service {action.task.service_id} is gone")
     if action.task.spec_version != service.spec_version:
-        # It was decided before the user's update was committed, and no update would ever replace it.
+        # The task was planned before a user's update was committed, and no update would ever replace it.
         raise TransitionRefused(f"service {service.id} has a newer spec than task {action.task.id}")
     change.put(
         action.task,
@@ -33,20 +33,20 @@ def create_task(change: Change, action: act.CreateTask) -> None:
 
 def allocate_task(change: Change, action: act.AllocateTask) -> None:
     task = change.state.task(action.task_id)
-    moved = _moved(change, task, TaskState.PENDING, Owner.ALLOCATOR, "pending task scheduling")
-    change.put(task, **moved, attachments=action.attachments, ports=_numbered_ports(change.state, task))
+    transition = _transition_fields(change, task, TaskState.PENDING, Owner.ALLOCATOR, "pending task scheduling")
+    change.put(task, **transition, attachments=action.attachments, ports=_numbered_ports(change.state, task))
     for attachment in action.attachments:
         network = change.state.network(attachment.network_id)
         change.state.put(replace(network, last_address=attachment.address))
 
 
 def _numbered_ports(state: ClusterState, task: Task) -> tuple[PortConfig, ...]:
-    """The task's ports with the numbers that its service was given: they must stay known as long as the task."""
+    """The task's ports with the service's allocated port numbers, which the task needs for its whole lifetime."""
     service = state.services.get(task.service_id)
     if service is None or service.spec_version != task.spec_version:
         return task.ports
-    given = {replace(port, published_port=0): port for port in service.ports}
-    return tuple(port if port.published_port else given.get(port, port) for port in task.ports)
+    allocated = {replace(port, published_port=0): port for port in service.ports}
+    return tuple(port if port.published_port else allocated.get(port, port) for port in task.ports)
 
 
 def assign_task(change: Change, action: act.AssignTask) -> None:
@@ -56,8 +56,10 @@ def assign_task(change: Change, action: act.AssignTask) -> None:
     node = change.state.node(action.node_id)
     if node.state is NodeState.DOWN:
         raise TransitionRefused(f"node {node.id} is down")
-    moved = _moved(change, task, TaskState.ASSIGNED, Owner.SCHEDULER, "scheduler assigned task to node")
-    change.put(task, **moved, node_id=action.node_id, claims=action.claims)
+    transition = _transition_fields(
+        change, task, TaskState.ASSIGNED, Owner.SCHEDULER, "scheduler assigned task to node"
+    )
+    change.put(task, **transition, node_id=action.node_id, claims=action.claims)
     change.touch_network()
 
 
@@ -72,31 +74,31 @@ def set_desired_state(change: Change, action: act.SetDesiredState) -> None:
 
 
 def want(change: Change, task: Task, desired: TaskState) -> None:
-    """Raise the desired state. If that stops a serving task, this revision takes it out of every balancer."""
+    """Advance the desired state. If this stops a serving task, the same revision removes it from all load balancers."""
     if desired <= task.desired_state:
         return
-    wished = replace(task, desired_state=desired)
-    # A job's task that is to complete goes on: it is still wanted.
-    withdrawn = {} if wished.is_wanted else _withdrawn(change, task)
-    change.put(wished, **withdrawn)
+    updated = replace(task, desired_state=desired)
+    # The desired state COMPLETE does not stop a job's task.
+    withdrawn = {} if updated.is_wanted else _withdrawal_fields(change, task)
+    change.put(updated, **withdrawn)
 
 
 def report_task_status(change: Change, action: act.ReportTaskStatus) -> None:
-    """The agent's transitions. An endpoint serves from when its task runs until the task ends.
+    """Apply an agent's state transition. An endpoint serves from when its task is running until it terminates.
 
-    If a task failed its health check, its endpoint is withdrawn as in a planned stop: the container still answers.
+    The endpoint of an unhealthy task is withdrawn as in a planned stop, because its container still responds.
     """
     task = change.state.task(action.task_id)
     check_transition(task.status.state, action.status.state, Owner.AGENT)
     state = action.status.state
     endpoint: dict[str, Any] = {}
     if state.is_terminal and action.status.still_runs:
-        endpoint = _withdrawn(change, task)
+        endpoint = _withdrawal_fields(change, task)
     elif state.is_terminal:
         endpoint = {"endpoint": EndpointState.RELEASED}
     elif state is TaskState.RUNNING and task.endpoint is EndpointState.ABSENT:
         endpoint = {"endpoint": EndpointState.SERVING}
-    # A container's id is a name of the task.
+    # The container id is one of the task's DNS names.
     is_renamed = action.status.container_id != task.status.container_id and change.state.is_on_named_network(task)
     if endpoint or state.is_terminal or is_renamed:
         change.touch_network()
@@ -110,21 +112,21 @@ def report_task_status(change: Change, action: act.ReportTaskStatus) -> None:
 
 
 def lose_task(change: Change, action: act.LoseTask) -> None:
-    """The managers' own transition, for tasks whose node will not report."""
+    """Apply a manager's state transition, for a task whose agent will never report."""
     task = change.state.task(action.task_id)
-    moved = _moved(change, task, action.state, Owner.LIVENESS, action.message)
+    transition = _transition_fields(change, task, action.state, Owner.LIVENESS, action.message)
     change.touch_network()
-    change.put(task, **moved, endpoint=EndpointState.RELEASED)
+    change.put(task, **transition, endpoint=EndpointState.RELEASED)
 
 
 def confirm_withdrawal(change: Change, action: act.ConfirmWithdrawal) -> None:
-    draining = _endpoint_moved(change, action.task_id, EndpointState.WITHDRAWING, EndpointState.DRAINING)
+    draining = _transition_endpoint(change, action.task_id, EndpointState.WITHDRAWING, EndpointState.DRAINING)
     change.put(draining, confirmed_at=change.at)
 
 
 def release_endpoint(change: Change, action: act.ReleaseEndpoint) -> None:
-    """Its connections are gone, or out of time. The agent may stop it now."""
-    released = _endpoint_moved(change, action.task_id, EndpointState.DRAINING, EndpointState.RELEASED)
+    """Allow the agent to stop the task: its connections are closed, or the drain has timed out."""
+    released = _transition_endpoint(change, action.task_id, EndpointState.DRAINING, EndpointState.RELEASED)
     change.put(released, cut_off=action.cut_off)
     change.touch_network()
 
@@ -139,15 +141,15 @@ def remove_task(change: Change, action: act.RemoveTask) -> None:
     change.touch_network()
 
 
-def _moved(change: Change, task: Task, state: TaskState, owner: Owner, message: str) -> dict[str, Any]:
-    """Fields of a task that moves to another state."""
+def _transition_fields(change: Change, task: Task, state: TaskState, owner: Owner, message: str) -> dict[str, Any]:
+    """The fields that change when a task transitions to `state`."""
     check_transition(task.status.state, state, owner)
     status = replace(task.status, state=state, message=message, error="", at=change.at)
     return {"status": status, "state_since": change.at}
 
 
-def _withdrawn(change: Change, task: Task) -> dict[str, Any]:
-    """Fields of a task that is no longer wanted. The one place where a withdrawal begins."""
+def _withdrawal_fields(change: Change, task: Task) -> dict[str, Any]:
+    """The fields that change when a task is to stop. Every withdrawal starts here."""
     if task.endpoint is EndpointState.SERVING:
         revision = change.state.withdrawn_revision = change.touch_network()
         return {"endpoint": EndpointState.WITHDRAWING, "withdrawn_revision": revision, "withdrawn_at": change.at}
@@ -157,7 +159,7 @@ def _withdrawn(change: Change, task: Task) -> dict[str, Any]:
     return {}
 
 
-def _endpoint_moved(change: Change, task_id: str, before: EndpointState, after: EndpointState) -> Task:
+def _transition_endpoint(change: Change, task_id: str, before: EndpointState, after: EndpointState) -> Task:
     task = change.state.task(task_id)
     if task.endpoint is not before:
         raise TransitionRefused(f"task {task_id}: its endpoint is {task.endpoint}, not {before}")

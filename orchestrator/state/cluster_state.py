@@ -1,7 +1,7 @@
-"""The full cluster state: objects, change tracking, drafts for trying out actions, and transactions.
+"""The full cluster state: objects, change tracking, copy-on-write drafts, and transactions.
 
-**Invariant:** only `state.apply` writes here, inside `transaction()`; all other code only reads. Objects are frozen: a
-change replaces the object. Iteration follows insertion, which is the same on every manager.
+**Invariant:** only `state.apply` writes, inside `transaction()`; all other code only reads. Objects are immutable: a
+change replaces the object. Iteration is in insertion order, which is the same on every manager.
 """
 
 from collections import deque
@@ -17,56 +17,55 @@ from orchestrator.model.node import Node
 from orchestrator.model.replacing import STAMPS, replace, same_but
 from orchestrator.model.service import Service
 from orchestrator.model.task import Task
-from orchestrator.state.history import LENGTH, Changed, Followed, digest_after, without_content
+from orchestrator.state.history import HISTORY_LENGTH, Changed, Followed, digest_after, without_payload
 from orchestrator.state.levels import FIRST_LEVEL
-from orchestrator.state.objects import CASE, EVERYWHERE, NODE, RESTING, SERVICE, UPDATING, ClusterObjects, Stored
+from orchestrator.state.objects import CONDITION, DELAYED, GLOBAL, NODE, SERVICE, UPDATING, ClusterObjects, Stored
 from orchestrator.state.table import Identified, Item, RecentChanges, Table
 
 
-class Derived(Protocol):
-    """What a reader works out from the whole state once, and every later write keeps up to date.
+class MaterializedView(Protocol):
+    """A materialized view of the state, maintained incrementally.
 
-    It begins empty, is told of every object there is, and then of every write. It is neither replicated nor stored.
-
-    `ClusterState.derived` makes it.
+    `ClusterState.derived` creates it empty, and passes it every existing object and then every write. It is neither
+    replicated nor persisted.
     """
 
     def __init__(self) -> None: ...
 
-    def follow(self, before: Identified | None, after: Identified | None) -> None:
-        """Take note of a write, also of one that undoes another. None: the object was not there, or is gone."""
+    def on_write(self, before: Identified | None, after: Identified | None) -> None:
+        """Process a write or its rollback. `before` is None for a creation, `after` for a deletion."""
 
-    def catch_up(self, state: ClusterObjects) -> None:
-        """Do what `follow` has left to do. This is called before each use."""
+    def refresh(self, state: ClusterObjects) -> None:
+        """Finish the work that `on_write` deferred. Called before each read."""
 
     def draft(self) -> Self:
-        """One that goes its own way from here, and holds until this one changes."""
+        """A copy-on-write copy, valid until this view changes."""
 
 
-Kept = TypeVar("Kept", bound=Derived)
+View = TypeVar("View", bound=MaterializedView)
 
 
 class ClusterState(ClusterObjects):
-    """The objects, with their version and what has changed."""
+    """The cluster's objects, with versioning and change tracking."""
 
     def __init__(self, level: int = FIRST_LEVEL) -> None:
         super().__init__()
         self.index = 0
-        """Raised by every applied batch; the `version` of what that batch changed."""
+        """Incremented by every applied batch; the `version` of the objects that the batch wrote."""
         self.network_revision = 0
-        """Raised by every change to any node's data plane."""
+        """Advanced by every change to any node's data plane."""
         self.withdrawn_revision = 0
-        """The network revision of the latest withdrawal of an endpoint. It stays when the task is removed."""
+        """The network revision of the latest endpoint withdrawal, kept even after the task is removed."""
         self.level = level
-        """Which changes all managers understand: see `state/levels.py`."""
+        """The feature level that all managers support: see `state/levels.py`."""
         self.digest = ""
-        """A hash chain over the effects of all applied batches: equal on managers that applied the same.
+        """A hash chain over the effects of all applied batches: equal on replicas that applied the same log.
 
-        It begins anew with the whole state when the level rises: managers of two versions may hash different fields.
+        A level change reseeds it from the whole state, because managers of two versions may hash different fields.
         """
         self.changed_for_all_services = 0
-        """The latest write that may concern every service: a node was removed, or a network that all nodes carry has
-        changed."""
+        """`mutations` at the last write that may affect every service: the removal of a node, or a change to a network
+        that all nodes are attached to."""
         self._changed_services = RecentChanges()
         self._changed_nodes = RecentChanges()
         self._undo: list[Callable[[], object]] | None = None
@@ -74,55 +73,55 @@ class ClusterState(ClusterObjects):
         self._cluster_before: Cluster | None = None
         self._level_before = self.level
         self._changes = 0
-        self.history: deque[Changed] = deque(maxlen=LENGTH)
-        """The latest changes that `docker events` shows, oldest first: this manager's own memory."""
-        self._derived: dict[type, Derived] = {}
-        self._below: ClusterState | None = None
-        """The state that this is a draft of."""
-        self._drafted: list[tuple[Identified | None, Identified | None]] = []
-        """Every write to a draft: objects before and after."""
+        self.history: deque[Changed] = deque(maxlen=HISTORY_LENGTH)
+        """The recent changes for `docker events`, oldest first. Not replicated."""
+        self._derived: dict[type, MaterializedView] = {}
+        self._parent: ClusterState | None = None
+        """The parent state, if this is a draft."""
+        self._draft_writes: list[tuple[Identified | None, Identified | None]] = []
+        """Every write to this draft, as (before, after)."""
 
-    # What has changed: this manager's own memory -------------------------------------------------------------
+    # Change tracking: not replicated -------------------------------------------------------------------------
 
     def services_changed_since(self, mutations: int) -> list[str]:
-        """Ids of the services that have changed since, or whose tasks or nodes have, the latest first.
+        """Ids of the services that changed after `mutations`, or whose tasks or nodes did, most recent first.
 
-        Always among them are those that something else may concern: services with a running update, with a task that
-        waits for a node, or with one that rests before it starts.
+        Services that depend on more than these changes are always included: those with an update in progress, an
+        unassigned task, or a task in its restart delay.
         """
         changed = dict.fromkeys(self._changed_services.since(mutations))
-        changed.update((service_id, None) for service_id in self._services.ids(CASE, UPDATING))
-        changed.update((task.service_id, None) for task in self.waiting_tasks)
-        changed.update((task.service_id, None) for task in self._tasks.under(CASE, RESTING))
+        changed.update((service_id, None) for service_id in self._services.ids(CONDITION, UPDATING))
+        changed.update((task.service_id, None) for task in self.unassigned_tasks)
+        changed.update((task.service_id, None) for task in self._tasks.find(CONDITION, DELAYED))
         return list(changed)
 
     def nodes_changed_since(self, mutations: int) -> list[str]:
-        """Ids of the nodes that have changed since, or whose tasks have, the latest first."""
+        """Ids of the nodes that changed after `mutations`, or whose tasks did, most recent first."""
         return list(self._changed_nodes.since(mutations))
 
     @property
     def base(self) -> "ClusterState":
-        """The state that this is a draft of; itself when it is none."""
-        return self if self._below is None else self._below.base
+        """The committed state below a draft; `self` if this is not a draft."""
+        return self if self._parent is None else self._parent.base
 
-    def derived(self, kind: type[Kept]) -> Kept:
-        """What a reader of that kind makes of this state. It is made once, and then kept up to date."""
-        made = self._derived.get(kind)
-        if made is None and self._below is not None:
-            made = self._below.derived(kind).draft()
-            for before, after in self._drafted:
-                made.follow(before, after)
-        elif made is None:
-            made = kind()
+    def derived(self, kind: type[View]) -> View:
+        """The materialized view of this type, built on first use and then maintained incrementally."""
+        view = self._derived.get(kind)
+        if view is None and self._parent is not None:
+            view = self._parent.derived(kind).draft()
+            for before, after in self._draft_writes:
+                view.on_write(before, after)
+        elif view is None:
+            view = kind()
             for table in (self.nodes, self.networks, self.services, self.tasks):
                 for item in table.values():
-                    made.follow(None, item)
-        self._derived[kind] = made
-        made.catch_up(self)
-        return cast(Kept, made)
+                    view.on_write(None, item)
+        self._derived[kind] = view
+        view.refresh(self)
+        return cast(View, view)
 
     def draft(self) -> "ClusterState":
-        """A state to try actions on. Making it costs nothing, and it holds until this state changes."""
+        """A copy-on-write copy for dry runs, created in constant time and valid until this state changes."""
         draft = ClusterState()
         draft.index, draft.network_revision, draft.cluster = self.index, self.network_revision, self.cluster
         draft.withdrawn_revision, draft.digest, draft.level = self.withdrawn_revision, self.digest, self.level
@@ -131,14 +130,14 @@ class ClusterState(ClusterObjects):
         draft._configs = self._configs.draft()
         draft.mutations, draft.changed_for_all_services = self.mutations, self.changed_for_all_services
         draft._changed_services, draft._changed_nodes = self._changed_services.draft(), self._changed_nodes.draft()
-        draft._below = self
+        draft._parent = self
         return draft
 
-    # Writing: for `state.apply` alone ----------------------------------------------------------------------
+    # Writes: only for `state.apply` ------------------------------------------------------------------------
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
-        """All writes inside take effect; none does if an exception leaves the block."""
+        """Make the block's writes atomic: an exception rolls them all back."""
         if self._undo is not None:
             raise RuntimeError("transactions do not nest")
         self._undo = []
@@ -156,7 +155,7 @@ class ClusterState(ClusterObjects):
         finally:
             self._undo = None
 
-    def remember(self, at: float) -> None:
+    def record_history(self, at: float) -> None:
         """Add the last transaction's changes to the digest and, with the batch's time, to the history."""
         revisions = (self.index, self.network_revision, self.withdrawn_revision)
         cluster = None if self.cluster is self._cluster_before else self.cluster
@@ -170,14 +169,14 @@ class ClusterState(ClusterObjects):
             if isinstance(before, Followed) or isinstance(after, Followed):
                 self._changes += 1
                 change = cast("tuple[Followed | None, Followed | None]", (before, after))
-                self.history.append(Changed(self._changes, at, *map(without_content, change)))
-        self._forget_what_is_gone()
+                self.history.append(Changed(self._changes, at, *map(without_payload, change)))
+        self._untrack_removed()
         self._written.clear()
 
-    def _forget_what_is_gone(self) -> None:
-        """A service or node that is gone with its last task needs no second look.
+    def _untrack_removed(self) -> None:
+        """Stop tracking changes of removed services and nodes that have no tasks left.
 
-        This waits until the transaction has taken effect: it might have been undone.
+        This runs after the transaction has committed, because a rollback would restore them.
         """
         for before, after in self._written.values():
             if before is None or after is not None:
@@ -185,27 +184,27 @@ class ClusterState(ClusterObjects):
             service_id = before.service_id if isinstance(before, Task) else before.id
             node_id = before.node_id if isinstance(before, Task) else before.id
             if service_id not in self.services and not self._tasks.ids(SERVICE, service_id):
-                self._changed_services.forget(service_id)
+                self._changed_services.discard(service_id)
             if node_id not in self.nodes and not self._tasks.ids(NODE, node_id):
-                self._changed_nodes.forget(node_id)
+                self._changed_nodes.discard(node_id)
 
     def put(self, item: Stored) -> None:
         """Add an object, or replace the one with its id."""
         before = self._replace(item.id, item, type(item))
         if isinstance(item, Task) and isinstance(before, Task) and before.node_id not in ("", item.node_id):
             raise RuntimeError(f"task {item.id} may not move from node {before.node_id} to {item.node_id}")
-        self._note(before, item)
+        self._mark_dirty(before, item)
 
     def delete(self, item: Stored) -> None:
-        """Forget an object. The tasks of a service or node stay until they are reaped.
+        """Delete an object. The tasks of a service or node remain until they are reaped.
 
-        If this is undone, it comes back as the youngest. Every manager refuses the same batch, so all agree.
+        A rollback reinserts the object last. Every manager rejects the same batch, so the order stays the same on all.
         """
         self._replace(item.id, None, type(item))
-        self._note(item, None)
+        self._mark_dirty(item, None)
 
-    def _note(self, before: Stored | None, after: Stored | None) -> None:
-        """Note whom the latest write concerns."""
+    def _mark_dirty(self, before: Stored | None, after: Stored | None) -> None:
+        """Mark the services and nodes that a write affects as dirty."""
         item = before if after is None else after
         if isinstance(item, Task):
             self._changed_services.mark(item.service_id, self.mutations)
@@ -216,15 +215,15 @@ class ClusterState(ClusterObjects):
         elif isinstance(item, Node):
             self._changed_nodes.mark(item.id, self.mutations)
             if after is None:
-                # Its addresses are free for any service.
+                # The node's addresses are now available to any service.
                 self.changed_for_all_services = self.mutations
             elif not same_but(before, after, "gateways", "attachment_ranges", *STAMPS):
-                on_it = (task.service_id for task in self.tasks_on_node(item.id))
-                for service_id in (*on_it, *self._services.ids(CASE, EVERYWHERE)):
+                service_ids = (task.service_id for task in self.tasks_on_node(item.id))
+                for service_id in (*service_ids, *self._services.ids(CONDITION, GLOBAL)):
                     self._changed_services.mark(service_id, self.mutations)
         elif isinstance(item, Network):
-            is_everywhere = item.ingress or item.attachable
-            if is_everywhere and not same_but(before, after, "last_address", *STAMPS):
+            is_on_all_nodes = item.ingress or item.attachable
+            if is_on_all_nodes and not same_but(before, after, "last_address", *STAMPS):
                 self.changed_for_all_services = self.mutations
 
     def _replace(self, item_id: str, after: Stored | None, kind: type[Stored]) -> Stored | None:
@@ -232,23 +231,23 @@ class ClusterState(ClusterObjects):
             raise RuntimeError("the state is written inside a transaction only")
         self.mutations += 1
         table = self._tables[kind]
-        before: Stored | None = self._exchange(table, item_id, after)
-        self._undo.append(lambda: self._exchange(table, item_id, before))
+        before: Stored | None = self._swap(table, item_id, after)
+        self._undo.append(lambda: self._swap(table, item_id, before))
         first, _ = self._written.get(item_id, (before, None))
         self._written[item_id] = (first, after)
         return before
 
-    def _exchange(self, table: Table[Item], item_id: str, after: Item | None) -> Item | None:
+    def _swap(self, table: Table[Item], item_id: str, after: Item | None) -> Item | None:
         before = table.replace(item_id, after)
         for derived in self._derived.values():
-            derived.follow(before, after)
-        if self._below is not None:
-            self._drafted.append((before, after))
+            derived.on_write(before, after)
+        if self._parent is not None:
+            self._draft_writes.append((before, after))
         return before
 
 
 class Change(Struct):
-    """What the handlers of one batch share: the state to change, with the batch's version and time."""
+    """The context of one batch's handlers: the state to modify, and the batch's version and time."""
 
     state: ClusterState
     at: float
@@ -261,7 +260,7 @@ class Change(Struct):
         self.state.put(replace(item, **fields, version=self.index, updated_at=self.at))
 
     def touch_network(self) -> int:
-        """Note that some node's data plane must change. Returns the revision that contains the change.
+        """Record a change to some node's data plane. Returns the revision that contains the change.
 
         All changes of a batch share one revision, so a node that drops the old endpoint has the new one.
         """

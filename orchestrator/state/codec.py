@@ -1,7 +1,7 @@
-"""The state, batches and session messages as bytes, and back.
+"""Serializes the state, batches and session messages.
 
-JSON by msgspec, typed by the objects' own classes. Members of a union carry their class's name, so old journals stay
-readable as long as the classes keep their names.
+The format is JSON, typed by msgspec from the objects' classes. Union members are tagged with their class name, so old
+journals stay readable as long as the classes keep their names.
 """
 
 from collections.abc import Mapping
@@ -28,8 +28,8 @@ _ACTIONS: Mapping[str, type[Action]] = {kind.__name__: kind for kind in HANDLERS
 _MESSAGES: Mapping[str, type] = {
     kind.__name__: kind for kind in get_args(session.AgentMessage | session.ManagerMessage)
 }
-CHANGES_MAX = 1000
-"""Encoded changes that are kept: more than agents may still be sent."""
+CACHE_SIZE = 1000
+"""Size of the cache of encoded changes: more than can be pending for agents."""
 
 _TABLES: Mapping[str, Any] = {
     "nodes": list[Node],
@@ -48,7 +48,7 @@ def encode_batch(batch: Batch) -> bytes:
 
 
 def decode_batch(data: bytes) -> Batch:
-    """The batch of `encode_batch`. Raises `ValueError` on anything else: `NotUnderstood` on one of a later version."""
+    """Inverse of `encode_batch`. Raises `ValueError` on invalid data, `NotUnderstood` on a newer version's batch."""
     raw = msgspec.json.decode(data)
     return Batch(at=raw["at"], actions=tuple(_decode_action(name, fields) for name, fields in raw["actions"]))
 
@@ -68,31 +68,31 @@ def encode_message(message: session.AgentMessage | session.ManagerMessage) -> by
 
 
 class MessageEncoder:
-    """`encode_message` for many agents: the changes of services and nodes that several are sent are encoded once."""
+    """`encode_message` with a cache: a service or node delta that goes to several agents is encoded once."""
 
     def __init__(self) -> None:
         self._encoded: dict[int, tuple[object, msgspec.Raw]] = {}
-        """By `id` of the change, which is kept beside it so that no other object gets that id."""
+        """Keyed by `id(change)`. The entry references the change, so that its id cannot be reused."""
 
     def encode(self, message: session.ManagerMessage) -> bytes:
-        """The message as bytes, as `encode_message` has it."""
+        """Return the same bytes as `encode_message`."""
         if isinstance(message, session.Difference) and (message.services or message.nodes):
-            services: Any = tuple(map(self._once, message.services))
-            nodes: Any = self._once(message.nodes) if message.nodes else None
+            services: Any = tuple(map(self._encode_cached, message.services))
+            nodes: Any = self._encode_cached(message.nodes) if message.nodes else None
             message = replace(message, services=services, nodes=nodes)
         return encode_message(message)
 
-    def _once(self, change: object) -> msgspec.Raw:
-        known = self._encoded.get(id(change))
-        if known is None:
-            if len(self._encoded) >= CHANGES_MAX:
+    def _encode_cached(self, change: object) -> msgspec.Raw:
+        cached = self._encoded.get(id(change))
+        if cached is None:
+            if len(self._encoded) >= CACHE_SIZE:
                 del self._encoded[next(iter(self._encoded))]
-            known = self._encoded[id(change)] = (change, msgspec.Raw(msgspec.json.encode(change)))
-        return known[1]
+            cached = self._encoded[id(change)] = (change, msgspec.Raw(msgspec.json.encode(change)))
+        return cached[1]
 
 
 def decode_message(data: bytes | str) -> Any:
-    """The session message of `encode_message`. Raises `ValueError` on anything else."""
+    """Inverse of `encode_message`. Raises `ValueError` on invalid data."""
     try:
         name, fields = msgspec.json.decode(data, type=tuple[str, msgspec.Raw])
         if name not in _MESSAGES:
@@ -103,10 +103,10 @@ def decode_message(data: bytes | str) -> Any:
 
 
 def encode_state(state: ClusterState) -> bytes:
-    """A snapshot. Order is kept: iteration order is part of the state."""
+    """Encode a snapshot. It preserves iteration order, which is part of the state."""
     return msgspec.json.encode(
         {
-            # Versions that know no levels ignore this, and share only states of the first.
+            # Versions without feature levels ignore this key; they only ever receive first-level snapshots.
             "level": state.level,
             "index": state.index,
             "network_revision": state.network_revision,
@@ -119,9 +119,9 @@ def encode_state(state: ClusterState) -> bytes:
 
 
 def decode_state(data: bytes) -> ClusterState:
-    """The state of `encode_state`, indexes rebuilt.
+    """Inverse of `encode_state`; rebuilds the indexes.
 
-    Raises `ValueError` on a damaged snapshot, and `NotUnderstood` on one of a later version.
+    Raises `ValueError` on a corrupt snapshot, and `NotUnderstood` on a newer version's snapshot.
     """
     # Snapshots of versions without secrets and configs lack both tables.
     raw = {"secrets": [], "configs": [], **msgspec.json.decode(data)}
@@ -136,7 +136,7 @@ def decode_state(data: bytes) -> ClusterState:
         state.level = level
         state.index = raw["index"]
         state.network_revision = raw["network_revision"]
-        # Older snapshots lack both. No withdrawal is later than the latest change.
+        # Older snapshots lack both keys. The network revision is an upper bound for the withdrawn revision.
         state.withdrawn_revision = raw.get("withdrawn_revision", state.network_revision)
         state.digest = raw.get("digest", "")
     return state

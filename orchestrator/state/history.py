@@ -1,4 +1,4 @@
-"""What a manager has applied: the latest changes, for clients that follow events, and a hash over everything."""
+"""A replica's record of applied batches: recent changes for the event stream, and a hash chain over all."""
 
 from collections.abc import Iterable
 from hashlib import blake2b
@@ -13,29 +13,29 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import Service
 
 DIGEST_BYTES = 16
-"""Enough to find mistakes, though not forgeries."""
-LENGTH = 1024
-"""Changes kept. Docker keeps 256 events, of one node's containers and of the swarm together."""
+"""Enough to detect divergence, but not tampering."""
+HISTORY_LENGTH = 1024
+"""The number of changes retained. Docker retains 256 events, for a node's containers and the swarm together."""
 
 Followed = Node | Service | Network | Secret | ConfigObject
-"""Objects whose changes are events. Those of tasks are not, as in Docker."""
+"""Objects whose changes generate events. As in Docker, task changes do not."""
 
 
 class Changed(Struct, frozen=True):
     """One object before and after one batch."""
 
     number: int
-    """Raised by 1 with every change of this manager's replica."""
+    """Sequence number, local to this replica."""
     at: float
     """The batch's time, seconds since the epoch."""
     before: Followed | None
-    """None: it was created."""
+    """None if the object was created."""
     after: Followed | None
-    """None: it was removed."""
+    """None if the object was removed."""
 
 
-def without_content(item: Followed | None) -> Followed | None:
-    """The item as it is kept here. No event tells what a file had in it, and a thousand files may have a gigabyte."""
+def without_payload(item: Followed | None) -> Followed | None:
+    """Strip a secret's or config's payload: events never include it, and a thousand payloads may take a gigabyte."""
     if isinstance(item, Secret):
         return replace(item, sealed=b"")
     return replace(item, data=b"") if isinstance(item, ConfigObject) else item
@@ -44,11 +44,10 @@ def without_content(item: Followed | None) -> Followed | None:
 def digest_after(
     before: str, revisions: tuple[int, ...], cluster: object, written: Iterable[tuple[str, object]]
 ) -> str:
-    """The digest after one more batch. If managers differ in one entry, all their later digests differ.
+    """The digest after one more batch. If replicas diverge at one entry, all their later digests differ.
 
-    `written` are ids with the objects they hold now, None where one was removed; `cluster` is None when unchanged. The
-    hash is over the effect of a batch, not its bytes. So it shows a missing entry, and also a handler that does not do
-    the same on every manager.
+    `written` has (id, new object), with None for a removal; `cluster` is None if unchanged. The hash covers the batch's
+    effect instead of its bytes, so it detects a nondeterministic handler as well as a missing entry.
     """
     effect = msgspec.json.encode((before, revisions, cluster, list(written)))
     return blake2b(effect, digest_size=DIGEST_BYTES).hexdigest()

@@ -5,9 +5,9 @@ field, so the replicated state has a level. The leader raises it when every mana
 one (`raft/replica.py`), and until then nothing of that level is proposed. The level never decreases, and a manager that
 does not support it cannot join. etcd's cluster version works like this.
 
-To add an action, a field or an enum value to what is stored: name it in `SINCE` with the next level, and raise `LEVEL`
-to it. If a release already has that level, begin another one. Handlers and proposers check `ClusterState.level` before
-using it, as does a handler whose behaviour changes at a level.
+To add a stored action, field or enum value: list it in `SINCE` with the next level, and raise `LEVEL` to that level. If
+a release already has that level, start a new one. Handlers and proposers check `ClusterState.level` before using the
+addition, as does a handler whose behaviour changes at a level.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -20,9 +20,9 @@ from msgspec.structs import FieldInfo, fields
 from orchestrator.model.errors import FailedPrecondition
 
 FIRST_LEVEL = 1
-"""What a manager understands that does not say its level."""
+"""The level of a manager that does not report one."""
 LEVEL = 3
-"""The latest level that this version understands."""
+"""The highest level that this version supports."""
 
 SINCE: Mapping[str, int] = {
     "RaiseLevel": 2,
@@ -31,32 +31,32 @@ SINCE: Mapping[str, int] = {
     "NoteShutdown": 3,
     "Node.is_shutting_down": 3,
 }
-"""The level that brought a class ("RaiseLevel"), a field ("Service.labels") or a word ("ServiceMode=global").
+"""The level that added a class ("RaiseLevel"), a field ("Service.labels") or an enum value ("ServiceMode=global").
 
-What is not here is of the first level. A class stands for its fields. `tests/unit/state/test_levels.py` compares this
-with the classes.
+Unlisted names belong to the first level. A class entry covers its fields. `tests/unit/state/test_levels.py` checks this
+table against the classes.
 """
 
 
-STEADY_VERSIONS = 2
-"""The level from which on what the cluster notes by itself leaves the versions that users' changes must name."""
+STABLE_VERSIONS_LEVEL = 2
+"""From this level on, the orchestrator's own writes keep the object versions that user updates must match."""
 SHUTDOWNS = 3
-"""The level from which on managers move tasks away from a machine that shuts down."""
+"""From this level on, managers drain a node whose host is shutting down."""
 
 
 class NotUnderstood(ValueError):
-    """This version lacks something that the managers have committed; `str(error)` names it in a few words."""
+    """The managers have committed something that this version does not support; `str(error)` names it."""
 
 
 def check_level(level: int) -> None:
-    """Raise `NotUnderstood` if this version does not know all changes of that level."""
+    """Raise `NotUnderstood` if this version does not support the level."""
     if level > LEVEL:
         raise NotUnderstood(f"changes of level {level} (it supports levels up to {LEVEL})")
 
 
 def refuse_newer(actions: Iterable[object], level: int, since: Mapping[str, int] = SINCE) -> None:
-    """Raise `FailedPrecondition` if any of the actions has something that came after that level."""
-    newer = {name for name, came in since.items() if came > level}
+    """Raise `FailedPrecondition` if an action uses a feature that was added after `level`."""
+    newer = {name for name, added_in in since.items() if added_in > level}
     if not newer:
         return
     found = next((name for action in actions for name in _names_in(action) if name in newer), None)
@@ -65,7 +65,7 @@ def refuse_newer(actions: Iterable[object], level: int, since: Mapping[str, int]
 
 
 def _names_in(value: Any) -> Iterator[str]:
-    """The classes, words and fields that the value makes use of. A field with its default is not used."""
+    """The classes, enum values and fields that `value` uses. A field at its default counts as unused."""
     if isinstance(value, Enum):
         yield f"{type(value).__name__}={value.value}"
     elif isinstance(value, Struct):

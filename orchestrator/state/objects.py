@@ -13,36 +13,36 @@ from orchestrator.model.task import Task, TaskState
 from orchestrator.state.history import Followed
 from orchestrator.state.table import Item, Table
 
-SERVICE, NODE, NAME, PORT, CASE = "service", "node", "name", "port", "case"
-"""The indexes. `CASE` finds the few objects that need attention, by these keys:"""
-WAITING, RESTING, LEAVING, STOPPING = "waiting", "resting", "leaving", "stopping"
-UPDATING, EVERYWHERE = "updating", "everywhere"
-SHEDDING = "shedding"
+SERVICE, NODE, NAME, PORT, CONDITION = "service", "node", "name", "port", "condition"
+"""Index names. `CONDITION` indexes the few objects that need reconciling, under these keys:"""
+UNASSIGNED, DELAYED, WITHDRAWN, STOPPING = "waiting", "resting", "leaving", "stopping"
+UPDATING, GLOBAL = "updating", "everywhere"
+EVICTING = "shedding"
 
 Stored = Followed | Task
-"""What has a table."""
+"""The object types that have a table."""
 
 
 class ClusterObjects:
-    """The cluster's record, and its objects by id. Only `ClusterState` writes.
+    """The cluster object, and all other objects by id. Only `ClusterState` writes.
 
-    `node(id)` and the like raise `NotFound`.
+    Getters such as `node(id)` raise `NotFound`.
     """
 
     def __init__(self) -> None:
         self.cluster: Cluster | None = None
         self.mutations = 0
-        """Counts every write. What has changed is told since such a point in time."""
-        self._nodes: Table[Node] = Table(case=lambda node: (SHEDDING,) if node.sheds_tasks else ())
+        """A write counter, used as the logical clock for change tracking."""
+        self._nodes: Table[Node] = Table(condition=lambda node: (EVICTING,) if node.sheds_tasks else ())
         self._services: Table[Service] = Table(
             name=lambda service: (service.name,),
             port=lambda service: tuple(dict.fromkeys(port.key for port in service.held_ports)),
-            case=_cases_of_service,
+            condition=_service_conditions,
         )
         self._tasks: Table[Task] = Table(
             service=lambda task: (task.service_id,),
             node=lambda task: (task.node_id,) if task.node_id else (),
-            case=_cases_of_task,
+            condition=_task_conditions,
         )
         self._networks: Table[Network] = Table()
         self._secrets: Table[Secret] = Table()
@@ -93,14 +93,14 @@ class ClusterObjects:
 
     @property
     def settings(self) -> ClusterSpec:
-        """The cluster's settings; the defaults before it is founded."""
+        """The cluster's spec, or the defaults before the cluster is initialized."""
         return self.cluster.spec if self.cluster else ClusterSpec()
 
     def has_node_at(self, node_id: str, address: str, *, is_there: bool = False) -> bool:
-        """Whether the node has that address. A node that is not known yet may have any that no other node has.
+        """Whether the node may use the address: a known node only its own, an unknown node any unused one.
 
-        `is_there` says that a connection shows the node at that address. Then an unknown node may even have another's
-        address: a machine may have joined again under a new id, and a manager that was offline does not know yet.
+        `is_there` means that the node has connected from that address. An unknown node may then even use another node's
+        address: a host may have rejoined under a new id while this manager was offline.
         """
         known = self.nodes.get(node_id)
         if known is not None:
@@ -108,62 +108,61 @@ class ClusterObjects:
         return is_there or all(node.address != address for node in self.nodes.values())
 
     def service_named(self, name: str) -> Service | None:
-        """The service of that exact name."""
-        return next(iter(self._services.under(NAME, name)), None)
+        return next(iter(self._services.find(NAME, name)), None)
 
     def services_on_port(self, port_key: str) -> list[Service]:
         """The services that hold the published port ("80/tcp"): several may, in host mode."""
-        return self._services.under(PORT, port_key)
+        return self._services.find(PORT, port_key)
 
     @property
     def ingress(self) -> Network | None:
-        """The network that carries published ports."""
+        """The routing mesh's network."""
         return next((n for n in self.networks.values() if n.ingress and not n.removing), None)
 
     def network_named(self, name: str) -> Network | None:
-        """The network of that exact name that is not being removed."""
+        """The network with exactly this name, unless it is being removed."""
         return next((n for n in self.networks.values() if n.name == name and not n.removing), None)
 
     def is_on_named_network(self, task: Task) -> bool:
-        """Whether clients may have looked up the task by name: on any network but the mesh's own."""
+        """Whether clients may have resolved the task by DNS, which every network but ingress provides."""
         return any(not network.ingress for network in self.networks_of(task))
 
     def networks_of(self, task: Task) -> list[Network]:
-        """The networks the task is on."""
+        """The networks that the task is attached to."""
         ids = (attachment.network_id for attachment in task.attachments)
         return [self.networks[network_id] for network_id in ids if network_id in self.networks]
 
     def tasks_of_service(self, service_id: str) -> list[Task]:
-        """All tasks made for the service, oldest first, history included."""
-        return self._tasks.under(SERVICE, service_id)
+        """All tasks of the service, oldest first, history included."""
+        return self._tasks.find(SERVICE, service_id)
 
     def tasks_on_node(self, node_id: str) -> list[Task]:
         """All tasks of the node that were not removed yet, oldest assignment first."""
-        return self._tasks.under(NODE, node_id)
+        return self._tasks.find(NODE, node_id)
 
     def is_on_ready_node(self, task: Task) -> bool:
-        """Whether the task's node is up: else nobody is sent to it."""
+        """Whether the task's node is ready; otherwise the task receives no traffic."""
         node = self.nodes.get(task.node_id)
         return node is not None and node.is_ready
 
-    def has_tasks_in_hand(self, node_id: str) -> bool:
-        """Whether the node has yet to end any of its tasks."""
+    def has_active_tasks(self, node_id: str) -> bool:
+        """Whether the node has tasks that its agent has yet to stop."""
         return any(task.status.is_in_hand for task in self.tasks_on_node(node_id))
 
     @property
-    def waiting_tasks(self) -> list[Task]:
-        """Tasks without a node yet: new or pending, in the order they came."""
-        return self._tasks.under(CASE, WAITING)
+    def unassigned_tasks(self) -> list[Task]:
+        """Unassigned tasks (NEW or PENDING), oldest first."""
+        return self._tasks.find(CONDITION, UNASSIGNED)
 
     @property
     def leaving_tasks(self) -> list[Task]:
-        """Tasks whose endpoint is withdrawing or draining, in the order they left."""
-        return self._tasks.under(CASE, LEAVING)
+        """Tasks whose endpoint is withdrawing or draining, in order of withdrawal."""
+        return self._tasks.find(CONDITION, WITHDRAWN)
 
     @property
     def stopping_tasks(self) -> list[Task]:
-        """Tasks whose endpoint is released, and which have not ended as far as known; in the order of their release."""
-        return self._tasks.under(CASE, STOPPING)
+        """Tasks whose endpoint is released but which are not reported as terminated, in order of release."""
+        return self._tasks.find(CONDITION, STOPPING)
 
     def nodes_with_tasks(self) -> Iterator[str]:
         """Ids of nodes that have tasks, including removed nodes."""
@@ -175,8 +174,8 @@ class ClusterObjects:
 
     @property
     def sheds_tasks(self) -> bool:
-        """Whether tasks must move from some node: it is drained or leaves."""
-        return bool(self._nodes.ids(CASE, SHEDDING))
+        """Whether any node is draining or leaving."""
+        return bool(self._nodes.ids(CONDITION, EVICTING))
 
     @property
     def managers(self) -> list[Node]:
@@ -189,7 +188,7 @@ class ClusterObjects:
 
     @property
     def latest_time(self) -> float:
-        """When the latest of its objects was written, seconds since the epoch by the leader's clock; 0 without any."""
+        """The time of the last write to any object, in seconds since the epoch by the leader's clock; 0 if empty."""
         return max((item.updated_at for table in self._tables.values() for item in table.items.values()), default=0.0)
 
     @property
@@ -211,24 +210,24 @@ def _get(table: Mapping[str, Item], item_id: str, kind: str) -> Item:
     return item
 
 
-def _cases_of_task(task: Task) -> tuple[str, ...]:
-    # Every write of a task asks this, mostly about a task that has none.
-    cases: tuple[str, ...] = ()
+def _task_conditions(task: Task) -> tuple[str, ...]:
+    # Hot path: this runs on every task write, and most tasks have no key.
+    conditions: tuple[str, ...] = ()
     if task.status.state <= TaskState.PENDING:
-        cases += (WAITING,)
+        conditions += (UNASSIGNED,)
     if task.not_before and task.desired_state is TaskState.READY:
-        cases += (RESTING,)
+        conditions += (DELAYED,)
     if task.endpoint.is_leaving:
-        cases += (LEAVING,)
+        conditions += (WITHDRAWN,)
     elif task.is_released and task.status.is_up:
-        cases += (STOPPING,)
-    return cases
+        conditions += (STOPPING,)
+    return conditions
 
 
-def _cases_of_service(service: Service) -> tuple[str, ...]:
+def _service_conditions(service: Service) -> tuple[str, ...]:
     status = service.update_status
-    cases = (
+    conditions = (
         (UPDATING, status is not None and status.state.is_active),
-        (EVERYWHERE, service.spec.mode in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB)),
+        (GLOBAL, service.spec.mode in (ServiceMode.GLOBAL, ServiceMode.GLOBAL_JOB)),
     )
-    return tuple(case for case, is_so in cases if is_so)
+    return tuple(condition for condition, applies in conditions if applies)

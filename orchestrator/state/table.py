@@ -1,4 +1,4 @@
-"""A table of frozen objects by id. Its indexes follow every change, including rollbacks."""
+"""A table of immutable objects by id. Its indexes track every change, including rollbacks."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Generic, Protocol, TypeVar
@@ -11,21 +11,21 @@ NO_IDS: Collection[str] = ()
 
 
 class Identified(Protocol):
-    """What a table holds."""
+    """An object that a table can hold."""
 
     @property
     def id(self) -> str:
-        """Unique in the cluster, and never used again."""
+        """Unique in the cluster, and never reused."""
 
 
 Item = TypeVar("Item", bound=Identified)
 
 
 class Table(Generic[Item]):
-    """Objects by id, in the order they were added.
+    """Objects by id, in insertion order.
 
-    An index groups their ids by the keys that each object has now. Keys, and the ids under a key, are in the order they
-    were added. A key without ids is removed.
+    A secondary index groups the ids by each object's current keys. Keys, and the ids under a key, are in insertion
+    order. A key without ids is removed.
     """
 
     def __init__(self, **keys_by_index: Callable[[Item], tuple[str, ...]]) -> None:
@@ -36,7 +36,7 @@ class Table(Generic[Item]):
         """Ids of the objects that have that key in that index."""
         return self._indexes[index].ids.get(key) or NO_IDS
 
-    def under(self, index: str, key: str) -> list[Item]:
+    def find(self, index: str, key: str) -> list[Item]:
         """The objects that have that key in that index."""
         return [self.items[item_id] for item_id in self.ids(index, key)]
 
@@ -44,9 +44,9 @@ class Table(Generic[Item]):
         return iter(self._indexes[index].ids)
 
     def replace(self, item_id: str, after: Item | None) -> Item | None:
-        """Replace the object of that id by `after`, or remove it (None). Returns the object that was there, or None.
+        """Replace the object with `after`, or delete it if `after` is None. Returns the previous object, or None.
 
-        To undo it, replace again with what was returned. An object that had been removed is then the youngest.
+        To roll back, call this again with the returned value. A deleted object is then reinserted last.
         """
         before = self.items.get(item_id)
         if after is not None:
@@ -54,11 +54,11 @@ class Table(Generic[Item]):
         elif before is not None:
             del self.items[item_id]
         for index in self._indexes.values():
-            index.follow(item_id, before, after)
+            index.on_write(item_id, before, after)
         return before
 
     def draft(self) -> "Table[Item]":
-        """A table to try changes on. It costs nothing to make, and holds until this one changes."""
+        """A copy-on-write copy. It takes constant time to create, and is valid until this table changes."""
         draft: Table[Item] = Table()
         draft.items = Layer(self.items)
         draft._indexes = {name: index.draft() for name, index in self._indexes.items()}
@@ -69,7 +69,7 @@ class _Index(Struct, Generic[Item]):
     keys_of: Callable[[Item], tuple[str, ...]]
     ids: Ordered[Ordered[None]] = field(default_factory=dict)
 
-    def follow(self, item_id: str, before: Item | None, after: Item | None) -> None:
+    def on_write(self, item_id: str, before: Item | None, after: Item | None) -> None:
         old = self.keys_of(before) if before is not None else ()
         new = self.keys_of(after) if after is not None else ()
         if old == new:
@@ -91,31 +91,30 @@ class _Index(Struct, Generic[Item]):
 
 
 class RecentChanges:
-    """Ids with the latest write that concerned them, as a count of writes. The latest come last.
+    """A dirty set: ids with the write counter of their last change, most recent last.
 
-    This is a manager's own memory of what to look at again. Undone writes stay here: to look at something without need
-    costs time, never correctness.
+    It is not replicated, and a rollback does not clear its marks: a spurious mark costs time, never correctness.
     """
 
     def __init__(self) -> None:
         self._writes: Ordered[int] = {}
 
     def mark(self, item_id: str, writes: int) -> None:
-        self.forget(item_id)
+        self.discard(item_id)
         self._writes[item_id] = writes
 
-    def forget(self, item_id: str) -> None:
+    def discard(self, item_id: str) -> None:
         self._writes.pop(item_id, None)
 
     def since(self, writes: int) -> Iterator[str]:
-        """The ids that later writes concerned, the latest first."""
+        """The ids that were marked after `writes`, most recent first."""
         for item_id in reversed(self._writes):
             if self._writes[item_id] <= writes:
                 return
             yield item_id
 
     def draft(self) -> "RecentChanges":
-        """A memory to go on with in a draft of the state. It holds until this one changes."""
+        """A copy-on-write copy for a draft of the state, valid until this set changes."""
         draft = RecentChanges()
         draft._writes = Layer(self._writes)
         return draft

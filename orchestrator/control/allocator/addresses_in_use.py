@@ -35,7 +35,7 @@ class AddressesInUse:
         """The network's addresses with this use, each with its reference count."""
         return self._holders.get(_group(network_id, use)) or {}
 
-    def follow(self, before: Identified | None, after: Identified | None) -> None:
+    def on_write(self, before: Identified | None, after: Identified | None) -> None:
         if isinstance(after, Task) and isinstance(before, Task) and _holds_the_same(before, after):
             return
         held, holds = list(_held(before)), list(_held(after))
@@ -52,8 +52,8 @@ class AddressesInUse:
             if not holders:
                 del self._holders[group]
 
-    def catch_up(self, state: ClusterObjects) -> None:
-        """A no-op: `follow` defers no work."""
+    def refresh(self, state: ClusterObjects) -> None:
+        """A no-op: `on_write` defers no work."""
 
     def draft(self) -> Self:
         draft = type(self)()

@@ -56,7 +56,7 @@ def reconcile(situation: Situation) -> Plan:
                 if not found:
                     wake_at = situation.now + RETRY_S
     if not actions:
-        for task in state.waiting_tasks:
+        for task in state.unassigned_tasks:
             if task.status.state is TaskState.NEW and task.is_wanted:
                 actions.extend(_allocate_task(pools, task))
     return Plan(tuple(actions), wake_at) if actions or wake_at is not None else NOTHING

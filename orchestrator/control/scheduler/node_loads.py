@@ -35,7 +35,7 @@ class NodeLoads:
         self.mutations = 0
         """An upper bound for `ClusterState.mutations` at the last change of any load."""
 
-    def follow(self, before: Identified | None, after: Identified | None) -> None:
+    def on_write(self, before: Identified | None, after: Identified | None) -> None:
         item = after if after is not None else before
         if isinstance(item, Task):
             if item.node_id in self._loads:
@@ -58,7 +58,7 @@ class NodeLoads:
         draft._changed, draft._joined, draft.mutations = dict(self._changed), self._joined, self.mutations
         return draft
 
-    def catch_up(self, state: ClusterObjects) -> None:
+    def refresh(self, state: ClusterObjects) -> None:
         """Recompute the loads of the changed nodes."""
         has_changed = self._has_membership_changed
         for node_id in self._changed:

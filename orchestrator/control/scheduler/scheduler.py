@@ -18,7 +18,7 @@ from orchestrator.state.actions import Action, AssignTask, ExplainPending
 def reconcile(situation: Situation) -> Plan:
     """Assign pending tasks."""
     state = situation.state
-    pending = [task for task in state.waiting_tasks if task.status.state is TaskState.PENDING and task.is_wanted]
+    pending = [task for task in state.unassigned_tasks if task.status.state is TaskState.PENDING and task.is_wanted]
     if not pending:
         return NOTHING
     loads = state.derived(NodeLoads)

@@ -1,6 +1,6 @@
-"""Everything that the managers store, by name: classes, their fields, and the words of enumerations.
+"""The names in the stored state: classes, their fields, and enum values.
 
-Run by itself, it prints the names, one a line: so it shows what an earlier version stores.
+As a script, it prints one name per line, which shows what an earlier version stores.
 """
 
 import enum
@@ -16,7 +16,7 @@ from orchestrator.state.apply import HANDLERS
 
 
 def stored_names() -> set[str]:
-    """As `orchestrator.state.levels.SINCE` writes them."""
+    """The names in the format of `orchestrator.state.levels.SINCE`."""
     objects = (getattr(cluster_state, name) for name in vars(cluster_state) if not name.startswith("_"))
     tables = [kind for kind in objects if _is_object(kind) and kind.__module__.startswith("orchestrator.model")]
     seen: set[Any] = set()
@@ -34,7 +34,7 @@ def _names_of(kind: Any, seen: set[Any]) -> Iterator[str]:
         return
     seen.add(kind)
     if issubclass(kind, enum.Enum):
-        yield from (f"{kind.__name__}={word.value}" for word in kind)
+        yield from (f"{kind.__name__}={member.value}" for member in kind)
     elif _is_object(kind):
         yield kind.__name__
         types = get_type_hints(kind)

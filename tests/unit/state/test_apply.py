@@ -1,4 +1,4 @@
-"""What committed actions do, and which are refused."""
+"""The effects of committed actions, and which actions are rejected."""
 
 import pytest
 
@@ -47,7 +47,7 @@ def a_scene() -> Scene:
     return scene
 
 
-def test_a_batch_is_whole_or_nothing() -> None:
+def test_a_batch_is_atomic() -> None:
     scene = a_scene()
     before = (scene.state.index, dict(scene.state.services), dict(scene.state.nodes))
     with pytest.raises(AlreadyExists):
@@ -60,7 +60,7 @@ def test_a_batch_is_whole_or_nothing() -> None:
     assert (scene.state.index, dict(scene.state.services), dict(scene.state.nodes)) == before
 
 
-def test_a_task_serves_when_it_runs_and_that_is_a_new_revision() -> None:
+def test_a_running_task_starts_serving_in_a_new_network_revision() -> None:
     scene = a_scene()
     before = scene.state.network_revision
     task = a_task_running(scene, "web-id", "n1")
@@ -69,7 +69,7 @@ def test_a_task_serves_when_it_runs_and_that_is_a_new_revision() -> None:
     assert scene.state.network_revision > before
 
 
-def test_revisions_that_lost_managers_made_are_left_out() -> None:
+def test_revisions_can_be_skipped() -> None:
     scene = a_scene()
     before, indices = scene.state.network_revision, {node.id: node.version for node in scene.state.nodes.values()}
     scene.apply(LeapRevisions(1000), SetNodeState("n1", NodeState.DOWN))
@@ -94,14 +94,14 @@ def test_a_stop_is_withheld_until_the_endpoint_is_released() -> None:
     assert scene.state.task(task.id).ordered_state is TaskState.SHUTDOWN
 
 
-def test_a_task_nobody_was_sent_to_stops_at_once() -> None:
+def test_a_task_that_never_served_stops_immediately() -> None:
     scene = a_scene()
     scene.apply(CreateTask(new_task(scene.state.service("web-id"), 1, lambda: "t1")))
     scene.apply(SetDesiredState("t1", TaskState.SHUTDOWN))
     assert scene.state.task("t1").ordered_state is TaskState.SHUTDOWN
 
 
-def test_a_task_that_was_told_to_stop_never_joins_the_balancers() -> None:
+def test_a_task_that_is_shutting_down_never_starts_serving() -> None:
     scene = a_scene()
     task = new_task(scene.state.service("web-id"), 1, lambda: "t1")
     scene.apply(
@@ -111,7 +111,7 @@ def test_a_task_that_was_told_to_stop_never_joins_the_balancers() -> None:
     assert scene.state.task("t1").endpoint is EndpointState.RELEASED
 
 
-def test_a_task_that_ends_leaves_the_balancers_at_once() -> None:
+def test_a_terminated_task_is_released_immediately() -> None:
     scene = a_scene()
     task = a_task_running(scene, "web-id", "n1")
     revision = scene.state.network_revision
@@ -120,7 +120,7 @@ def test_a_task_that_ends_leaves_the_balancers_at_once() -> None:
     assert scene.state.network_revision > revision
 
 
-def test_a_task_that_fails_by_its_health_is_withdrawn_like_one_that_is_stopped() -> None:
+def test_an_unhealthy_task_is_withdrawn_like_a_stopped_one() -> None:
     scene = a_scene()
     task = a_task_running(scene, "web-id", "n1")
     scene.report(task.id, TaskState.FAILED, still_runs=True)
@@ -134,7 +134,7 @@ def test_a_task_that_fails_by_its_health_is_withdrawn_like_one_that_is_stopped()
     scene.apply(RemoveTask(task.id))
 
 
-def test_a_task_that_fails_by_its_health_while_it_drains_goes_on_draining() -> None:
+def test_a_task_that_turns_unhealthy_while_draining_keeps_draining() -> None:
     scene = a_scene()
     task = a_task_running(scene, "web-id", "n1")
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
@@ -145,7 +145,7 @@ def test_a_task_that_fails_by_its_health_while_it_drains_goes_on_draining() -> N
     assert scene.state.task(task.id).is_gone
 
 
-def test_what_is_wanted_is_never_lowered() -> None:
+def test_the_desired_state_is_monotonic() -> None:
     scene = a_scene()
     task = a_task_running(scene, "web-id", "n1")
     scene.apply(SetDesiredState(task.id, TaskState.REMOVE))
@@ -167,7 +167,7 @@ def test_a_changed_template_starts_an_update_and_a_scale_does_not() -> None:
     assert updated.update_status.state is UpdateState.UPDATING
 
 
-def test_a_template_that_spells_the_defaults_out_is_no_other() -> None:
+def test_explicit_defaults_do_not_change_the_template() -> None:
     scene = a_scene()
     service = scene.state.service("web-id")
     scene.apply(UpdateService(service.id, service.version, replace(with_defaults(service.spec), replicas=10)))
@@ -175,7 +175,7 @@ def test_a_template_that_spells_the_defaults_out_is_no_other() -> None:
     assert (scaled.spec_version, scaled.update_status) == (service.spec_version, None)
 
 
-def test_what_an_image_is_fetched_with_is_no_part_of_the_template() -> None:
+def test_registry_credentials_do_not_change_the_template() -> None:
     scene = a_scene()
     service = scene.state.service("web-id")
     container = replace(service.spec.task.container, registry_auth="token")
@@ -185,7 +185,7 @@ def test_what_an_image_is_fetched_with_is_no_part_of_the_template() -> None:
     assert scene.state.service("web-id").spec.task.container.registry_auth == "token"
 
 
-def test_a_rollback_restores_the_version_its_tasks_were_made_from() -> None:
+def test_a_rollback_restores_the_previous_spec_version() -> None:
     scene = a_scene()
     a_task_running(scene, "web-id", "n1")
     service = scene.state.service("web-id")
@@ -196,7 +196,7 @@ def test_a_rollback_restores_the_version_its_tasks_were_made_from() -> None:
     assert rolled_back.previous_spec is None
 
 
-def test_the_updater_is_refused_when_the_user_was_quicker() -> None:
+def test_a_stale_action_of_the_updater_is_rejected() -> None:
     scene = a_scene()
     service = scene.state.service("web-id")
     scene.apply(UpdateService(service.id, service.version, a_spec(image="web:2")))
@@ -208,8 +208,8 @@ def test_the_updater_is_refused_when_the_user_was_quicker() -> None:
 
 
 @pytest.mark.parametrize("level", [FIRST_LEVEL, LEVEL])
-def test_what_the_cluster_notes_of_a_service_makes_no_update_late(level: int) -> None:
-    """Docker's CLI asks once, and would be told "update out of sequence". Earlier managers refuse it, so all must."""
+def test_orchestrator_writes_do_not_conflict_with_a_user_update(level: int) -> None:
+    """Docker's CLI does not retry on "update out of sequence". At the first level, all managers must still reject."""
     scene = a_scene()
     scene.state.level = level
     a_task_running(scene, "web-id", "n1")
@@ -229,13 +229,13 @@ def test_what_the_cluster_notes_of_a_service_makes_no_update_late(level: int) ->
         scene.apply(update)
 
 
-def test_the_progress_of_an_update_that_was_asked_for_anew_is_refused() -> None:
+def test_the_status_of_a_superseded_update_is_rejected() -> None:
     scene = a_scene()
     a_task_running(scene, "web-id", "n1")
-    wish = a_spec(image="web:2")
+    spec = a_spec(image="web:2")
     for _ in range(2):
         scene.now += 1.0
-        scene.apply(UpdateService("web-id", scene.state.service("web-id").version, wish))
+        scene.apply(UpdateService("web-id", scene.state.service("web-id").version, spec))
     service = scene.state.service("web-id")
     assert service.update_status is not None
     paused = replace(service.update_status, state=UpdateState.PAUSED)
@@ -246,8 +246,8 @@ def test_the_progress_of_an_update_that_was_asked_for_anew_is_refused() -> None:
         scene.apply(SetUpdateStatus("web-id", service.spec_version, paused))
 
 
-def test_a_task_of_a_spec_that_was_just_replaced_is_refused() -> None:
-    """Found by simulation: it would have been outdated for ever."""
+def test_a_task_with_a_superseded_spec_is_rejected() -> None:
+    """Found by simulation: the task would have stayed outdated permanently."""
     scene = a_scene()
     service = scene.state.service("web-id")
     late = CreateTask(new_task(service, 1, lambda: "t1"))
@@ -275,7 +275,7 @@ def test_a_task_of_a_spec_that_was_just_replaced_is_refused() -> None:
         (RemoveNode("n1"), FailedPrecondition, "node n1 is not down and can't be removed"),
     ],
 )
-def test_refusals(action: object, error: type[ClusterError], message: str) -> None:
+def test_invalid_actions_are_rejected(action: object, error: type[ClusterError], message: str) -> None:
     scene = a_scene()
     scene.apply(CreateTask(new_task(scene.state.service("web-id"), 1, lambda: "t1")))
     with pytest.raises(error) as refusal:
@@ -290,7 +290,7 @@ def test_a_port_is_published_once() -> None:
         scene.create(a_spec("second", ports=(PortConfig(81, 8080),)))
 
 
-def test_an_update_holds_its_new_port_from_its_commit_on_and_the_old_one_is_free() -> None:
+def test_an_update_claims_its_new_port_and_releases_the_old_one_on_commit() -> None:
     scene = a_scene()
     web = scene.create(a_spec("shop", ports=(PortConfig(80, 8080),)))
     scene.apply(AllocateService(web.id, web.spec.ports))
@@ -301,7 +301,7 @@ def test_an_update_holds_its_new_port_from_its_commit_on_and_the_old_one_is_free
     scene.create(a_spec("other", ports=(PortConfig(80, 8080),)))
 
 
-def test_a_port_that_was_given_is_held_while_the_spec_leaves_it_open() -> None:
+def test_a_dynamic_port_is_held_while_the_spec_requests_one() -> None:
     scene = a_scene()
     web = scene.create(a_spec("shop", ports=(PortConfig(80), PortConfig(81, 8081))))
     scene.apply(AllocateService(web.id, (PortConfig(80, 30000), PortConfig(81, 8081))))
@@ -318,7 +318,7 @@ def test_a_manager_is_demoted_before_it_is_removed() -> None:
         scene.apply(RemoveNode("m1", force=True))
 
 
-def test_a_snapshot_is_the_state_again() -> None:
+def test_a_snapshot_round_trips() -> None:
     scene = a_scene()
     task = a_task_running(scene, "web-id", "n1")
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
@@ -328,7 +328,7 @@ def test_a_snapshot_is_the_state_again() -> None:
     assert again.tasks_on_node("n1") == scene.state.tasks_on_node("n1")
 
 
-def test_a_draft_shares_nothing_that_changes() -> None:
+def test_writes_to_a_draft_do_not_affect_the_state() -> None:
     scene = a_scene()
     before = encode_state(scene.state)
     draft = scene.state.draft()
@@ -341,7 +341,7 @@ def test_a_draft_shares_nothing_that_changes() -> None:
     assert scene.state.tasks_on_node("n1") == []
 
 
-def test_the_latest_withdrawal_is_remembered_when_its_task_is_forgotten() -> None:
+def test_the_withdrawn_revision_survives_the_removal_of_its_task() -> None:
     scene = a_scene()
     task = a_task_running(scene, "web-id", "n1")
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
@@ -357,7 +357,7 @@ def test_the_latest_withdrawal_is_remembered_when_its_task_is_forgotten() -> Non
     assert scene.state.withdrawn_revision == withdrawn
 
 
-def test_a_removed_service_is_looked_at_until_its_last_task_is_gone() -> None:
+def test_a_removed_service_is_tracked_until_its_last_task_is_removed() -> None:
     scene = a_scene()
     task = a_task_running(scene, "web-id", "n1")
     scene.apply(RemoveService("web-id"))
@@ -370,7 +370,7 @@ def test_a_removed_service_is_looked_at_until_its_last_task_is_gone() -> None:
     assert "web-id" not in scene.state.services_changed_since(0)
 
 
-def test_a_removed_node_is_looked_at_until_its_last_task_is_gone() -> None:
+def test_a_removed_node_is_tracked_until_its_last_task_is_removed() -> None:
     scene = a_scene()
     task = a_task_running(scene, "web-id", "n1")
     scene.apply(RemoveNode("n1", force=True))
@@ -380,7 +380,7 @@ def test_a_removed_node_is_looked_at_until_its_last_task_is_gone() -> None:
     assert "n1" not in scene.state.nodes_changed_since(0)
 
 
-def test_a_changed_node_concerns_the_services_on_it_and_those_that_run_everywhere() -> None:
+def test_a_node_change_marks_its_services_and_all_global_services() -> None:
     scene = a_scene()
     scene.create(a_spec("elsewhere"))
     scene.create(a_spec("agent", mode=ServiceMode.GLOBAL))

@@ -1,12 +1,12 @@
-"""What a manager remembers of the latest changes."""
+"""A replica's history of recent changes."""
 
 from orchestrator.model.files import ConfigObject, Secret
 from orchestrator.state.actions import CreateConfig, CreateSecret, RemoveConfig, RemoveSecret
 from tests.builders import Scene
 
 
-def test_the_content_of_removed_files_is_not_remembered() -> None:
-    """A thousand of them would take a gigabyte."""
+def test_the_history_omits_secret_and_config_payloads() -> None:
+    """A thousand payloads could take a gigabyte."""
     scene = Scene([])
     scene.apply(CreateConfig(ConfigObject("c", "notice", b"beware of the dog")))
     scene.apply(CreateSecret(Secret("s", "key", b"sealed")))

@@ -16,12 +16,12 @@ def lamps() -> Table[Lamp]:
     return Table(room=lambda lamp: (lamp.room,) if lamp.room else (), case=lambda lamp: ("lit",) if lamp.lit else ())
 
 
-def test_an_index_follows_what_is_replaced_and_taken_out() -> None:
+def test_indexes_track_replacements_and_deletions() -> None:
     table = lamps()
     hall, attic = Lamp("a", "hall"), Lamp("b", "attic", lit=True)
     for lamp in (hall, attic):
         assert table.replace(lamp.id, lamp) is None
-    assert table.under("case", "lit") == [attic]
+    assert table.find("case", "lit") == [attic]
     assert table.replace("a", replace(hall, lit=True, room="attic")) == hall
     assert list(table.ids("case", "lit")) == ["b", "a"]
     assert list(table.keys("room")) == ["attic"]
@@ -38,7 +38,7 @@ _CHANGES = st.lists(
 
 
 @given(_CHANGES, _CHANGES)
-def test_replaced_once_more_with_what_was_there_all_is_as_before(
+def test_replacing_with_the_previous_values_rolls_back(
     first: list[tuple[str, Lamp | None]], then: list[tuple[str, Lamp | None]]
 ) -> None:
     table = lamps()
@@ -51,13 +51,13 @@ def test_replaced_once_more_with_what_was_there_all_is_as_before(
 
 
 @given(_CHANGES, _CHANGES)
-def test_a_draft_reads_like_a_changed_copy_and_leaves_the_table_as_it_was(
+def test_a_draft_reads_like_a_modified_copy_and_leaves_the_table_unchanged(
     first: list[tuple[str, Lamp | None]], then: list[tuple[str, Lamp | None]]
 ) -> None:
     table, copy = lamps(), lamps()
     _apply(table, first)
     _apply(copy, first)
-    unchanges = ordered(table)
+    original = ordered(table)
     draft = table.draft()
     assert ordered(draft) == ordered(copy)
     _apply(draft, then)
@@ -67,7 +67,7 @@ def test_a_draft_reads_like_a_changed_copy_and_leaves_the_table_as_it_was(
     _apply(again, first)
     _apply(copy, first)
     assert ordered(again) == ordered(copy)
-    assert ordered(table) == unchanges
+    assert ordered(table) == original
 
 
 def ordered(table: Table[Lamp]) -> object:
@@ -89,14 +89,14 @@ def contents(table: Table[Lamp]) -> object:
     return dict(table.items), indexes
 
 
-def test_what_has_changed_since_comes_latest_first() -> None:
+def test_recent_changes_are_listed_most_recent_first() -> None:
     changes = RecentChanges()
     for writes, item_id in enumerate(["a", "b", "a", "c"], start=1):
         changes.mark(item_id, writes)
     assert list(changes.since(1)) == ["c", "a", "b"]
     assert list(changes.since(2)) == ["c", "a"]
     draft = changes.draft()
-    draft.forget("c")
+    draft.discard("c")
     draft.mark("b", 5)
     assert list(draft.since(0)) == ["b", "a"]
     assert list(changes.since(0)) == ["c", "a", "b"]
