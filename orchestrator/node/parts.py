@@ -144,7 +144,7 @@ class NodeParts:
         from orchestrator.raft.tls_socket import PeerTls
         from orchestrator.raft.voters import Voters
 
-        must_leap = recovery.must_leap(self.raft_directory)
+        needs_revision_bump = recovery.needs_revision_bump(self.raft_directory)
         self.store = RaftStore(
             membership.address,
             self.raft_directory,
@@ -156,7 +156,7 @@ class NodeParts:
             self.store.start()
             self.store.subscribe(_ends_with(self.store))
             self.store.subscribe(self._follow_lock)
-            if must_leap:
+            if needs_revision_bump:
                 # Before a node can reach this manager: what nodes report of the revisions that it lacks must not count.
                 await self._lead_alone(self.store)
             raft = Voters(self.store)
@@ -189,13 +189,13 @@ class NodeParts:
             await store_waits.wait_leading_alone(store)
             index = store.state.index
             others = demotions_of_others(store.state.nodes.values(), own.node_id)
-            await store.propose((LeapRevisions(recovery.unheard_of(index) - index), *others))
+            await store.propose((LeapRevisions(recovery.next_unused(index) - index), *others))
         except Unavailable as error:
             kind = DamagedData if store.damage else OSError
             raise kind(f"this manager cannot become the only manager: {store.damage or error}") from error
         only = (membership.management_address,)
         await self._kept.renew(own, lambda before: replace(before, managers=only, raft_peers=()))
-        recovery.has_leapt(self.raft_directory)
+        recovery.mark_revision_bumped(self.raft_directory)
         logger.warning("this node is now the only manager: any other managers are now workers")
 
     async def stop_manager(self) -> None:

@@ -1,9 +1,9 @@
-"""Consensus: the replicated state over PySyncObj, which is imported nowhere else."""
+"""Raft consensus, built on PySyncObj. No other package imports PySyncObj."""
 
 import socket
 
-# PySyncObj replaces `inet_ntop` in the socket module by one for Windows, on every system.
-_genuine_inet_ntop = socket.inet_ntop
+# Importing PySyncObj replaces `socket.inet_ntop` with a Windows fallback, on every platform.
+_original_inet_ntop = socket.inet_ntop
 import pysyncobj  # noqa: E402, F401
 
-socket.inet_ntop = _genuine_inet_ntop
+socket.inet_ntop = _original_inet_ntop

@@ -7,49 +7,51 @@ from orchestrator.raft.named_sync_obj import Message, NamedSyncObj
 logger = logging.getLogger(__name__)
 
 _ENTRY_OVERHEAD = 64
-"""The most bytes that an entry takes in the journal besides its batch."""
-_ROOM_TO_LEAD_BYTES = 2**16
-"""A manager with less room on its disk counts as full: it is not asked to lead, nor counted on for new entries."""
+"""Upper bound of an entry's size in the journal, excluding its batch."""
+_LEADER_MIN_FREE_BYTES = 2**16
+"""A manager with less free space counts as full: it is no transfer target, and is not expected to store new entries."""
 
 
 class DiskSpace:
     def __init__(self, replica: NamedSyncObj) -> None:
         self._replica = replica
-        self._peer_has_room: dict[str, bool] = {}
-        """By each peer's last answer."""
+        self._peer_has_space: dict[str, bool] = {}
+        """Whether each peer has free space, from its last response."""
 
     @property
     def is_enough_to_lead(self) -> bool:
-        """Whether this manager's own disk has room for more than a few entries. It tells the leader so."""
-        return self._replica.journal.has_room(_ROOM_TO_LEAD_BYTES)
+        """Whether this manager's disk has space for more than a few entries. Its responses report this."""
+        return self._replica.journal.has_space(_LEADER_MIN_FREE_BYTES)
 
-    def hear(self, peer: str, answer: Message) -> None:
-        self._peer_has_room[peer] = answer["has_room"]
+    def on_response(self, peer: str, response: Message) -> None:
+        self._peer_has_space[peer] = response["has_room"]
 
     def is_enough_for(self, message: Message) -> bool:
-        """Whether this manager's disk has room for the entries of the leader's message."""
+        """Whether this manager's disk has space for the entries in the leader's message."""
         size = sum(len(command) + _ENTRY_OVERHEAD for command, _, _ in message.get("entries", ()))
-        return size == 0 or self._replica.journal.has_room(size)
+        return size == 0 or self._replica.journal.has_space(size)
 
-    def can_keep(self, size: int) -> bool:
-        """Whether this manager's disk, and those of a majority, have room for an entry of this size."""
+    def can_store(self, size: int) -> bool:
+        """Whether this manager's disk, and those of a quorum, have space for an entry of this size."""
         peers = self._replica.peer_ids
-        with_room = 1 + sum(self._peer_has_room.get(peer, True) for peer in peers)
-        return 2 * with_room > 1 + len(peers) and self._replica.journal.has_room(size + _ENTRY_OVERHEAD)
+        with_space = 1 + sum(self._peer_has_space.get(peer, True) for peer in peers)
+        return 2 * with_space > 1 + len(peers) and self._replica.journal.has_space(size + _ENTRY_OVERHEAD)
 
-    def make_way(self, size: int) -> None:
-        """As leader without room for such an entry: ask a follower with the whole log to lead, if a majority has room.
+    def transfer_leadership_if_full(self, size: int) -> None:
+        """On a leader without space for `size` bytes: transfer leadership to an up-to-date follower.
 
-        Without such a majority a successor could store nothing either, and a change of leaders takes room on every
-        disk.
+        This requires a quorum with free space. Otherwise the next leader could commit nothing either, and a leader
+        change uses space on every disk.
         """
-        member = self._replica
-        with_room = [peer for peer in member.peer_ids if self._peer_has_room.get(peer) and member.is_connected(peer)]
-        has_room = member.journal.has_room(max(size + _ENTRY_OVERHEAD, _ROOM_TO_LEAD_BYTES))
-        if has_room or 2 * len(with_room) <= 1 + len(member.peer_ids):
+        replica = self._replica
+        with_space = [
+            peer for peer in replica.peer_ids if self._peer_has_space.get(peer) and replica.is_connected(peer)
+        ]
+        has_space = replica.journal.has_space(max(size + _ENTRY_OVERHEAD, _LEADER_MIN_FREE_BYTES))
+        if has_space or 2 * len(with_space) <= 1 + len(replica.peer_ids):
             return
-        for peer in with_room:
-            if member.peer_status(peer, member.now).match_index == member.last_entry[1]:
+        for peer in with_space:
+            if replica.peer_status(peer, replica.now).match_index == replica.last_entry[1]:
                 logger.warning("raft: no space left on device, transferring leadership", extra={"peer": peer})
-                member.hand_over_to(peer)
+                replica.transfer_leadership_to(peer)
                 return

@@ -2,9 +2,8 @@
 
 Everything except writing files happens on the loop's thread. Messages and proposals are handled immediately.
 
-The replica has to tick while something is in progress, and when idle only for heartbeats, keepalives and elections.
-Most messages on an idle cluster are heartbeats and their responses. They change nothing, so there is nothing to do
-after them.
+The replica must tick while work is in progress. When idle, it ticks only for heartbeats, keepalives and elections. Most
+messages on an idle cluster are heartbeats and their responses, which change nothing and so need no tick.
 """
 
 import asyncio
@@ -29,13 +28,13 @@ from orchestrator.raft.transport import ManagerTransport
 logger = logging.getLogger(__name__)
 
 _FAILED_TICKS_MAX = 10
-_CLOSE_DEADLINE_S = 30.0
+_CLOSE_TIMEOUT_S = 30.0
 """How long a closing store waits for its disk, which may be busy."""
 _CLOSE_POLL_S = 0.01
-_ALONE_S = 1.0
-"""A sole manager has nobody to write to. It still looks whether the log is to be replaced by a snapshot."""
-_LATER_S = 0.001
-"""Timers are over when their time has passed, not when it has come."""
+_SINGLE_NODE_TICK_S = 1.0
+"""Tick period of a single manager, which sends no heartbeats but must still check whether to compact its log."""
+_TIMER_MARGIN_S = 0.001
+"""PySyncObj's timers expire strictly after their deadline."""
 
 
 class Driver:
@@ -47,9 +46,9 @@ class Driver:
         observe: Callable[[Replica], None],
         fail: Callable[[Exception], None],
     ) -> None:
-        """`options` are for the first start. What the files know of an earlier run takes precedence.
+        """`options` apply to the first start; state persisted by an earlier run takes precedence.
 
-        `observe` is called after every tick, and `fail` when too many have failed in a row.
+        `observe` is called after every tick, and `fail` after too many consecutive failed ticks.
         """
         self.replica: Replica | None = None
         """None before `start` and after `close`."""
@@ -61,12 +60,12 @@ class Driver:
         self._writers: tuple[Executor, ...] = ()
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = 0.0
-        """When the timer runs, in seconds of the replica's clock."""
+        """When the timer fires, on the replica's clock."""
         self._tick_requested = False
         self._failed_ticks = 0
 
     def start(self) -> None:
-        """Listen and take part. Raises `DamagedData` and `OSError`: see `RaftStore.start`."""
+        """Listen and start the replica. Raises `DamagedData` and `OSError`: see `RaftStore.start`."""
         file, known_peers = self._files.open()
         options = self._options
         if known_peers is not None:
@@ -75,10 +74,10 @@ class Driver:
         poller = EpollPoller()
         self.replica = self._make_replica(options, file, poller)
         self._poller = poller
-        asyncio.get_running_loop().add_reader(poller.fileno(), lambda: self._tick(is_needed=False))
+        asyncio.get_running_loop().add_reader(poller.fileno(), lambda: self._tick(force=False))
         self._tick()
-        begun = {"address": options.node_id, "peers": options.peers, "beginning": options.beginning.value}
-        logger.info("raft started", extra=begun)
+        context = {"address": options.node_id, "peers": options.peers, "beginning": options.beginning.value}
+        logger.info("raft started", extra=context)
 
     def _make_replica(self, options: ReplicaOptions, file: DurableJournal, poller: EpollPoller) -> Replica:
         transports: list[ManagerTransport] = []
@@ -87,9 +86,9 @@ class Driver:
             transports.append(options.transport(*arguments, poller=poller))
             return transports[-1]
 
-        # Each has its own thread: a snapshot may take long, and the log must not wait for it.
+        # The log and snapshots have one thread each: a snapshot may take long, and must not delay the log.
         self._writers = tuple(ThreadPoolExecutor(1, f"raft-{name}") for name in ("log", "snapshot"))
-        write_log, write_snapshot = (partial(self._write_beside, writer) for writer in self._writers)
+        write_log, write_snapshot = (partial(self._run_in_background, writer) for writer in self._writers)
         try:
             return Replica(
                 replace(
@@ -98,8 +97,8 @@ class Driver:
                     journal=BackgroundJournal(file, write_log),
                     dump=self._files.dump,
                     write_beside=write_snapshot,
-                    # A manager that acknowledged a change of the managers must not restart with the old list.
-                    before_release=lambda replica: self._files.keep_members(replica.peer_ids, replica.journal.also),
+                    # A manager that acknowledged a configuration change must not restart with the old members.
+                    before_release=lambda replica: self._files.save_members(replica.peer_ids, replica.journal.enqueue),
                 )
             )
         except SyncObjException as error:
@@ -110,7 +109,7 @@ class Driver:
             raise OSError(f"cannot listen on {options.node_id}") from error
 
     async def close(self) -> None:
-        """Stop taking part, and wait for the disk: the files must be complete before anybody opens them again."""
+        """Stop the replica and wait for pending writes: the files must be complete before they are reopened."""
         replica, poller = self.replica, self._poller
         if replica is None or poller is None:
             return
@@ -121,20 +120,20 @@ class Driver:
         replica.close()
         poller.close()
         with suppress(TimeoutError):
-            async with asyncio.timeout(_CLOSE_DEADLINE_S):
+            async with asyncio.timeout(_CLOSE_TIMEOUT_S):
                 while replica.journal.is_writing or (replica.snapshots is not None and replica.snapshots.is_writing):
                     await asyncio.sleep(_CLOSE_POLL_S)
         for writer in self._writers:
             writer.shutdown(wait=False)
 
     def request_tick(self) -> None:
-        """Tick soon, because there is something to do."""
+        """Schedule a tick for the next iteration of the event loop."""
         if not self._tick_requested:
             self._tick_requested = True
             asyncio.get_running_loop().call_soon(self._tick)
 
-    def _write_beside(self, writer: Executor, job: Job) -> None:
-        """Run the job in a thread. A tick then sees the result."""
+    def _run_in_background(self, writer: Executor, job: Job) -> None:
+        """Run the job in a thread, then request a tick to process its result."""
         loop = asyncio.get_running_loop()
 
         def work() -> None:
@@ -149,37 +148,37 @@ class Driver:
         self._timer = None
         self._tick()
 
-    def _tick(self, *, is_needed: bool = True) -> None:
-        """Handle what has come and what is due, and set the timer for what is due next.
+    def _tick(self, *, force: bool = True) -> None:
+        """Handle received messages and expired timers, then schedule the next tick.
 
-        `is_needed`: also if what has come changes nothing.
+        Without `force`, the tick is skipped if the received messages changed nothing.
         """
-        if is_needed:
+        if force:
             self._tick_requested = False
         replica, poller = self.replica, self._poller
         if replica is None or poller is None:
             return
         try:
             poller.dispatch()
-            if not is_needed:
-                replica.write_out()
-                if _is_at_rest(replica) and _due_at(replica) > replica.now:
-                    # A tick would change nothing, nor is anything due before the timer runs.
+            if not force:
+                replica.flush()
+                if _is_idle(replica) and _due_at(replica) > replica.now:
+                    # A tick would change nothing, and nothing is due before the timer fires.
                     self._observe(replica)
                     return
             replica.doTick(0.0)
             self._failed_ticks = 0
-        except Exception as error:  # noqa: BLE001 - whatever it is, it is logged, and counted against the store
-            self._tick_by(replica, replica.now + self._options.timing.tick_period)
+        except Exception as error:  # noqa: BLE001 - every error is logged, and counted
+            self._schedule_tick(replica, replica.now + self._options.timing.tick_period)
             self._on_failed_tick(error)
             return
         try:
             self._observe(replica)
         finally:
-            self._tick_by(replica, next_tick_at(replica))
+            self._schedule_tick(replica, next_tick_at(replica))
 
-    def _tick_by(self, replica: Replica, at: float) -> None:
-        """Let the timer run at that time, or a little earlier: under load, each tick moves the time away a little."""
+    def _schedule_tick(self, replica: Replica, at: float) -> None:
+        """Make the timer fire at `at` or slightly earlier: under load, every tick postpones the deadline slightly."""
         if self._timer is not None:
             if self._timer_at <= at < self._timer_at + self._options.timing.tick_period:
                 return
@@ -188,44 +187,44 @@ class Driver:
         self._timer = asyncio.get_running_loop().call_later(at - replica.now, self._on_timer)
 
     def _on_failed_tick(self, error: Exception) -> None:
-        # PySyncObj's own thread would log the error and go on. That helps when file descriptors are short. But a
+        # PySyncObj's own thread would log the error and continue, which helps when file descriptors run out. But a
         # manager whose journal fails acknowledges entries that it does not store, so it must stop soon.
         self._failed_ticks += 1
-        context = {"address": self._options.node_id, "in_a_row": self._failed_ticks}
+        context = {"address": self._options.node_id, "consecutive_failures": self._failed_ticks}
         logger.exception("raft tick failed", extra=context)
         if self._failed_ticks >= _FAILED_TICKS_MAX:
             self._fail(error)
 
 
 def next_tick_at(replica: Replica) -> float:
-    """When to tick if nothing comes until then, in seconds of `replica.now`, which is before it."""
+    """The time of the next tick if no message arrives first; always later than `replica.now`."""
     timing, now = replica.options.timing, replica.now
     soon = now + timing.tick_period
-    # A keepalive waits for a moment, to go out with the answer to a heartbeat.
-    due = _due_at(replica, patience=timing.heartbeat_period / 2)
-    # What is overdue after a tick waits for something that is not known here.
-    return due if due > now and (due < soon or _is_at_rest(replica)) else soon
+    # Keepalives are delayed briefly, so that they are sent together with a heartbeat response.
+    due = _due_at(replica, keepalive_delay=timing.heartbeat_period / 2)
+    # A timer that is still overdue after a tick is blocked on something unknown here, so poll.
+    return due if due > now and (due < soon or _is_idle(replica)) else soon
 
 
-def _due_at(replica: Replica, *, patience: float = 0.0) -> float:
+def _due_at(replica: Replica, *, keepalive_delay: float = 0.0) -> float:
     if not replica.transport.has_peers:
-        return replica.now + _ALONE_S
+        return replica.now + _SINGLE_NODE_TICK_S
     if replica.leads:
-        return replica.next_heartbeat() + _LATER_S
-    return min(replica.election_deadline + _LATER_S, float(replica.transport.keepalive_due) + patience)
+        return replica.next_heartbeat() + _TIMER_MARGIN_S
+    return min(replica.election_deadline + _TIMER_MARGIN_S, float(replica.transport.keepalive_due) + keepalive_delay)
 
 
-def _is_at_rest(replica: Replica) -> bool:
-    """Whether it has a leader, all connections, and everything that it knows of on its disk and applied."""
+def _is_idle(replica: Replica) -> bool:
+    """Whether the replica has a leader and all its connections, and its whole log is durable and applied."""
     snapshots = replica.snapshots
     return (
         replica.raftLastApplied == replica.commit_index == replica.last_entry[1]
         and replica.leader_node is not None
-        and not replica.durable_transport.is_holding
-        and replica.journal.is_settled
-        and replica.transport.is_complete
-        and not replica.reads.is_asking
+        and not replica.durable_transport.has_held_messages
+        and replica.journal.is_idle
+        and replica.transport.is_fully_connected
+        and not replica.reads.has_pending_reads
         and not replica.corruption.damage
-        and not replica.wants_snapshot()
-        and (snapshots is None or not (snapshots.is_writing or snapshots.is_written or snapshots.is_exchanging))
+        and not replica.is_snapshot_forced()
+        and (snapshots is None or not (snapshots.is_writing or snapshots.is_written or snapshots.is_transferring))
     )

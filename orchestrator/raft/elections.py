@@ -1,23 +1,24 @@
-"""Who may stand for election, who gets a vote, and which old messages count: rules that PySyncObj lacks.
+"""Election rules that PySyncObj lacks: when a manager campaigns, when it grants a vote, and which messages are stale.
 
-In PySyncObj a follower that misses its leader raises the term at once, and every manager follows a higher term. So a
-manager that was cut off or slow deposes a healthy leader when it comes back. Here, as in Ongaro's dissertation (section
-9.6) and in etcd's Raft:
+In PySyncObj a follower increments its term as soon as its election timeout expires, and every manager adopts a higher
+term. So a partitioned or slow manager deposes a healthy leader when it returns. This module follows Ongaro's
+dissertation (section 9.6) and etcd's Raft:
 
-- **Pre-vote.** Before it stands, a manager checks whether the others would vote for it, without raising the term. Only
-  a majority of such promises lets PySyncObj hold its election.
-- **Stickiness.** A manager that hears from a leader, or leads with a majority, neither promises a vote nor gives one,
-  unless the leader itself requested the election to transfer leadership.
-- **Votes are counted per voter**, so a repeated message is one vote.
+- **Pre-vote.** Before it campaigns, a manager checks whether its peers would vote for it, without incrementing the
+  term. PySyncObj starts the election only after a quorum has granted a pre-vote.
+- **Leader stickiness.** A follower with a live leader, or a leader with an active quorum, grants neither pre-votes nor
+  votes, except in a leadership transfer.
+- **Votes are counted per voter**, so a duplicate message counts once.
 - **Responses carry their term**, and those of an earlier term are ignored.
-- **A manager whose term is behind is notified.** A deposed leader learns it from the first follower that it contacts,
-  and a manager whose term is ahead of the others' is not excluded forever.
-- **Succession.** When the connection to the leader breaks, the leader has most likely died. So the pre-vote begins
-  after a moment instead of a whole election timeout. If the leader is alive, the others hear it and refuse.
-- **An election waits for slow disks.** While a manager's disk does not have its latest vote, it neither stands again
-  nor promises a vote. Otherwise the next election would begin before the votes of this one are sent.
-- **A manager whose state is damaged never stands** (`raft/corruption_check.py`). It votes, because its log is intact.
-- **A manager that is refused because there is a leader also learns who the managers are** (`raft/peer_discovery.py`).
+- **A sender with a stale term is notified.** A deposed leader learns the new term from the first follower that it
+  contacts, and a manager whose term is ahead of the others' is not excluded forever.
+- **Fast failover.** When the connection to the leader breaks, the leader has most likely died. So the pre-vote starts
+  after a short delay instead of a full election timeout. If the leader is alive, the other followers reject it.
+- **Elections wait for slow disks.** Until its latest vote is durable, a manager neither campaigns again nor grants a
+  pre-vote. Otherwise the next election would start before the votes of this one are sent.
+- **A manager whose state is damaged never campaigns** (`raft/corruption_check.py`). It votes, because its log is
+  intact.
+- **A pre-vote that is rejected because there is a leader returns the member list** (`raft/peer_discovery.py`).
 """
 
 from msgspec import Struct, field
@@ -32,140 +33,140 @@ _NEVER = float("-inf")
 
 
 class Elections(Struct):
-    """One replica's part in elections. Call `before_tick` and `after_tick` around PySyncObj's own tick."""
+    """One replica's election state. Call `before_tick` and `after_tick` around PySyncObj's own tick."""
 
     replica: NamedSyncObj
     timing: RaftTiming
-    stands_by_order: bool = False
-    """Whether the leader asked for the election that PySyncObj is about to hold."""
-    _heard_leader_at: float = _NEVER
-    _promised_term: int = 0
-    """The term for which it collects promises; 0 when it does not."""
-    _promises: set[str] = field(default_factory=set)
+    is_transfer_election: bool = False
+    """Whether the election that PySyncObj is about to start is a leadership transfer."""
+    _leader_contact_at: float = _NEVER
+    _pre_vote_term: int = 0
+    """The term of the pre-vote in progress; 0 if there is none."""
+    _pre_votes: set[str] = field(default_factory=set)
     _voters: tuple[int, set[str]] = (0, set())
 
     def before_tick(self) -> None:
-        """When the election timeout is over, ask for promises, before PySyncObj would raise the term."""
-        own = self.replica
-        if own.leads or own.election_deadline >= own.now:
+        """Start a pre-vote when the election timeout has expired, before PySyncObj would increment the term."""
+        replica = self.replica
+        if replica.leads or replica.election_deadline >= replica.now:
             return
-        if not own.may_lead:
-            own.election_deadline = own.now + own.election_timeout()
+        if not replica.may_lead:
+            replica.election_deadline = replica.now + replica.election_timeout()
             return
-        if own.is_handed_over_to:
-            self.stands_by_order = True
+        if replica.is_transfer_target:
+            self.is_transfer_election = True
             return
-        if self._has_majority(self._promises) and self._promised_term == own.term + 1:
-            self._promised_term = 0
+        if self._has_quorum(self._pre_votes) and self._pre_vote_term == replica.term + 1:
+            self._pre_vote_term = 0
             return
-        own.election_deadline = own.now + own.election_timeout()
-        if not self._hears_leader():
-            own.miss_leader()
-        if own.has_vote_on_disk:
-            self._ask_for_promises()
+        replica.election_deadline = replica.now + replica.election_timeout()
+        if not self._has_live_leader():
+            replica.forget_leader()
+        if replica.is_vote_durable:
+            self._start_pre_vote()
 
     def after_tick(self) -> None:
-        """Note that PySyncObj has begun the election, if there was one."""
-        self.stands_by_order = False
+        """Clear the transfer flag: PySyncObj has started the election, if one was due."""
+        self.is_transfer_election = False
 
-    def lost_connection(self, peer_id: str) -> None:
-        """Stand soon if the peer was the leader."""
-        own = self.replica
-        if peer_id == own.leader_id and not own.leads:
-            soon = own.now + self.timing.succession_delay * own.random()
-            own.election_deadline = min(own.election_deadline, soon)
+    def on_disconnect(self, peer_id: str) -> None:
+        """Campaign soon if the disconnected peer was the leader."""
+        replica = self.replica
+        if peer_id == replica.leader_id and not replica.leads:
+            soon = replica.now + self.timing.failover_delay * replica.random()
+            replica.election_deadline = min(replica.election_deadline, soon)
 
     def admit(self, node: StableNode, message: Message) -> bool:
-        """Look at a message before PySyncObj does; returns whether PySyncObj may see it."""
-        kind, term, own = message["type"], message.get("term", 0), self.replica
+        """Handle a message before PySyncObj does; returns whether to pass it on to PySyncObj."""
+        kind, term, replica = message["type"], message.get("term", 0), self.replica
         if kind == PRE_VOTE:
-            self._promise(node, message)
+            self._on_pre_vote_request(node, message)
         elif kind == PROMISE:
-            self._take_promise(node, message)
+            self._on_pre_vote_granted(node, message)
         elif kind == BEHIND:
-            own.follow(term)
+            replica.follow(term)
         elif kind == "request_vote":
             return self._may_vote(node, message)
         elif kind == "response_vote":
             return self._is_new_voter(node, term)
         elif kind == "next_node_idx":
-            own.follow(term)
-            return bool(term == own.term)
+            replica.follow(term)
+            return bool(term == replica.term)
         elif kind == "append_entries":
-            if term < own.term:
-                own.tell(node, {"type": BEHIND, "term": own.term})
+            if term < replica.term:
+                replica.send(node, {"type": BEHIND, "term": replica.term})
                 return False
-            self._heard_leader_at = own.now
-            self._promised_term = 0
+            self._leader_contact_at = replica.now
+            self._pre_vote_term = 0
             return True
         else:
             # A deposed leader would forward the commands in its queue, but they were meant for another term.
             return bool(kind != "apply_command")
         return False
 
-    def _hears_leader(self) -> bool:
-        """Whether this manager has heard from a leader recently enough."""
-        own = self.replica
-        since = own.now - self.timing.election_timeout_min
-        if own.leads:
-            return own.heard_by_majority(since)
-        leader = own.leader_id
-        return leader is not None and own.is_connected(leader) and self._heard_leader_at > since
+    def _has_live_leader(self) -> bool:
+        """Whether a leader was active within the minimum election timeout."""
+        replica = self.replica
+        since = replica.now - self.timing.election_timeout_min
+        if replica.leads:
+            return replica.has_active_quorum(since)
+        leader = replica.leader_id
+        return leader is not None and replica.is_connected(leader) and self._leader_contact_at > since
 
-    def _ask_for_promises(self) -> None:
-        own = self.replica
-        self._promised_term = own.term + 1
-        self._promises = {own.own_id}
-        if self._has_majority(self._promises):
-            self._stand()
+    def _start_pre_vote(self) -> None:
+        replica = self.replica
+        self._pre_vote_term = replica.term + 1
+        self._pre_votes = {replica.own_id}
+        if self._has_quorum(self._pre_votes):
+            self._campaign()
             return
-        last_term, last_index = own.last_entry
-        own.tell_all(
-            {"type": PRE_VOTE, "term": self._promised_term, "last_log_term": last_term, "last_log_index": last_index}
+        last_term, last_index = replica.last_entry
+        replica.broadcast(
+            {"type": PRE_VOTE, "term": self._pre_vote_term, "last_log_term": last_term, "last_log_index": last_index}
         )
 
-    def _promise(self, node: StableNode, message: Message) -> None:
-        own, term = self.replica, message["term"]
-        if term <= own.term:
-            own.tell(node, {"type": BEHIND, "term": own.term})
-        elif self._hears_leader():
-            # A node must have heard of a leader before it can miss one.
-            own.tell(node, {"type": MEMBERS, "members": (own.own_id, *own.peer_ids)})
-        elif own.has_vote_on_disk and self._yields_to(node, message):
-            # A candidate that got a promise has a moment to use it.
-            self._promised_term = 0
-            own.election_deadline = max(own.election_deadline, own.now + self.timing.succession_delay)
-            own.tell(node, {"type": PROMISE, "term": term})
+    def _on_pre_vote_request(self, node: StableNode, message: Message) -> None:
+        replica, term = self.replica, message["term"]
+        if term <= replica.term:
+            replica.send(node, {"type": BEHIND, "term": replica.term})
+        elif self._has_live_leader():
+            # The sender may not know that the leader is a member, and would then reject its messages.
+            replica.send(node, {"type": MEMBERS, "members": (replica.own_id, *replica.peer_ids)})
+        elif replica.is_vote_durable and self._yields_to(node, message):
+            # Give the candidate time to start its election.
+            self._pre_vote_term = 0
+            replica.election_deadline = max(replica.election_deadline, replica.now + self.timing.failover_delay)
+            replica.send(node, {"type": PROMISE, "term": term})
 
-    def _take_promise(self, node: StableNode, message: Message) -> None:
-        own, term = self.replica, message["term"]
-        if term != self._promised_term or term != own.term + 1 or str(node.id) not in own.peer_ids:
+    def _on_pre_vote_granted(self, node: StableNode, message: Message) -> None:
+        replica, term = self.replica, message["term"]
+        if term != self._pre_vote_term or term != replica.term + 1 or str(node.id) not in replica.peer_ids:
             return
-        self._promises.add(str(node.id))
-        if self._has_majority(self._promises):
-            self._stand()
+        self._pre_votes.add(str(node.id))
+        if self._has_quorum(self._pre_votes):
+            self._campaign()
 
-    def _stand(self) -> None:
-        """Let PySyncObj hold the election in its next tick."""
+    def _campaign(self) -> None:
+        """Make PySyncObj start the election in its next tick."""
         self.replica.election_deadline = self.replica.now - 1.0
 
     def _may_vote(self, node: StableNode, message: Message) -> bool:
-        own, term = self.replica, message["term"]
-        if term < own.term:
-            own.tell(node, {"type": BEHIND, "term": own.term})
+        replica, term = self.replica, message["term"]
+        if term < replica.term:
+            replica.send(node, {"type": BEHIND, "term": replica.term})
             return False
-        return bool(message.get("by_order")) or not self._hears_leader()
+        return bool(message.get("by_order")) or not self._has_live_leader()
 
     def _yields_to(self, node: StableNode, message: Message) -> bool:
-        """Whether the other's log is as complete. If both ask for promises at the same time, only one yields."""
-        own, other_entry = self.replica, (message["last_log_term"], message["last_log_index"])
-        if self._promised_term == own.term + 1:
-            return (other_entry, str(node.id)) > (own.last_entry, own.own_id)
-        return bool(other_entry >= own.last_entry)
+        """Whether the candidate's log is at least as up to date. Of two concurrent pre-candidates, only one yields."""
+        replica, other_entry = self.replica, (message["last_log_term"], message["last_log_index"])
+        if self._pre_vote_term == replica.term + 1:
+            return (other_entry, str(node.id)) > (replica.last_entry, replica.own_id)
+        return bool(other_entry >= replica.last_entry)
 
     def _is_new_voter(self, node: StableNode, term: int) -> bool:
-        own = self.replica
-        if term != own.term or str(node.id) not in own.peer_ids:
+        replica = self.replica
+        if term != replica.term or str(node.id) not in replica.peer_ids:
             return False
         counted_in, voters = self._voters
         if counted_in != term:
@@ -176,5 +177,5 @@ class Elections(Struct):
         voters.add(str(node.id))
         return True
 
-    def _has_majority(self, promises: set[str]) -> bool:
-        return 2 * len(promises) > 1 + len(self.replica.peer_ids)
+    def _has_quorum(self, votes: set[str]) -> bool:
+        return 2 * len(votes) > 1 + len(self.replica.peer_ids)

@@ -1,6 +1,6 @@
 """Encrypts the log and its snapshots, so that the disk of a manager with locked keys reveals nothing.
 
-AES-256-GCM with a key that is derived from the one for secrets. All managers have that, and it is never in the log.
+AES-256-GCM with a key derived from the secrets key. All managers have that key, and it is never in the log.
 """
 
 from cryptography.exceptions import InvalidTag
@@ -13,12 +13,12 @@ from orchestrator import identity
 NONCE_BYTES = 12
 
 
-class OtherKey(ValueError):
-    """An entry or a snapshot was sealed under another key. Checksums have excluded damage on the disk."""
+class KeyMismatch(ValueError):
+    """An entry or a snapshot was encrypted with another key. Checksums have ruled out disk corruption."""
 
 
 class EntryCipher:
-    """Seals entries and snapshots under one cluster's key, in hex."""
+    """Encrypts entries and snapshots with one cluster's key, given in hex."""
 
     def __init__(self, key: str) -> None:
         derived = HKDF(hashes.SHA256(), length=32, salt=None, info=b"raft log").derive(bytes.fromhex(key))
@@ -29,15 +29,15 @@ class EntryCipher:
         return nonce + self._cipher.encrypt(nonce, data, None)
 
     def open(self, sealed: bytes) -> bytes:
-        """The plain data. Raises `OtherKey`."""
+        """Decrypt the data. Raises `KeyMismatch`."""
         try:
             return self._cipher.decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], None)
         except InvalidTag as error:
-            raise OtherKey("this manager's Raft log cannot be decrypted with its key") from error
+            raise KeyMismatch("this manager's Raft log cannot be decrypted with its key") from error
 
 
 class NoCipher:
-    """Leaves everything in clear, for the simulation."""
+    """A cipher that leaves data in plaintext, for the simulation."""
 
     def seal(self, data: bytes) -> bytes:
         return data

@@ -1,17 +1,16 @@
-"""The log and the vote on the node's disk: PySyncObj's journal, made durable.
+"""A durable replacement for PySyncObj's journal: the Raft log, term and vote on disk.
 
-PySyncObj's own journal is never synced, is rewritten in place when it shrinks, and cannot tell a torn record from a
-whole one. This one is a write-ahead log: `sync` puts all new entries on the disk in one call. The term and the vote are
-durable when `setCurrentTerm` returns. Its methods wait for the disk, so a running manager uses it through
-`BackgroundJournal`.
+PySyncObj's own journal is never synced, is rewritten in place when it shrinks, and cannot detect a torn record. This
+one is a write-ahead log: `sync` makes all new entries durable with one `fdatasync`. The term and the vote are durable
+when `setCurrentTerm` returns. Its methods block on the disk, so a running manager uses it through `BackgroundJournal`.
 
-The file has a header of four slots, then the records. The checksum of each record continues that of the one before it,
-so leftovers of deleted records never continue the log. Slots come in pairs and are written alternately: if one is torn,
+The file has a header of four slots, then the records. The checksum of each record is chained to the previous one, so
+leftovers of deleted records never continue the log. Slots come in pairs and are written alternately: if one is torn,
 the other still has the previous value. One pair holds the term and the vote, the other records how far the records have
-been synced. If something is broken *before* that mark, acknowledged data is lost, and the file is damaged. What is
-broken after it was never acknowledged, and is dropped, as after a power cut during a write.
+been synced. Corruption *before* that mark means that acknowledged data is lost, and the file is damaged. A corrupt
+record after it was never acknowledged, and is dropped as a torn write.
 
-Space is allocated ahead, so a full disk is noticed (`has_room`) before an entry is accepted, not while it is written.
+Space is preallocated, so a full disk is detected (`has_space`) before an entry is accepted, not while it is written.
 """
 
 import errno
@@ -32,22 +31,22 @@ LogEntry = tuple[bytes, int, int]
 """(command, index, term), as PySyncObj keeps it."""
 
 SPARE_BYTES = 2**16
-"""Space that stays allocated after the last record. So even with a full disk a manager can write the entries by which
-it begins to lead."""
-_STEP_BYTES = 2**16
+"""Space that stays allocated after the last record. So even with a full disk a manager can write the first entries of
+its term as leader."""
+_ALLOCATION_STEP_BYTES = 2**16
 DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
-"""The errors of system calls when there is no room."""
-_MAGIC_OF_ALL = b"SWARMLOG"
-_MAGIC = _MAGIC_OF_ALL + b"1\n"
-"""With the version of the format."""
+"""The errno values for a full disk."""
+_MAGIC_PREFIX = b"SWARMLOG"
+_MAGIC = _MAGIC_PREFIX + b"1\n"
+"""The file signature, including the format version."""
 _SLOT_SIZE = 512
 _VOTE_SLOTS = (_SLOT_SIZE, 2 * _SLOT_SIZE)
 _MARK_SLOTS = (3 * _SLOT_SIZE, 4 * _SLOT_SIZE)
 _RECORDS_START = 4096
 _CHECKSUM = struct.Struct("<I")
-_SLOT_HEAD = struct.Struct("<QQQH")
-_RECORD_HEAD = struct.Struct("<II")
-_ENTRY_HEAD = struct.Struct("<QQ")
+_SLOT_HEADER = struct.Struct("<QQQH")
+_RECORD_HEADER = struct.Struct("<II")
+_ENTRY_HEADER = struct.Struct("<QQ")
 
 
 class DamagedData(Exception):
@@ -55,7 +54,7 @@ class DamagedData(Exception):
 
 
 class Log(Journal):  # type: ignore[misc]  # the library has no types
-    """What every journal of ours keeps in memory."""
+    """The in-memory part that all journals share."""
 
     def __init__(self, entries: Sequence[LogEntry] = (), term: int = 0, vote: str | None = None) -> None:
         self._entries = list(entries)
@@ -78,11 +77,11 @@ class Log(Journal):  # type: ignore[misc]  # the library has no types
         return self._entries[-1][1] if self._entries else 0
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:
-        """Note how far the log is committed. Written within a second or so and never synced: the others know it."""
+        """Record the commit index. It is written about once a second and never synced: the peers know it too."""
         self._commit_index = raftCommitIndex
 
     def getRaftCommitIndex(self) -> int:
-        """The commit index noted last, at most the last entry's."""
+        """The commit index recorded last, capped at the last log index."""
         return max(1, min(self._commit_index, self._last_index))
 
     def getCurrentTerm(self) -> int:
@@ -93,15 +92,15 @@ class Log(Journal):  # type: ignore[misc]  # the library has no types
 
 
 class MemoryJournal(_MemoryJournal):  # type: ignore[misc]  # the library has no types
-    """A journal without a disk, for the simulation: always synced, always with room."""
+    """A journal without a disk, for the simulation: always synced, never full."""
 
     has_failed = False
 
     def sync(self) -> None:
         """Nothing to do."""
 
-    def make_room(self, size: int) -> tuple[int, bool]:
-        """There is always room."""
+    def preallocate(self, size: int) -> tuple[int, bool]:
+        """Report that the space is available."""
         return size, False
 
 
@@ -118,7 +117,7 @@ class DurableJournal(Log):
         self._ends: list[tuple[int, int]] = []
         """For each entry: where its record ends in the file, and its checksum."""
         self._votes_written = 0
-        self._noted: tuple[int, int] | None = None
+        self._written_mark: tuple[int, int] | None = None
         self._marks_written = 0
         self._synced_end = _RECORDS_START
         self._is_dirty = False
@@ -128,22 +127,22 @@ class DurableJournal(Log):
         try:
             self._allocated = os.fstat(self._file).st_size
             if is_new:
-                self._begin()
+                self._initialize()
             else:
                 self._load()
         except BaseException:
             os.close(self._file)
             raise
 
-    # What PySyncObj calls -----------------------------------------------------------------------------------
+    # PySyncObj's journal interface --------------------------------------------------------------------------
 
     def add(self, command: bytes, idx: int, term: int) -> None:
         """Append an entry; it is durable after the next `sync`."""
         self._check_failure()
         command = bytes(command)
-        body = _ENTRY_HEAD.pack(idx, term) + command
+        body = _ENTRY_HEADER.pack(idx, term) + command
         checksum = zlib.crc32(body, self._checksum)
-        record = _RECORD_HEAD.pack(len(body), checksum) + body
+        record = _RECORD_HEADER.pack(len(body), checksum) + body
         start = self._end
         if start + len(record) > self._allocated:
             self._allocate(start + len(record))
@@ -158,19 +157,19 @@ class DurableJournal(Log):
         self.deleteEntriesFrom(0)
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:
-        """Forget the entries from this position on, durably."""
+        """Delete the entries from this position on, durably."""
         if entryFrom >= len(self._entries):
             return
         del self._entries[entryFrom:], self._ends[entryFrom:]
         if self._end < self._synced_end:
-            # The mark goes first: missing records before it would count as damage.
+            # Move the mark first: missing records before it would count as damage.
             self._synced_end = self._end
-            self._note()
+            self._write_mark()
             self._sync_file()
-        self._cut()
+        self._truncate()
 
     def deleteEntriesTo(self, entryTo: int) -> None:
-        """Forget the entries before this position; a crash leaves all of them or none. A full disk keeps them."""
+        """Delete the entries before this position; a crash leaves all of them or none. A full disk keeps them."""
         try:
             self.rewrite(self._entries[entryTo:])
         except OSError as error:
@@ -188,72 +187,72 @@ class DurableJournal(Log):
         self._sync_file()
         # Both slots get the vote, so that later damage to one of them does not bring an older vote back.
         _write_slot(self._file, _VOTE_SLOTS[(number + 1) % 2], number, term, 0, text)
-        # This comes last: a vote that could not be written must not count as written when PySyncObj asks for it.
+        # This comes last: a vote that could not be written must not count as written when PySyncObj reads it.
         self._term, self._vote, self._votes_written = term, votedForNodeId, number
 
     def onOneSecondTimer(self) -> None:
-        if self._failure is None and self._noted != (self._synced_end, self._commit_index):
-            self._note()
+        if self._failure is None and self._written_mark != (self._synced_end, self._commit_index):
+            self._write_mark()
 
     def _destroy(self) -> None:
         os.close(self._file)
 
-    # What `Replica` calls -----------------------------------------------------------------------------------
+    # Interface for `BackgroundJournal` ----------------------------------------------------------------------
 
     def sync(self) -> None:
-        """Put new entries on the disk. Raises `OSError`, and after that always."""
+        """Make new entries durable. Raises `OSError`; after a failure, every call does."""
         self._check_failure()
         if not self._is_dirty:
             return
         self._sync_file()
         self._is_dirty = False
         self._synced_end = self._end
-        self._note()
+        self._write_mark()
 
     def rewrite(self, entries: Sequence[LogEntry]) -> None:
         """Replace all entries by these, durably. A crash or an `OSError` leaves the old ones."""
-        draft = self._path.with_name(self._path.name + ".draft")
-        draft.unlink(missing_ok=True)
-        fresh = DurableJournal(draft)
+        temporary = self._path.with_name(self._path.name + ".draft")
+        temporary.unlink(missing_ok=True)
+        replacement = DurableJournal(temporary)
         try:
-            fresh.setCurrentTerm(self._term, self._vote)
-            fresh.setRaftCommitIndex(self._commit_index)
+            replacement.setCurrentTerm(self._term, self._vote)
+            replacement.setRaftCommitIndex(self._commit_index)
             for entry in entries:
-                fresh.add(*entry)
-            fresh.sync()
-            draft.replace(self._path)
+                replacement.add(*entry)
+            replacement.sync()
+            temporary.replace(self._path)
         except OSError:
-            fresh._destroy()
-            draft.unlink(missing_ok=True)
+            replacement._destroy()
+            temporary.unlink(missing_ok=True)
             raise
         sync_path(self._path.parent)
         os.close(self._file)
-        self.__dict__.update(fresh.__dict__, _path=self._path)
+        self.__dict__.update(replacement.__dict__, _path=self._path)
 
-    def has_room(self, size: int) -> bool:
-        """Whether there is room for entries of `size` bytes."""
-        wanted = self._end + size + SPARE_BYTES
-        if wanted <= self._allocated:
+    def has_space(self, size: int) -> bool:
+        """Whether entries of `size` bytes fit; allocates the space if needed."""
+        required = self._end + size + SPARE_BYTES
+        if required <= self._allocated:
             return True
         try:
-            self._allocate(wanted)
+            self._allocate(required)
         except OSError as error:
             if error.errno not in DISK_FULL:
                 raise
             return False
         return True
 
-    def make_room(self, size: int) -> tuple[int, bool]:
-        """Allocate this much for entries. Returns how much there is now, and whether the disk was too full."""
-        is_full = not self.has_room(size)
+    def preallocate(self, size: int) -> tuple[int, bool]:
+        """Allocate `size` bytes for entries. Returns the free bytes, and whether the disk was too full."""
+        is_full = not self.has_space(size)
         return self._allocated - self._end - SPARE_BYTES, is_full
 
     @property
     def has_failed(self) -> bool:
-        """Whether a sync has failed. Then it accepts nothing more."""
+        """Whether a sync has failed. The journal then rejects all writes."""
         return self._failure is not None
 
-    # The file -----------------------------------------------------------------------------------------------
+    # File format --------------------------------------------------------------------------------------------
 
     @property
     def _end(self) -> int:
@@ -263,7 +262,7 @@ class DurableJournal(Log):
     def _checksum(self) -> int:
         return self._ends[-1][1] if self._ends else 0
 
-    def _begin(self) -> None:
+    def _initialize(self) -> None:
         try:
             self._allocate(_RECORDS_START + SPARE_BYTES)
         except OSError:
@@ -271,13 +270,13 @@ class DurableJournal(Log):
             raise
         _write_at(self._file, 0, _MAGIC)
         self.setCurrentTerm(0, None)
-        self._note()
+        self._write_mark()
         self._sync_file()
         sync_path(self._path.parent)
 
     def _load(self) -> None:
         data = self._path.read_bytes()
-        if data.startswith(_MAGIC_OF_ALL) and not data.startswith(_MAGIC):
+        if data.startswith(_MAGIC_PREFIX) and not data.startswith(_MAGIC):
             raise DamagedData(f"the journal {self._path} was written by a later version of swarmd: upgrade this node")
         if not data.startswith(_MAGIC):
             raise DamagedData(f"the journal {self._path} is damaged: its header is invalid")
@@ -295,23 +294,23 @@ class DurableJournal(Log):
             )
         self._check_order()
         if data[self._end :].strip(b"\0"):
-            self._cut()
-        self.has_room(0)
-        # Records that a crashed process wrote without a sync count from now on.
+            self._truncate()
+        self.has_space(0)
+        # Records that a crashed process wrote without a sync are part of the log now, so sync them.
         self._is_dirty = True
         self.sync()
 
     def _read_records(self, data: bytes) -> None:
         offset, checksum = _RECORDS_START, 0
-        while offset + _RECORD_HEAD.size <= len(data):
-            size, expected = _RECORD_HEAD.unpack_from(data, offset)
-            body = data[offset + _RECORD_HEAD.size : offset + _RECORD_HEAD.size + size]
-            if size < _ENTRY_HEAD.size or len(body) != size or zlib.crc32(body, checksum) != expected:
+        while offset + _RECORD_HEADER.size <= len(data):
+            size, expected = _RECORD_HEADER.unpack_from(data, offset)
+            body = data[offset + _RECORD_HEADER.size : offset + _RECORD_HEADER.size + size]
+            if size < _ENTRY_HEADER.size or len(body) != size or zlib.crc32(body, checksum) != expected:
                 return
             checksum = expected
-            offset += _RECORD_HEAD.size + size
-            index, term = _ENTRY_HEAD.unpack_from(body)
-            self._entries.append((body[_ENTRY_HEAD.size :], index, term))
+            offset += _RECORD_HEADER.size + size
+            index, term = _ENTRY_HEADER.unpack_from(body)
+            self._entries.append((body[_ENTRY_HEADER.size :], index, term))
             self._ends.append((offset, checksum))
 
     def _check_order(self) -> None:
@@ -319,29 +318,29 @@ class DurableJournal(Log):
         if [index for _, index, _ in self._entries] != list(range(first, first + len(self._entries))):
             raise DamagedData(f"the journal {self._path} is damaged: its entries are not consecutive")
 
-    def _allocate(self, wanted: int) -> None:
-        """Raises `OSError` when the disk has less room."""
+    def _allocate(self, required: int) -> None:
+        """Raises `OSError` when the disk has too little space."""
         start = self._allocated
-        if wanted <= start:
+        if required <= start:
             return
         try:
-            os.posix_fallocate(self._file, start, max(wanted - start, _STEP_BYTES))
-            self._allocated = max(wanted, start + _STEP_BYTES)
+            os.posix_fallocate(self._file, start, max(required - start, _ALLOCATION_STEP_BYTES))
+            self._allocated = max(required, start + _ALLOCATION_STEP_BYTES)
         except OSError:
-            os.posix_fallocate(self._file, start, wanted - start)
-            self._allocated = wanted
+            os.posix_fallocate(self._file, start, required - start)
+            self._allocated = required
 
-    def _cut(self) -> None:
+    def _truncate(self) -> None:
         """Remove everything after the last record."""
         os.ftruncate(self._file, self._end)
         self._allocated = self._end
         self._allocate(self._end + SPARE_BYTES)
         self._sync_file()
 
-    def _note(self) -> None:
-        self._noted = (self._synced_end, self._commit_index)
+    def _write_mark(self) -> None:
+        self._written_mark = (self._synced_end, self._commit_index)
         self._marks_written += 1
-        _write_slot(self._file, _MARK_SLOTS[self._marks_written % 2], self._marks_written, *self._noted, b"")
+        _write_slot(self._file, _MARK_SLOTS[self._marks_written % 2], self._marks_written, *self._written_mark, b"")
 
     def _sync_file(self) -> None:
         try:
@@ -363,7 +362,7 @@ def _write_at(file: int, offset: int, data: bytes) -> None:
 
 
 def _write_slot(file: int, offset: int, number: int, first: int, second: int, text: bytes) -> None:
-    body = _SLOT_HEAD.pack(number, first, second, len(text)) + text
+    body = _SLOT_HEADER.pack(number, first, second, len(text)) + text
     if _CHECKSUM.size + len(body) > _SLOT_SIZE:
         raise ValueError("the value is too large for a journal header slot")
     _write_at(file, offset, _CHECKSUM.pack(zlib.crc32(body)) + body)
@@ -376,17 +375,17 @@ def _read_slots(data: bytes, offsets: Sequence[int]) -> tuple[int, int, int, byt
         slot = data[offset : offset + _SLOT_SIZE]
         if len(slot) < _SLOT_SIZE:
             continue
-        number, first, second, length = _SLOT_HEAD.unpack_from(slot, _CHECKSUM.size)
-        end = _CHECKSUM.size + _SLOT_HEAD.size + length
+        number, first, second, length = _SLOT_HEADER.unpack_from(slot, _CHECKSUM.size)
+        end = _CHECKSUM.size + _SLOT_HEADER.size + length
         body = slot[_CHECKSUM.size : end]
         if number and _CHECKSUM.pack(zlib.crc32(body)) == slot[: _CHECKSUM.size]:
-            found.append((number, first, second, body[_SLOT_HEAD.size :]))
+            found.append((number, first, second, body[_SLOT_HEADER.size :]))
     return max(found, default=None)
 
 
-def _given(journal: Any) -> Any:
-    """PySyncObj calls this to make a journal from its configuration. Ours contains the journal itself."""
+def _journal_from_conf(journal: Any) -> Any:
+    """Replaces PySyncObj's journal factory: the configuration holds the journal itself, not a file name."""
     return MemoryJournal() if journal is None else journal
 
 
-syncobj.createJournal = _given
+syncobj.createJournal = _journal_from_conf

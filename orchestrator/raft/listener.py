@@ -23,7 +23,7 @@ HANDSHAKE_BYTES_MAX = 4096
 """How much a peer may send before it is trusted: only its address. OpenSSL limits what comes before that."""
 PENDING_MAX = 64
 PENDING_PER_ADDRESS_MAX = 8
-"""A manager needs one, and a second if it reconnects before the old connection is known to be dead."""
+"""A manager needs one connection, and a second if it reconnects before the old connection is known to be dead."""
 BACKLOG = 64
 ACCEPTED_AT_ONCE_MAX = 16
 
@@ -48,7 +48,7 @@ class BoundedServer:
         timeout: float,
         secure: Callable[[socket.socket], TlsSocket],
     ) -> None:
-        """`secure` puts TLS over an accepted socket, and limits what an untrusted peer may send."""
+        """`secure` wraps an accepted socket in TLS, and limits what an untrusted peer may send."""
         self._secure = secure
         self._poller = poller
         self._endpoint = (host, port)
@@ -82,9 +82,9 @@ class BoundedServer:
             listener.close()
 
     def peer_of(self, connection: TcpConnection) -> tuple[str, str]:
-        """For a connection that is not trusted yet: the node id in its certificate, and its IPv4 address.
+        """The node id in the certificate of a pending connection, and its IPv4 address.
 
-        The id is "" before the handshake, and both are for any other connection.
+        The id is "" before the handshake, and both are "" if the connection is not pending.
         """
         pending = self._pending.get(connection)
         return ("", "") if pending is None else (pending.tls.peer, pending.address)
@@ -96,7 +96,7 @@ class BoundedServer:
             pending.tls.trust()
 
     def forget(self, connection: TcpConnection) -> None:
-        """The connection has ended."""
+        """Stop tracking a closed connection."""
         self._pending.pop(connection, None)
 
     def expire(self, now: float) -> None:
@@ -115,12 +115,12 @@ class BoundedServer:
             except BlockingIOError:
                 return
             except OSError as error:
-                # The next accept may succeed: nothing that a stranger does may close the port for everyone.
+                # The next accept may succeed: an unauthenticated peer must not be able to close the port.
                 logger.warning("could not accept a connection on the raft port: %s", error)
                 return
-            self._take(raw, address)
+            self._start_handshake(raw, address)
 
-    def _take(self, raw: socket.socket, address: str) -> None:
+    def _start_handshake(self, raw: socket.socket, address: str) -> None:
         if sum(pending.address == address for pending in self._pending.values()) >= PENDING_PER_ADDRESS_MAX:
             raw.close()
             return
@@ -130,7 +130,7 @@ class BoundedServer:
         raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
             tls = self._secure(raw)
-        except OSError:  # it has gone already
+        except OSError:  # the peer has disconnected
             raw.close()
             return
         connection = TcpConnection(

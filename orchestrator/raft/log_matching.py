@@ -12,11 +12,11 @@ from typing import Any
 Entry = tuple[bytes, int, int]
 """(command, index, term)."""
 TermAt = Callable[[int], int | None]
-"""The term of the follower's entry with that index; None without one."""
+"""Returns the term of the follower's entry at an index; None if there is no such entry."""
 
 
 HEARD: Mapping[str, Any] = {"type": "next_node_idx", "next_node_idx": 0, "reset": False, "success": False}
-"""An answer that says nothing about the log."""
+"""A heartbeat response: it reports nothing about the log."""
 
 
 def trim(message: Mapping[str, Any], term_at: TermAt) -> Mapping[str, Any]:
@@ -41,7 +41,7 @@ def covers_less_than_known(message: Mapping[str, Any], term_at: TermAt) -> bool:
 
 
 def sign_of_life(message: Mapping[str, Any], commit_index: int) -> Mapping[str, Any]:
-    """The message without entries or snapshot: PySyncObj then leaves the log alone.
+    """The message as a heartbeat, without entries or snapshot, so that PySyncObj does not change the log.
 
     `commit_index` must not exceed what is known to match the leader's log.
     """
@@ -51,13 +51,13 @@ def sign_of_life(message: Mapping[str, Any], commit_index: int) -> Mapping[str, 
 
 
 def acknowledgement(index: int) -> Mapping[str, Any]:
-    """The follower's answer when it has all entries up to this index."""
+    """The follower's response when it has all entries up to this index."""
     return {"type": "next_node_idx", "next_node_idx": index + 1, "reset": False, "success": True}
 
 
 def is_old_snapshot(message: Mapping[str, Any], term_at: TermAt) -> bool:
-    """Whether the `append_entries` message is a piece of a snapshot whose last entry the follower has.
+    """Whether the `append_entries` message is a chunk of a snapshot whose last entry the follower has.
 
-    PySyncObj would throw away the follower's entries after it.
+    PySyncObj would discard the follower's entries after it.
     """
     return "last_index" in message and term_at(message["last_index"]) == message["last_term"]

@@ -1,4 +1,4 @@
-"""A replica as its parts see it: PySyncObj's internal state under Raft's names, and what `Replica` adds to it.
+"""The interface of a replica for its components: PySyncObj's state under Raft's names, plus what `Replica` adds.
 
 The library has no public interface for most of it. Only this module knows the private names (0.3.17).
 """
@@ -19,49 +19,49 @@ from orchestrator.raft.stable_node import StableNode
 from orchestrator.state.cluster_state import ClusterState
 
 Message = Mapping[str, Any]
-"""What managers send each other: its `type`, and fields that depend on it."""
+"""A Raft message: its `type`, and the fields of that type."""
 NO_OP = bytes([syncobj._COMMAND_TYPE.NO_OP])
-"""An entry that changes nothing."""
+"""The command of a no-op entry."""
 _MEMBERSHIP = bytes([syncobj._COMMAND_TYPE.MEMBERSHIP])
 
 
 class NamedSyncObj(SyncObj):  # type: ignore[misc]  # the library has no types
-    """A PySyncObj with names for its state."""
+    """A `SyncObj` that exposes its internal state under Raft's names."""
 
     state: ClusterState
-    """The cluster's state after the last entry that was applied."""
+    """The cluster state as of the last applied entry."""
     journal: BackgroundJournal
     snapshots: SnapshotExchange | None
-    """None in a simulation that keeps nothing on a disk."""
+    """None in a simulation without files."""
     transport: Any
-    """The connections with the other managers. Messages go through `DurableTransport` instead: see `tell`."""
+    """The connections to the peers. Do not send on it directly: `send` goes through `DurableTransport`."""
 
     @property
     def may_lead(self) -> bool:
-        """Whether its state can be used."""
+        """Whether this replica's state is intact, so that it may become leader."""
         raise NotImplementedError
 
     @property
-    def has_vote_on_disk(self) -> bool:
-        """Whether its disk has the term it is in and its vote."""
+    def is_vote_durable(self) -> bool:
+        """Whether the current term and vote are on disk."""
         return self.journal.has_vote
 
-    def tell(self, node: StableNode, message: Message) -> None:
+    def send(self, node: StableNode, message: Message) -> None:
         self._SyncObj__transport.send(node, message)
 
-    def tell_all(self, message: Message) -> None:
+    def broadcast(self, message: Message) -> None:
         """Send a message to all peers, in order of their names."""
         for node in sorted(self.otherNodes, key=str):
-            self.tell(node, message)
+            self.send(node, message)
 
     @property
     def leads(self) -> bool:
-        """Whether this replica leads in its term. It may not have applied yet what earlier leaders committed."""
+        """Whether this replica is the leader. It may not yet have applied the entries of earlier terms."""
         return bool(self._isLeader())
 
     @property
     def leader_id(self) -> str | None:
-        """ "address:port" of the leader, as far as known."""
+        """The leader's "address:port"; None if it is unknown."""
         node = self._getLeader()
         return None if node is None else str(node.id)
 
@@ -71,7 +71,7 @@ class NamedSyncObj(SyncObj):  # type: ignore[misc]  # the library has no types
 
     @property
     def peer_ids(self) -> tuple[str, ...]:
-        """ "address:port" of the other managers, sorted."""
+        """The sorted "address:port" of the other managers."""
         return tuple(sorted(node.id for node in self.otherNodes))
 
     def is_connected(self, peer_id: str) -> bool:
@@ -93,13 +93,13 @@ class NamedSyncObj(SyncObj):  # type: ignore[misc]  # the library has no types
         return term, index
 
     def term_at(self, index: int) -> int | None:
-        """The term of the log entry with that index; None without one."""
+        """The term of the entry at `index`; None if the log has no such entry."""
         position = index - self.journal[0][1]
         return int(self.journal[position][2]) if 0 <= position < len(self.journal) else None
 
     @property
     def election_deadline(self) -> float:
-        """When a follower stands for election if it hears nothing, in seconds of `now`."""
+        """When the election timeout expires, on the clock of `now`."""
         return float(self._SyncObj__raftElectionDeadline)
 
     @election_deadline.setter
@@ -107,29 +107,29 @@ class NamedSyncObj(SyncObj):  # type: ignore[misc]  # the library has no types
         self._SyncObj__raftElectionDeadline = deadline
 
     def next_heartbeat(self) -> float:
-        """As leader: when it writes to the followers next, in seconds of `now`."""
+        """On the leader: when the next AppendEntries is due, on the clock of `now`."""
         return float(self._SyncObj__newAppendEntriesTime)
 
-    def wants_snapshot(self) -> bool:
-        """Whether its next tick is to begin a snapshot, whatever the log's length."""
+    def is_snapshot_forced(self) -> bool:
+        """Whether the next tick starts a snapshot regardless of the log's length."""
         return bool(self._SyncObj__forceLogCompaction)
 
     @property
-    def is_handed_over_to(self) -> bool:
-        """Whether the leader has asked this one to stand for election at once."""
+    def is_transfer_target(self) -> bool:
+        """Whether the leader is transferring leadership to this replica (TimeoutNow)."""
         return bool(self._SyncObj__transferInProgress)
 
     @property
     def commit_index(self) -> int:
         return int(self.raftCommitIndex)
 
-    def commit_up_to(self, index: int) -> None:
+    def set_commit_index(self, index: int) -> None:
         self._SyncObj__raftCommitIndex = self._SyncObj__leaderCommitIndex = index
         self._SyncObj__raftLog.setRaftCommitIndex(index)
 
     @property
     def match_indexes(self) -> tuple[int, ...]:
-        """As leader: the last entry that each of the other managers has acknowledged."""
+        """On the leader: the matchIndex of each peer."""
         return tuple(self._SyncObj__raftMatchIndex.get(node, 0) for node in self._SyncObj__otherNodes)
 
     @property
@@ -144,32 +144,32 @@ class NamedSyncObj(SyncObj):  # type: ignore[misc]  # the library has no types
 
     @property
     def reaches_leader(self) -> bool:
-        """Whether it leads or has a working connection with the leader."""
+        """Whether this replica is the leader or is connected to it."""
         leader = self.leader_node
         return self.leads or (leader is not None and bool(self.isNodeConnected(leader)))
 
-    def has_answered(self, peer_id: str, since: float) -> bool:
-        """As leader: whether the peer has answered since then."""
+    def has_responded(self, peer_id: str, since: float) -> bool:
+        """On the leader: whether the peer has responded after `since`."""
         return bool(self._SyncObj__lastResponseTime.get(StableNode(peer_id), since) > since)
 
     def peer_status(self, peer_id: str, since: float) -> PeerStatus:
-        """The state of a peer. Answers count from `since` on."""
+        """The replication status of a peer. Only responses after `since` count."""
         peer = StableNode(peer_id)
         return PeerStatus(
             peer_id,
             connected=self.is_connected(peer_id),
-            answered=self.leads and self.has_answered(peer_id, since),
+            answered=self.leads and self.has_responded(peer_id, since),
             next_index=self._SyncObj__raftNextIndex.get(peer, 0),
             match_index=self._SyncObj__raftMatchIndex.get(peer, 0),
         )
 
-    def heard_by_majority(self, since: float) -> bool:
-        """As leader: whether a majority, itself included, has answered since then."""
-        heard = sum(self.has_answered(peer, since) for peer in self.peer_ids)
-        return 2 * (1 + heard) > 1 + len(self.otherNodes)
+    def has_active_quorum(self, since: float) -> bool:
+        """On the leader: whether a quorum, including the leader, has responded after `since`."""
+        responded = sum(self.has_responded(peer, since) for peer in self.peer_ids)
+        return 2 * (1 + responded) > 1 + len(self.otherNodes)
 
     def election_timeout(self) -> float:
-        """A random one, in seconds."""
+        """A randomized election timeout, in seconds."""
         return float(self._SyncObj__generateRaftTimeout())
 
     def random(self) -> float:
@@ -177,43 +177,43 @@ class NamedSyncObj(SyncObj):  # type: ignore[misc]  # the library has no types
         return float(syncobj.random.random())
 
     def follow(self, term: int) -> None:
-        """Be a follower in this term, if it is higher than the present one."""
+        """Become a follower in `term`, if that is higher than the current term."""
         if term > self.term:
             self._SyncObj__setCurrentTerm(term, None)
             self._SyncObj__setState(syncobj._RAFT_STATE.FOLLOWER)
-            self.miss_leader()
+            self.forget_leader()
 
-    def miss_leader(self) -> None:
+    def forget_leader(self) -> None:
         self._SyncObj__raftLeader = None
 
-    def send_soon(self) -> None:
-        """As leader: write to the followers in the next tick, because one has connected or said where its log ends.
+    def replicate_now(self) -> None:
+        """On the leader: send AppendEntries in the next tick, after a follower has connected or reported its log's end.
 
-        PySyncObj would wait for the next heartbeat, and a joining manager with it.
+        PySyncObj would wait for the next heartbeat, which delays a joining manager.
         """
         self._SyncObj__newAppendEntriesTime = 0.0
 
-    def send_within(self, seconds: float) -> None:
-        """As leader: write to the followers in the first tick after this time, or earlier."""
+    def replicate_within(self, seconds: float) -> None:
+        """On the leader: send AppendEntries no later than the first tick after `seconds`."""
         self._SyncObj__newAppendEntriesTime = min(self._SyncObj__newAppendEntriesTime, self.now + seconds)
 
-    def hand_over_to(self, peer_id: str) -> None:
-        """As leader: ask this peer to stand for election at once."""
+    def transfer_leadership_to(self, peer_id: str) -> None:
+        """On the leader: make the peer start an election immediately (TimeoutNow)."""
         self.transferLeadership(StableNode(peer_id))
 
-    def resign(self) -> None:
-        """As leader: ask the follower with the whole log to lead, and lead no longer."""
+    def step_down(self) -> None:
+        """On the leader: transfer leadership to an up-to-date follower, and become a follower."""
         self.transferLeadership()
         self._SyncObj__setState(syncobj._RAFT_STATE.FOLLOWER)
-        self.miss_leader()
+        self.forget_leader()
 
     def send_snapshot(self, node: StableNode) -> None:
-        """As leader: begin again with the snapshot for this follower."""
+        """On the leader: restart this follower's replication from the snapshot."""
         self._SyncObj__raftNextIndex[node] = self._SyncObj__raftLog[0][1]
-        self.send_soon()
+        self.replicate_now()
 
-    def go_on_after(self, index: int) -> None:
-        """Take the log up to this entry for applied."""
+    def set_applied_index(self, index: int) -> None:
+        """Mark the log as applied up to `index`."""
         self._SyncObj__raftLastApplied = index
 
     def close(self) -> None:
@@ -225,18 +225,18 @@ class NamedSyncObj(SyncObj):  # type: ignore[misc]  # the library has no types
                 os.close(getattr(notifier, name))
 
 
-def changes_managers(command: bytes) -> bool:
-    """Whether the entry's command adds or removes one."""
+def is_conf_change(command: bytes) -> bool:
+    """Whether the command is a configuration change, which adds or removes a manager."""
     return command.startswith(_MEMBERSHIP)
 
 
-def change_in(command: bytes) -> tuple[str, str]:
-    """ "add" or "rem", and the manager's "address:port"."""
+def decode_conf_change(command: bytes) -> tuple[str, str]:
+    """The kind of the change ("add" or "rem"), and the manager's "address:port"."""
     kind, manager, *_ = pickle.loads(command[len(_MEMBERSHIP) :])
     return str(kind), str(manager)
 
 
 def is_superseded(command: bytes, later: Iterable[LogEntry]) -> bool:
-    """Whether a later entry changes the same manager again."""
-    _, manager = change_in(command)
-    return any(changes_managers(other) and change_in(other)[1] == manager for other, _, _ in later)
+    """Whether a later configuration change concerns the same manager."""
+    _, manager = decode_conf_change(command)
+    return any(is_conf_change(other) and decode_conf_change(other)[1] == manager for other, _, _ in later)

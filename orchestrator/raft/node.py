@@ -1,6 +1,6 @@
 """The `Store` of a manager: reads and proposes through a `Replica` that `driver.py` runs.
 
-This module decides nothing about the cluster.
+This module makes no orchestration decisions.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from orchestrator.raft.cluster_clock import ClusterClock
 from orchestrator.raft.driver import Driver
 from orchestrator.raft.entry_cipher import EntryCipher, NoCipher
 from orchestrator.raft.options import BATCH_SIZE_MAX, Beginning, RaftTiming, ReplicaOptions
-from orchestrator.raft.proposals import Proposals, Reads, checked
+from orchestrator.raft.proposals import Proposals, Reads, validate_and_encode
 from orchestrator.raft.replica import BARRIER, Replica
 from orchestrator.raft.snapshots import StoreFiles
 from orchestrator.raft.tls_socket import PeerTls
@@ -35,11 +35,11 @@ PROPOSE_TIMEOUT = 20.0
 """Seconds; the Docker CLI itself waits without limit."""
 
 TOO_LARGE = "raft: raft message is too large and can't be sent"
-"""swarmkit's text."""
+"""swarmkit's error message."""
 
 NO_ROOM = "raft: no space left on device: the managers cannot store more changes"
 
-_FATE_PATIENCE_S = 2.0
+_DEPOSED_PROPOSAL_TIMEOUT_S = 2.0
 """How long a proposal waits for its result after its leader was deposed."""
 
 
@@ -61,9 +61,9 @@ class RaftStore(Store):
         timing: RaftTiming | None = None,
         log_key: str = "",
     ) -> None:
-        """`address` is the IPv4 address to listen on, by which others know it. `tls` authenticates managers.
+        """`address` is the IPv4 address to listen on, which also identifies this manager. `tls` authenticates managers.
 
-        `log_key`, in hex, seals the log. Without it the log is in clear.
+        `log_key`, in hex, encrypts the log. Without it the log is plaintext.
 
         `peers` are the addresses of the managers to join; empty for the first manager of a cluster. They are ignored if
         the directory shows that this manager was a member before. A joining manager first starts its store, and is then
@@ -81,7 +81,7 @@ class RaftStore(Store):
             node_id=self.node_id(address),
             peers=first_peers,
             beginning=Beginning.JOINING if first_peers else Beginning.ALONE,
-            transport=partial(ManagerTransport, timing=self._timing, tls=tls, is_at=self._is_at),
+            transport=partial(ManagerTransport, timing=self._timing, tls=tls, has_address=self._has_address),
             timing=self._timing,
             cipher=self._cipher,
             clock=self._clock,
@@ -94,20 +94,20 @@ class RaftStore(Store):
         self._notification: asyncio.Handle | None = None
         self._leading_term: int | None = None
         self._has_caught_up = False
-        self._seen: object = None
+        self._last_observed: object = None
         self.failure: BaseException | None = None
-        """Why the store stopped by itself; None while all is well."""
+        """The error that stopped the store, if any."""
 
     # Reading -----------------------------------------------------------------------------------------------
 
     @property
     def state(self) -> ClusterState:
-        """This manager's replica. Ask again after every wait: a snapshot from the leader replaces the object."""
+        """This manager's state. Read it again after every `await`: installing a snapshot replaces the object."""
         return self._last_state if self._replica is None else self._replica.state
 
     @property
     def is_leader(self) -> bool:
-        """Whether this manager leads and has applied all that earlier leaders committed."""
+        """Whether this manager is the leader and has applied all entries of earlier terms."""
         return self._has_caught_up
 
     @property
@@ -116,7 +116,7 @@ class RaftStore(Store):
 
     @property
     def leader_address(self) -> str | None:
-        """IPv4 address of the leader, as far as known; also None while this manager is beginning to lead."""
+        """The leader's IPv4 address; None if it is unknown, or while this manager leads but has not caught up."""
         replica = self._replica
         if replica is None or replica.leader_id is None or (replica.leads and not self.is_leader):
             return None
@@ -135,40 +135,42 @@ class RaftStore(Store):
 
     @property
     def is_ready(self) -> bool:
-        """Whether this manager has once caught up with a leader since it started."""
+        """Whether this manager has caught up with a leader since it started."""
         return self._replica is not None and bool(self._replica.isReady())
 
     @property
     def damage(self) -> str:
-        """Why this manager's copy of the state cannot be used, in one line; empty while all is well."""
+        """Why this manager's copy of the state cannot be used, in one line; empty if it is intact."""
         return "" if self._replica is None else self._replica.corruption.damage
 
     @property
     def has_foreign_log(self) -> bool:
-        """Whether its files are those of another swarm, so that no leader's state can help."""
+        """Whether this manager's files belong to another swarm, so that no snapshot from a leader can repair them."""
         replica = self._replica
-        return replica is not None and replica.corruption.has_other_key and replica.leader_id in (None, replica.own_id)
+        return (
+            replica is not None and replica.corruption.has_key_mismatch and replica.leader_id in (None, replica.own_id)
+        )
 
     @property
     def peers(self) -> Mapping[str, bool]:
-        """The other managers' addresses, and whether this one has a working connection with each."""
+        """The other managers' addresses, and whether each is connected."""
         replica = self._replica
         if replica is None:
             return {}
         return {peer.rpartition(":")[0]: replica.is_connected(peer) for peer in replica.peer_ids}
 
     @property
-    def answering_peers(self) -> tuple[str, ...]:
-        """As leader: addresses of the managers that have answered recently enough to count for its majority."""
+    def active_peers(self) -> tuple[str, ...]:
+        """On the leader: the addresses of the peers that responded recently enough to count toward its quorum."""
         replica = self._replica
         if replica is None:
             return ()
         since = replica.now - self._timing.leader_fallback
-        return tuple(peer.rpartition(":")[0] for peer in replica.peer_ids if replica.has_answered(peer, since))
+        return tuple(peer.rpartition(":")[0] for peer in replica.peer_ids if replica.has_responded(peer, since))
 
     @property
     def status(self) -> ConsensusStatus | None:
-        """The state of the consensus, for troubleshooting; None before `start` and after `close`."""
+        """The Raft status, for troubleshooting; None before `start` and after `close`."""
         replica = self._replica
         return None if replica is None else status_of(replica, replica.now - self._timing.leader_fallback)
 
@@ -181,20 +183,20 @@ class RaftStore(Store):
 
         return unsubscribe
 
-    # Changing ----------------------------------------------------------------------------------------------
+    # Writing -----------------------------------------------------------------------------------------------
 
     async def propose(
         self, actions: Sequence[Action], *, at: float | None = None, timeout: float = PROPOSE_TIMEOUT
     ) -> None:
         """After `Unavailable` the batch may still take effect. `timeout` is in seconds."""
         batch = Batch(self.now() if at is None else at, tuple(actions))
-        encoded = self._cipher.seal(checked(batch, self.state) if self.is_leader else encode_batch(batch))
+        encoded = self._cipher.seal(validate_and_encode(batch, self.state) if self.is_leader else encode_batch(batch))
         if len(encoded) > BATCH_SIZE_MAX:
             raise InvalidArgument(TOO_LARGE)
         replica = self._replica
-        if replica is not None and self._leading_term is not None and not replica.disk_space.can_keep(len(encoded)):
-            replica.disk_space.make_way(len(encoded))
-            self._driver.request_tick()  # it looks whether there is room again
+        if replica is not None and self._leading_term is not None and not replica.disk_space.can_store(len(encoded)):
+            replica.disk_space.transfer_leadership_if_full(len(encoded))
+            self._driver.request_tick()  # the tick checks for freed space
             raise Unavailable(NO_ROOM)
         await self.commit(lambda replica, callback: replica.apply_batch(encoded, callback=callback), timeout)
 
@@ -206,10 +208,10 @@ class RaftStore(Store):
         await self._reads.read(self._replica)
 
     async def commit(self, submit: Callable[[Replica, Callable[[Any, int], None]], None], timeout: float) -> None:
-        """Submit a log entry as leader, and wait until it is applied. For this package.
+        """Submit a log entry on the leader, and wait until it is applied. Internal to this package.
 
-        Raises `Unavailable`, `ChangeDenied` when PySyncObj refused a change of the managers, or the `ClusterError`
-        that applying the entry returned.
+        Raises `Unavailable`, `ChangeDenied` when PySyncObj rejected a configuration change, or the `ClusterError` that
+        applying the entry returned.
         """
         replica = self._replica
         if replica is None or self._leading_term is None:
@@ -221,19 +223,19 @@ class RaftStore(Store):
 
         await self._proposals.commit(submit_and_tick, timeout)
 
-    # Life --------------------------------------------------------------------------------------------------
+    # Lifecycle ---------------------------------------------------------------------------------------------
 
     def node_id(self, address: str) -> str:
-        """The consensus name of the manager at `address`: "address:port"."""
+        """The Raft id of the manager at `address`: "address:port"."""
         return f"{address}:{self._port}"
 
-    def ask_for_successor(self) -> None:
-        """Ask a follower that has the whole log to stand for election now. For `voters.py`."""
+    def request_leadership_transfer(self) -> None:
+        """Make an up-to-date follower start an election now. Used by `voters.py`."""
         if self._replica is not None:
             self._replica.transferLeadership()
 
     def start(self) -> None:
-        """Listen and take part. Call it once, on the event loop.
+        """Listen and start the replica. Call this once, on the event loop.
 
         Raises `DamagedData` when the files of an earlier run are damaged, and `OSError` when the address is not
         available or the directory not writable.
@@ -241,12 +243,12 @@ class RaftStore(Store):
         self._driver.start()
 
     async def close(self) -> None:
-        """Stop taking part. Waiting proposals raise `Unavailable`. Idempotent."""
+        """Stop the replica. Pending proposals raise `Unavailable`. Idempotent."""
         replica = self._replica
         if replica is None:
             return
         self._last_state = replica.state
-        self._lead(None)
+        self._set_leading_term(None)
         self._proposals.fail(LostLeadership())
         replica.reads.fail_all()
         self._notify()
@@ -256,10 +258,10 @@ class RaftStore(Store):
     def _replica(self) -> Replica | None:
         return self._driver.replica
 
-    def _is_at(self, node_id: str, address: str, is_there: bool) -> bool:
+    def _has_address(self, node_id: str, address: str, is_there: bool) -> bool:
         return self.state.has_node_at(node_id, address, is_there=is_there)
 
-    # What the driver calls ---------------------------------------------------------------------------------
+    # Driver callbacks --------------------------------------------------------------------------------------
 
     def _fail(self, error: Exception) -> None:
         self.failure = error
@@ -268,31 +270,31 @@ class RaftStore(Store):
     def _observe(self, replica: Replica) -> None:
         leading_term = replica.term if replica.leads else None
         if leading_term != self._leading_term:
-            self._lead(leading_term)
+            self._set_leading_term(leading_term)
             if leading_term is not None:
                 replica.apply_batch(BARRIER, callback=partial(self._on_caught_up, leading_term))
                 self._driver.request_tick()
         self._reads.observe(replica)
-        if self._proposals and not replica.disk_space.can_keep(0):
+        if self._proposals and not replica.disk_space.can_store(0):
             self._proposals.fail(Unavailable(NO_ROOM))
         leadership = (self._leading_term, self._has_caught_up, replica.leader_id)
-        seen = (replica.state.index, self.damage, *leadership, self._files.members)
-        if seen != self._seen:
-            self._seen = seen
+        observed = (replica.state.index, self.damage, *leadership, self._files.members)
+        if observed != self._last_observed:
+            self._last_observed = observed
             self._notify()
 
-    def _lead(self, term: int | None) -> None:
-        """Note that this manager leads in `term`, or no longer leads.
+    def _set_leading_term(self, term: int | None) -> None:
+        """Record that this manager is the leader in `term`, or no longer the leader if `term` is None.
 
-        Proposals of another term wait a moment for their result: the next leader may have them in its log.
+        In-flight proposals of an earlier term wait briefly for their result: the next leader may commit them.
         """
         if self._leading_term is not None or term is not None:
             logger.info("raft leadership", extra={"address": self.address, "leading_term": term})
         self._leading_term = term
         self._has_caught_up = False
-        if under_way := self._proposals.under_way:
+        if in_flight := self._proposals.in_flight:
             loop = asyncio.get_running_loop()
-            loop.call_later(_FATE_PATIENCE_S, self._proposals.fail, LostLeadership(), under_way)
+            loop.call_later(_DEPOSED_PROPOSAL_TIMEOUT_S, self._proposals.fail, LostLeadership(), in_flight)
 
     def _on_caught_up(self, term: int, _result: None, reason: int) -> None:
         if reason == FAIL_REASON.SUCCESS and term == self._leading_term:
@@ -309,7 +311,7 @@ class RaftStore(Store):
 
 
 def status_of(replica: Replica, since: float) -> ConsensusStatus:
-    """The replica's state, for troubleshooting. Answers of peers count from `since` on, in seconds of its clock."""
+    """The replica's status, for troubleshooting. Only responses after `since`, on the replica's clock, count."""
     return ConsensusStatus(
         address=replica.own_id,
         leads=replica.leads,

@@ -8,42 +8,40 @@ from typing import Any
 from msgspec import Struct, field
 from pysyncobj import SyncObjConf
 
-from orchestrator.raft.background_journal import BackgroundJournal, Job, at_once
+from orchestrator.raft.background_journal import BackgroundJournal, Job, run_inline
 from orchestrator.raft.cluster_clock import ClusterClock
 from orchestrator.raft.entry_cipher import EntryCipher, NoCipher
 from orchestrator.raft.journal import MemoryJournal
 from orchestrator.raft.snapshot_exchange import SnapshotExchange
 
-# The timeouts of the consensus, all in one place.
-
 
 class RaftTiming(Struct, frozen=True):
-    """Durations in seconds.
+    """All Raft timeouts, in seconds.
 
-    A healthy leader keeps its office if: `election_timeout_min` > 3 x `heartbeat_period`;
-    `leader_fallback` >= `election_timeout_max`, so that a leader does not step down before its followers miss it;
-    `connection_timeout` > 3 x `keepalive_period` and >= `election_timeout_max`.
+    A healthy leader stays leader if: `election_timeout_min` > 3 x `heartbeat_period`; `leader_fallback` >=
+    `election_timeout_max`, so that a leader does not step down before its followers time out; `connection_timeout` > 3
+    x `keepalive_period` and >= `election_timeout_max`.
 
-    A leader that hangs for `election_timeout_min` less one heartbeat is deposed. A follower may hang for
-    `connection_timeout`: it reads the messages that have piled up before it checks its timers.
+    A leader that hangs for `election_timeout_min` minus one heartbeat period is deposed. A follower may hang for
+    `connection_timeout`: it reads the messages that are queued before it checks its timers.
     """
 
     tick_period: float = 0.05
-    """How often a manager looks what has become of something that is under way. Messages and proposals are handled at
-    once, and heartbeats and elections are on time."""
+    """The polling period while work is in progress. Messages and proposals are handled immediately, and heartbeats and
+    elections have exact timers."""
     heartbeat_period: float = 0.25
     election_timeout_min: float = 0.85
     election_timeout_max: float = 1.6
-    """A follower stands for election when it has heard no leader for a random time between these two."""
-    succession_delay: float = 0.15
-    """When the connection to the leader breaks, a follower stands after a random part of this."""
+    """A follower campaigns after a random time between these two without a message from the leader."""
+    failover_delay: float = 0.15
+    """When the connection to the leader breaks, a follower campaigns after a random fraction of this delay."""
     leader_fallback: float = 1.8
-    """A leader steps down when no majority has answered it for this long."""
+    """A leader steps down when no quorum has responded for this long (CheckQuorum)."""
     connection_timeout: float = 2.0
     """A connection is closed when nothing has arrived for this long. It is also the time limit for opening one."""
     connection_retry: float = 0.1
     keepalive_period: float = 0.45
-    """A little less than two heartbeats, because keepalives go out with the answer to one."""
+    """Slightly less than two heartbeat periods, because keepalives are sent together with a heartbeat response."""
     compaction_period: float = 300.0
     compaction_entries: int = 10_000
     """A snapshot replaces the log when it has this many entries, or after `compaction_period`.
@@ -53,51 +51,51 @@ class RaftTiming(Struct, frozen=True):
 
 
 BATCH_SIZE_MAX = 4 * 2**20
-"""Bytes of an encoded batch; thousands of tasks fit."""
+"""Maximum size of an encoded batch; thousands of tasks fit."""
 MESSAGE_SIZE_MAX = 4 * BATCH_SIZE_MAX
 _SOCKET_BUFFER_SIZE = 2**18
 _QUEUE_SIZE = 1000
-_SOLE_ELECTION_TIMEOUT = 0.004
+_SINGLE_NODE_ELECTION_TIMEOUT = 0.004
 _NEVER = 1e9
 
 
 class Beginning(Enum):
-    """What a manager may assume when it starts."""
+    """How a manager starts, which determines its first election timeout."""
 
     ALONE = "alone"
-    """There is no other manager: it elects itself at once."""
+    """There is no other manager: this one elects itself immediately."""
     JOINING = "joining"
-    """Others run already. It waits for their leader, however long, and does not stand for election."""
+    """The manager joins a running cluster: it waits indefinitely for the leader, and does not campaign."""
     RETURNING = "returning"
-    """It was a member before: it waits one election timeout."""
+    """The manager restarts as a member: it waits one election timeout."""
 
 
 class ReplicaOptions(Struct, frozen=True):
     node_id: str
-    """The "address:port" by which the others know it."""
+    """The "address:port" that identifies this manager."""
     peers: tuple[str, ...]
     beginning: Beginning
     transport: Callable[..., Any]
     """Called with (replica, own node, other nodes); returns a PySyncObj transport."""
     timing: RaftTiming = field(default_factory=RaftTiming)
     journal: BackgroundJournal = field(default_factory=lambda: BackgroundJournal(MemoryJournal()))
-    """The replica closes it."""
+    """The replica owns and closes the journal."""
     dump: Path | None = None
     """Where snapshots are kept; None keeps them in memory."""
-    write_beside: Callable[[Job], None] = at_once
-    """Runs a job that writes a snapshot, now or soon."""
+    write_beside: Callable[[Job], None] = run_inline
+    """Runs a job that writes a snapshot, inline or in the background."""
     cipher: EntryCipher | NoCipher = field(default_factory=NoCipher)
-    """Seals batches and snapshots."""
+    """Encrypts batches and snapshots."""
     clock: ClusterClock = field(default_factory=ClusterClock)
     before_release: Callable[[Any], None] = lambda replica: None
-    """Called with the replica before its journal is written. What it adds to the journal is on the disk before any
-    newer message leaves."""
+    """Called with the replica before each journal flush. Writes that it enqueues are durable before any later message
+    is sent."""
 
 
 def configuration(options: ReplicaOptions) -> Any:
     timing = options.timing
     shortest, longest = {
-        Beginning.ALONE: (_SOLE_ELECTION_TIMEOUT, _SOLE_ELECTION_TIMEOUT * 2),
+        Beginning.ALONE: (_SINGLE_NODE_ELECTION_TIMEOUT, _SINGLE_NODE_ELECTION_TIMEOUT * 2),
         Beginning.JOINING: (_NEVER, _NEVER * 2),
         Beginning.RETURNING: (timing.election_timeout_min, timing.election_timeout_max),
     }[options.beginning]
@@ -108,10 +106,10 @@ def configuration(options: ReplicaOptions) -> Any:
         maxBindRetries=1,
         raftMinTimeout=shortest,
         raftMaxTimeout=longest,
-        # PySyncObj demands these proportions to the election timeouts. `_make_transport` sets the real values.
+        # PySyncObj validates these ratios to the election timeouts. `_make_transport` sets the real values.
         appendEntriesPeriod=min(timing.heartbeat_period, shortest / 4),
         connectionTimeout=max(timing.connection_timeout, longest),
-        # If it were on, a proposal would wait for the next heartbeat.
+        # With batching, a proposal would wait for the next heartbeat.
         appendEntriesUseBatch=False,
         leaderFallbackTimeout=timing.leader_fallback,
         connectionRetryTime=timing.connection_retry,

@@ -1,9 +1,9 @@
 """Tracks managers that peers have reported but this manager's log does not contain yet.
 
-A manager that was offline while managers were replaced knows only the old ones. If a new one leads, this manager would
-never get a log: it accepts none from an unknown manager, and the known ones do not lead. So managers that refuse it
-their vote, because they have a leader, also send it the manager list. It then accepts a log from these, and the log
-names them. Until then it neither counts them nor requests their votes.
+A manager that was offline during membership changes knows only the old members. If a new member is the leader, this
+manager would never catch up: it accepts no entries from an unknown manager, and no known one is the leader. So managers
+that reject its pre-vote because they have a leader also send it the member list. It then accepts entries from those
+members, and the log eventually adds them. Until then it neither counts them nor requests their votes.
 """
 
 from collections.abc import Iterable
@@ -12,7 +12,7 @@ from orchestrator.raft.named_sync_obj import Message, NamedSyncObj
 from orchestrator.raft.stable_node import StableNode
 
 MEMBERS = "members"
-"""The type of the message. Its `members` are "address:port" of all managers that the sender knows."""
+"""Message type: `members` has the "address:port" of all managers that the sender knows."""
 
 
 class PeerDiscovery:
@@ -21,7 +21,7 @@ class PeerDiscovery:
         self._discovered: dict[StableNode, None] = {}
 
     def admit(self, node: StableNode, message: Message) -> bool:
-        """Whether to accept a message from this manager. Discovered peers are heard only if they lead."""
+        """Whether to accept a message from this manager. Discovered peers may send only AppendEntries."""
         if node not in self._replica.otherNodes:
             return node in self._discovered and message["type"] == "append_entries"
         if message["type"] == MEMBERS:
@@ -30,17 +30,17 @@ class PeerDiscovery:
         return True
 
     def before_tick(self) -> None:
-        """Forget the discovered peers once the log names the leader."""
+        """Forget the discovered peers once the leader is in this manager's configuration."""
         leader = self._replica.leader_node
         if self._discovered and leader is not None and leader in self._replica.otherNodes:
-            strangers = [node for node in self._discovered if node not in self._replica.otherNodes]
+            non_members = [node for node in self._discovered if node not in self._replica.otherNodes]
             self._discovered.clear()
-            for node in strangers:
+            for node in non_members:
                 self._replica.transport.dropNode(node)
 
     def _discover(self, members: Iterable[str]) -> None:
-        own = self._replica
+        replica = self._replica
         for node in map(StableNode, members):
-            if node.id != own.own_id and node not in own.otherNodes and node not in self._discovered:
+            if node.id != replica.own_id and node not in replica.otherNodes and node not in self._discovered:
                 self._discovered[node] = None
-                own.transport.addNode(node)
+                replica.transport.addNode(node)

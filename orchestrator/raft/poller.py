@@ -2,7 +2,7 @@
 
 PySyncObj's own pollers block in its tick and read the sockets last, after the election timer. Here the event loop wakes
 the store when the epoll descriptor is readable, and messages are handled *before* the timers. So a manager that was
-held up first reads the heartbeats that have piled up, and does not depose a healthy leader.
+stalled first reads the queued heartbeats, and does not depose a healthy leader.
 """
 
 import select
@@ -15,7 +15,7 @@ Callback = Callable[[int, int], None]
 
 
 class EpollPoller(Poller):  # type: ignore[misc]  # the library has no types
-    """Level-triggered epoll; `dispatch` is called by whoever watches `fileno`."""
+    """A level-triggered epoll. Call `dispatch` when `fileno` is readable."""
 
     def __init__(self) -> None:
         self._epoll = select.epoll()
@@ -26,7 +26,7 @@ class EpollPoller(Poller):  # type: ignore[misc]  # the library has no types
         return self._epoll.fileno()
 
     def subscribe(self, descr: int, callback: Callback, eventMask: int) -> None:
-        """Watch a descriptor, or watch it for something else. Called by PySyncObj."""
+        """Watch a descriptor, or change its event mask. Called by PySyncObj."""
         events = select.EPOLLIN if eventMask & POLL_EVENT_TYPE.READ else 0
         events |= select.EPOLLOUT if eventMask & POLL_EVENT_TYPE.WRITE else 0
         self._callbacks[descr] = callback
@@ -36,7 +36,7 @@ class EpollPoller(Poller):  # type: ignore[misc]  # the library has no types
             self._epoll.register(descr, events)
 
     def await_writable(self, descriptor: int) -> None:
-        """Also watch a subscribed connection for room to write. PySyncObj ends that when all is sent."""
+        """Also watch a subscribed connection for writability. PySyncObj resets this when its buffer is empty."""
         if descriptor in self._callbacks:
             self._epoll.modify(descriptor, select.EPOLLIN | select.EPOLLOUT)
 

@@ -19,29 +19,29 @@ from orchestrator.state.levels import LEVEL, refuse_newer
 
 logger = logging.getLogger(__name__)
 
-TRIED_MAX = 50
-"""Actions of a batch that are tried before it is proposed. No request of a user has more."""
+DRY_RUN_ACTIONS_MAX = 50
+"""How many actions of a batch are dry-run before it is proposed. No user request has more."""
 READ_TIMEOUT = 4.0
-"""Seconds that a read waits for a majority. Without one, a client is to get the error within 5 s."""
+"""Seconds that a read waits for a quorum. Without one, a client must get the error within 5 s."""
 
 
 class ChangeDenied(Exception):
-    """PySyncObj refused a change of the managers: another one is under way, or there is nothing to change."""
+    """PySyncObj rejected a configuration change: another one is in progress, or there is nothing to change."""
 
 
-def checked(batch: Batch, state: ClusterState) -> bytes:
-    """The batch as an entry for the log, if every manager can apply it.
+def validate_and_encode(batch: Batch, state: ClusterState) -> bytes:
+    """Encode the batch as a log entry, after checking that every manager can apply it.
 
-    Once it is committed, a fault in a handler would stop all managers at it. So it is tried here first, as far as that
-    takes a few milliseconds. Raises `FailedPrecondition` if some manager does not know an action, a word or a field of
-    it yet.
+    Once the batch is committed, a bug in a handler would halt all managers at that entry. So it is dry-run here first,
+    limited to a few milliseconds of work. Raises `FailedPrecondition` if some manager does not yet support one of its
+    actions, enum values or fields.
     """
     if state.level < LEVEL:
         refuse_newer(batch.actions, state.level)
     try:
-        try_out(state, decode_batch(encode_batch(replace(batch, actions=batch.actions[:TRIED_MAX]))))
+        try_out(state, decode_batch(encode_batch(replace(batch, actions=batch.actions[:DRY_RUN_ACTIONS_MAX]))))
     except ClusterError:
-        # Entries before it may change that.
+        # Earlier uncommitted entries may still make the batch valid.
         pass
     except Exception as error:
         logger.exception("a change that cannot be applied was refused")
@@ -49,7 +49,7 @@ def checked(batch: Batch, state: ClusterState) -> bytes:
     return encode_batch(batch)
 
 
-class _Waiting:
+class _Waiters:
     """The callers that wait on one manager; falsy without any."""
 
     def __init__(self) -> None:
@@ -73,8 +73,8 @@ class _Waiting:
             del self._waiting[future]
 
 
-class Proposals(_Waiting):
-    """The proposals under way."""
+class Proposals(_Waiters):
+    """The in-flight proposals."""
 
     async def commit(self, submit: Callable[[Callable[[Any, int], None]], None], timeout: float) -> None:
         """Submit an entry, with the callback for PySyncObj, and return once it is applied; `timeout` in seconds.
@@ -85,38 +85,38 @@ class Proposals(_Waiting):
         await self._wait(lambda future: submit(partial(_resolve, future)), timeout)
 
     @property
-    def under_way(self) -> tuple[asyncio.Future[None], ...]:
-        """The proposals that wait now, for `fail`."""
+    def in_flight(self) -> tuple[asyncio.Future[None], ...]:
+        """The futures of the current proposals, for `fail`."""
         return tuple(self._waiting)
 
-    def fail(self, why: ClusterError, which: Iterable[asyncio.Future[None]] | None = None) -> None:
-        """End all waiting proposals, or `which` of them. Their entries may still be applied."""
-        for future in self.under_way if which is None else which:
+    def fail(self, error: ClusterError, futures: Iterable[asyncio.Future[None]] | None = None) -> None:
+        """Fail the given proposals, or by default all. Their entries may still be applied."""
+        for future in self.in_flight if futures is None else futures:
             if not future.done():
-                future.set_exception(why)
+                future.set_exception(error)
 
 
-class Reads(_Waiting):
-    """The reads under way. `read_index` finds the index that each needs."""
+class Reads(_Waiters):
+    """The in-flight reads. `read_index` finds the index that each needs."""
 
-    _asked_of: object = None
+    _leader_view: object = None
 
     async def read(self, replica: Replica) -> None:
-        """Return when all that was acknowledged before the call is applied. Raises `NoLeader`.
+        """Wait until every write acknowledged before the call is applied. Raises `NoLeader`.
 
-        This takes no tick: what the others answer is looked at when it comes.
+        This needs no tick: responses are handled when they arrive.
         """
-        await self._wait(lambda future: replica.reads.ask(partial(self._note, replica, future)), READ_TIMEOUT)
+        await self._wait(lambda future: replica.reads.ask(partial(self._on_read_index, replica, future)), READ_TIMEOUT)
 
     def observe(self, replica: Replica) -> None:
-        """After a tick: end the reads whose index is applied, and all if the leader has changed."""
-        asked_of = (replica.leader_id, replica.term, replica.leader_id is None or replica.reaches_leader)
-        if asked_of != self._asked_of:
-            self._asked_of = asked_of
+        """After a tick: complete the reads whose index is applied, and fail all reads if the leader has changed."""
+        leader_view = (replica.leader_id, replica.term, replica.leader_id is None or replica.reaches_leader)
+        if leader_view != self._leader_view:
+            self._leader_view = leader_view
             replica.reads.fail_all()
         self._finish(replica)
 
-    def _note(self, replica: Replica, future: asyncio.Future[None], index: int | None) -> None:
+    def _on_read_index(self, replica: Replica, future: asyncio.Future[None], index: int | None) -> None:
         if future.done() or future not in self._waiting:
             return
         if index is None:

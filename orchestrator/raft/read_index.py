@@ -13,7 +13,7 @@ from orchestrator.raft.named_sync_obj import Message, NamedSyncObj
 from orchestrator.raft.stable_node import StableNode
 
 Waiting = Callable[[int | None], None]
-"""Called with the index that must be applied before the read, or None when this manager does not lead."""
+"""Called with the index that must be applied before the read, or None if there is no leader to provide it."""
 
 ASK, ANSWER, ROUND, IN_TERM = "read_ask", "read_answer", "read_round", "read_in_term"
 QUESTIONS_MAX = 10_000
@@ -21,127 +21,128 @@ QUESTIONS_MAX = 10_000
 
 class ReadIndex(Struct):
     replica: NamedSyncObj
-    repeat_period: float
-    """After this many seconds an unfinished round asks again: a connection may have broken."""
-    _questions: dict[int, Waiting] = field(default_factory=dict)
-    """This manager's questions to another leader."""
-    _asked: int = 0
-    _waiting: list[Waiting] = field(default_factory=list)
-    """Questions that arrived during the present round, for the next one."""
+    retry_period: float
+    """After this many seconds an unfinished round is broadcast again: a connection may have broken."""
+    _requests: dict[int, Waiting] = field(default_factory=dict)
+    """On a follower: its in-flight requests to the leader, by number."""
+    _last_request: int = 0
+    _queued: list[Waiting] = field(default_factory=list)
+    """On the leader: requests that arrived during the current round, and wait for the next."""
     _round: "_Round | None" = None
     _rounds: int = 0
 
     @property
-    def is_asking(self) -> bool:
-        """Whether others still have to say that this leader is in their term."""
-        return self._round is not None or bool(self._waiting)
+    def has_pending_reads(self) -> bool:
+        """Whether reads wait for a quorum to confirm this leader's term."""
+        return self._round is not None or bool(self._queued)
 
-    def ask(self, waiting: Waiting) -> None:
-        """Find out how far the log is committed now. The answer may never come, so set a deadline."""
+    def ask(self, callback: Waiting) -> None:
+        """Request the current commit index. The callback may never be called, so the caller needs a timeout."""
         if self.replica.leads:
-            self._wait(waiting)
+            self._enqueue(callback)
             return
         leader = self.replica.leader_node
-        if leader is None or len(self._questions) >= QUESTIONS_MAX:
-            waiting(None)
+        if leader is None or len(self._requests) >= QUESTIONS_MAX:
+            callback(None)
             return
-        self._asked += 1
-        self._questions[self._asked] = waiting
-        self.replica.tell(leader, {"type": ASK, "number": self._asked})
+        self._last_request += 1
+        self._requests[self._last_request] = callback
+        self.replica.send(leader, {"type": ASK, "number": self._last_request})
 
     def fail_all(self) -> None:
-        """End all questions: the leader has changed, and will not answer."""
-        failed = [*self._questions.values(), *self._waiting, *(self._round.waiting if self._round else ())]
-        self._questions.clear()
-        self._waiting.clear()
+        """Fail all requests: the leader has changed, and no response will come."""
+        failed = [*self._requests.values(), *self._queued, *(self._round.callbacks if self._round else ())]
+        self._requests.clear()
+        self._queued.clear()
         self._round = None
-        for waiting in failed:
-            waiting(None)
+        for callback in failed:
+            callback(None)
 
     def before_tick(self) -> None:
-        """Begin a round that waited for the leader's first entry, and repeat messages that may have been lost."""
+        """Start a round that waited for the leader's first entry, and resend messages that may have been lost."""
         if self._round is not None and (not self.replica.leads or self._round.term != self.replica.term):
             self.fail_all()
         if self._round is None:
-            self._begin()
-        elif self.replica.now - self._round.announced_at > self.repeat_period:
-            self._announce(self._round)
-        # Those who had yet to answer may have been removed meanwhile: a leader that is alone now hears nobody.
-        self._conclude()
+            self._start_round()
+        elif self.replica.now - self._round.sent_at > self.retry_period:
+            self._broadcast(self._round)
+        # Peers that have not responded may have been removed since, and a leader without peers gets no message that
+        # would finish the round.
+        self._finish_round()
 
     def admit(self, node: StableNode, message: Message) -> bool:
-        """Look at a message before PySyncObj does; returns whether PySyncObj may see it."""
+        """Handle a message before PySyncObj does; returns whether to pass it on to PySyncObj."""
         kind = message["type"]
         if kind == ASK:
-            self._answer(node, message["number"])
+            self._on_request(node, message["number"])
         elif kind == ANSWER:
-            waiting = self._questions.pop(message["number"], None)
-            if waiting is not None:
-                waiting(message["index"])
+            callback = self._requests.pop(message["number"], None)
+            if callback is not None:
+                callback(message["index"])
         elif kind == ROUND:
             if message["term"] == self.replica.term:
-                self.replica.tell(node, {"type": IN_TERM, "term": message["term"], "number": message["number"]})
+                self.replica.send(node, {"type": IN_TERM, "term": message["term"], "number": message["number"]})
         elif kind == IN_TERM:
-            self._count(node, message)
+            self._on_ack(node, message)
         else:
             return True
         return False
 
-    def _answer(self, node: StableNode, number: int) -> None:
-        def answer(index: int | None) -> None:
-            self.replica.tell(node, {"type": ANSWER, "number": number, "index": index})
+    def _on_request(self, node: StableNode, number: int) -> None:
+        def respond(index: int | None) -> None:
+            self.replica.send(node, {"type": ANSWER, "number": number, "index": index})
 
         if self.replica.leads:
-            self._wait(answer)
+            self._enqueue(respond)
         else:
-            answer(None)
+            respond(None)
 
-    def _wait(self, waiting: Waiting) -> None:
-        if len(self._waiting) >= QUESTIONS_MAX:
-            waiting(None)
+    def _enqueue(self, callback: Waiting) -> None:
+        if len(self._queued) >= QUESTIONS_MAX:
+            callback(None)
             return
-        self._waiting.append(waiting)
-        self._begin()
+        self._queued.append(callback)
+        self._start_round()
 
-    def _begin(self) -> None:
-        """Start the next round, if one is due and none is under way."""
-        if self._round is not None or not self._waiting:
+    def _start_round(self) -> None:
+        """Start the next round, if one is due and none is in progress."""
+        if self._round is not None or not self._queued:
             return
         if not self.replica.leads or not self.replica.has_committed_in_term:
             return
         self._rounds += 1
-        waiting, self._waiting = self._waiting, []
-        self._round = _Round(self._rounds, self.replica.term, self.replica.commit_index, waiting)
-        self._announce(self._round)
-        self._conclude()
+        callbacks, self._queued = self._queued, []
+        self._round = _Round(self._rounds, self.replica.term, self.replica.commit_index, callbacks)
+        self._broadcast(self._round)
+        self._finish_round()
 
-    def _announce(self, round_: "_Round") -> None:
-        round_.announced_at = self.replica.now
-        self.replica.tell_all({"type": ROUND, "term": round_.term, "number": round_.number})
+    def _broadcast(self, round_: "_Round") -> None:
+        round_.sent_at = self.replica.now
+        self.replica.broadcast({"type": ROUND, "term": round_.term, "number": round_.number})
 
-    def _count(self, node: StableNode, message: Message) -> None:
+    def _on_ack(self, node: StableNode, message: Message) -> None:
         round_ = self._round
         if round_ is None or (message["term"], message["number"]) != (round_.term, round_.number):
             return
-        round_.in_term.add(str(node.id))
-        self._conclude()
+        round_.acks.add(str(node.id))
+        self._finish_round()
 
-    def _conclude(self) -> None:
+    def _finish_round(self) -> None:
         round_ = self._round
         if round_ is None or not self.replica.leads or self.replica.term != round_.term:
             return
         peer_ids = self.replica.peer_ids
-        if 2 * (1 + len(round_.in_term.intersection(peer_ids))) > 1 + len(peer_ids):
+        if 2 * (1 + len(round_.acks.intersection(peer_ids))) > 1 + len(peer_ids):
             self._round = None
-            for waiting in round_.waiting:
-                waiting(round_.index)
-            self._begin()
+            for callback in round_.callbacks:
+                callback(round_.index)
+            self._start_round()
 
 
 class _Round(Struct):
     number: int
     term: int
     index: int
-    waiting: list[Waiting]
-    announced_at: float = 0.0
-    in_term: set[str] = field(default_factory=set)
+    callbacks: list[Waiting]
+    sent_at: float = 0.0
+    acks: set[str] = field(default_factory=set)

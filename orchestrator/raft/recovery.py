@@ -12,59 +12,59 @@ from orchestrator import clock
 from orchestrator.durable_files import remove, write_atomically
 from orchestrator.raft import snapshots
 from orchestrator.raft.journal import DurableJournal, LogEntry
-from orchestrator.raft.named_sync_obj import NO_OP, changes_managers
+from orchestrator.raft.named_sync_obj import NO_OP, is_conf_change
 
-LEAP = 1_000_000
-"""How far `unheard_of` goes if this machine's clock is of no use."""
+FALLBACK_INCREMENT = 1_000_000
+"""What `next_unused` adds if this machine's clock is behind the known value."""
 
 
-def unheard_of(known: int) -> int:
-    """A term or a revision that no node has heard of, though it may know later ones than this manager.
+def next_unused(known: int) -> int:
+    """A term or revision above any that a node has seen, even a node that knows later ones than this manager.
 
-    It is the time in milliseconds: no swarm has that many elections or changes. So a second leap goes further than the
-    first, even if the same old backup is restored again.
+    It is the time in milliseconds: no swarm has that many elections or changes. So a second recovery gets a higher
+    value than the first, even if the same old backup is restored again.
     """
     now = int(clock.now() * 1000)
-    return now if now > known else known + LEAP
+    return now if now > known else known + FALLBACK_INCREMENT
 
 
 def stand_alone(directory: Path) -> None:
-    """Rewrite a closed store's files so that it starts as the only manager, in a term that nodes obey.
+    """Rewrite a closed store's files so that it starts as the only manager, in a term that nodes accept.
 
-    Once it leads, the state's revisions must leap, too: see `must_leap`. After a crash the store is unchanged, or
-    alone. Raises `DamagedData` and `OSError`.
+    Once it is the leader, the state's revisions must be bumped too: see `needs_revision_bump`. After a crash the store
+    is either unchanged or the only manager. Raises `DamagedData` and `OSError`.
     """
     dump = directory / "dump"
     # PySyncObj compares the last entries of the snapshot with the first of the log, and applies only what follows them.
-    settled = snapshots.read_dump(dump).last_entry[1] if dump.exists() else 0
+    snapshot_index = snapshots.read_dump(dump).last_entry[1] if dump.exists() else 0
     journal = DurableJournal(directory / "journal")
     try:
-        journal.rewrite([entry if entry[1] <= settled else _without_membership(entry) for entry in journal[:]])
-        journal.setCurrentTerm(unheard_of(journal.getCurrentTerm()), None)
+        journal.rewrite([entry if entry[1] <= snapshot_index else _without_membership(entry) for entry in journal[:]])
+        journal.setCurrentTerm(next_unused(journal.getCurrentTerm()), None)
     finally:
         journal._destroy()
-    write_atomically(_mark(directory), b"")
+    write_atomically(_marker_file(directory), b"")
     snapshots.write_members(directory / "members.json", ())
 
 
-def must_leap(directory: Path) -> bool:
-    """Whether this store stands alone, and its revisions have yet to leap. Call it before the store starts."""
-    if not _mark(directory).exists():
+def needs_revision_bump(directory: Path) -> bool:
+    """Whether a new cluster was forced and its revisions are not bumped yet. Call this before the store starts."""
+    if not _marker_file(directory).exists():
         return False
-    # After a crash the list may still have the others.
+    # After a crash the member list may still contain the other managers.
     snapshots.write_members(directory / "members.json", ())
     return True
 
 
-def has_leapt(directory: Path) -> None:
-    """Note that the leap is committed. Raises `OSError`."""
-    remove(_mark(directory))
+def mark_revision_bumped(directory: Path) -> None:
+    """Record that the revision bump is committed. Raises `OSError`."""
+    remove(_marker_file(directory))
 
 
-def _mark(directory: Path) -> Path:
+def _marker_file(directory: Path) -> Path:
     return directory / "must-leap"
 
 
 def _without_membership(entry: LogEntry) -> LogEntry:
     command, index, term = entry
-    return (NO_OP if changes_managers(command) else command, index, term)
+    return (NO_OP if is_conf_change(command) else command, index, term)

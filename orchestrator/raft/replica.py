@@ -1,4 +1,4 @@
-"""One manager's copy of the replicated log, and of the state that follows from it. It has no event loop and no clock.
+"""One manager's copy of the Raft log and state machine. It has no event loop and no clock of its own.
 
 `Driver` runs it in the daemon, and the simulation on a simulated clock, by calling `doTick`.
 """
@@ -12,11 +12,11 @@ from pysyncobj import replicated
 from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.errors import ClusterError
 from orchestrator.raft import log_matching
-from orchestrator.raft.corruption_check import CorruptionCheck, Halted
+from orchestrator.raft.corruption_check import ApplyHalted, CorruptionCheck
 from orchestrator.raft.disk_space import DiskSpace
 from orchestrator.raft.durable_transport import DurableTransport
 from orchestrator.raft.elections import Elections
-from orchestrator.raft.named_sync_obj import Message, NamedSyncObj, changes_managers, is_superseded
+from orchestrator.raft.named_sync_obj import Message, NamedSyncObj, is_conf_change, is_superseded
 from orchestrator.raft.options import ReplicaOptions, configuration
 from orchestrator.raft.peer_discovery import PeerDiscovery
 from orchestrator.raft.read_index import ReadIndex
@@ -34,8 +34,8 @@ logger = logging.getLogger(__name__)
 BARRIER = b""
 """An empty batch. When it is applied, so is everything that was committed before it."""
 
-COMMIT_NEWS_DELAY = 0.002
-"""Seconds until a leader tells its followers that an entry is committed."""
+COMMIT_BROADCAST_DELAY = 0.002
+"""Seconds until the leader sends a new commit index to its followers."""
 _SNAPSHOT_INTERVAL_MIN = 3
 """The log keeps two entries after a snapshot."""
 
@@ -54,8 +54,8 @@ class Replica(NamedSyncObj):
         self.reads = ReadIndex(self, options.timing.heartbeat_period)
         self.corruption = CorruptionCheck(self)
         self.disk_space = DiskSpace(self)
-        self._understood: dict[str, int] = {}
-        """As leader: the level that each follower understands, by its latest answer."""
+        self._peer_levels: dict[str, int] = {}
+        """On the leader: the feature level that each follower supports, from its latest response."""
         self._raised_level_in = 0
         """The latest term in which this manager has proposed to raise the state's level."""
         self.transfer = StateTransfer(self, self.corruption, options)
@@ -64,9 +64,10 @@ class Replica(NamedSyncObj):
             make, load = self.transfer.make_dump, self.transfer.load_dump
             self.snapshots = SnapshotExchange(options.dump, self.journal, options.write_beside, make, load)
         self._committed = 1
-        """How far the log was committed when the tick began."""
+        """The commit index at the start of the tick."""
         self._mismatches: dict[tuple[int, str], int] = {}
-        """As leader of a term: the earliest log entry that a follower has asked for, until it has it."""
+        """On the leader, by (term, follower): the lowest nextIndex that the follower requested and has not yet
+        received."""
         super().__init__(
             StableNode(options.node_id),
             [StableNode(peer) for peer in options.peers],
@@ -77,49 +78,50 @@ class Replica(NamedSyncObj):
         if self.snapshots is not None:
             self._SyncObj__serializer = self.snapshots
         self.transport.setOnMessageReceivedCallback(self._receive)
-        self.transport.setOnNodeDisconnectedCallback(self._lose_connection)
+        self.transport.setOnNodeDisconnectedCallback(self._on_disconnect)
 
     @replicated  # type: ignore[untyped-decorator]
     def apply_batch(self, encoded: bytes) -> ClusterError | None:
-        """Apply a committed batch, the same on every manager. Returns the error if the state refuses it.
+        """Apply a committed batch, identically on every manager. Returns the error if the state rejects it.
 
-        Nothing else may keep this manager from applying it: without the entry, its state would differ from the others'.
+        No other error may skip the batch: without the entry, this manager's state would diverge.
         """
         if encoded == BARRIER:
             return None
-        index, level, refusal = int(self.raftLastApplied) + 1, self.state.level, None
+        index, level, rejection = int(self.raftLastApplied) + 1, self.state.level, None
         try:
             batch = decode_batch(self.options.cipher.open(encoded))
             self.options.clock.pass_by(batch.at)
             apply(self.state, batch)
         except ClusterError as error:
-            refusal = error.with_traceback(None)
+            rejection = error.with_traceback(None)
         except MemoryError:
             # This machine is the cause, not the batch. PySyncObj applies the entry again in the next tick.
             raise
         except NotUnderstood as error:
-            self.corruption.lack(index, error)
-            raise Halted from error
+            self.corruption.mark_unsupported(index, error)
+            raise ApplyHalted from error
         except Exception as error:
             logger.exception("a committed change could not be applied")
-            self.corruption.fail(index, error)
-            raise Halted from error
-        self.corruption.applied(index)
+            self.corruption.mark_damaged(index, error)
+            raise ApplyHalted from error
+        self.corruption.record_digest(index)
         if self.state.level > level and self.snapshots is not None:
-            # A version that does not know the level cannot take this manager's files for its own then.
+            # The snapshot records the level, so that a version without support for it rejects this manager's files.
             self.forceLogCompaction()
-        return refusal
+        return rejection
 
     def _raise_level(self) -> None:
-        """As leader: propose the highest level that all managers understand, once in a term (`state/levels.py`).
+        """On the leader: propose the highest level that all managers support, once per term (`state/levels.py`).
 
-        Managers say it in their answers. Versions that do not know levels say nothing, and count as the first.
+        Followers report their level in responses. Versions that predate levels report none, and count as the first
+        level.
         """
         if self.state.level >= LEVEL or not self.leads or not self.has_committed_in_term:
             return
         if self._raised_level_in == self.term:
             return
-        if all(self._understood.get(peer, FIRST_LEVEL) >= LEVEL for peer in self.peer_ids):
+        if all(self._peer_levels.get(peer, FIRST_LEVEL) >= LEVEL for peer in self.peer_ids):
             self._raised_level_in = self.term
             batch = Batch(self.options.clock.now(), (RaiseLevel(LEVEL),))
             self.apply_batch(self.options.cipher.seal(encode_batch(batch)))
@@ -130,18 +132,18 @@ class Replica(NamedSyncObj):
 
     @property
     def is_followed(self) -> bool:
-        """Whether this manager leads, and a majority has said so since half an election timeout ago.
+        """Whether this manager is the leader, and a quorum has responded within half an election timeout.
 
-        As long as their connections hold, these do not look for another leader yet.
+        While their connections stay open, those followers do not start an election yet.
         """
-        return self.leads and self.heard_by_majority(self.now - self.options.timing.election_timeout_min / 2)
+        return self.leads and self.has_active_quorum(self.now - self.options.timing.election_timeout_min / 2)
 
     @property
     def _entries_between_snapshots(self) -> int:
         """The cluster's setting; if that is Docker's default, the value in the timing options."""
         cluster, default = self.state.cluster, ClusterSpec().snapshot_interval
-        wanted = default if cluster is None else cluster.spec.snapshot_interval
-        return self.options.timing.compaction_entries if wanted == default else max(wanted, _SNAPSHOT_INTERVAL_MIN)
+        interval = default if cluster is None else cluster.spec.snapshot_interval
+        return self.options.timing.compaction_entries if interval == default else max(interval, _SNAPSHOT_INTERVAL_MIN)
 
     def _make_transport(self, _: object, self_node: StableNode, other_nodes: Iterable[StableNode]) -> Any:
         """Called by PySyncObj's constructor after it has chosen the first election deadline.
@@ -155,19 +157,21 @@ class Replica(NamedSyncObj):
         self.conf.appendEntriesPeriod = timing.heartbeat_period
         self.conf.connectionTimeout = timing.connection_timeout
         self.transport = self.options.transport(self, self_node, other_nodes)
-        self.durable_transport = DurableTransport(self.transport, self._complete, self.journal, timing.heartbeat_period)
+        self.durable_transport = DurableTransport(
+            self.transport, self._add_fields, self.journal, timing.heartbeat_period
+        )
         return self.durable_transport
 
-    def _complete(self, message: Message) -> Message:
-        """The message with the fields that PySyncObj leaves out."""
+    def _add_fields(self, message: Message) -> Message:
+        """Add the fields that PySyncObj's messages lack."""
         if message["type"] == "next_node_idx":
             if self.corruption.needs_upgrade and message["reset"]:
-                # It would be sent a snapshot that it cannot read, again and again.
+                # Otherwise the leader would keep sending a snapshot that this version cannot read.
                 message = log_matching.HEARD
-            own = {"has_room": self.disk_space.is_enough_to_lead}
-            return {**own, **message, "term": self.term, "level": LEVEL, "digest": self.corruption.latest}
+            defaults = {"has_room": self.disk_space.is_enough_to_lead}
+            return {**defaults, **message, "term": self.term, "level": LEVEL, "digest": self.corruption.latest}
         if message["type"] == "request_vote":
-            return {**message, "by_order": self.elections.stands_by_order}
+            return {**message, "by_order": self.elections.is_transfer_election}
         if message["type"] == "append_entries":
             message = {**message, "time": self.options.clock.now()}
         if message.get("serialized") is not None:
@@ -176,77 +180,77 @@ class Replica(NamedSyncObj):
             return {**message, "last_index": index, "last_term": term, "members": (self.own_id, *self.peer_ids)}
         return message
 
-    def _lose_connection(self, node: StableNode) -> None:
+    def _on_disconnect(self, node: StableNode) -> None:
         self._SyncObj__onNodeDisconnected(node)
-        self.elections.lost_connection(str(node.id))
+        self.elections.on_disconnect(str(node.id))
 
     def _receive(self, node: StableNode, message: Message) -> None:
         """Correct PySyncObj's handling of a message where it differs from Raft."""
-        for reader in (self.discovery, self.elections, self.reads, self.corruption, self.transfer):
-            if not reader.admit(node, message):
+        for handler in (self.discovery, self.elections, self.reads, self.corruption, self.transfer):
+            if not handler.admit(node, message):
                 return
         if message["type"] == "append_entries":
             if message["term"] >= self.term:
-                self.options.clock.hear(message["time"])
+                self.options.clock.set(message["time"])
             if not self.disk_space.is_enough_for(message):
-                message = self._refuse_entries(node, message)
+                message = self._reject_entries(node, message)
             elif "entries" in message:
                 message = self._match(node, message)
             else:
-                message = self.transfer.take(node, message)
+                message = self.transfer.receive_chunk(node, message)
         elif message["type"] == "next_node_idx":
-            message = self._hear_answer(node, message)
+            message = self._on_append_response(node, message)
         self._SyncObj__onMessageReceived(node, message)
-        if self.snapshots is not None and not self.snapshots.is_in_place:
+        if self.snapshots is not None and not self.snapshots.is_installed:
             # PySyncObj reports a snapshot as installed even if that failed.
-            self.snapshots.is_in_place = True
+            self.snapshots.is_installed = True
             self.durable_transport.drop(node)
 
-    def _hear_answer(self, node: StableNode, message: Message) -> Message:
-        """Note what a follower says about its log and its disk.
+    def _on_append_response(self, node: StableNode, message: Message) -> Message:
+        """Record what a follower's AppendEntries response reports about its log and its disk.
 
-        PySyncObj continues from the entry that the follower's last answer asks for, even if an earlier answer asked for
-        an earlier one. With several answers under way, the wrong one could win for ever. So the earliest entry counts
-        until the follower has it.
+        PySyncObj sets nextIndex from the follower's last response, even if an earlier response requested a lower index.
+        With several responses in flight, the wrong one could win forever. So the lowest index applies until the
+        follower has that entry.
         """
         peer = str(node.id)
-        self.disk_space.hear(peer, message)
-        self._understood[peer] = message.get("level", FIRST_LEVEL)
-        self.corruption.hear(node, message)
+        self.disk_space.on_response(peer, message)
+        self._peer_levels[peer] = message.get("level", FIRST_LEVEL)
+        self.corruption.on_response(node, message)
         if message["success"]:
             self._mismatches.pop((self.term, peer), None)
         if not message["reset"]:
             return message
         before = self._mismatches.get((self.term, peer))
-        place = message["next_node_idx"] if before is None else min(before, message["next_node_idx"])
-        if place != before:
-            self._mismatches = {key: known for key, known in self._mismatches.items() if key[0] == self.term}
-            self._mismatches[self.term, peer] = place
-            self.send_soon()
-        return {**message, "next_node_idx": place}
+        next_index = message["next_node_idx"] if before is None else min(before, message["next_node_idx"])
+        if next_index != before:
+            self._mismatches = {key: index for key, index in self._mismatches.items() if key[0] == self.term}
+            self._mismatches[self.term, peer] = next_index
+            self.replicate_now()
+        return {**message, "next_node_idx": next_index}
 
     def _match(self, node: StableNode, message: Message) -> Message:
         message = log_matching.trim(message, self.term_at)
         if log_matching.covers_less_than_known(message, self.term_at):
-            self.tell(node, log_matching.acknowledgement(message["prevLogIdx"]))
+            self.send(node, log_matching.acknowledgement(message["prevLogIdx"]))
             # Later entries may come from a deposed leader.
-            known = min(message["commit_index"], message["prevLogIdx"])
-            message = log_matching.sign_of_life(message, known)
+            index = min(message["commit_index"], message["prevLogIdx"])
+            message = log_matching.sign_of_life(message, index)
         return message
 
-    def _refuse_entries(self, node: StableNode, message: Message) -> Message:
+    def _reject_entries(self, node: StableNode, message: Message) -> Message:
         """The disk is full: remain a follower, but neither store nor acknowledge the entries.
 
-        The leader goes on with later entries. These do not fit the log, so PySyncObj asks for the missing ones when
-        there is room again.
+        The leader continues with later entries. Those do not match the log, so PySyncObj requests the missing ones when
+        there is space again.
         """
-        self.tell(node, {**log_matching.HEARD, "has_room": False})
+        self.send(node, {**log_matching.HEARD, "has_room": False})
         return log_matching.sign_of_life(message, self.commit_index)
 
     def _SyncObj__tryLogCompaction(self) -> None:
-        """Called by PySyncObj in each tick. If a snapshot was written at once, finish it in the same tick.
+        """Called by PySyncObj in each tick. If a snapshot was written synchronously, finish it in the same tick.
 
-        Of a damaged state none is begun.
+        A damaged state is never snapshotted.
         """
         if self.corruption.damage and not (self.snapshots is not None and self.snapshots.is_written):
             return
@@ -255,10 +259,10 @@ class Replica(NamedSyncObj):
             super()._SyncObj__tryLogCompaction()
 
     def _SyncObj__doChangeCluster(self, request: Sequence[Any], reverse: bool = False) -> bool:
-        """Called by PySyncObj for each change of the managers, as it is appended and again as it is applied.
+        """Called by PySyncObj for each configuration change, when it is appended and again when it is applied.
 
-        No leader removes itself. If the log says so, the leader was removed once and added again. A follower that
-        removed it would get neither the rest of the log nor the news of its return.
+        A leader never removes itself, so an entry that removes the current leader is followed by one that adds it
+        again. A follower that applied the removal would receive neither that entry nor the rest of the log.
         """
         kind, node_id = request[0], str(request[1])
         if kind == "rem" and not reverse and node_id == self.leader_id:
@@ -268,57 +272,57 @@ class Replica(NamedSyncObj):
     def _SyncObj__doApplyCommand(self, command: bytes) -> Any:
         """Called by PySyncObj for each committed entry.
 
-        It changes the managers as an entry is appended, and here again. If a later entry has changed the same one
-        meanwhile, the older list would be in force again, and on the disk.
+        PySyncObj applies a configuration change when it is appended, and again here. If a later entry has changed the
+        same member since, the older configuration would be restored and persisted.
         """
-        if changes_managers(command):
+        if is_conf_change(command):
             next_position = int(self.raftLastApplied) + 2 - self.journal[0][1]
             if is_superseded(command, self.journal[next_position:]):
                 return None
         return super()._SyncObj__doApplyCommand(command)
 
     def _SyncObj__applyLogEntries(self) -> bool:
-        """Called by PySyncObj after it has counted which managers have which entry.
+        """Called by PySyncObj after it has advanced the commit index.
 
-        PySyncObj counts this manager at once. Here it counts only when its disk has the entry. While its state is
-        damaged, nothing is applied.
+        PySyncObj counts the leader toward the quorum immediately. Here the leader counts only when the entry is on its
+        disk. Nothing is applied while the state is damaged.
 
-        If this returns true, PySyncObj tells the followers at once how far the log is committed. But whoever waits for
-        the change comes first: they hear of it `COMMIT_NEWS_DELAY` later, or with the next entry.
+        If this returns true, PySyncObj broadcasts the commit index immediately. The waiting proposer has priority, so
+        followers get the index `COMMIT_BROADCAST_DELAY` later, or with the next entry.
         """
         if self.corruption.damage:
             return False
         if self.leads:
-            self.commit_up_to(self._count())
+            self.set_commit_index(self._quorum_commit_index())
         elif self.commit_index > self._committed:
             # This manager has just stepped down.
-            self.commit_up_to(self._committed)
+            self.set_commit_index(self._committed)
         try:
             if super()._SyncObj__applyLogEntries() and self.leads:
-                self.send_within(COMMIT_NEWS_DELAY)
-        except Halted:
+                self.replicate_within(COMMIT_BROADCAST_DELAY)
+        except ApplyHalted:
             if self.leads:
-                self.resign()
+                self.step_down()
         return False
 
-    def _count(self) -> int:
-        """As leader: how far the log is committed (figure 2 of Raft's paper, the last rule for leaders)."""
-        had = sorted([self.journal.written_index, *self.match_indexes], reverse=True)
-        by_majority = had[len(had) // 2]
-        is_own = self.term_at(by_majority) == self.term
+    def _quorum_commit_index(self) -> int:
+        """On the leader: the commit index (Raft paper, figure 2, last rule for leaders)."""
+        match_indexes = sorted([self.journal.written_index, *self.match_indexes], reverse=True)
+        quorum_index = match_indexes[len(match_indexes) // 2]
+        is_current_term = self.term_at(quorum_index) == self.term
         # A snapshot that was loaded in this tick may have shortened the log.
         before = min(self._committed, self.last_entry[1])
-        return max(before, by_majority) if is_own else before
+        return max(before, quorum_index) if is_current_term else before
 
     def doTick(self, timeToWait: float = 0.0) -> None:
-        """One round of timers, proposals and applying. Raises `OSError` when the journal fails.
+        """Run timers, append proposals and apply committed entries. Raises `OSError` when the journal fails.
 
-        Changes are sent to the disk twice: before the round, so that finished writes count in it, and after it, so that
-        this disk writes new entries while the others do.
+        The journal is flushed twice: before the tick, so that completed writes count in it, and after it, so that the
+        leader writes new entries in parallel with its followers.
         """
         # PySyncObj reads this setting in every tick.
         self.conf.logCompactionMinEntries = self._entries_between_snapshots
-        self.write_out()
+        self.flush()
         self.discovery.before_tick()
         self.elections.before_tick()
         self.reads.before_tick()
@@ -328,10 +332,10 @@ class Replica(NamedSyncObj):
         self.elections.after_tick()
         self.corruption.after_tick()
         self._raise_level()
-        self.write_out()
+        self.flush()
 
-    def write_out(self) -> None:
-        """Send changes to the disk, and the messages that it allows to the others. Raises `OSError` as `doTick`."""
+    def flush(self) -> None:
+        """Start writing pending changes, and send the messages whose changes are durable. Raises as `doTick` does."""
         self.options.before_release(self)
         self.journal.sync()
         self.durable_transport.release(self.now)

@@ -21,9 +21,9 @@ from orchestrator.state.levels import FIRST_LEVEL, LEVEL
 logger = logging.getLogger(__name__)
 
 _MAGIC = b"SWARMDUMP"
-"""Then comes the level, "1" for the first. Versions that know no levels take all others for damaged, and so they lose
-nothing that a later version wrote."""
-_HEAD_SIZE = len(_MAGIC) + 1
+"""The signature is followed by the level, "1" for the first. Versions that predate levels treat any other level as
+damage, so they never drop data that a later version wrote."""
+_HEADER_SIZE = len(_MAGIC) + 1
 _CHECKSUM = struct.Struct("<I")
 
 
@@ -36,7 +36,7 @@ class Dump(Struct, frozen=True):
     members: tuple[str, ...]
     """"address:port" of every manager, including this one."""
     level: int = FIRST_LEVEL
-    """The state's: see `state/levels.py`."""
+    """The state's feature level: see `state/levels.py`."""
 
 
 def write_dump(path: Path, dump: Dump) -> None:
@@ -46,27 +46,27 @@ def write_dump(path: Path, dump: Dump) -> None:
 
 
 def read_dump(path: Path) -> Dump:
-    """The dump of `write_dump`. Raises `DamagedData`."""
+    """Read a file written by `write_dump`. Raises `DamagedData`."""
     return decode_dump(path.read_bytes(), path)
 
 
 def decode_dump(data: bytes, path: Path) -> Dump:
-    """The dump in what `write_dump` writes to `path`. Raises `DamagedData`."""
-    start = _HEAD_SIZE + _CHECKSUM.size
+    """Decode a dump file's content; `path` is only for the error message. Raises `DamagedData`."""
+    start = _HEADER_SIZE + _CHECKSUM.size
     body = data[start:]
-    if data[: len(_MAGIC)] != _MAGIC or _CHECKSUM.pack(zlib.crc32(body)) != data[_HEAD_SIZE:start]:
+    if data[: len(_MAGIC)] != _MAGIC or _CHECKSUM.pack(zlib.crc32(body)) != data[_HEADER_SIZE:start]:
         raise DamagedData(f"the snapshot {path} is damaged")
     return msgspec.msgpack.decode(body, type=Dump)
 
 
 def open_journal(path: Path, dump_path: Path) -> DurableJournal:
-    """The journal, shortened to match the snapshot. Raises `DamagedData` when either is damaged or too new."""
+    """Open the journal, truncated to match the snapshot. Raises `DamagedData` when either is damaged or too new."""
     dump = read_dump(dump_path) if dump_path.exists() else None
     if dump is not None and dump.level > LEVEL:
         raise DamagedData(f"the snapshot {dump_path} was written by a later version of swarmd: upgrade this node")
     journal = DurableJournal(path)
     if dump is not None:
-        begin_at(journal, dump.entry_before, dump.last_entry)
+        truncate_to_snapshot(journal, dump.entry_before, dump.last_entry)
     elif len(journal) and journal[0][1] != 1:
         first = journal[0][1]
         journal._destroy()
@@ -74,22 +74,22 @@ def open_journal(path: Path, dump_path: Path) -> DurableJournal:
     return journal
 
 
-def begin_at(journal: DurableJournal, first: LogEntry, second: LogEntry) -> None:
-    """Let the log begin with these two entries if it has them: a snapshot covers all entries before them.
+def truncate_to_snapshot(journal: DurableJournal, first: LogEntry, second: LogEntry) -> None:
+    """Truncate the log to start at these two entries, if it has them: a snapshot covers all earlier entries.
 
-    After a crash between the snapshot and the shortening of the log, PySyncObj would throw away the whole log.
+    After a crash between the snapshot and the truncation of the log, PySyncObj would discard the whole log.
     """
-    places = [entry[1:] for entry in journal[:]]
-    if first[1:] in places[1:-1]:
-        position = places.index(first[1:])
-        if places[position + 1] == second[1:]:
+    positions = [entry[1:] for entry in journal[:]]
+    if first[1:] in positions[1:-1]:
+        position = positions.index(first[1:])
+        if positions[position + 1] == second[1:]:
             journal.deleteEntriesTo(position)
 
 
 def read_members(path: Path) -> tuple[str, ...] | None:
     """The other managers' "address:port" as last written; None when this manager starts for the first time.
 
-    PySyncObj reads its peers from the journal, but only up to the commit index that it noted, which may be a second
+    PySyncObj reads its peers from the journal, but only up to the commit index that it recorded, which may be a second
     old. A manager that restarts just after peers joined would believe that it is alone, and elect itself.
     """
     try:
@@ -103,7 +103,7 @@ def read_members(path: Path) -> tuple[str, ...] | None:
 
 
 def write_members(path: Path, members: Sequence[str]) -> None:
-    """Keep the other managers' "address:port". Raises `OSError`."""
+    """Save the other managers' "address:port". Raises `OSError`."""
     write_atomically(path, msgspec.json.encode(list(members)))
 
 
@@ -111,11 +111,11 @@ class StoreFiles:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._is_written = False
-        """Whether the list is on the disk, or on its way there."""
+        """Whether the member list is written or queued for writing."""
         self._reported: tuple[str, ...] | None = None
-        """The list whose failure is in the log already."""
+        """The member list whose write failure has already been logged."""
         self.members: tuple[str, ...] | None = None
-        """The other managers in the list; None before the first `keep_members`."""
+        """The other managers in the list; None before the first `save_members`."""
 
     @property
     def dump(self) -> Path:
@@ -134,7 +134,7 @@ class StoreFiles:
         known = read_members(self._members_path)
         path = self._directory / "journal"
         if known is None:
-            # They come from a start that was interrupted before this manager joined anything.
+            # Any existing files come from a start that was interrupted before this manager joined anything.
             path.unlink(missing_ok=True)
             self.dump.unlink(missing_ok=True)
             return DurableJournal(path), None
@@ -142,7 +142,7 @@ class StoreFiles:
             raise DamagedData(f"the journal {path} is missing")
         return open_journal(path, self.dump), known
 
-    def keep_members(self, members: tuple[str, ...], write: Callable[[Callable[[], None]], None]) -> None:
+    def save_members(self, members: tuple[str, ...], write: Callable[[Callable[[], None]], None]) -> None:
         """Write the list if it has changed, or could not be written."""
         if members != self.members or not self._is_written:
             self.members, self._is_written = members, True

@@ -1,4 +1,4 @@
-"""A manager in PySyncObj's sets, with a hash that is the same in every process.
+"""A PySyncObj node whose hash is the same in every process.
 
 PySyncObj keeps its peers in sets, and sends messages in their order. Python salts string hashes per process. So with
 the library's own class, one seed of the simulation would give a different order in every run.

@@ -10,10 +10,10 @@ from typing import Any
 from msgspec import Struct
 
 UNSENT_MAX = 4096
-"""The most bytes that wait for the end of the handshake. Until then a manager sends only its name."""
-_RECORD = 16384
-"""The most bytes in a TLS record. `ssl` returns no more at once."""
-_WAITS = (ssl.SSLWantReadError, ssl.SSLWantWriteError)
+"""Limit on bytes buffered until the handshake ends. Until then a manager sends only its address."""
+_RECORD_MAX = 16384
+"""The maximum payload of a TLS record, and so of one `ssl` read."""
+_WOULD_BLOCK = (ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
 class PeerTls(Struct, frozen=True):
@@ -27,10 +27,10 @@ class PeerTls(Struct, frozen=True):
 
 
 class TlsSocket:
-    """A socket as a connection uses it. Everything but `recv` and `send` is passed on.
+    """A proxy for an `ssl.SSLSocket` that overrides `recv` and `send`.
 
-    Every read continues the handshake. Data that is sent before its end waits here. Otherwise PySyncObj would watch the
-    socket for room to write, and be called all the time.
+    Every read continues the handshake. Data that is sent before its end is buffered here. Otherwise PySyncObj would
+    poll the socket for writability in a busy loop.
     """
 
     def __init__(
@@ -42,7 +42,7 @@ class TlsSocket:
         """
         self._tls = tls
         self._admit = admit
-        self._allowance = untrusted_max
+        self._untrusted_budget = untrusted_max
         self._is_secure = False
         self._unsent = b""
         self.peer = ""
@@ -52,16 +52,16 @@ class TlsSocket:
 
     def trust(self) -> None:
         """Accept any amount of data from the peer."""
-        self._allowance = None
+        self._untrusted_budget = None
 
     def recv(self, size: int) -> bytes:
         if not self._is_secure:
-            self._shake_hands()
-        if self._allowance is None:
+            self._handshake()
+        if self._untrusted_budget is None:
             return self._read(size)
-        data = self._read(min(size, self._allowance + 1))
-        self._allowance -= len(data)
-        return data if self._allowance >= 0 else b""
+        data = self._read(min(size, self._untrusted_budget + 1))
+        self._untrusted_budget -= len(data)
+        return data if self._untrusted_budget >= 0 else b""
 
     def send(self, data: bytes) -> int:
         if not self._is_secure:
@@ -69,18 +69,18 @@ class TlsSocket:
                 raise OSError(errno.ENOBUFS, "too much data queued before the end of the handshake")
             self._unsent += data
             with suppress(BlockingIOError):
-                self._shake_hands()
+                self._handshake()
             return len(data)
         return self._write(data)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._tls, name)
 
-    def _shake_hands(self) -> None:
+    def _handshake(self) -> None:
         try:
             self._tls.do_handshake()
-        except _WAITS:
-            raise _later() from None
+        except _WOULD_BLOCK:
+            raise _would_block() from None
         except ssl.SSLError as error:
             self.failure = error.reason or str(error)
             raise
@@ -91,34 +91,34 @@ class TlsSocket:
             raise OSError(errno.ENOBUFS, "the send buffer of a new connection is full")
 
     def _read(self, size: int) -> bytes:
-        pieces: list[bytes] = []
+        chunks: list[bytes] = []
         missing = size
         while missing > 0:
             try:
-                piece = self._tls.recv(min(missing, _RECORD))
-            except _WAITS:
-                if not pieces:
-                    raise _later() from None
+                chunk = self._tls.recv(min(missing, _RECORD_MAX))
+            except _WOULD_BLOCK:
+                if not chunks:
+                    raise _would_block() from None
                 break
-            if not piece:
+            if not chunk:
                 break
-            pieces.append(piece)
-            missing -= len(piece)
-            if len(piece) < _RECORD and not self._tls.pending():
-                # The record has ended. Most often there is no other, and to ask costs as much as to read one.
+            chunks.append(chunk)
+            missing -= len(chunk)
+            if len(chunk) < _RECORD_MAX and not self._tls.pending():
+                # The record has ended. Usually no other follows, and a failed read costs as much as a successful one.
                 break
-        return b"".join(pieces)
+        return b"".join(chunks)
 
     def _write(self, data: bytes) -> int:
-        """Write what there is room for. OpenSSL requires the next call to begin with the record that did not fit."""
+        """Write as much as fits. OpenSSL requires the next call to begin with the record that did not fit."""
         view = memoryview(data)
         sent = 0
         while sent < len(view):
             try:
-                sent += self._tls.send(view[sent : sent + _RECORD])
-            except _WAITS:
+                sent += self._tls.send(view[sent : sent + _RECORD_MAX])
+            except _WOULD_BLOCK:
                 if not sent:
-                    raise _later() from None
+                    raise _would_block() from None
                 break
         return sent
 
@@ -131,13 +131,13 @@ def secure(
     server_side: bool,
     untrusted_max: int | None = None,
 ) -> TlsSocket:
-    """Put TLS over a connected non-blocking socket, which it takes over. For the parameters see `TlsSocket`.
+    """Wrap a connected non-blocking socket in TLS, taking ownership. For the parameters see `TlsSocket`.
 
-    Raises `OSError` when the peer has gone.
+    Raises `OSError` when the peer has disconnected.
     """
     tls = context.wrap_socket(raw, server_side=server_side, do_handshake_on_connect=False)
     return TlsSocket(tls, admit, untrusted_max=untrusted_max)
 
 
-def _later() -> BlockingIOError:
+def _would_block() -> BlockingIOError:
     return BlockingIOError(errno.EWOULDBLOCK, "the operation would block")

@@ -1,4 +1,4 @@
-"""PySyncObj's TCP transport over mutual TLS, with its six gaps closed.
+"""PySyncObj's TCP transport over mutual TLS, with six fixes.
 
 1. Followers send each other nothing, and PySyncObj closes an idle connection on the first message after
    `connectionTimeout`. That message is the request for a vote, so a failover would take a second election. Keepalives
@@ -7,7 +7,7 @@
    minutes apart. Here it is abandoned after `connection_timeout`, and a new one begins.
 3. PySyncObj may send a request for a vote during the handshake, which breaks it. `send` waits for the end.
 4. If the kernel accepts only a part of a message, PySyncObj sends the rest with the next message. Here it is sent as
-   soon as the socket has room.
+   soon as the socket is writable.
 5. Unauthenticated peers could use up memory, time and the port itself: see `raft/listener.py`.
 6. PySyncObj compresses every message. Entries and snapshots are encrypted, so they do not shrink, but two megabytes for
    a new manager kept the leader busy until it was deposed. Here messages are sent uncompressed, in zlib's format: every
@@ -48,7 +48,7 @@ _STORED_MAX = 2**16 - 1
 
 
 class _Uncompressed:
-    """What PySyncObj's connections use of `zlib`, without the work."""
+    """Stands in for `zlib` in PySyncObj's connections, and writes stored (uncompressed) blocks."""
 
     decompress = staticmethod(zlib.decompress)
 
@@ -57,8 +57,8 @@ class _Uncompressed:
         size = len(data)
         if size > _STORED_MAX:
             return zlib.compress(data, 0)
-        # A head, one stored block and the checksum (RFC 1950 and 1951). For a short message, `zlib` takes 30 times as
-        # long: it makes its tables first.
+        # A header, one stored block and the checksum (RFC 1950 and 1951). For a short message, `zlib` takes 30 times as
+        # long: it initializes its tables first.
         return b"\x78\x01" + struct.pack("<BHH", 1, size, size ^ 0xFFFF) + data + zlib.adler32(data).to_bytes(4)
 
 
@@ -77,18 +77,18 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
         poller: EpollPoller,
         timing: RaftTiming,
         tls: PeerTls,
-        is_at: Callable[[str, str, bool], bool],
+        has_address: Callable[[str, str, bool], bool],
     ) -> None:
-        """`is_at` returns whether the node with that id has that IPv4 address, as far as this manager knows.
+        """`has_address` returns whether the node with that id has that IPv4 address, as far as this manager knows.
 
-        Its third argument says whether this connection was made to that address.
+        Its third argument is whether the connection's remote end is that address.
         """
         # This is the only way to give PySyncObj another poller: its server and connections take it from here.
         replica._poller = poller
         self._poller = poller
         self._timing = timing
         self._tls = tls
-        self._is_at = is_at
+        self._has_address = has_address
         self._outgoing: dict[TcpConnection, TlsSocket] = {}
         self._failures: dict[StableNode, str] = {}
         self.keepalive_due = 0.0
@@ -128,22 +128,22 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
         return bool(self._nodes)
 
     @property
-    def is_complete(self) -> bool:
-        """Whether it is connected with all peers, and nobody else is about to connect."""
+    def is_fully_connected(self) -> bool:
+        """Whether all peers are connected, and no incoming handshake is pending."""
         return not self._unknownConnections and all(map(self._syncObj.isNodeConnected, self._nodes))
 
-    # Who is at the other end -----------------------------------------------------------------------------------
+    # Peer authentication ---------------------------------------------------------------------------------------
 
     def _secure_incoming(self, raw: socket.socket) -> TlsSocket:
         context = self._tls.accepting()
-        return secure(raw, context, self._manager_at, server_side=True, untrusted_max=HANDSHAKE_BYTES_MAX)
+        return secure(raw, context, self._manager_id, server_side=True, untrusted_max=HANDSHAKE_BYTES_MAX)
 
     def _onIncomingMessageReceived(self, connection: TcpConnection, message: Any) -> None:
-        """Called by PySyncObj with a peer's first message, which must be its name. Other requests are refused."""
+        """Called by PySyncObj with a peer's first message, which must be its address. Other requests are refused."""
         node_id, connected_from = self._server.peer_of(connection)
         if isinstance(message, str) and message in self._nodeAddrToNode:
             address = message.rpartition(":")[0]
-            if self._is_at(node_id, address, connected_from == address):
+            if self._has_address(node_id, address, connected_from == address):
                 super()._onIncomingMessageReceived(connection, message)
                 return
         connection.disconnect()
@@ -153,8 +153,8 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
         node = self._connToNode(connection)
 
         def admit(tls: ssl.SSLSocket) -> str:
-            node_id = self._manager_at(tls)
-            if not self._is_at(node_id, node.id.rpartition(":")[0], True):
+            node_id = self._manager_id(tls)
+            if not self._has_address(node_id, node.id.rpartition(":")[0], True):
                 raise ConnectionRefusedError(f"node {node_id} is not at {node.id}")
             self._onNodeConnected(node)
             return node_id
@@ -168,7 +168,7 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
         connection._TcpConnection__socket = self._outgoing[connection] = tls
         self._sendSelfAddress(connection)
 
-    def _manager_at(self, tls: ssl.SSLSocket) -> str:
+    def _manager_id(self, tls: ssl.SSLSocket) -> str:
         node_id = self._tls.manager_of(tls)
         if node_id is None:
             raise ConnectionRefusedError("the peer is not a manager")
@@ -179,10 +179,10 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
         tls = self._outgoing.pop(connection, None)
         node = self._connToNode(connection)
         if tls is not None and node is not None:
-            self._tell_failure(node, tls.failure)
+            self._log_failure(node, tls.failure)
         super()._onDisconnected(connection)
 
-    def _tell_failure(self, node: StableNode, failure: str) -> None:
+    def _log_failure(self, node: StableNode, failure: str) -> None:
         """Log the failure once: connections are retried many times a second."""
         if failure and self._failures.get(node) != failure:
             logger.warning("no connection with the manager at %s: %s", node.id, failure)
@@ -191,7 +191,7 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
     def _onNodeConnected(self, node: StableNode) -> None:
         self._server.trust(self._connections[node])
         super()._onNodeConnected(node)
-        self._syncObj.send_soon()
+        self._syncObj.replicate_now()
 
     def _onTick(self) -> None:
         super()._onTick()
@@ -207,7 +207,7 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
         if leader == self._selfNode:
             return
         for node in sorted(self._nodes, key=str):
-            # Heartbeats and their answers keep connections with the leader alive.
+            # Heartbeats and their responses keep connections with the leader alive.
             if node != leader:
                 self.send(node, _KEEPALIVE)
 

@@ -1,7 +1,7 @@
 """Adds and removes voters of the Raft group: one at a time, by the leader.
 
 PySyncObj implements Raft's single-server change. A change takes effect as soon as it is appended, and is refused while
-another one is not committed. The new manager counts for the majority at once, so the second manager must itself
+another one is not committed. The new manager counts toward the quorum immediately, so the second manager must itself
 acknowledge that it was added. Therefore a joining manager first starts its store, which waits for the leader
 (`Beginning.JOINING`), and is then added.
 """
@@ -17,8 +17,8 @@ from orchestrator.raft.proposals import ChangeDenied
 from orchestrator.raft.replica import Replica
 
 CHANGE_TIMEOUT = 10.0
-"""Seconds for a change of the managers, including its commit."""
-_REACH_TIMEOUT = 5.0
+"""Seconds for a configuration change, including its commit."""
+_CONNECT_TIMEOUT = 5.0
 _RETRY_PERIOD = 0.05
 
 
@@ -33,13 +33,13 @@ class Voters:
     async def add_manager(self, address: str) -> None:
         """Make the node at `address`, whose store has started, a manager. Idempotent.
 
-        Raises `Unavailable` when this manager does not lead, when the node cannot be reached (nothing is changed
-        then: adding a dead manager could cost the majority), or when the change is not committed in `CHANGE_TIMEOUT`.
+        Raises `Unavailable` when this manager does not lead, when the node cannot be reached (nothing is changed then:
+        adding a dead manager could lose the quorum), or when the change is not committed in `CHANGE_TIMEOUT`.
         """
         if address == self._store.address or address in self._store.peers:
             return
         node_id = self._store.node_id(address)
-        await self._reach(address)
+        await self._check_reachable(address)
         await self._change(
             lambda replica, callback: replica.addNodeToCluster(node_id, callback),
             lambda: address in self._store.peers,
@@ -48,9 +48,9 @@ class Voters:
     async def remove_manager(self, address: str) -> None:
         """Remove the manager at `address`, which may be dead. Idempotent.
 
-        Raises `Unavailable` as `add_manager` does. A leader cannot remove itself: it hands leadership over and raises
-        `Unavailable`, for the new leader to do it. `FailedPrecondition` when it is the only manager, or when too few
-        of those who stay answer to be a majority.
+        Raises `Unavailable` as `add_manager` does. A leader cannot remove itself: it transfers leadership and raises
+        `Unavailable`, for the new leader to do it. `FailedPrecondition` when it is the only manager, or when the
+        remaining active managers would not form a quorum.
         """
         if address == self._store.address:
             if not self._store.peers:
@@ -59,31 +59,31 @@ class Voters:
             raise Unavailable("this manager was the leader; the new leader can remove it")
         if address not in self._store.peers:
             return
-        self._keep_quorum(address)
+        self._check_quorum(address)
         node_id = self._store.node_id(address)
         await self._change(
             lambda replica, callback: replica.removeNodeFromCluster(node_id, callback),
             lambda: address not in self._store.peers,
         )
 
-    def _keep_quorum(self, leaving: str) -> None:
-        staying = [peer for peer in self._store.peers if peer != leaving]
-        answering = set(self._store.answering_peers) & set(staying)
-        if 2 * (1 + len(answering)) <= 1 + len(staying):
+    def _check_quorum(self, leaving: str) -> None:
+        remaining = [peer for peer in self._store.peers if peer != leaving]
+        active = set(self._store.active_peers) & set(remaining)
+        if 2 * (1 + len(active)) <= 1 + len(remaining):
             raise FailedPrecondition(LOSS_OF_QUORUM)
 
     async def transfer_leadership(self, *, timeout: float = CHANGE_TIMEOUT) -> None:
-        """Let the follower with the most complete log take over; returns once this manager does not lead.
+        """Transfer leadership to the most up-to-date follower; returns once this manager is no longer the leader.
 
-        Raises `Unavailable` when none did within `CHANGE_TIMEOUT`. The follower needs the whole log, so writes delay
-        this.
+        Raises `Unavailable` when no follower took over within `CHANGE_TIMEOUT`. The follower needs the whole log, so
+        writes delay this.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout
         while self._store.is_leader:
             if loop.time() >= deadline:
                 raise Unavailable("no other manager took over the leadership")
-            self._store.ask_for_successor()
+            self._store.request_leadership_transfer()
             await asyncio.sleep(_RETRY_PERIOD)
 
     async def _change(
@@ -97,8 +97,8 @@ class Voters:
             try:
                 await self._store.commit(submit, max(deadline - loop.time(), 0.0))
             except ChangeDenied as error:
-                # There are three reasons: another change is not committed yet, nor is the leader's first entry, or it
-                # is done already.
+                # Possible causes: another change is uncommitted, the leader's first entry is uncommitted, or the change
+                # is already in effect.
                 if done():
                     return
                 if loop.time() >= deadline:
@@ -107,10 +107,10 @@ class Voters:
             else:
                 return
 
-    async def _reach(self, address: str) -> None:
+    async def _check_reachable(self, address: str) -> None:
         host, _, port = self._store.node_id(address).rpartition(":")
         try:
-            async with asyncio.timeout(_REACH_TIMEOUT):
+            async with asyncio.timeout(_CONNECT_TIMEOUT):
                 _, writer = await asyncio.open_connection(host, int(port))
         except (OSError, TimeoutError) as error:
             raise Unavailable(f"could not connect to the prospective manager at {host}:{port}") from error

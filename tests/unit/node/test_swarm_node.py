@@ -168,10 +168,10 @@ def test_a_manager_that_cannot_go_on_alone_goes_on_as_before(tmp_path: Path, mon
                 patch.setattr(recovery, "stand_alone", fails)
                 with pytest.raises(Unavailable, match=r"cannot force a new cluster: .*No space left"):
                     await node.init(alone)
-            assert state_of(node).network_revision < recovery.LEAP
+            assert state_of(node).network_revision < recovery.FALLBACK_INCREMENT
             await until(lambda: ready(node) == 1)
             await node.init(alone)
-            assert state_of(node).network_revision > recovery.LEAP
+            assert state_of(node).network_revision > recovery.FALLBACK_INCREMENT
             await until(lambda: ready(node) == 1)
 
     asyncio.run(scenario())

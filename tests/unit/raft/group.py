@@ -1,4 +1,4 @@
-"""Stores in one event loop, for tests; all traffic on 127.0.0.x."""
+"""A Raft group of real stores in one event loop. All traffic stays on 127.0.0.x."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -16,8 +16,8 @@ from orchestrator.raft.voters import Voters
 from orchestrator.state.actions import CreateCluster
 from tests.held_port import held_port
 
-PATIENT = RaftTiming()
-"""The product's own timeouts."""
+DEFAULT_TIMING = RaftTiming()
+"""The production timeouts."""
 TIMING = RaftTiming(
     tick_period=0.01,
     heartbeat_period=0.04,
@@ -28,7 +28,7 @@ TIMING = RaftTiming(
     connection_retry=0.1,
     keepalive_period=0.15,
 )
-FOUND = CreateCluster(Cluster(id="c"))
+CREATE_CLUSTER = CreateCluster(Cluster(id="c"))
 
 
 @cache
@@ -38,14 +38,14 @@ def _authority() -> Cluster:
 
 @cache
 def peer_tls(number: int, role: NodeRole = NodeRole.MANAGER) -> PeerTls:
-    """As a manager of the group shows itself, or whoever has a certificate of the same root."""
+    """The TLS settings of a node with a certificate from the group's root CA."""
     own = authority.issue(_authority(), f"node-{number}", role, clock.now())
     accepting, connecting = authority.consensus_context(own), authority.client_context(own)
     return PeerTls(lambda: accepting, lambda: connecting, authority.manager_of)
 
 
 def force_snapshot(store: RaftStore) -> None:
-    """Let the store replace its log by a snapshot in the next tick, whatever the log's length."""
+    """Make the store take a snapshot in the next tick, regardless of the log's length."""
     assert store._replica is not None
     store._replica.forceLogCompaction()
 
@@ -53,8 +53,8 @@ def force_snapshot(store: RaftStore) -> None:
 class Group:
     """Stores in one loop, closed at the end.
 
-    They share its thread, so a stall of the machine keeps every follower from answering. It deposes nobody, because
-    their clocks leave it out: see `tests/steady_time.py`.
+    They share the loop's thread, so a machine stall keeps every follower from responding. That causes no election,
+    because their clocks skip stalls: see `tests/steady_time.py`.
     """
 
     def __init__(self, directory: Path, timing: RaftTiming = TIMING) -> None:
@@ -85,24 +85,24 @@ class Group:
         self.stores.append(store)
         return store
 
-    async def founded(self) -> RaftStore:
+    async def bootstrap(self) -> RaftStore:
         store = self.start(1)
         await until(store, lambda: store.is_leader)
-        await store.propose([FOUND])
+        await store.propose([CREATE_CLUSTER])
         return store
 
-    async def three(self) -> tuple[RaftStore, RaftStore, RaftStore]:
-        first = await self.founded()
+    async def start_three(self) -> tuple[RaftStore, RaftStore, RaftStore]:
+        first = await self.bootstrap()
         second, third = self.start(2, [1]), self.start(3, [1, 2])
         await Voters(first).add_manager(second.address)
         await Voters(first).add_manager(third.address)
         for store in (second, third):
-            await caught_up(store)
+            await wait_caught_up(store)
         return first, second, third
 
 
 async def until(store: RaftStore, condition: Callable[[], bool], timeout: float = 5.0) -> None:
-    """Wait for the store to say so."""
+    """Wait until the condition holds; it is checked after each change of the store."""
     changed = asyncio.Event()
     unsubscribe = store.subscribe(changed.set)
     try:
@@ -119,17 +119,17 @@ def token(store: RaftStore) -> str:
     return store.state.cluster.worker_token
 
 
-async def caught_up(store: RaftStore) -> None:
+async def wait_caught_up(store: RaftStore) -> None:
     """Wait until the store has what the leader had when it joined."""
     await until(store, lambda: store.is_ready and store.state.cluster is not None)
 
 
-async def holds(store: RaftStore, worker_token: str) -> None:
+async def wait_for_token(store: RaftStore, worker_token: str) -> None:
     """Wait until the store's replica has this token."""
     await until(store, lambda: store.state.cluster is not None and token(store) == worker_token)
 
 
-async def leader_of(*stores: RaftStore) -> RaftStore:
+async def wait_for_leader(*stores: RaftStore) -> RaftStore:
     """Wait until one of the stores leads."""
 
     def leading(store: RaftStore) -> Callable[[], bool]:

@@ -1,4 +1,4 @@
-"""The log in memory and its way to the disk: in order, one flight after the other."""
+"""The background journal writes changes in order, one batch at a time."""
 
 import errno
 import os
@@ -15,21 +15,21 @@ VOTER = "10.0.0.2:2378"
 
 
 class Disk:
-    """Does its work when told to."""
+    """A journal whose background writes run only when the test runs them."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self.jobs: list[Job] = []
         self.journal = BackgroundJournal(DurableJournal(path), self.jobs.append)
 
-    def work(self) -> None:
+    def run_jobs(self) -> None:
         self.journal.sync()
         while self.jobs:
             self.jobs.pop(0)()
             self.journal.sync()
 
     def content(self) -> tuple[list[LogEntry], int, str | None]:
-        """What a manager finds that starts now."""
+        """The entries, term and vote that a restart would load now."""
         copy = self.path.with_name("copy")
         copy.write_bytes(self.path.read_bytes())
         journal = DurableJournal(copy)
@@ -52,7 +52,7 @@ def entry(index: int, term: int = 1) -> LogEntry:
     return (f"command {index}".encode(), index, term)
 
 
-def test_what_is_changed_during_a_flight_waits_for_the_next(disk: Disk) -> None:
+def test_changes_during_a_write_go_into_the_next_batch(disk: Disk) -> None:
     journal = disk.journal
     journal.add(*entry(1))
     journal.sync()
@@ -63,12 +63,12 @@ def test_what_is_changed_during_a_flight_waits_for_the_next(disk: Disk) -> None:
     disk.jobs.pop()()
     journal.sync()
     assert (journal.written, journal.written_index, journal.has_vote) == (1, 1, False)
-    disk.work()
+    disk.run_jobs()
     assert (journal.written, journal.written_index, journal.has_vote) == (3, 2, True)
     assert disk.content() == ([entry(1), entry(2)], 4, VOTER)
 
 
-def test_what_replaces_deleted_entries_is_not_taken_for_written(disk: Disk) -> None:
+def test_entries_that_replace_deleted_ones_do_not_count_as_durable(disk: Disk) -> None:
     journal = disk.journal
     for index in (1, 2, 3):
         journal.add(*entry(index))
@@ -78,26 +78,26 @@ def test_what_replaces_deleted_entries_is_not_taken_for_written(disk: Disk) -> N
     disk.jobs.pop()()
     journal.sync()
     assert journal.written_index == 1
-    disk.work()
+    disk.run_jobs()
     assert journal.written_index == 2
     assert disk.content()[0] == [entry(1), entry(2, term=2)] == journal[:]
 
 
-def test_a_file_that_kept_the_front_follows_all_the_same(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_truncation_works_on_a_file_that_was_not_compacted(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> None:
     journal = disk.journal
     for index in (1, 2, 3, 4):
         journal.add(*entry(index))
     monkeypatch.setattr(DurableJournal, "deleteEntriesTo", lambda *_: None)
     journal.deleteEntriesTo(1)
     journal.deleteEntriesFrom(2)
-    disk.work()
+    disk.run_jobs()
     assert journal[:] == [entry(2), entry(3)]
     assert disk.content()[0] == [entry(1), entry(2), entry(3)]
 
 
-def test_a_full_disk_holds_up_what_it_cannot_take(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_disk_delays_the_write_until_there_is_space(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(background_journal, "_RETRY_PERIOD", 0.0)
-    journal, large = disk.journal, (b"x" * (2 * background_journal.ROOM_BYTES), 1, 1)
+    journal, large = disk.journal, (b"x" * (2 * background_journal.PREALLOCATED_BYTES), 1, 1)
 
     def full(*_: object) -> None:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
@@ -109,13 +109,13 @@ def test_a_full_disk_holds_up_what_it_cannot_take(disk: Disk, monkeypatch: pytes
             journal.sync()
             disk.jobs.pop()()
         journal.sync()
-        assert (journal.has_room(1), journal.written) == (False, 0)
-    disk.work()
-    assert (journal.has_room(1), journal.written) == (True, 1)
+        assert (journal.has_space(1), journal.written) == (False, 0)
+    disk.run_jobs()
+    assert (journal.has_space(1), journal.written) == (True, 1)
     assert disk.content()[0] == [large]
 
 
-def test_a_sync_that_failed_is_final(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_sync_is_fatal(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> None:
     def fails(_: int) -> None:
         raise OSError(errno.EIO, os.strerror(errno.EIO))
 
@@ -130,7 +130,7 @@ def test_a_sync_that_failed_is_final(disk: Disk, monkeypatch: pytest.MonkeyPatch
     assert disk.journal.written == 0
 
 
-def test_a_file_is_closed_when_its_last_flight_is_over(disk: Disk) -> None:
+def test_file_is_closed_after_the_last_batch(disk: Disk) -> None:
     disk.journal.add(*entry(1))
     disk.journal._destroy()
     assert disk.journal.is_writing

@@ -1,4 +1,4 @@
-"""The cluster's time as one manager knows it."""
+"""One manager's view of cluster time."""
 
 import pytest
 
@@ -6,53 +6,53 @@ from orchestrator.raft.cluster_clock import SLEW, ClusterClock
 
 
 class Machine:
-    """A machine's two clocks, an hour apart at will."""
+    """A machine whose wall clock can be stepped independently of its monotonic clock."""
 
     def __init__(self) -> None:
-        self.passed = 100.0
-        self.set_by = 0.0
-        self.clock = ClusterClock(lambda: 1_000_000.0 + self.passed + self.set_by, lambda: self.passed)
+        self.elapsed = 100.0
+        self.offset = 0.0
+        self.clock = ClusterClock(lambda: 1_000_000.0 + self.elapsed + self.offset, lambda: self.elapsed)
 
-    def spend(self, seconds: float) -> float:
-        """How long that was by the cluster's time."""
+    def advance(self, seconds: float) -> float:
+        """Advance both clocks; returns the elapsed cluster time."""
         before = self.clock.now()
-        self.passed += seconds
+        self.elapsed += seconds
         return self.clock.now() - before
 
 
-def test_it_is_the_machines_own_until_somebody_leads() -> None:
+def test_follows_the_wall_clock_without_a_leader() -> None:
     machine = Machine()
     assert machine.clock.now() == 1_000_100.0
-    assert machine.spend(5.0) == pytest.approx(5.0)
+    assert machine.advance(5.0) == pytest.approx(5.0)
 
 
 @pytest.mark.parametrize("step", [3600.0, -3600.0])
-def test_a_clock_that_is_set_bends_it_a_little(step: float) -> None:
+def test_wall_clock_step_is_slewed(step: float) -> None:
     machine = Machine()
-    machine.set_by = step
-    assert machine.spend(0.0) == 0.0
-    assert machine.spend(60.0) == pytest.approx(60.0, rel=SLEW)
-    # In the end the machine was right.
-    machine.spend(3600.0 / SLEW)
-    assert machine.clock.now() == pytest.approx(1_000_000.0 + machine.passed + step)
+    machine.offset = step
+    assert machine.advance(0.0) == 0.0
+    assert machine.advance(60.0) == pytest.approx(60.0, rel=SLEW)
+    # Cluster time eventually converges to the wall clock.
+    machine.advance(3600.0 / SLEW)
+    assert machine.clock.now() == pytest.approx(1_000_000.0 + machine.elapsed + step)
 
 
-def test_it_is_made_up_for_exactly() -> None:
+def test_slewing_stops_when_the_offset_is_corrected() -> None:
     machine = Machine()
-    machine.set_by = 1.0
-    assert machine.spend(1.0 / SLEW) == pytest.approx(1.0 / SLEW + 1.0)
-    assert machine.spend(10.0) == pytest.approx(10.0)
+    machine.offset = 1.0
+    assert machine.advance(1.0 / SLEW) == pytest.approx(1.0 / SLEW + 1.0)
+    assert machine.advance(10.0) == pytest.approx(10.0)
 
 
-def test_the_leaders_counts_in_both_directions() -> None:
+def test_leader_time_is_adopted_forward_and_backward() -> None:
     machine = Machine()
     for time in (2_000_000.0, 5.0):
-        machine.clock.hear(time)
+        machine.clock.set(time)
         assert machine.clock.now() == time
-        assert machine.spend(1.0) == pytest.approx(1.0, rel=1.01 * SLEW)
+        assert machine.advance(1.0) == pytest.approx(1.0, rel=1.01 * SLEW)
 
 
-def test_what_was_committed_is_past() -> None:
+def test_time_is_never_before_a_committed_timestamp() -> None:
     machine = Machine()
     machine.clock.pass_by(5.0)
     assert machine.clock.now() == 1_000_100.0

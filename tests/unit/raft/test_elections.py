@@ -1,4 +1,4 @@
-"""Which words of other managers count."""
+"""Pre-vote, leader stickiness, and the filtering of stale messages."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -26,19 +26,19 @@ class FakeReplica:
     leader_id: str | None = "p1:1"
     peer_ids: tuple[str, ...] = PEERS
     last_entry: tuple[int, int] = (5, 9)
-    has_vote_on_disk: bool = True
+    is_vote_durable: bool = True
     may_lead: bool = True
-    is_handed_over_to: bool = False
+    is_transfer_target: bool = False
     election_deadline: float = 101.0
-    majority_answers: bool = True
+    is_quorum_active: bool = True
     connected: set[str] = field(default_factory=lambda: set(PEERS))
     sent: list[tuple[str, Mapping[str, Any]]] = field(default_factory=list)
 
     def is_connected(self, peer_id: str) -> bool:
         return peer_id in self.connected
 
-    def heard_by_majority(self, since: float) -> bool:
-        return self.majority_answers
+    def has_active_quorum(self, since: float) -> bool:
+        return self.is_quorum_active
 
     def election_timeout(self) -> float:
         return 1.0
@@ -50,91 +50,91 @@ class FakeReplica:
         if term > self.term:
             self.term, self.leads, self.leader_id = term, False, None
 
-    def miss_leader(self) -> None:
+    def forget_leader(self) -> None:
         self.leader_id = None
 
-    def tell(self, node: StableNode, message: Mapping[str, Any]) -> None:
+    def send(self, node: StableNode, message: Mapping[str, Any]) -> None:
         self.sent.append((str(node.id), message))
 
-    def tell_all(self, message: Mapping[str, Any]) -> None:
+    def broadcast(self, message: Mapping[str, Any]) -> None:
         self.sent += [(peer, message) for peer in self.peer_ids]
 
 
 def elections(replica: FakeReplica) -> Elections:
-    """With the leader just heard."""
-    made = Elections(replica, RaftTiming())
-    assert made.admit(NODES["p1:1"], {"type": "append_entries", "term": 5})
-    return made
+    """The election state of a follower that has just received a heartbeat."""
+    created = Elections(replica, RaftTiming())
+    assert created.admit(NODES["p1:1"], {"type": "append_entries", "term": 5})
+    return created
 
 
-def ask(term: int = 6, last: tuple[int, int] = (5, 9), kind: str = PRE_VOTE, **more: Any) -> dict[str, Any]:
+def vote_request(term: int = 6, last: tuple[int, int] = (5, 9), kind: str = PRE_VOTE, **more: Any) -> dict[str, Any]:
     return {"type": kind, "term": term, "last_log_term": last[0], "last_log_index": last[1], **more}
 
 
-def silent(replica: FakeReplica) -> None:
-    """Let the leader be silent for longer than anybody waits."""
+def expire_leader(replica: FakeReplica) -> None:
+    """Advance the clock beyond every election timeout."""
     replica.now += 10.0
 
 
-def test_nobody_is_promised_anything_while_the_leader_is_heard() -> None:
+def test_pre_vote_is_rejected_while_the_leader_is_live() -> None:
     replica = FakeReplica()
-    assert not elections(replica).admit(NODES["p2:1"], ask())
+    assert not elections(replica).admit(NODES["p2:1"], vote_request())
     assert replica.sent == [("p2:1", {"type": MEMBERS, "members": ("own:1", *PEERS)})]
 
 
 @pytest.mark.parametrize("reason", ["silence", "broken connection", "no leader"])
-def test_a_promise_is_made_when_the_leader_is_missed(reason: str) -> None:
+def test_pre_vote_is_granted_without_a_live_leader(reason: str) -> None:
     replica = FakeReplica()
     tested = elections(replica)
     if reason == "silence":
-        silent(replica)
+        expire_leader(replica)
     elif reason == "broken connection":
         replica.connected.discard("p1:1")
     else:
         replica.leader_id = None
-    tested.admit(NODES["p2:1"], ask())
+    tested.admit(NODES["p2:1"], vote_request())
     assert replica.sent == [("p2:1", {"type": PROMISE, "term": 6})]
 
 
-def test_no_promise_for_a_shorter_log() -> None:
+def test_pre_vote_is_rejected_for_a_shorter_log() -> None:
     replica = FakeReplica(leader_id=None)
-    elections(replica).admit(NODES["p2:1"], ask(last=(5, 8)))
+    elections(replica).admit(NODES["p2:1"], vote_request(last=(5, 8)))
     assert replica.sent == []
 
 
-def test_who_asks_in_an_old_term_is_told_so() -> None:
+def test_pre_vote_in_a_stale_term_returns_the_current_term() -> None:
     replica = FakeReplica(leader_id=None)
-    elections(replica).admit(NODES["p2:1"], ask(term=5))
+    elections(replica).admit(NODES["p2:1"], vote_request(term=5))
     assert replica.sent == [("p2:1", {"type": BEHIND, "term": 5})]
 
 
-def test_a_leader_that_is_heard_votes_for_nobody() -> None:
+def test_leader_with_an_active_quorum_grants_no_vote() -> None:
     replica = FakeReplica(leads=True, leader_id="own:1")
     tested = Elections(replica, RaftTiming())
-    assert not tested.admit(NODES["p2:1"], ask(kind="request_vote"))
-    assert tested.admit(NODES["p2:1"], ask(kind="request_vote", by_order=True))
-    replica.majority_answers = False
-    assert tested.admit(NODES["p2:1"], ask(kind="request_vote"))
+    assert not tested.admit(NODES["p2:1"], vote_request(kind="request_vote"))
+    assert tested.admit(NODES["p2:1"], vote_request(kind="request_vote", by_order=True))
+    replica.is_quorum_active = False
+    assert tested.admit(NODES["p2:1"], vote_request(kind="request_vote"))
 
 
-def test_while_its_vote_is_not_on_the_disk_it_neither_promises_nor_asks() -> None:
-    """Or each election would be overtaken by the next before slow disks let the votes of the first go."""
-    replica = FakeReplica(has_vote_on_disk=False)
+def test_no_pre_vote_is_granted_or_requested_until_the_vote_is_durable() -> None:
+    """Otherwise the next election would start before slow disks release the votes of this one."""
+    replica = FakeReplica(is_vote_durable=False)
     tested = elections(replica)
-    silent(replica)
+    expire_leader(replica)
     tested.before_tick()
-    tested.admit(NODES["p2:1"], ask())
+    tested.admit(NODES["p2:1"], vote_request())
     assert replica.sent == []
     assert replica.election_deadline > replica.now
-    replica.has_vote_on_disk = True
-    tested.admit(NODES["p2:1"], ask())
+    replica.is_vote_durable = True
+    tested.admit(NODES["p2:1"], vote_request())
     assert [message["type"] for _, message in replica.sent] == [PROMISE]
 
 
-def test_a_majority_of_promises_lets_it_stand() -> None:
+def test_quorum_of_pre_votes_starts_the_election() -> None:
     replica = FakeReplica()
     tested = elections(replica)
-    silent(replica)
+    expire_leader(replica)
     tested.before_tick()
     assert replica.leader_id is None
     assert [(peer, message["type"]) for peer, message in replica.sent] == [(peer, PRE_VOTE) for peer in PEERS]
@@ -144,40 +144,40 @@ def test_a_majority_of_promises_lets_it_stand() -> None:
     tested.admit(NODES["p3:1"], {"type": PROMISE, "term": 6})
     assert replica.election_deadline < replica.now
     tested.before_tick()
-    assert replica.election_deadline < replica.now, "PySyncObj is to hold the election in this very tick"
+    assert replica.election_deadline < replica.now, "PySyncObj must start the election in this tick"
 
 
 @pytest.mark.parametrize(
     ("own_id", "last", "yields"),
     [("own:1", (5, 9), True), ("q:1", (5, 9), False), ("q:1", (5, 10), True), ("own:1", (5, 8), False)],
 )
-def test_of_two_that_ask_at_once_one_yields(own_id: str, last: tuple[int, int], yields: bool) -> None:
+def test_one_of_two_concurrent_pre_candidates_yields(own_id: str, last: tuple[int, int], yields: bool) -> None:
     replica = FakeReplica(own_id=own_id)
     tested = elections(replica)
-    silent(replica)
+    expire_leader(replica)
     tested.before_tick()
     replica.sent.clear()
-    tested.admit(NODES["p2:1"], ask(last=last))
+    tested.admit(NODES["p2:1"], vote_request(last=last))
     assert bool(replica.sent) is yields
     for peer in PEERS:
         tested.admit(NODES[peer], {"type": PROMISE, "term": 6})
     assert (replica.election_deadline < replica.now) is not yields
 
 
-def test_promises_for_another_term_do_not_count() -> None:
+def test_pre_votes_for_another_term_do_not_count() -> None:
     replica = FakeReplica()
     tested = elections(replica)
-    silent(replica)
+    expire_leader(replica)
     tested.before_tick()
     for peer in PEERS:
         tested.admit(NODES[peer], {"type": PROMISE, "term": 7})
     assert replica.election_deadline > replica.now
 
 
-def test_a_leader_heard_meanwhile_ends_it() -> None:
+def test_heartbeat_cancels_the_pre_vote() -> None:
     replica = FakeReplica()
     tested = elections(replica)
-    silent(replica)
+    expire_leader(replica)
     tested.before_tick()
     tested.admit(NODES["p1:1"], {"type": "append_entries", "term": 5})
     for peer in PEERS:
@@ -198,14 +198,14 @@ def test_a_vote_counts_once_per_voter_and_term() -> None:
     assert tested.admit(NODES["p2:1"], {"type": "response_vote", "term": 7})
 
 
-def test_answers_of_an_old_term_are_passed_over() -> None:
+def test_responses_of_a_stale_term_are_ignored() -> None:
     replica = FakeReplica(leads=True)
     tested = Elections(replica, RaftTiming())
     assert tested.admit(NODES["p2:1"], {"type": "next_node_idx", "term": 5})
     assert not tested.admit(NODES["p2:1"], {"type": "next_node_idx", "term": 4})
 
 
-def test_a_deposed_leader_learns_it_from_whom_it_speaks_to() -> None:
+def test_deposed_leader_learns_the_term_from_a_follower() -> None:
     replica = FakeReplica(term=6)
     tested = Elections(replica, RaftTiming())
     assert not tested.admit(NODES["p1:1"], {"type": "append_entries", "term": 5})
@@ -215,20 +215,20 @@ def test_a_deposed_leader_learns_it_from_whom_it_speaks_to() -> None:
     assert (leader.term, leader.leads) == (6, False)
 
 
-def test_a_lost_leader_is_succeeded_soon() -> None:
+def test_leader_disconnect_shortens_the_election_timeout() -> None:
     replica = FakeReplica()
     tested = elections(replica)
-    tested.lost_connection("p2:1")
+    tested.on_disconnect("p2:1")
     assert replica.election_deadline == 101.0
-    tested.lost_connection("p1:1")
-    assert 100.0 < replica.election_deadline <= 100.0 + RaftTiming().succession_delay
+    tested.on_disconnect("p1:1")
+    assert 100.0 < replica.election_deadline <= 100.0 + RaftTiming().failover_delay
 
 
-def test_an_ordered_election_needs_no_promises() -> None:
-    replica = FakeReplica(is_handed_over_to=True, election_deadline=0.0)
+def test_leadership_transfer_skips_the_pre_vote() -> None:
+    replica = FakeReplica(is_transfer_target=True, election_deadline=0.0)
     tested = elections(replica)
     tested.before_tick()
-    assert tested.stands_by_order
+    assert tested.is_transfer_election
     assert replica.election_deadline == 0.0
     tested.after_tick()
-    assert not tested.stands_by_order
+    assert not tested.is_transfer_election

@@ -1,4 +1,4 @@
-"""The log on a manager's disk tells nothing without the managers' key."""
+"""The log on a manager's disk is unreadable without the managers' key."""
 
 import asyncio
 from pathlib import Path
@@ -16,14 +16,14 @@ from tests.unit.raft.group import TIMING, force_snapshot, peer_tls, until
 KEY = secret_vault.new_key()
 
 
-def test_another_key_opens_nothing() -> None:
+def test_wrong_key_cannot_decrypt() -> None:
     sealed = EntryCipher(KEY).seal(b"batch")
     assert EntryCipher(KEY).open(sealed) == b"batch"
     with pytest.raises(ValueError, match="cannot be decrypted with its key"):
         EntryCipher(secret_vault.new_key()).open(sealed)
 
 
-def test_neither_journal_nor_snapshot_holds_the_state_in_clear(tmp_path: Path) -> None:
+def test_journal_and_snapshot_contain_no_plaintext(tmp_path: Path) -> None:
     async def scenario(port: int) -> None:
         store = RaftStore("127.0.0.1", tmp_path, peer_tls(1), port=port, timing=TIMING, log_key=KEY)
         store.start()

@@ -1,4 +1,4 @@
-"""The log on the disk: what was synced comes back whole, or its damage is named."""
+"""The journal file: synced data survives a restart, and corruption is reported."""
 
 import errno
 import os
@@ -10,7 +10,7 @@ import pytest
 
 from orchestrator.raft import journal as journals
 from orchestrator.raft.journal import DamagedData, DurableJournal, LogEntry
-from orchestrator.raft.snapshots import begin_at
+from orchestrator.raft.snapshots import truncate_to_snapshot
 
 VOTER = "10.0.0.2:2378"
 RECORDS_START = 4096
@@ -44,7 +44,7 @@ def damage(path: Path, offset: int) -> None:
     path.write_bytes(data)
 
 
-def test_entries_term_and_vote_come_back(tmp_path: Path) -> None:
+def test_entries_term_and_vote_are_persisted(tmp_path: Path) -> None:
     with opened(tmp_path) as journal:
         for index in (1, 2, 3):
             journal.add(*entry(index))
@@ -58,7 +58,7 @@ def test_entries_term_and_vote_come_back(tmp_path: Path) -> None:
         assert again.getRaftCommitIndex() == 2
 
 
-def test_a_vote_for_nobody_comes_back(tmp_path: Path) -> None:
+def test_empty_vote_is_persisted(tmp_path: Path) -> None:
     with opened(tmp_path) as journal:
         journal.setCurrentTerm(7, VOTER)
         journal.setCurrentTerm(8, None)
@@ -78,7 +78,7 @@ def test_many_entries_take_one_sync(tmp_path: Path, monkeypatch: pytest.MonkeyPa
         assert len(synced) == 1
 
 
-def test_the_vote_is_synced_before_it_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_vote_is_synced_immediately(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with opened(tmp_path) as journal:
         synced: list[int] = []
         monkeypatch.setattr(os, "fdatasync", synced.append)
@@ -87,7 +87,7 @@ def test_the_vote_is_synced_before_it_is_told(tmp_path: Path, monkeypatch: pytes
 
 
 @pytest.mark.parametrize("offset", [3, 8, 30, RECORD_SIZE, 2 * RECORD_SIZE + 20], ids=str)
-def test_a_damaged_record_is_named(tmp_path: Path, offset: int) -> None:
+def test_damaged_record_is_reported(tmp_path: Path, offset: int) -> None:
     path = write(tmp_path, 1, 2, 3)
     damage(path, RECORDS_START + offset)
     with pytest.raises(DamagedData, match=r"^the journal \S+ is damaged: it is broken at byte \d+, but \d+ bytes"):
@@ -95,7 +95,7 @@ def test_a_damaged_record_is_named(tmp_path: Path, offset: int) -> None:
 
 
 @pytest.mark.parametrize("length", [RECORDS_START + 3 * RECORD_SIZE - 1, RECORDS_START + RECORD_SIZE, RECORDS_START])
-def test_a_truncated_journal_is_named(tmp_path: Path, length: int) -> None:
+def test_truncated_journal_is_reported(tmp_path: Path, length: int) -> None:
     path = write(tmp_path, 1, 2, 3)
     os.truncate(path, length)
     with pytest.raises(DamagedData, match="is broken at byte"):
@@ -103,15 +103,15 @@ def test_a_truncated_journal_is_named(tmp_path: Path, length: int) -> None:
 
 
 @pytest.mark.parametrize("length", [0, 5, 600, 2000])
-def test_a_journal_without_a_head_is_named(tmp_path: Path, length: int) -> None:
+def test_truncated_header_is_reported(tmp_path: Path, length: int) -> None:
     path = write(tmp_path, 1)
     os.truncate(path, length)
     with pytest.raises(DamagedData, match="its header is"):
         DurableJournal(path)
 
 
-def test_what_was_torn_before_it_was_synced_is_dropped(tmp_path: Path) -> None:
-    """A power cut in the middle of a write: nobody was told of these entries."""
+def test_torn_unsynced_records_are_dropped(tmp_path: Path) -> None:
+    """Power loss during a write: these entries were never acknowledged."""
     with opened(tmp_path) as journal:
         journal.add(*entry(1))
         journal.sync()
@@ -126,7 +126,7 @@ def test_what_was_torn_before_it_was_synced_is_dropped(tmp_path: Path) -> None:
         assert again[:] == [entry(1), entry(2, term=5)]
 
 
-def test_a_vote_under_way_in_a_power_cut_leaves_the_one_before(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_torn_vote_write_keeps_the_previous_vote(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def torn(file: int, offset: int, number: int, first: int, second: int, text: bytes) -> None:
         os.pwrite(file, b"x" * 20, offset)
         raise OSError(errno.EIO, os.strerror(errno.EIO))
@@ -143,9 +143,7 @@ def test_a_vote_under_way_in_a_power_cut_leaves_the_one_before(tmp_path: Path, m
 
 @pytest.mark.parametrize("slot", journals._VOTE_SLOTS)
 @pytest.mark.parametrize("terms", [(8,), (7, 8)])
-def test_a_vote_that_was_told_outlives_what_damages_a_part_of_the_head(
-    tmp_path: Path, slot: int, terms: tuple[int, ...]
-) -> None:
+def test_durable_vote_survives_damage_to_one_slot(tmp_path: Path, slot: int, terms: tuple[int, ...]) -> None:
     with opened(tmp_path) as journal:
         for term in terms:
             journal.setCurrentTerm(term, None)
@@ -155,7 +153,7 @@ def test_a_vote_that_was_told_outlives_what_damages_a_part_of_the_head(
         assert (again.getCurrentTerm(), again.getVotedForNodeId()) == (8, VOTER)
 
 
-def test_deleted_entries_never_come_back(tmp_path: Path) -> None:
+def test_deleted_entries_stay_deleted(tmp_path: Path) -> None:
     with opened(tmp_path) as journal:
         for index in (1, 2, 3, 4):
             journal.add(*entry(index))
@@ -174,7 +172,7 @@ def test_records_of_deleted_entries_do_not_continue_the_log(tmp_path: Path) -> N
         journal.deleteEntriesFrom(1)
         journal.add(*entry(2, term=2))
         journal.sync()
-    # As if the disk had never heard that the file was cut.
+    # Simulate a truncation that never reached the disk.
     third = RECORDS_START + 2 * RECORD_SIZE
     now = bytearray(path.read_bytes())
     now[third : third + RECORD_SIZE] = data[third : third + RECORD_SIZE]
@@ -183,7 +181,7 @@ def test_records_of_deleted_entries_do_not_continue_the_log(tmp_path: Path) -> N
         assert again[:] == [entry(1), entry(2, term=2)]
 
 
-def test_the_front_goes_when_a_snapshot_has_it(tmp_path: Path) -> None:
+def test_compaction_deletes_the_log_prefix(tmp_path: Path) -> None:
     with opened(tmp_path) as journal:
         for index in (1, 2, 3, 4):
             journal.add(*entry(index))
@@ -197,13 +195,13 @@ def test_the_front_goes_when_a_snapshot_has_it(tmp_path: Path) -> None:
         assert (again.getCurrentTerm(), again.getVotedForNodeId()) == (4, VOTER)
 
 
-def test_a_crash_before_the_front_went_loses_nothing(tmp_path: Path) -> None:
+def test_crash_before_compaction_loses_nothing(tmp_path: Path) -> None:
     write(tmp_path, 1, 2, 3, 4, 5)
     with opened(tmp_path) as journal:
-        begin_at(journal, entry(2), entry(3))
+        truncate_to_snapshot(journal, entry(2), entry(3))
         assert journal[:] == [entry(2), entry(3), entry(4), entry(5)]
-        begin_at(journal, entry(2), entry(3))
-        begin_at(journal, entry(7), entry(8))
+        truncate_to_snapshot(journal, entry(2), entry(3))
+        truncate_to_snapshot(journal, entry(7), entry(8))
         assert len(journal) == 4
 
 
@@ -217,13 +215,13 @@ def test_clear_leaves_nothing(tmp_path: Path) -> None:
         assert again[:] == [entry(7)]
 
 
-def test_entries_out_of_order_are_named(tmp_path: Path) -> None:
+def test_non_consecutive_entries_are_reported(tmp_path: Path) -> None:
     with pytest.raises(DamagedData, match="are not consecutive"):
         DurableJournal(write(tmp_path, 1, 3))
 
 
-def fill_up(monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
-    """Let the disk be full from now on; returns what makes room again."""
+def fill_disk(monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
+    """Make the disk full; returns a function that frees space again."""
 
     def full(*_: object) -> None:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
@@ -233,27 +231,27 @@ def fill_up(monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
     return lambda: monkeypatch.setattr(os, "posix_fallocate", allocate)
 
 
-def test_a_full_disk_has_no_room_until_it_has(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_disk_has_no_space_until_it_is_freed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with opened(tmp_path) as journal:
-        make_room = fill_up(monkeypatch)
-        assert not journal.has_room(2**20)
-        # What a manager needs to take office is there all the same.
+        free_space = fill_disk(monkeypatch)
+        assert not journal.has_space(2**20)
+        # The spare space still holds a new leader's first entries.
         journal.add(*entry(1))
         journal.setCurrentTerm(2, VOTER)
         journal.sync()
-        make_room()
-        assert journal.has_room(2**20)
+        free_space()
+        assert journal.has_space(2**20)
 
 
-def test_a_full_disk_keeps_the_front(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_compaction_is_skipped_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write(tmp_path, 1, 2, 3)
     with opened(tmp_path) as journal:
-        fill_up(monkeypatch)
+        fill_disk(monkeypatch)
         journal.deleteEntriesTo(1)
         assert journal[:] == [entry(1), entry(2), entry(3)]
 
 
-def test_a_failed_sync_is_never_forgotten(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_sync_fails_all_later_writes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def fails(_: int) -> None:
         raise OSError(errno.EIO, os.strerror(errno.EIO))
 
@@ -268,9 +266,7 @@ def test_a_failed_sync_is_never_forgotten(tmp_path: Path, monkeypatch: pytest.Mo
                 action()
 
 
-def test_a_vote_that_could_not_be_written_is_not_taken_for_one_that_was(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_failed_vote_write_does_not_count_as_durable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def fails(*_: object) -> int:
         raise OSError(errno.EIO, os.strerror(errno.EIO))
 

@@ -14,26 +14,26 @@ from orchestrator.raft.stable_node import StableNode
 from orchestrator.raft.voters import Voters
 from orchestrator.state.actions import RotateJoinTokens
 from orchestrator.state.codec import encode_state
-from tests.unit.raft.group import PATIENT, Group, caught_up, force_snapshot, holds, token
+from tests.unit.raft.group import DEFAULT_TIMING, Group, force_snapshot, token, wait_caught_up, wait_for_token
 
 
 @pytest.mark.parametrize("size", [1_000, 65_000, 66_000, 140_000, 1_000_000])
 def test_a_manager_joins_by_a_snapshot_of_any_size(tmp_path: Path, size: int) -> None:
     async def scenario() -> None:
-        async with Group(tmp_path, PATIENT) as group:
-            first, second, third = await group.three()
+        async with Group(tmp_path, DEFAULT_TIMING) as group:
+            first, second, third = await group.start_three()
             await first.propose([RotateJoinTokens(worker_token="x" * size)])
             force_snapshot(first)
             await first.propose([RotateJoinTokens(manager_token="y")])
             fourth = group.start(4, [1, 2, 3])
             await Voters(first).add_manager(fourth.address)
-            await caught_up(fourth)
+            await wait_caught_up(fourth)
             await first.propose([RotateJoinTokens(worker_token="after")])
-            await holds(fourth, "after")
+            await wait_for_token(fourth, "after")
             assert token(fourth) == "after"
             assert encode_state(fourth.state) == encode_state(first.state)
-            await holds(third, "after")
-            await holds(second, "after")
+            await wait_for_token(third, "after")
+            await wait_for_token(second, "after")
 
     asyncio.run(scenario())
 
@@ -50,30 +50,30 @@ def test_a_snapshot_that_is_not_on_the_disk_is_not_acknowledged(
             raise OSError(errno.EIO, "Input/output error")
         write(path, data)
 
-    hear_answer, acknowledged_at = Replica._hear_answer, set[int]()
+    on_append_response, acknowledged_at = Replica._on_append_response, set[int]()
 
     def watched(replica: Replica, node: StableNode, message: Mapping[str, Any]) -> Mapping[str, Any]:
         if message["success"] and str(node.id).startswith("127.0.0.4:"):
             acknowledged_at.add(attempts)
-        return hear_answer(replica, node, message)
+        return on_append_response(replica, node, message)
 
     async def scenario() -> None:
-        async with Group(tmp_path, PATIENT) as group:
-            first, *_ = await group.three()
+        async with Group(tmp_path, DEFAULT_TIMING) as group:
+            first, *_ = await group.start_three()
             await first.propose([RotateJoinTokens(worker_token="x")])
             force_snapshot(first)
             await first.propose([RotateJoinTokens(manager_token="y")])
             monkeypatch.setattr(snapshot_exchange, "write_atomically", fails_at_first)
-            monkeypatch.setattr(Replica, "_hear_answer", watched)
+            monkeypatch.setattr(Replica, "_on_append_response", watched)
             fourth = group.start(4, [1, 2, 3])
             await Voters(first).add_manager(fourth.address)
-            await caught_up(fourth)
+            await wait_caught_up(fourth)
             async with asyncio.timeout(10.0):
                 while not acknowledged_at:
                     await asyncio.sleep(0.01)
             assert acknowledged_at == {3}
             await first.propose([RotateJoinTokens(worker_token="after")])
-            await holds(fourth, "after")
+            await wait_for_token(fourth, "after")
             assert encode_state(fourth.state) == encode_state(first.state)
 
     asyncio.run(scenario())

@@ -1,4 +1,4 @@
-"""Strangers at the Raft port, and managers that go on nevertheless."""
+"""Unauthenticated peers on the Raft port do not disturb the managers."""
 
 import asyncio
 import contextlib
@@ -11,7 +11,7 @@ import pytest
 
 from orchestrator.raft.listener import HANDSHAKE_BYTES_MAX, PENDING_PER_ADDRESS_MAX
 from orchestrator.raft.voters import Voters
-from tests.unit.raft.group import Group, caught_up
+from tests.unit.raft.group import Group, wait_caught_up
 
 DEADLINE_S = 10.0
 FLOOD_BYTES = 32 * 2**20
@@ -25,12 +25,12 @@ GARBAGE = {
 }
 
 
-async def flood(group: Group, beginning: bytes) -> int:
-    """Send for as long as the port takes it; returns how many bytes that were."""
+async def flood(group: Group, prefix: bytes) -> int:
+    """Send until the port closes the connection; returns the number of bytes sent."""
     reader, writer = await asyncio.open_connection("127.0.0.1", group.port)
     sent = 0
     with contextlib.suppress(ConnectionError):
-        writer.write(beginning)
+        writer.write(prefix)
         while sent < FLOOD_BYTES:
             writer.write(b"\x00" * 65536)
             await writer.drain()
@@ -40,7 +40,7 @@ async def flood(group: Group, beginning: bytes) -> int:
     return sent
 
 
-async def is_hung_up(group: Group, data: bytes) -> bool:
+async def is_disconnected(group: Group, data: bytes) -> bool:
     reader, writer = await asyncio.open_connection("127.0.0.1", group.port)
     writer.write(data)
     try:
@@ -60,12 +60,12 @@ def run(directory: Path, scenario: Callable[[Group], Awaitable[None]]) -> None:
     asyncio.run(bounded())
 
 
-@pytest.mark.parametrize("beginning", GARBAGE.values(), ids=GARBAGE)
-def test_a_stranger_that_floods_the_port_is_cut_off_early(tmp_path: Path, beginning: bytes) -> None:
+@pytest.mark.parametrize("prefix", GARBAGE.values(), ids=GARBAGE)
+def test_flooding_peer_is_disconnected_early(tmp_path: Path, prefix: bytes) -> None:
     async def scenario(group: Group) -> None:
-        leader = await group.founded()
+        leader = await group.bootstrap()
         before = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-        assert await flood(group, beginning) < FLOOD_BYTES
+        assert await flood(group, prefix) < FLOOD_BYTES
         assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < FLOOD_BYTES / 2 / 1024
         assert leader.is_leader
 
@@ -73,17 +73,17 @@ def test_a_stranger_that_floods_the_port_is_cut_off_early(tmp_path: Path, beginn
 
 
 @pytest.mark.parametrize("data", [b"", b"\x00", *GARBAGE.values()], ids=["silence", "a byte", *GARBAGE])
-def test_a_stranger_that_waits_is_hung_up_on(tmp_path: Path, data: bytes) -> None:
+def test_stalled_handshake_is_disconnected(tmp_path: Path, data: bytes) -> None:
     async def scenario(group: Group) -> None:
-        await group.founded()
-        assert await is_hung_up(group, data)
+        await group.bootstrap()
+        assert await is_disconnected(group, data)
 
     run(tmp_path, scenario)
 
 
-def test_strangers_that_hold_the_port_keep_no_manager_out(tmp_path: Path) -> None:
+def test_pending_connections_do_not_lock_out_managers(tmp_path: Path) -> None:
     async def scenario(group: Group) -> None:
-        leader = await group.founded()
+        leader = await group.bootstrap()
         held = [
             await asyncio.open_connection("127.0.0.1", group.port, local_addr=(f"127.0.0.{100 + number % 20}", 0))
             for number in range(200)
@@ -91,7 +91,7 @@ def test_strangers_that_hold_the_port_keep_no_manager_out(tmp_path: Path) -> Non
         try:
             second = group.start(2, [1])
             await Voters(leader).add_manager(second.address)
-            await caught_up(second)
+            await wait_caught_up(second)
         finally:
             for _, writer in held:
                 writer.close()
@@ -99,6 +99,6 @@ def test_strangers_that_hold_the_port_keep_no_manager_out(tmp_path: Path) -> Non
     run(tmp_path, scenario)
 
 
-def test_the_handshake_of_a_manager_fits_the_room_strangers_have() -> None:
+def test_limits_for_untrusted_peers_fit_a_manager_handshake() -> None:
     assert HANDSHAKE_BYTES_MAX >= 2048
     assert PENDING_PER_ADDRESS_MAX > 2

@@ -1,4 +1,4 @@
-"""Which part of a leader's message a follower lacks."""
+"""A follower appends only the entries that its log lacks."""
 
 from typing import Any
 
@@ -40,11 +40,9 @@ FOLLOWER = term_at([0, 1, 1, 2])
         (append(4, 1, *entries(3, first=5)), (4, 1), [5]),
         (append(7, 3, *entries(3, first=8)), (7, 3), [8]),
     ],
-    ids=["all new", "known front", "all known", "conflict after known front", "conflicting previous", "gap"],
+    ids=["all new", "known prefix", "all known", "conflict after known prefix", "conflicting previous", "gap"],
 )
-def test_known_entries_are_cut_off_the_front(
-    message: dict[str, Any], previous: tuple[int, int], left: list[int]
-) -> None:
+def test_known_entries_are_trimmed(message: dict[str, Any], previous: tuple[int, int], left: list[int]) -> None:
     trimmed = log_matching.trim(message, FOLLOWER)
     assert (trimmed["prevLogIdx"], trimmed["prevLogTerm"]) == previous
     assert [index for _, index, _ in trimmed["entries"]] == left
@@ -64,19 +62,19 @@ def test_a_message_that_ends_before_the_log_conflicts_with_nothing(message: dict
     assert log_matching.covers_less_than_known(message, FOLLOWER) is covers_less
 
 
-def test_a_sign_of_life_brings_nothing_but_the_commit_index_that_is_given() -> None:
-    sign = log_matching.sign_of_life(append(3, 1, *entries(3, first=4), commit=4), 3)
-    assert sign == {"type": "append_entries", "term": 3, "commit_index": 3}
+def test_heartbeat_keeps_only_the_given_commit_index() -> None:
+    heartbeat = log_matching.sign_of_life(append(3, 1, *entries(3, first=4), commit=4), 3)
+    assert heartbeat == {"type": "append_entries", "term": 3, "commit_index": 3}
 
 
 def test_the_acknowledgement_covers_what_matches() -> None:
-    answer = log_matching.acknowledgement(3)
-    assert (answer["next_node_idx"], answer["success"], answer["reset"]) == (4, True, False)
+    response = log_matching.acknowledgement(3)
+    assert (response["next_node_idx"], response["success"], response["reset"]) == (4, True, False)
 
 
 @pytest.mark.parametrize(
     ("index", "term", "is_old"), [(4, 2, True), (2, 1, True), (4, 3, False), (5, 2, False)], ids=str
 )
-def test_a_snapshot_of_what_the_follower_has_is_old(index: int, term: int, is_old: bool) -> None:
+def test_snapshot_covered_by_the_log_is_old(index: int, term: int, is_old: bool) -> None:
     message = {"type": "append_entries", "serialized": (b"", True, False), "last_index": index, "last_term": term}
     assert log_matching.is_old_snapshot(message, FOLLOWER) is is_old

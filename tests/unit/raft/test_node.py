@@ -1,4 +1,4 @@
-"""The store of a manager that is alone, on a real event loop."""
+"""The store of a single manager, on a real event loop."""
 
 import asyncio
 import socket
@@ -21,14 +21,14 @@ from orchestrator.raft.journal import DamagedData
 from orchestrator.raft.replica import Replica
 from orchestrator.state.actions import CreateConfig, RotateJoinTokens, UpdateClusterSpec
 from orchestrator.state.codec import encode_state
-from tests.unit.raft.group import FOUND, PATIENT, TIMING, Group, force_snapshot, token, until
+from tests.unit.raft.group import CREATE_CLUSTER, DEFAULT_TIMING, TIMING, Group, force_snapshot, token, until
 
 
-def test_a_sole_manager_leads_at_once(tmp_path: Path) -> None:
-    patient = replace(TIMING, election_timeout_min=20.0, election_timeout_max=30.0, connection_timeout=30.0)
+def test_single_manager_becomes_leader_immediately(tmp_path: Path) -> None:
+    slow_elections = replace(TIMING, election_timeout_min=20.0, election_timeout_max=30.0, connection_timeout=30.0)
 
     async def scenario() -> None:
-        async with Group(tmp_path, patient) as group:
+        async with Group(tmp_path, slow_elections) as group:
             store = group.start(1)
             await until(store, lambda: store.is_leader)
             assert store.leader_address == "127.0.0.1"
@@ -37,16 +37,16 @@ def test_a_sole_manager_leads_at_once(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_at_rest_it_hardly_ever_ticks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_idle_store_rarely_ticks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     ticks: list[Replica] = []
     tick = Replica.doTick
     monkeypatch.setattr(Replica, "doTick", lambda self, wait: (ticks.append(self), tick(self, wait)))
 
     async def scenario() -> None:
-        async with Group(tmp_path, PATIENT) as group:
-            await group.founded()
+        async with Group(tmp_path, DEFAULT_TIMING) as group:
+            await group.bootstrap()
             await asyncio.sleep(0.2)
-            assert ticks, "they are seen"
+            assert ticks, "ticks are recorded"
             ticks.clear()
             await asyncio.sleep(1.0)
             assert len(ticks) < 6
@@ -57,7 +57,7 @@ def test_at_rest_it_hardly_ever_ticks(tmp_path: Path, monkeypatch: pytest.Monkey
 def test_a_proposal_is_applied_when_propose_returns(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            store = await group.founded()
+            store = await group.bootstrap()
             before = store.state.index
             await asyncio.gather(*(store.propose([RotateJoinTokens(worker_token=str(n))]) for n in range(50)))
             assert token(store) == "49"
@@ -66,12 +66,12 @@ def test_a_proposal_is_applied_when_propose_returns(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_a_refusal_reaches_the_proposer_as_it_was_raised(tmp_path: Path) -> None:
+def test_apply_error_reaches_the_proposer_unchanged(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            store = await group.founded()
+            store = await group.bootstrap()
             with pytest.raises(FailedPrecondition, match=r"^the cluster exists already$"):
-                await store.propose([FOUND])
+                await store.propose([CREATE_CLUSTER])
             with pytest.raises(OutOfSequence, match=r"^update out of sequence$"):
                 await store.propose([RotateJoinTokens(worker_token="x"), UpdateClusterSpec(99, ClusterSpec())])
             assert token(store) == ""
@@ -81,10 +81,10 @@ def test_a_refusal_reaches_the_proposer_as_it_was_raised(tmp_path: Path) -> None
     asyncio.run(scenario())
 
 
-def test_a_huge_batch_is_refused(tmp_path: Path) -> None:
+def test_oversized_batch_is_rejected(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            store = await group.founded()
+            store = await group.bootstrap()
             with pytest.raises(InvalidArgument, match="too large"):
                 await store.propose([RotateJoinTokens(worker_token="x" * 5_000_000)])
 
@@ -94,7 +94,7 @@ def test_a_huge_batch_is_refused(tmp_path: Path) -> None:
 def test_subscribers_are_called_once_for_many_batches(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            store = await group.founded()
+            store = await group.bootstrap()
             await asyncio.sleep(0)
             calls: list[int] = []
             end = store.subscribe(lambda: calls.append(store.state.index))
@@ -111,16 +111,16 @@ def test_subscribers_are_called_once_for_many_batches(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_subscribers_are_not_called_for_a_batch_that_was_refused(tmp_path: Path) -> None:
+def test_subscribers_are_not_called_for_a_rejected_batch(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            store = await group.founded()
+            store = await group.bootstrap()
             await store.propose([RotateJoinTokens(worker_token="x")])
             await asyncio.sleep(0)
             calls: list[int] = []
             store.subscribe(lambda: calls.append(store.state.index))
             with pytest.raises(FailedPrecondition):
-                await store.propose([FOUND])
+                await store.propose([CREATE_CLUSTER])
             await asyncio.sleep(0)
             assert not calls
 
@@ -130,7 +130,7 @@ def test_subscribers_are_not_called_for_a_batch_that_was_refused(tmp_path: Path)
 def test_state_survives_a_restart(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            store = await group.founded()
+            store = await group.bootstrap()
             await store.propose([RotateJoinTokens(worker_token="kept")])
             before = encode_state(store.state)
             await store.close()
@@ -145,7 +145,7 @@ def test_state_survives_a_restart(tmp_path: Path) -> None:
 def test_state_survives_in_a_snapshot(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            store = await group.founded()
+            store = await group.bootstrap()
             await store.propose([RotateJoinTokens(worker_token="kept")])
             force_snapshot(store)
             await store.propose([RotateJoinTokens(manager_token="later")])
@@ -159,10 +159,10 @@ def test_state_survives_in_a_snapshot(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_a_closed_store_refuses(tmp_path: Path) -> None:
+def test_closed_store_rejects_proposals(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            store = await group.founded()
+            store = await group.bootstrap()
             waiting = asyncio.create_task(store.propose([RotateJoinTokens(worker_token="x")]))
             await asyncio.sleep(0)
             await store.close()
@@ -170,9 +170,9 @@ def test_a_closed_store_refuses(tmp_path: Path) -> None:
             assert store.leader_address is None
             with pytest.raises(Unavailable, match="node lost leader status"):
                 await waiting
-            with pytest.raises(Unavailable) as refusal:
-                await store.propose([FOUND])
-            assert isinstance(refusal.value, NoLeader)
+            with pytest.raises(Unavailable) as rejection:
+                await store.propose([CREATE_CLUSTER])
+            assert isinstance(rejection.value, NoLeader)
 
     asyncio.run(scenario())
 
@@ -180,7 +180,7 @@ def test_a_closed_store_refuses(tmp_path: Path) -> None:
 def test_a_damaged_journal_stops_the_start(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            store = await group.founded()
+            store = await group.bootstrap()
             await store.close()
             journal = tmp_path / "1" / "journal"
             data = bytearray(journal.read_bytes())
@@ -192,7 +192,7 @@ def test_a_damaged_journal_stops_the_start(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_a_taken_address_stops_the_start(tmp_path: Path) -> None:
+def test_address_in_use_stops_the_start(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
             with socket.create_server(("127.0.0.1", group.port)), pytest.raises(OSError, match="cannot listen on"):
@@ -204,7 +204,7 @@ def test_a_taken_address_stops_the_start(tmp_path: Path) -> None:
 def test_a_missing_journal_stops_the_start(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            store = await group.founded()
+            store = await group.bootstrap()
             await store.close()
             (tmp_path / "1" / "journal").unlink()
             with pytest.raises(DamagedData, match="is missing"):
@@ -213,13 +213,13 @@ def test_a_missing_journal_stops_the_start(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_a_restarted_manager_is_not_behind_the_times_in_its_snapshot(tmp_path: Path) -> None:
-    """The leader's clock was an hour ahead. A wait that began by it must not last an hour longer."""
+def test_cluster_time_after_a_restart_is_not_before_the_snapshot(tmp_path: Path) -> None:
+    """The leader's clock was an hour ahead. A timeout that started then must not last an hour longer."""
 
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            store = await group.founded()
-            store._clock.hear(clock.now() + 3600.0)
+            store = await group.bootstrap()
+            store._clock.set(clock.now() + 3600.0)
             await store.propose([CreateConfig(ConfigObject("c", "conf", b""))])
             force_snapshot(store)
             async with asyncio.timeout(5):

@@ -1,4 +1,4 @@
-"""Descriptors behind one descriptor."""
+"""The epoll poller exposes all of PySyncObj's descriptors as one."""
 
 import select
 import socket
@@ -30,7 +30,7 @@ def readable(poller: EpollPoller) -> bool:
     return bool(select.select([poller], [], [], 0)[0])
 
 
-def test_arrival_makes_the_one_descriptor_readable(
+def test_incoming_data_makes_the_epoll_descriptor_readable(
     poller: EpollPoller, pair: tuple[socket.socket, socket.socket]
 ) -> None:
     ours, theirs = pair
@@ -57,7 +57,7 @@ def test_subscription_can_change(poller: EpollPoller, pair: tuple[socket.socket,
     assert seen == [WRITE]
 
 
-def test_end_of_the_other_side_is_an_error(poller: EpollPoller, pair: tuple[socket.socket, socket.socket]) -> None:
+def test_peer_close_is_reported_as_an_error(poller: EpollPoller, pair: tuple[socket.socket, socket.socket]) -> None:
     ours, theirs = pair
     seen: list[int] = []
     poller.subscribe(ours.fileno(), lambda _, mask: seen.append(mask), READ)

@@ -1,9 +1,9 @@
-"""What a leader does not let into the log."""
+"""The leader's checks before it proposes a batch."""
 
 import pytest
 
 from orchestrator.model.errors import FailedPrecondition
-from orchestrator.raft.proposals import checked
+from orchestrator.raft.proposals import validate_and_encode
 from orchestrator.state.actions import Batch, UpdateService
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.codec import decode_batch
@@ -11,14 +11,14 @@ from orchestrator.state.levels import FIRST_LEVEL, LEVEL
 from tests.builders import a_spec
 
 
-def test_what_some_manager_does_not_know_yet_is_not_proposed() -> None:
+def test_batch_that_a_manager_does_not_support_is_rejected() -> None:
     batch = Batch(1.0, (UpdateService("web-id", 1, a_spec(), repeats=True),))
     with pytest.raises(FailedPrecondition, match=r"some do not support UpdateService\.repeats yet"):
-        checked(batch, ClusterState(FIRST_LEVEL))
-    assert decode_batch(checked(batch, ClusterState(LEVEL))) == batch
+        validate_and_encode(batch, ClusterState(FIRST_LEVEL))
+    assert decode_batch(validate_and_encode(batch, ClusterState(LEVEL))) == batch
 
 
-def test_what_the_state_refuses_now_is_proposed_all_the_same() -> None:
-    """An entry before it may change that."""
+def test_batch_that_the_current_state_rejects_is_still_proposed() -> None:
+    """An earlier uncommitted entry may still make the batch valid."""
     batch = Batch(1.0, (UpdateService("web-id", 1, a_spec()),))
-    assert decode_batch(checked(batch, ClusterState(FIRST_LEVEL))) == batch
+    assert decode_batch(validate_and_encode(batch, ClusterState(FIRST_LEVEL))) == batch

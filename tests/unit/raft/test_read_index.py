@@ -11,7 +11,7 @@ class Peer:
 
 
 class Leader:
-    """A leader whose followers answer nothing."""
+    """A leader whose followers never respond."""
 
     now = 0.0
     term = 3
@@ -22,37 +22,37 @@ class Leader:
 
     def __init__(self, *peer_ids: str) -> None:
         self.peer_ids = peer_ids
-        self.told: list[Any] = []
+        self.sent: list[Any] = []
 
-    def tell(self, node: object, message: Any) -> None:
-        self.told.append(message)
+    def send(self, node: object, message: Any) -> None:
+        self.sent.append(message)
 
-    def tell_all(self, message: Any) -> None:
-        self.told.append(message)
+    def broadcast(self, message: Any) -> None:
+        self.sent.append(message)
 
 
-def test_a_read_ends_when_the_last_who_had_yet_to_answer_is_removed() -> None:
-    leader, answers = Leader("n2"), []
-    reads = ReadIndex(leader, repeat_period=0.1)
-    reads.ask(answers.append)
+def test_read_completes_when_the_last_unresponsive_peer_is_removed() -> None:
+    leader, indexes = Leader("n2"), []
+    reads = ReadIndex(leader, retry_period=0.1)
+    reads.ask(indexes.append)
     reads.before_tick()
-    assert [message["type"] for message in leader.told] == [ROUND]
-    assert answers == []
+    assert [message["type"] for message in leader.sent] == [ROUND]
+    assert indexes == []
 
     leader.peer_ids = ()
     reads.before_tick()
-    assert answers == [7]
-    reads.ask(answers.append)
-    assert answers == [7, 7]
+    assert indexes == [7]
+    reads.ask(indexes.append)
+    assert indexes == [7, 7]
 
 
-def test_a_manager_that_was_removed_counts_for_nothing() -> None:
-    leader, answers = Leader("n2", "n3", "n4", "n5"), []
-    reads = ReadIndex(leader, repeat_period=0.1)
-    reads.ask(answers.append)
+def test_ack_of_a_removed_manager_does_not_count() -> None:
+    leader, indexes = Leader("n2", "n3", "n4", "n5"), []
+    reads = ReadIndex(leader, retry_period=0.1)
+    reads.ask(indexes.append)
     reads.admit(Peer("n2"), {"type": IN_TERM, "term": 3, "number": 1})
     leader.peer_ids = ("n4", "n5")
     reads.before_tick()
-    assert answers == []
+    assert indexes == []
     reads.admit(Peer("n4"), {"type": IN_TERM, "term": 3, "number": 1})
-    assert answers == [7]
+    assert indexes == [7]

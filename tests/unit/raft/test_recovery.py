@@ -1,27 +1,27 @@
-"""One manager of three goes on alone with all it has."""
+"""One manager of three forces a new cluster and keeps its state."""
 
 import asyncio
 from pathlib import Path
 
 import pytest
 
-from orchestrator.raft.recovery import LEAP, stand_alone
+from orchestrator.raft.recovery import FALLBACK_INCREMENT, stand_alone
 from orchestrator.state.actions import RotateJoinTokens
 from orchestrator.state.codec import encode_state
-from tests.unit.raft.group import Group, caught_up, force_snapshot, holds, leader_of, token, until
+from tests.unit.raft.group import Group, force_snapshot, token, until, wait_caught_up, wait_for_leader, wait_for_token
 
 
 @pytest.mark.parametrize("compacted", [False, True], ids=["log", "snapshot"])
-def test_a_follower_goes_on_alone_with_the_whole_state(tmp_path: Path, compacted: bool) -> None:
+def test_follower_forces_a_new_cluster_with_the_whole_state(tmp_path: Path, compacted: bool) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            first, second, third = await group.three()
+            first, second, third = await group.start_three()
             await first.propose([RotateJoinTokens(worker_token="early")])
             if compacted:
-                await holds(second, "early")
+                await wait_for_token(second, "early")
                 force_snapshot(second)
             await first.propose([RotateJoinTokens(worker_token="kept")])
-            await holds(second, "kept")
+            await wait_for_token(second, "kept")
             term = second.term
             for store in (first, third, second):
                 await store.close()
@@ -31,13 +31,13 @@ def test_a_follower_goes_on_alone_with_the_whole_state(tmp_path: Path, compacted
             await until(alone, lambda: alone.is_leader)
             assert encode_state(alone.state) == before
             assert alone.peers == {}
-            assert alone.term > term + LEAP
+            assert alone.term > term + FALLBACK_INCREMENT
             await alone.propose([RotateJoinTokens(worker_token="after")])
-            # The abandoned ones come back and talk among themselves.
+            # The other two restart and elect a leader of their own.
             old = group.start(1), group.start(3)
-            await leader_of(*old)
+            await wait_for_leader(*old)
             for store in old:
-                await caught_up(store)
+                await wait_caught_up(store)
             assert alone.is_leader
             assert alone.peers == {}
             assert {token(store) for store in old} <= {"", "early", "kept"}

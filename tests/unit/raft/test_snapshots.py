@@ -1,4 +1,4 @@
-"""Files of a manager: what was written comes back, what was damaged is noticed."""
+"""Snapshot and member files round-trip, and damage is detected."""
 
 from pathlib import Path
 
@@ -19,13 +19,13 @@ def damage(path: Path, offset: int) -> None:
     path.write_bytes(data)
 
 
-def test_dump_comes_back(tmp_path: Path) -> None:
+def test_dump_round_trip(tmp_path: Path) -> None:
     snapshots.write_dump(tmp_path / "dump", DUMP)
     assert snapshots.read_dump(tmp_path / "dump") == DUMP
 
 
 @pytest.mark.parametrize("offset", [0, 12, 20, -1])
-def test_damaged_dump_is_noticed(tmp_path: Path, offset: int) -> None:
+def test_damaged_dump_is_detected(tmp_path: Path, offset: int) -> None:
     path = tmp_path / "dump"
     snapshots.write_dump(path, DUMP)
     damage(path, offset)
@@ -33,14 +33,14 @@ def test_damaged_dump_is_noticed(tmp_path: Path, offset: int) -> None:
         snapshots.read_dump(path)
 
 
-def test_short_dump_is_noticed(tmp_path: Path) -> None:
+def test_truncated_dump_is_detected(tmp_path: Path) -> None:
     path = tmp_path / "dump"
     path.write_bytes(b"SWARM")
     with pytest.raises(DamagedData):
         snapshots.read_dump(path)
 
 
-def test_members_come_back(tmp_path: Path) -> None:
+def test_members_round_trip(tmp_path: Path) -> None:
     path = tmp_path / "members.json"
     assert snapshots.read_members(path) is None
     snapshots.write_members(path, ["10.0.0.2:2378"])
@@ -50,7 +50,7 @@ def test_members_come_back(tmp_path: Path) -> None:
         snapshots.read_members(path)
 
 
-def test_a_log_whose_snapshot_is_missing_is_named(tmp_path: Path) -> None:
+def test_missing_or_newer_snapshot_is_reported(tmp_path: Path) -> None:
     path, dump = tmp_path / "journal", tmp_path / "dump"
     journal = DurableJournal(path)
     for index in (7, 8, 9):

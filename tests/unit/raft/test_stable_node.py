@@ -1,4 +1,4 @@
-"""The hash that makes simulations repeat."""
+"""The stable hash that makes simulations reproducible."""
 
 from pysyncobj.node import TCPNode
 

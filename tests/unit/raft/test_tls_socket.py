@@ -1,4 +1,4 @@
-"""Who may speak at the consensus's port, and what TLS does to the bytes: nothing."""
+"""Peer authentication on the Raft port, and data transfer over TLS."""
 
 import asyncio
 import contextlib
@@ -16,7 +16,7 @@ from orchestrator.model.node import Node, NodeDescription, NodeRole, NodeSpec
 from orchestrator.raft.tls_socket import UNSENT_MAX, TlsSocket, secure
 from orchestrator.raft.voters import Voters
 from orchestrator.state.actions import AddNode
-from tests.unit.raft.group import Group, caught_up, peer_tls, until
+from tests.unit.raft.group import Group, peer_tls, until, wait_caught_up
 
 DEADLINE_S = 10.0
 
@@ -27,18 +27,18 @@ def node(number: int) -> Node:
 
 
 def message(content: object) -> bytes:
-    """As PySyncObj frames it."""
+    """The content in PySyncObj's framing."""
     body = zlib.compress(pickle.dumps(content), 3)
     return struct.pack("i", len(body)) + body
 
 
-async def is_turned_away(group: Group, context: ssl.SSLContext, said: object, asked_from: str = "127.0.0.1") -> bool:
-    """Whether a peer that shows this certificate and says this first is hung up on before the port would tire of it."""
+async def is_rejected(group: Group, context: ssl.SSLContext, first_message: object, source: str = "127.0.0.1") -> bool:
+    """Whether a peer with this certificate and first message is disconnected before the handshake timeout."""
     reader, writer = await asyncio.open_connection(
-        "127.0.0.1", group.port, ssl=context, server_hostname="x", local_addr=(asked_from, 0)
+        "127.0.0.1", group.port, ssl=context, server_hostname="x", local_addr=(source, 0)
     )
     try:
-        writer.write(message(said))
+        writer.write(message(first_message))
         async with asyncio.timeout(1.0):
             with contextlib.suppress(ConnectionError, ssl.SSLError):
                 return await reader.read() == b""
@@ -52,11 +52,11 @@ async def is_turned_away(group: Group, context: ssl.SSLContext, said: object, as
 def run(directory: Path, scenario: Callable[[Group], Awaitable[None]]) -> None:
     async def bounded() -> None:
         async with asyncio.timeout(DEADLINE_S), Group(directory) as group:
-            leader = await group.founded()
+            leader = await group.bootstrap()
             second = group.start(2, [1])
             await leader.propose([AddNode(node(number)) for number in (1, 2, 3)])
             await Voters(leader).add_manager(second.address)
-            await caught_up(second)
+            await wait_caught_up(second)
             await second.close()
             await until(leader, lambda: not any(leader.peers.values()))
             await scenario(group)
@@ -64,9 +64,9 @@ def run(directory: Path, scenario: Callable[[Group], Awaitable[None]]) -> None:
     asyncio.run(bounded())
 
 
-def test_the_manager_of_that_address_may_speak(tmp_path: Path) -> None:
+def test_manager_at_its_own_address_is_accepted(tmp_path: Path) -> None:
     async def scenario(group: Group) -> None:
-        assert not await is_turned_away(group, peer_tls(2).connecting(), f"127.0.0.2:{group.port}")
+        assert not await is_rejected(group, peer_tls(2).connecting(), f"127.0.0.2:{group.port}")
 
     run(tmp_path, scenario)
 
@@ -76,47 +76,47 @@ def test_the_manager_of_that_address_may_speak(tmp_path: Path) -> None:
     [(3, NodeRole.MANAGER), (9, NodeRole.MANAGER), (2, NodeRole.WORKER)],
     ids=["another manager", "a manager that was removed", "a worker"],
 )
-def test_nobody_else_may(tmp_path: Path, number: int, role: NodeRole) -> None:
+def test_other_certificates_are_rejected(tmp_path: Path, number: int, role: NodeRole) -> None:
     async def scenario(group: Group) -> None:
-        assert await is_turned_away(group, peer_tls(number, role).connecting(), f"127.0.0.2:{group.port}")
+        assert await is_rejected(group, peer_tls(number, role).connecting(), f"127.0.0.2:{group.port}")
 
     run(tmp_path, scenario)
 
 
-def test_a_machine_that_joined_anew_may_speak_from_its_address(tmp_path: Path) -> None:
-    """Who was away does not know yet, and would refuse the leader that could tell."""
+def test_rejoined_machine_is_accepted_from_its_own_address(tmp_path: Path) -> None:
+    """A manager that was offline does not know the new node yet, and must not reject it as leader."""
 
     async def scenario(group: Group) -> None:
-        said = f"127.0.0.2:{group.port}"
-        assert not await is_turned_away(group, peer_tls(9).connecting(), said, asked_from="127.0.0.2")
-        assert await is_turned_away(group, peer_tls(3).connecting(), said, asked_from="127.0.0.2")
+        first_message = f"127.0.0.2:{group.port}"
+        assert not await is_rejected(group, peer_tls(9).connecting(), first_message, source="127.0.0.2")
+        assert await is_rejected(group, peer_tls(3).connecting(), first_message, source="127.0.0.2")
 
     run(tmp_path, scenario)
 
 
-@pytest.mark.parametrize("said", ["readonly", "127.0.0.7:1", ["status"], {}], ids=repr)
-def test_a_manager_is_asked_for_its_name_and_for_nothing_else(tmp_path: Path, said: object) -> None:
+@pytest.mark.parametrize("first_message", ["readonly", "127.0.0.7:1", ["status"], {}], ids=repr)
+def test_first_message_must_be_a_known_address(tmp_path: Path, first_message: object) -> None:
     async def scenario(group: Group) -> None:
-        assert await is_turned_away(group, peer_tls(2).connecting(), said)
+        assert await is_rejected(group, peer_tls(2).connecting(), first_message)
 
     run(tmp_path, scenario)
 
 
-def test_a_stranger_without_a_certificate_is_turned_away(tmp_path: Path) -> None:
+def test_peer_without_a_certificate_is_rejected(tmp_path: Path) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
 
     async def scenario(group: Group) -> None:
-        assert await is_turned_away(group, context, f"127.0.0.2:{group.port}")
+        assert await is_rejected(group, context, f"127.0.0.2:{group.port}")
 
     run(tmp_path, scenario)
 
 
-# The bytes -------------------------------------------------------------------------------------------------
+# Data transfer ---------------------------------------------------------------------------------------------
 
 
 def pair() -> tuple[TlsSocket, TlsSocket]:
-    """Both ends of a connection whose handshake has yet to be made."""
+    """Both ends of a connection whose handshake has not started."""
     accepting, connecting = socket.socketpair()
     for raw in (accepting, connecting):
         raw.setblocking(False)
@@ -135,7 +135,7 @@ def receive(end: TlsSocket) -> bytes:
         return b""
 
 
-def test_what_is_said_before_the_handshake_ends_arrives_first() -> None:
+def test_data_sent_during_the_handshake_arrives_first() -> None:
     server, client = pair()
     with contextlib.closing(server), contextlib.closing(client):
         assert client.send(b"name ") == 5
@@ -147,13 +147,13 @@ def test_what_is_said_before_the_handshake_ends_arrives_first() -> None:
         assert (received, server.peer, client.peer) == (b"name and more", "client", "server")
 
 
-def test_more_than_a_name_is_not_kept_until_the_handshake_ends() -> None:
+def test_buffer_during_the_handshake_is_limited() -> None:
     server, client = pair()
     with contextlib.closing(server), contextlib.closing(client), pytest.raises(OSError, match="too much"):
         client.send(b"x" * (UNSENT_MAX + 1))
 
 
-def test_much_arrives_whole_through_a_narrow_way() -> None:
+def test_large_transfer_passes_through_a_small_socket_buffer() -> None:
     server, client = pair()
     data = bytes(range(256)) * 2**14
     with contextlib.closing(server), contextlib.closing(client):
@@ -171,7 +171,7 @@ def test_much_arrives_whole_through_a_narrow_way() -> None:
         assert waits > 10
 
 
-def test_who_is_not_admitted_is_refused() -> None:
+def test_admit_callback_can_reject_the_peer() -> None:
     def refuse(_: ssl.SSLSocket) -> str:
         raise ConnectionRefusedError("not you")
 
@@ -182,11 +182,11 @@ def test_who_is_not_admitted_is_refused() -> None:
     server = secure(accepting, tls.accepting(), refuse, server_side=True)
     client = secure(connecting, tls.connecting(), lambda _: "server", server_side=False)
 
-    def shake_hands() -> None:
+    def handshake() -> None:
         client.send(b"name")
         for _ in range(10):
             receive(server)
             receive(client)
 
     with contextlib.closing(server), contextlib.closing(client), pytest.raises(ConnectionRefusedError, match="not you"):
-        shake_hands()
+        handshake()

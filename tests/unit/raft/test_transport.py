@@ -1,4 +1,4 @@
-"""What managers send each other."""
+"""The wire format of messages between managers."""
 
 import pickle
 import zlib

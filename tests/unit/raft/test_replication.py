@@ -1,4 +1,4 @@
-"""The stores of managers in company, on a real event loop."""
+"""A Raft group of several stores, on a real event loop."""
 
 import asyncio
 import errno
@@ -20,16 +20,16 @@ from orchestrator.raft.snapshot_exchange import RETRY_SECONDS
 from orchestrator.state.actions import RotateJoinTokens, UpdateClusterSpec
 from orchestrator.state.apply import HANDLERS
 from orchestrator.state.codec import encode_state
-from tests.unit.raft.group import TIMING, Group, holds, leader_of, token, until
+from tests.unit.raft.group import TIMING, Group, token, until, wait_for_leader, wait_for_token
 
 
 def test_three_managers_hold_the_same_state(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            first, second, third = await group.three()
+            first, second, third = await group.start_three()
             await first.propose([RotateJoinTokens(worker_token="shared")])
             for store in (second, third):
-                await holds(store, "shared")
+                await wait_for_token(store, "shared")
                 assert encode_state(store.state) == encode_state(first.state)
                 assert store.leader_address == first.address
                 assert not store.is_leader
@@ -38,10 +38,10 @@ def test_three_managers_hold_the_same_state(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_a_follower_refuses(tmp_path: Path) -> None:
+def test_follower_rejects_proposals(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            _, second, _ = await group.three()
+            _, second, _ = await group.start_three()
             with pytest.raises(LostLeadership):
                 await second.propose([RotateJoinTokens(worker_token="x")])
 
@@ -51,14 +51,14 @@ def test_a_follower_refuses(tmp_path: Path) -> None:
 def test_the_others_elect_a_new_leader(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            first, second, third = await group.three()
+            first, second, third = await group.start_three()
             await first.propose([RotateJoinTokens(worker_token="before")])
             await first.close()
-            leader = await leader_of(second, third)
+            leader = await wait_for_leader(second, third)
             assert token(leader) == "before"
             await leader.propose([RotateJoinTokens(worker_token="after")])
             again = group.start(1)
-            await holds(again, "after")
+            await wait_for_token(again, "after")
 
     asyncio.run(scenario())
 
@@ -66,41 +66,41 @@ def test_the_others_elect_a_new_leader(tmp_path: Path) -> None:
 def test_a_proposal_that_the_next_leader_commits_has_not_failed(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            first, second, third = await group.three()
+            first, second, third = await group.start_three()
             for number in range(5):
-                leader = await leader_of(first, second, third)
+                leader = await wait_for_leader(first, second, third)
                 proposals = [leader.propose([RotateJoinTokens(worker_token=f"{number} {n}")]) for n in range(20)]
                 waiting = asyncio.gather(*proposals)
                 await asyncio.sleep(0)
-                leader._lead(None)  # as when another one was elected
+                leader._set_leading_term(None)  # as if another manager was elected
                 await waiting
 
     asyncio.run(scenario())
 
 
 def test_without_a_majority_nothing_is_committed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("orchestrator.raft.node._FATE_PATIENCE_S", 0.1)
+    monkeypatch.setattr("orchestrator.raft.node._DEPOSED_PROPOSAL_TIMEOUT_S", 0.1)
 
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            first, second, third = await group.three()
+            first, second, third = await group.start_three()
             await second.close()
             await third.close()
             with pytest.raises(Unavailable):
                 await first.propose([RotateJoinTokens(worker_token="x")], timeout=5.0)
             await until(first, lambda: not first.is_leader)
-            with pytest.raises(Unavailable) as refusal:
+            with pytest.raises(Unavailable) as rejection:
                 await first.propose([RotateJoinTokens(worker_token="x")])
-            assert isinstance(refusal.value, NoLeader)
+            assert isinstance(rejection.value, NoLeader)
             assert token(first) == ""
 
     asyncio.run(scenario())
 
 
-def test_a_read_anywhere_sees_what_was_acknowledged(tmp_path: Path) -> None:
+def test_reads_are_linearizable_on_every_manager(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            stores = await group.three()
+            stores = await group.start_three()
             for number in range(50):
                 await stores[0].propose([RotateJoinTokens(worker_token=str(number))])
                 await asyncio.gather(*(store.catch_up() for store in stores))
@@ -112,7 +112,7 @@ def test_a_read_anywhere_sees_what_was_acknowledged(tmp_path: Path) -> None:
 def test_reads_write_nothing(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            first, second, _ = await group.three()
+            first, second, _ = await group.start_three()
             length = len(first._replica.journal)  # type: ignore[union-attr]
             await asyncio.gather(*(store.catch_up() for store in (first, second) for _ in range(100)))
             assert len(first._replica.journal) == length  # type: ignore[union-attr]
@@ -120,10 +120,10 @@ def test_reads_write_nothing(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_a_read_without_a_majority_is_refused(tmp_path: Path) -> None:
+def test_read_without_a_quorum_fails(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            first, second, third = await group.three()
+            first, second, third = await group.start_three()
             await second.close()
             await third.close()
             with pytest.raises(NoLeader):
@@ -134,10 +134,10 @@ def test_a_read_without_a_majority_is_refused(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_the_cluster_says_how_long_the_log_may_be(tmp_path: Path) -> None:
+def test_snapshot_interval_limits_the_log_length(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            store = await group.founded()
+            store = await group.bootstrap()
             for number in range(30):
                 await store.propose([RotateJoinTokens(worker_token=str(number))])
             assert len(store._replica.journal) > 30  # type: ignore[union-attr]
@@ -160,7 +160,7 @@ def test_a_snapshot_that_fails_is_tried_again_later(tmp_path: Path, monkeypatch:
 
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            store = await group.founded()
+            store = await group.bootstrap()
             monkeypatch.setattr("orchestrator.raft.snapshots.write_dump", full)
             store._timing = replace(TIMING, compaction_entries=3)
             store._replica.options = replace(store._replica.options, timing=store._timing)  # type: ignore[union-attr]
@@ -178,10 +178,10 @@ def test_a_snapshot_that_fails_is_tried_again_later(tmp_path: Path, monkeypatch:
     asyncio.run(scenario())
 
 
-def test_a_manager_with_another_state_serves_nobody_until_it_has_the_leaders(tmp_path: Path) -> None:
+def test_diverged_manager_serves_no_reads_until_it_is_repaired(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            first, second, _ = await group.three()
+            first, second, _ = await group.start_three()
             second.state.digest = "another"
             await first.propose([RotateJoinTokens(worker_token="a")])
             await until(second, lambda: bool(second.damage))
@@ -195,10 +195,10 @@ def test_a_manager_with_another_state_serves_nobody_until_it_has_the_leaders(tmp
     asyncio.run(scenario())
 
 
-def test_a_change_that_a_handler_cannot_apply_is_refused_before_it_is_in_the_log(
+def test_change_that_crashes_a_handler_is_rejected_before_it_is_appended(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """In the log it would stop all managers."""
+    """Once committed, the change would halt all managers."""
 
     def fail(*_: object) -> None:
         raise RuntimeError("a bug")
@@ -207,10 +207,10 @@ def test_a_change_that_a_handler_cannot_apply_is_refused_before_it_is_in_the_log
 
     async def scenario() -> None:
         async with Group(tmp_path) as group:
-            first, _, third = await group.three()
+            first, _, third = await group.start_three()
             with pytest.raises(ClusterError, match="internal error: a bug"):
                 await first.propose([UpdateClusterSpec(1, ClusterSpec())])
             await first.propose([RotateJoinTokens(worker_token="a")])
-            await holds(third, "a")
+            await wait_for_token(third, "a")
 
     asyncio.run(scenario())
