@@ -20,55 +20,58 @@ logger = logging.getLogger(__name__)
 ATTEMPT_DEADLINE_S = 15.0
 RETRY_INTERVAL_S = 0.2
 CONNECT_DEADLINE_S = 2.0
-ROOT_ATTEMPT_DEADLINE_S = 5.0
+ROOT_ATTEMPT_TIMEOUT_S = 5.0
 LEAVE_ATTEMPTS = 8
 
 FOREIGN_ROOT = "remote CA does not match fingerprint"
-"""Docker's text for a root that is not the token's."""
+"""Docker's message for a root CA that does not match the token's digest."""
 _ROOT_SIZE_MAX = 64 * 2**10
 
 
-async def join(request: JoinRequest, managers: Sequence[str], tls: ssl.SSLContext, deadline: float) -> JoinReply:
-    """Join by any of the managers; gives up after `deadline` seconds.
+async def join(request: JoinRequest, managers: Sequence[str], tls: ssl.SSLContext, timeout_s: float) -> JoinReply:
+    """Join through any of the managers; gives up after `timeout_s` seconds.
 
     Raises `JoinRefused` when a manager refuses, and `Unavailable` when none admitted the node in time.
     """
-    reply = await _post(managers, "/join", msgspec.json.encode(request), tls, deadline)
+    reply = await _post(managers, "/join", msgspec.json.encode(request), tls, timeout_s)
     return msgspec.json.decode(reply, type=JoinReply)
 
 
-async def become_raft_member(managers: Sequence[str], tls: ssl.SSLContext, deadline: float) -> None:
-    """Ask to become a voter, once this manager's Raft transport listens. Raises as `join` does."""
-    await _post(managers, "/raft", str(LEVEL).encode(), tls, deadline)
+async def become_raft_member(managers: Sequence[str], tls: ssl.SSLContext, timeout_s: float) -> None:
+    """Request to become a voter, once this manager's Raft transport listens. Raises as `join` does."""
+    await _post(managers, "/raft", str(LEVEL).encode(), tls, timeout_s)
 
 
-async def renew(request: RenewRequest, managers: Sequence[str], tls: ssl.SSLContext, deadline: float) -> JoinReply:
-    """A new certificate for this member, with the role that it is to have now. Raises as `join` does."""
-    reply = await _post(managers, "/renew", msgspec.json.encode(request), tls, deadline)
+async def renew(request: RenewRequest, managers: Sequence[str], tls: ssl.SSLContext, timeout_s: float) -> JoinReply:
+    """Request a new certificate for this node, with its desired role. Raises as `join` does."""
+    reply = await _post(managers, "/renew", msgspec.json.encode(request), tls, timeout_s)
     return msgspec.json.decode(reply, type=JoinReply)
 
 
-async def leave(managers: Sequence[str], tls: ssl.SSLContext, deadline: float) -> bool:
-    """Ask the managers to let this node leave. Returns whether one of them did.
+async def leave(managers: Sequence[str], tls: ssl.SSLContext, timeout_s: float) -> bool:
+    """Notify the managers that this node is leaving. Returns whether one of them confirmed it.
 
-    Each is asked once. An answer may take up to `deadline` seconds, because the node's tasks are drained first.
+    Each manager is tried once. A response may take up to `timeout_s` seconds, because the node's tasks are drained
+    first.
     """
     addresses = list(managers)
-    timeout = aiohttp.ClientTimeout(total=deadline, sock_connect=CONNECT_DEADLINE_S)
+    timeout = aiohttp.ClientTimeout(total=timeout_s, sock_connect=CONNECT_DEADLINE_S)
     async with aiohttp.ClientSession(timeout=timeout) as http:
         for attempt in range(LEAVE_ATTEMPTS):
             if not addresses:
                 break
             address = addresses.pop(0)
             try:
-                async with http.post(f"https://{address}/leave", ssl=tls) as answer:
-                    if answer.ok:
+                async with http.post(f"https://{address}/leave", ssl=tls) as response:
+                    if response.ok:
                         return True
-                    logger.info("%s refused to let this node leave: %s %s", address, answer.status, await answer.text())
-                    if leader := answer.headers.get(REDIRECT_HEADER):
-                        addresses = _first(leader, addresses)
-                    elif answer.status == HTTPStatus.MISDIRECTED_REQUEST:
-                        # There is no leader at the moment: ask again.
+                    logger.info(
+                        "%s refused to let this node leave: %s %s", address, response.status, await response.text()
+                    )
+                    if leader := response.headers.get(REDIRECT_HEADER):
+                        addresses = _move_to_front(leader, addresses)
+                    elif response.status == HTTPStatus.MISDIRECTED_REQUEST:
+                        # There is no leader at the moment: retry.
                         addresses.append(address)
                         await asyncio.sleep(RETRY_INTERVAL_S * attempt)
             except (aiohttp.ClientError, OSError, TimeoutError) as error:
@@ -76,61 +79,61 @@ async def leave(managers: Sequence[str], tls: ssl.SSLContext, deadline: float) -
     return False
 
 
-async def _post(managers: Sequence[str], path: str, body: bytes, tls: ssl.SSLContext, deadline: float) -> bytes:
+async def _post(managers: Sequence[str], path: str, body: bytes, tls: ssl.SSLContext, timeout_s: float) -> bytes:
     addresses = list(managers)
     try:
-        async with asyncio.timeout(deadline), aiohttp.ClientSession() as http:
+        async with asyncio.timeout(timeout_s), aiohttp.ClientSession() as http:
             while True:
-                # Each is asked only once, even if another names it as the leader: during an election managers name one
-                # another.
-                waiting, asked = list(addresses), set[str]()
-                while waiting:
-                    address = waiting.pop(0)
-                    asked.add(address)
-                    answer = await _ask(http, f"https://{address}{path}", body, tls)
-                    if isinstance(answer, bytes):
-                        return answer
-                    if answer is not None:
-                        addresses = _first(answer, addresses)
-                        waiting = waiting if answer in asked else _first(answer, waiting)
+                # Each manager is tried only once per round, even if another redirects to it: during an election,
+                # managers redirect to one another.
+                remaining, tried = list(addresses), set[str]()
+                while remaining:
+                    address = remaining.pop(0)
+                    tried.add(address)
+                    response = await _post_once(http, f"https://{address}{path}", body, tls)
+                    if isinstance(response, bytes):
+                        return response
+                    if response is not None:
+                        addresses = _move_to_front(response, addresses)
+                        remaining = remaining if response in tried else _move_to_front(response, remaining)
                 await asyncio.sleep(RETRY_INTERVAL_S)
     except TimeoutError:
         raise Unavailable("Timeout was reached before node joined.") from None
 
 
-def _first(address: str, addresses: Sequence[str]) -> list[str]:
+def _move_to_front(address: str, addresses: Sequence[str]) -> list[str]:
     return [address, *(other for other in addresses if other != address)]
 
 
-async def _ask(http: aiohttp.ClientSession, url: str, body: bytes, tls: ssl.SSLContext) -> bytes | str | None:
-    """The reply; or the address of the leader to ask instead; or None when this manager cannot help now."""
+async def _post_once(http: aiohttp.ClientSession, url: str, body: bytes, tls: ssl.SSLContext) -> bytes | str | None:
+    """The response body, the leader's address for a redirect, or None if this manager is unavailable."""
     timeout = aiohttp.ClientTimeout(total=ATTEMPT_DEADLINE_S)
     try:
-        async with http.post(url, data=body, ssl=tls, timeout=timeout) as answer:
-            if answer.ok:
-                return await answer.read()
-            text = await answer.text()
-            if answer.status == 400:
+        async with http.post(url, data=body, ssl=tls, timeout=timeout) as response:
+            if response.ok:
+                return await response.read()
+            text = await response.text()
+            if response.status == 400:
                 raise JoinRefused(text)
-            logger.info("%s returned %s: %s", url, answer.status, text)
-            return answer.headers.get(REDIRECT_HEADER)
+            logger.info("%s returned %s: %s", url, response.status, text)
+            return response.headers.get(REDIRECT_HEADER)
     except (aiohttp.ClientError, OSError, TimeoutError) as error:
         logger.info("%s did not respond: %s", url, error)
         return None
 
 
-async def download_root_ca(remotes: Sequence[str], token: str, deadline: float) -> str:
+async def download_root_ca(remotes: Sequence[str], token: str, timeout_s: float) -> str:
     """The root certificate, PEM, from any of the managers ("address:port"), verified by the token's digest.
 
     Raises `InvalidArgument` for a malformed token, or when a manager serves another root, as an impostor would. Raises
-    `Unavailable` when no manager answered within `deadline` seconds.
+    `Unavailable` when no manager responded within `timeout_s` seconds.
     """
     match = TOKEN.fullmatch(token)
     if match is None:
         raise InvalidArgument(INVALID_TOKEN)
     failure: Exception | None = None
     try:
-        async with asyncio.timeout(deadline), aiohttp.ClientSession() as http:
+        async with asyncio.timeout(timeout_s), aiohttp.ClientSession() as http:
             while True:
                 for remote in remotes:
                     try:
@@ -144,15 +147,15 @@ async def download_root_ca(remotes: Sequence[str], token: str, deadline: float) 
 
 
 async def _fetch_root(http: aiohttp.ClientSession, remote: str) -> str:
-    # The connection is not verified yet. The digest is what counts.
+    # The connection cannot be verified yet: the token's digest authenticates the root.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
-    timeout = aiohttp.ClientTimeout(total=ROOT_ATTEMPT_DEADLINE_S)
-    async with http.get(f"https://{remote}/ca", ssl=context, timeout=timeout) as answer:
-        answer.raise_for_status()
+    timeout = aiohttp.ClientTimeout(total=ROOT_ATTEMPT_TIMEOUT_S)
+    async with http.get(f"https://{remote}/ca", ssl=context, timeout=timeout) as response:
+        response.raise_for_status()
         received = bytearray()
-        async for chunk in answer.content.iter_any():
+        async for chunk in response.content.iter_any():
             received += chunk
             if len(received) > _ROOT_SIZE_MAX:
                 raise InvalidArgument(FOREIGN_ROOT)

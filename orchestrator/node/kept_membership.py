@@ -29,22 +29,23 @@ LOG = "raft"
 MEMBERSHIP = "membership.json"
 _LOCK = "lock"
 OWN_FILES = (LOG, "resolvers", _LOCK, MEMBERSHIP)
-"""All that `swarmd` keeps in its state folder. An administrator may have something else beside it."""
+"""Everything that `swarmd` stores in its state directory. An administrator may keep other files there."""
 FORMAT = 1
-"""The version of `membership.json`. Raise it only for what an older `swarmd` would misread: that refuses it then."""
+"""The format version of `membership.json`. An older `swarmd` rejects a higher one, so raise it only for changes that it
+would misread."""
 
 
 class Remembered(Struct, frozen=True):
-    """What a member keeps besides its certificate."""
+    """A member's persistent settings, stored next to its identity."""
 
     address: str
     managers: tuple[str, ...]
-    """"address:port" of all managers as last heard."""
+    """The last known "address:port" of all managers."""
     secrets_key: str = ""
     """Managers only: see `manager/secret_vault.py`."""
     raft_peers: tuple[str, ...] = ()
     term: int = 0
-    """The latest term whose leader this node has obeyed. It refuses orders from leaders of earlier terms."""
+    """The highest leader term that this node has accepted. It fences off leaders of earlier terms."""
     management_port: int = MANAGEMENT_PORT
     """The port on which this node listens as a manager."""
     data_path: str = ""
@@ -59,7 +60,8 @@ class Remembered(Struct, frozen=True):
 class _Content(Struct, frozen=True):
     """The content of `membership.json`.
 
-    It is one file, because a manager that kept its certificate but lost the rest would found a swarm of its own.
+    This is a single file, because a manager that kept its certificate but lost its settings would bootstrap a swarm of
+    its own.
     """
 
     identity: NodeIdentity
@@ -68,7 +70,7 @@ class _Content(Struct, frozen=True):
 
 
 class _Version(Struct, frozen=True):
-    """The part that every version reads. The first ones wrote none."""
+    """The part of the file that every version can read. The earliest versions wrote no format."""
 
     format: int = FORMAT
 
@@ -80,20 +82,20 @@ class KeptMembership:
         self._directory = directory
         self._locker = KeyLocker(directory / _LOCK)
         self.identity: NodeIdentity | None = None
-        """None before `save` or `load`, and after `forget` or `relock`; so is `remembered`."""
-        self.remembered: Remembered | None = None
+        """None before `save` or `load`, and after `forget` or `relock`; so is `settings`."""
+        self.settings: Remembered | None = None
         self._writing = threading.RLock()
-        self._remembering = threading.Lock()
-        """Held for a moment, never while the disk is busy: a thread and the event loop change `remembered`."""
-        self._is_settled = True
-        """Whether the disk has all that the latest `lock_as` was to write."""
+        self._settings_lock = threading.Lock()
+        """Guards `settings`, which a thread and the event loop both change. Never held during disk I/O."""
+        self._is_lock_synced = True
+        """Whether the latest `set_unlock_key` is completely on disk."""
 
     @property
     def pair(self) -> tuple[NodeIdentity, Remembered]:
-        """The identity and the rest. Only for a node that is a member."""
+        """The identity and the settings. The node must be a member."""
         assert self.identity is not None
-        assert self.remembered is not None
-        return self.identity, self.remembered
+        assert self.settings is not None
+        return self.identity, self.settings
 
     @property
     def exists(self) -> bool:
@@ -103,63 +105,65 @@ class KeptMembership:
     def is_locked(self) -> bool:
         return self._locker.is_locked
 
-    def save(self, own: NodeIdentity, membership: Remembered) -> None:
-        """Write both, and keep them in memory once the disk has them. A crash leaves the old or the new ones."""
+    def save(self, identity: NodeIdentity, settings: Remembered) -> None:
+        """Write the identity and settings, then adopt them in memory. A crash leaves the old or the new ones."""
         with self._writing:
-            self._write(own, membership)
-            self.identity, self.remembered = own, membership
+            self._write(identity, settings)
+            self.identity, self.settings = identity, settings
 
-    async def renew(self, own: NodeIdentity, change: Callable[[Remembered], Remembered] = lambda same: same) -> None:
-        """As `save`, but in a thread, and the rest is what is remembered by then, with this change."""
-        await asyncio.to_thread(self._renew, own, change)
+    async def renew(
+        self, identity: NodeIdentity, change: Callable[[Remembered], Remembered] = lambda current: current
+    ) -> None:
+        """Like `save`, but in a thread; `change` is applied to the settings that are current at that time."""
+        await asyncio.to_thread(self._renew, identity, change)
 
-    def _renew(self, own: NodeIdentity, change: Callable[[Remembered], Remembered]) -> None:
+    def _renew(self, identity: NodeIdentity, change: Callable[[Remembered], Remembered]) -> None:
         with self._writing:
-            self._write(own, change(self.pair[1]))
-            with self._remembering:
-                # The node may have heard of another leader while the disk was busy.
-                self.identity, self.remembered = own, change(self.pair[1])
+            self._write(identity, change(self.pair[1]))
+            with self._settings_lock:
+                # The node may have accepted another leader during the write.
+                self.identity, self.settings = identity, change(self.pair[1])
 
-    async def remember_managers(self, managers: tuple[str, ...]) -> None:
-        """Store the present managers. If the disk fails, that is only logged: the node must go on."""
-        await self._keep("list of managers", lambda before: replace(before, managers=managers))
+    async def save_managers(self, managers: tuple[str, ...]) -> None:
+        """Save the current managers. A disk error is only logged: the node must keep running."""
+        await self._update_settings("list of managers", lambda current: replace(current, managers=managers))
 
-    async def remember_term(self, term: int) -> None:
-        """Store the term of the leader that is to be obeyed. If the disk fails, that is only logged, too."""
-        await self._keep("leader's term", lambda before: replace(before, term=term))
+    async def save_term(self, term: int) -> None:
+        """Save the term of the accepted leader. A disk error is only logged."""
+        await self._update_settings("leader's term", lambda current: replace(current, term=term))
 
-    async def _keep(self, what: str, change: Callable[[Remembered], Remembered]) -> None:
-        with self._remembering:
-            if self.remembered is None:
+    async def _update_settings(self, what: str, change: Callable[[Remembered], Remembered]) -> None:
+        with self._settings_lock:
+            if self.settings is None:
                 return
-            self.remembered = change(self.remembered)
+            self.settings = change(self.settings)
         try:
-            await asyncio.to_thread(self._write_present)
+            await asyncio.to_thread(self._write_current)
         except OSError as error:
             logger.error("could not save the %s: %s", what, error)
 
-    def _write_present(self) -> None:
-        """Write what is in memory when its turn comes, unless the node has left meanwhile."""
+    def _write_current(self) -> None:
+        """Write the current in-memory state, unless the node has left meanwhile."""
         with self._writing:
-            own, membership = self.identity, self.remembered
-            if own is not None and membership is not None:
-                self._write(own, membership)
+            identity, settings = self.identity, self.settings
+            if identity is not None and settings is not None:
+                self._write(identity, settings)
 
     def load(self) -> tuple[NodeIdentity, Remembered]:
         """Read the membership. Raises `OSError` when there is none, `ValueError` when it is damaged or locked."""
-        own, membership = self.load_sealed()
-        opened = replace(membership, secrets_key=self._locker.open(membership.secrets_key))
-        self.identity, self.remembered = replace(own, key_pem=self._locker.open(own.key_pem)), opened
+        identity, settings = self.load_sealed()
+        unsealed = replace(settings, secrets_key=self._locker.open(settings.secrets_key))
+        self.identity, self.settings = replace(identity, key_pem=self._locker.open(identity.key_pem)), unsealed
         return self.pair
 
     def load_sealed(self) -> tuple[NodeIdentity, Remembered]:
         """As `load`, but with the keys still sealed, and without keeping anything in memory."""
         data = self._path.read_bytes()
         try:
-            found = msgspec.json.decode(data, type=_Version).format
-            if found > FORMAT:
+            version = msgspec.json.decode(data, type=_Version).format
+            if version > FORMAT:
                 raise ValueError(
-                    f"{self._path} was written by a newer swarmd (format {found}, this one reads {FORMAT}): "
+                    f"{self._path} was written by a newer swarmd (format {version}, this one reads {FORMAT}): "
                     "install that version again"
                 )
             content = msgspec.json.decode(data, type=_Content)
@@ -168,51 +172,51 @@ class KeptMembership:
         return content.identity, content.remembered
 
     def unlock(self, unlock_key: str) -> None:
-        """Let `load` open the keys. Raises `InvalidArgument` for a malformed key, `WrongKey` for a wrong one."""
+        """Let `load` decrypt the keys. Raises `InvalidArgument` for a malformed key, `WrongKey` for a wrong one."""
         self._locker.unlock(unlock_key)
-        # After a crash, keys that were to be sealed may still be in clear.
-        self._is_settled = False
+        # After a crash, keys that should be sealed may still be in plaintext.
+        self._is_lock_synced = False
 
     def relock(self) -> None:
         """Forget the unlock key, as after a restart."""
         with self._writing:
-            self.identity = self.remembered = None
+            self.identity = self.settings = None
             self._locker.relock()
 
-    def needs_lock(self, unlock_key: str) -> bool:
-        """Whether the keys are yet to be sealed under this unlock key, or stored in clear if it is ""."""
-        # The node may have left or been demoted. Nobody would be there to unlock a worker.
+    def needs_resealing(self, unlock_key: str) -> bool:
+        """Whether the keys still need to be sealed with `unlock_key`, or stored in plaintext if it is ""."""
+        # The node may have left or been demoted. Workers are never locked, because no operator would unlock them.
         if self.identity is None or (unlock_key and self.identity.role is NodeRole.WORKER):
             return False
-        return not self._is_settled or unlock_key != self._locker.unlock_key
+        return not self._is_lock_synced or unlock_key != self._locker.unlock_key
 
-    async def lock_as(self, unlock_key: str) -> bool:
-        """Seal the keys under this unlock key, or store them in clear if it is "". Returns whether that was needed."""
-        return await asyncio.to_thread(self._lock_as, unlock_key)
+    async def set_unlock_key(self, unlock_key: str) -> bool:
+        """Seal the keys with `unlock_key`, or store them in plaintext if it is "". Returns whether that was needed."""
+        return await asyncio.to_thread(self._set_unlock_key, unlock_key)
 
-    def _lock_as(self, unlock_key: str) -> bool:
+    def _set_unlock_key(self, unlock_key: str) -> bool:
         with self._writing:
-            if not self.needs_lock(unlock_key):
+            if not self.needs_resealing(unlock_key):
                 return False
-            self._is_settled = False
+            self._is_lock_synced = False
             if unlock_key:
                 self._locker.lock_with(unlock_key)
-                self._write_present()
+                self._write_current()
             else:
-                # First write the keys in clear, then remove the lock. After a crash in between, the old key still opens
-                # it.
+                # First write the keys in plaintext, then remove the lock. After a crash in between, the old key still
+                # opens it.
                 self._locker.stop_sealing()
-                self._write_present()
+                self._write_current()
                 self._locker.remove()
-            self._is_settled = True
+            self._is_lock_synced = True
         return True
 
     def forget(self) -> None:
-        """Erase what is ours in the folder. The folder itself stays, because `swarmd` has locked it."""
+        """Delete this node's state files. The directory stays, because `swarmd` holds a lock on it."""
         with self._writing:
-            self.identity = self.remembered = None
+            self.identity = self.settings = None
             self._locker.remove()
-            # This comes first: a manager that has lost only its log would found a swarm of its own.
+            # Delete this file first: a manager that has lost only its log would bootstrap a swarm of its own.
             remove(self._path)
         for file in (self._directory / name for name in OWN_FILES):
             for path in (file, draft_of(file)):
@@ -224,11 +228,11 @@ class KeptMembership:
     def _path(self) -> Path:
         return self._directory / MEMBERSHIP
 
-    def _write(self, own: NodeIdentity, membership: Remembered) -> None:
+    def _write(self, identity: NodeIdentity, settings: Remembered) -> None:
         seal = self._locker.seal
         content = _Content(
-            replace(own, key_pem=seal(own.key_pem)),
-            replace(membership, secrets_key=seal(membership.secrets_key)),
+            replace(identity, key_pem=seal(identity.key_pem)),
+            replace(settings, secrets_key=seal(settings.secrets_key)),
         )
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_atomically(self._path, msgspec.json.encode(content))

@@ -1,7 +1,7 @@
-"""This node's certificate, and what has to happen when it is replaced.
+"""This node's certificate, and the steps that follow its renewal.
 
-Managers renew only certificates that are still valid, as in swarmkit. If all managers were off for longer than that,
-each of them has the root's key in its state, and signs its own certificate. Workers have to join again.
+Managers renew only certificates that are still valid, as in swarmkit. If all managers were down until theirs expired,
+each signs its own with the root key in its state. Workers have to join again.
 """
 
 import asyncio
@@ -25,106 +25,106 @@ logger = logging.getLogger(__name__)
 
 
 class OwnCertificate:
-    """What `agent/certificate_keeper.py` reads and renews."""
+    """The certificate that `agent/certificate_keeper.py` monitors and renews."""
 
-    def __init__(self, kept: KeptMembership, parts: NodeParts, changing: asyncio.Lock) -> None:
-        self._kept = kept
+    def __init__(self, storage: KeptMembership, parts: NodeParts, membership_lock: asyncio.Lock) -> None:
+        self._storage = storage
         self._parts = parts
-        self._changing = changing
+        self._membership_lock = membership_lock
 
     @property
     def certified_role(self) -> NodeRole:
-        return self._kept.identity.role if self._kept.identity else NodeRole.WORKER
+        return self._storage.identity.role if self._storage.identity else NodeRole.WORKER
 
     @property
     def validity(self) -> tuple[float, float]:
-        own, _ = self._kept.pair
-        return own.issued_at, own.expires_at
+        identity, _ = self._storage.pair
+        return identity.issued_at, identity.expires_at
 
     @property
     def trust(self) -> NodeTrust:
-        own, _ = self._kept.pair
-        return roots.trust_of(own.certificate_pem, own.ca_pem)
+        identity, _ = self._storage.pair
+        return roots.trust_of(identity.certificate_pem, identity.ca_pem)
 
     @property
     def expiry(self) -> str:
-        """If the certificate has expired and nobody renews it: when that was and what to do, in one line. Else ""."""
-        own = self._kept.identity
-        if own is None or own.expires_at > clock.now() or self._known_root() is not None:
+        """A one-line error if the certificate has expired and cannot be renewed; otherwise ""."""
+        identity = self._storage.identity
+        if identity is None or identity.expires_at > clock.now() or self._cluster_with_root_key() is not None:
             return ""
-        expired_at = datetime.datetime.fromtimestamp(own.expires_at, datetime.UTC)
-        leave = "docker swarm leave --force" if own.role is NodeRole.MANAGER else "docker swarm leave"
+        expired_at = datetime.datetime.fromtimestamp(identity.expires_at, datetime.UTC)
+        leave = "docker swarm leave --force" if identity.role is NodeRole.MANAGER else "docker swarm leave"
         return (
             f"the certificate of this node expired on {expired_at:%Y-%m-%d at %H:%M} UTC, so no manager accepts it: "
             f"use {leave}, then docker swarm join"
         )
 
     async def renew(self) -> None:
-        """Get a new certificate, use it, and change to the role in it. Raises `ClusterError` and `OSError`."""
-        own, store = self._kept.identity, self._parts.store
-        if own is not None and store is not None and not own.is_valid(clock.now()):
-            await store_waits.wait_known(store, own.node_id)
-        async with self._changing:
-            own, cluster = self._kept.identity, self._known_root()
-            if own is not None and cluster is not None and not own.is_valid(clock.now()):
+        """Get a new certificate, use it, and switch to the role in it. Raises `ClusterError` and `OSError`."""
+        identity, store = self._storage.identity, self._parts.store
+        if identity is not None and store is not None and not identity.is_valid(clock.now()):
+            await store_waits.wait_node_in_state(store, identity.node_id)
+        async with self._membership_lock:
+            identity, cluster = self._storage.identity, self._cluster_with_root_key()
+            if identity is not None and cluster is not None and not identity.is_valid(clock.now()):
                 logger.warning("this manager's certificate is no longer valid: signing a new one locally")
-                signed = authority.issue(cluster, own.node_id, own.role, clock.now())
-                await self._live_by(signed, lambda same: same)
+                signed = authority.issue(cluster, identity.node_id, identity.role, clock.now())
+                await self._install(signed, lambda settings: settings)
                 return
         key, request = authority.certificate_request()
         try:
             reply = await joining.renew(
-                RenewRequest(request), self._managers, self._parts.connecting(), SWARM_CONNECT_TIMEOUT_S
+                RenewRequest(request), self._managers, self._parts.client_context(), SWARM_CONNECT_TIMEOUT_S
             )
         except Unavailable as error:
             raise Unavailable(self.expiry or str(error)) from error
-        async with self._changing:
-            if self._kept.identity is not None:
-                own = replace(
-                    self._kept.identity,
+        async with self._membership_lock:
+            if self._storage.identity is not None:
+                identity = replace(
+                    self._storage.identity,
                     role=reply.role,
                     certificate_pem=reply.certificate,
                     key_pem=key,
                     ca_pem=reply.ca_certificate,
                 )
-                await self._live_by(
-                    own, lambda before: replace(before, secrets_key=reply.secrets_key, raft_peers=reply.raft_peers)
+                await self._install(
+                    identity, lambda before: replace(before, secrets_key=reply.secrets_key, raft_peers=reply.raft_peers)
                 )
 
     async def trust_root(self, root: str) -> None:
         """Trust this root (PEM) and no other, from the next connection on."""
-        async with self._changing:
-            if self._kept.identity is not None:
-                own = self._kept.identity.trusting(root)
-                await self._kept.renew(own)
-                self._parts.make_contexts(own)
+        async with self._membership_lock:
+            if self._storage.identity is not None:
+                identity = self._storage.identity.trusting(root)
+                await self._storage.renew(identity)
+                self._parts.make_contexts(identity)
 
     async def become_voter(self) -> None:
-        """Ask to take part in the consensus. Raises `ClusterError`, and `OSError` when the store cannot be started."""
-        async with self._changing:
-            if self._parts.manager is None and self._kept.remembered is not None:
+        """Request to join the Raft group. Raises `ClusterError`, and `OSError` when the store cannot be started."""
+        async with self._membership_lock:
+            if self._parts.manager is None and self._storage.settings is not None:
                 # The store could not be started when the certificate was replaced.
-                await self._parts.start_manager(self._kept.remembered)
-        await joining.become_raft_member(self._managers, self._parts.connecting(), SWARM_CONNECT_TIMEOUT_S)
+                await self._parts.start_manager(self._storage.settings)
+        await joining.become_raft_member(self._managers, self._parts.client_context(), SWARM_CONNECT_TIMEOUT_S)
 
     @property
     def _managers(self) -> tuple[str, ...]:
         return self._parts.agent.managers if self._parts.agent else ()
 
-    def _known_root(self) -> Cluster | None:
+    def _cluster_with_root_key(self) -> Cluster | None:
         """The cluster with the root's key, if this node is a manager in its own copy of the state."""
-        own, store = self._kept.identity, self._parts.store
-        node = store.state.nodes.get(own.node_id) if own is not None and store is not None else None
+        identity, store = self._storage.identity, self._parts.store
+        node = store.state.nodes.get(identity.node_id) if identity is not None and store is not None else None
         if store is None or node is None or node.certified_role is not NodeRole.MANAGER:
             return None
         return store.state.cluster
 
-    async def _live_by(self, own: NodeIdentity, change: Callable[[Remembered], Remembered]) -> None:
-        before, _ = self._kept.pair
-        await self._kept.renew(own, change)
-        if own.role is NodeRole.WORKER:
-            await self._kept.lock_as("")
-        self._parts.make_contexts(own)
-        if own.role is not before.role:
-            logger.info("this node is a %s now", own.role)
-            await self._parts.change_role(own.role, self._kept.pair[1])
+    async def _install(self, identity: NodeIdentity, change: Callable[[Remembered], Remembered]) -> None:
+        before, _ = self._storage.pair
+        await self._storage.renew(identity, change)
+        if identity.role is NodeRole.WORKER:
+            await self._storage.set_unlock_key("")
+        self._parts.make_contexts(identity)
+        if identity.role is not before.role:
+            logger.info("this node is a %s now", identity.role)
+            await self._parts.change_role(identity.role, self._storage.pair[1])

@@ -34,12 +34,12 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 HAND_OVER_DEADLINE_S = 1.0
-SEAL_DEADLINE_S = 30.0
-"""How long a manager that stops waits until its keys are sealed. The disk may be busy."""
+SEAL_TIMEOUT_S = 30.0
+"""How long a stopping manager waits until its keys are sealed. The disk may be busy."""
 
 
 class _Contexts(Struct, frozen=True):
-    """TLS with this node's certificate."""
+    """The TLS contexts with this node's certificate."""
 
     client: ssl.SSLContext
     server: ssl.SSLContext
@@ -52,91 +52,93 @@ class NodeParts:
     def __init__(
         self,
         directory: Path,
-        kept: KeptMembership,
+        storage: KeptMembership,
         adapters: Adapters,
         *,
         make_api: Callable[[], web.Application],
-        make_keeper: Callable[[], CertificateKeeper],
+        make_renewer: Callable[[], CertificateKeeper],
     ) -> None:
         self.raft_directory = directory / LOG
-        self._kept = kept
+        self._storage = storage
         self._adapters = adapters
         self._make_api = make_api
-        self._make_keeper = make_keeper
+        self._make_renewer = make_renewer
         self.agent: Agent | None = None
         self.manager: Manager | None = None
         self.store: RaftStore | None = None
         self.damage = ""
-        """Why this manager cannot take part: its log is damaged. One line."""
+        """Why this manager cannot participate, such as a damaged log, in one line."""
         self._sealing: asyncio.Task[None] | None = None
         self._contexts: _Contexts
 
     async def start(self) -> None:
-        """Start the parts for the node's role. Raises `OSError` when its addresses or ports are not available."""
-        own, membership = self._kept.pair
-        self.make_contexts(own)
-        if own.role is NodeRole.MANAGER:
+        """Start the components for the node's role. Raises `OSError` when its addresses or ports are not available."""
+        identity, settings = self._storage.pair
+        self.make_contexts(identity)
+        if identity.role is NodeRole.MANAGER:
             from orchestrator.raft.journal import DamagedData
 
             try:
-                await self.start_manager(membership)
+                await self.start_manager(settings)
             except DamagedData as error:
-                # The agent starts all the same: the node's tasks are not affected, and a demotion repairs the node.
+                # The agent starts anyway: the node's tasks are not affected, and a demotion repairs the node.
                 self.damage = str(error)
                 logger.error("this manager cannot participate in the cluster: %s", error)
-        self.agent = self.make_agent(own.node_id, self._kept.pair[1])
+        self.agent = self.make_agent(identity.node_id, self._storage.pair[1])
         self.agent.start()
 
     async def close(self) -> None:
-        """Stop all parts. Tasks and the data path keep running."""
+        """Stop all components. Tasks and the data path keep running."""
         agent, self.agent = self.agent, None
         if agent is not None:
             await agent.close()
         await self.stop_manager()
 
-    def make_agent(self, node_id: str, membership: Remembered) -> Agent:
+    def make_agent(self, node_id: str, settings: Remembered) -> Agent:
         """A new agent, not started yet."""
         return Agent(
             node_id,
-            membership.address,
+            settings.address,
             self._adapters,
-            data_path=membership.data_path,
-            managers=membership.managers,
-            remember_managers=self._kept.remember_managers,
-            term=membership.term,
-            remember_term=self._kept.remember_term,
-            tls=self.connecting,
-            certificates=self._make_keeper(),
+            data_path=settings.data_path,
+            managers=settings.managers,
+            remember_managers=self._storage.save_managers,
+            term=settings.term,
+            remember_term=self._storage.save_term,
+            tls=self.client_context,
+            certificates=self._make_renewer(),
         )
 
-    def make_contexts(self, own: NodeIdentity) -> None:
-        """Use this certificate for new connections. Open ones stay."""
+    def make_contexts(self, identity: NodeIdentity) -> None:
+        """Use this certificate for new connections. Open connections are not affected."""
         self._contexts = _Contexts(
-            authority.client_context(own), authority.server_context(own), authority.consensus_context(own)
+            authority.client_context(identity),
+            authority.server_context(identity),
+            authority.consensus_context(identity),
         )
 
-    def connecting(self) -> ssl.SSLContext:
+    def client_context(self) -> ssl.SSLContext:
         """The TLS context, with this node's certificate, for requests to other nodes."""
         return self._contexts.client
 
-    async def change_role(self, role: NodeRole, membership: Remembered) -> None:
+    async def change_role(self, role: NodeRole, settings: Remembered) -> None:
         """Start or stop being a manager. Tasks and the data path are not affected."""
         self.damage = ""
         try:
             await self.stop_manager()
-            # The log is from an earlier time as manager. A voter's log is erased only when the others no longer count
-            # on it.
+            # Any existing log is from an earlier period as manager. A voter's log is erased only when the others no
+            # longer depend on it.
             shutil.rmtree(self.raft_directory, ignore_errors=True)
             if role is NodeRole.MANAGER:
-                await self.start_manager(membership)
+                await self.start_manager(settings)
         except OSError:
             raise
         except Exception as error:
             # A part of the manager may still run. A restart of the daemon brings the node in line with its certificate.
-            _end_daemon("role of the node", error)
+            _exit_daemon("role of the node", error)
             raise
 
-    async def start_manager(self, membership: Remembered) -> None:
+    async def start_manager(self, settings: Remembered) -> None:
         """Start the store and the manager, or neither. Raises `DamagedData` and `OSError`."""
         from orchestrator.manager.manager import Manager
         from orchestrator.raft import recovery
@@ -146,37 +148,38 @@ class NodeParts:
 
         needs_revision_bump = recovery.needs_revision_bump(self.raft_directory)
         self.store = RaftStore(
-            membership.address,
+            settings.address,
             self.raft_directory,
-            PeerTls(lambda: self._contexts.consensus, self.connecting, authority.manager_of),
-            peers=membership.raft_peers,
-            log_key=membership.secrets_key,
+            PeerTls(lambda: self._contexts.consensus, self.client_context, authority.manager_of),
+            peers=settings.raft_peers,
+            log_key=settings.secrets_key,
         )
         try:
             self.store.start()
-            self.store.subscribe(_ends_with(self.store))
-            self.store.subscribe(self._follow_lock)
+            self.store.subscribe(_exit_on_failure(self.store))
+            self.store.subscribe(self._sync_autolock)
             if needs_revision_bump:
-                # Before a node can reach this manager: what nodes report of the revisions that it lacks must not count.
-                await self._lead_alone(self.store)
+                # This must precede any agent session: otherwise acknowledgements of revisions that this manager never
+                # had would count.
+                await self._complete_recovery(self.store)
             raft = Voters(self.store)
             self.manager = Manager(
                 self.store,
                 server_tls=lambda: self._contexts.server,
-                client_tls=self.connecting,
-                secrets_key=membership.secrets_key,
+                client_tls=self.client_context,
+                secrets_key=settings.secrets_key,
                 add_raft_member=raft.add_manager,
                 remove_raft_member=raft.remove_manager,
                 voters=raft.voters,
                 api=self._make_api(),
             )
-            await self.manager.start(membership.address, membership.management_port)
+            await self.manager.start(settings.address, settings.management_port)
         except BaseException:
             await self.stop_manager()
             raise
 
-    async def _lead_alone(self, store: "RaftStore") -> None:
-        """Leap over all that nodes may know, and make workers of the other managers.
+    async def _complete_recovery(self, store: "RaftStore") -> None:
+        """Bump the revisions beyond any that a node may know, and demote the other managers.
 
         Raises `OSError`, or `DamagedData` if another attempt would not help.
         """
@@ -184,17 +187,17 @@ class NodeParts:
         from orchestrator.raft import recovery
         from orchestrator.raft.journal import DamagedData
 
-        own, membership = self._kept.pair
+        identity, settings = self._storage.pair
         try:
-            await store_waits.wait_leading_alone(store)
+            await store_waits.wait_recovered_leader(store)
             index = store.state.index
-            others = demotions_of_others(store.state.nodes.values(), own.node_id)
+            others = demotions_of_others(store.state.nodes.values(), identity.node_id)
             await store.propose((LeapRevisions(recovery.next_unused(index) - index), *others))
         except Unavailable as error:
             kind = DamagedData if store.damage else OSError
             raise kind(f"this manager cannot become the only manager: {store.damage or error}") from error
-        only = (membership.management_address,)
-        await self._kept.renew(own, lambda before: replace(before, managers=only, raft_peers=()))
+        sole_manager = (settings.management_address,)
+        await self._storage.renew(identity, lambda current: replace(current, managers=sole_manager, raft_peers=()))
         recovery.mark_revision_bumped(self.raft_directory)
         logger.warning("this node is now the only manager: any other managers are now workers")
 
@@ -207,11 +210,11 @@ class NodeParts:
         if store is not None:
             await store.close()
         if self._sealing is not None:
-            # Whatever comes next must find the lock that the cluster wants.
-            await asyncio.wait([self._sealing], timeout=SEAL_DEADLINE_S)
+            # The next step must find the keys sealed as the cluster's autolock setting requires.
+            await asyncio.wait([self._sealing], timeout=SEAL_TIMEOUT_S)
 
-    async def hand_over(self) -> None:
-        """Hand over leadership. If that takes too long, the others elect a leader after this one has gone."""
+    async def transfer_leadership(self) -> None:
+        """Transfer leadership. After a timeout, the other managers elect a leader once this one has stopped."""
         if self.store is None or not self.store.is_leader or not self.store.peers:
             return
         from orchestrator.raft.voters import Voters
@@ -228,38 +231,38 @@ class NodeParts:
             return tuple(sorted((node.id, node.management_address) for node in nodes))
         if self.agent is None:
             return ()
-        # Managers carry the cluster's networks like every node.
+        # Managers are overlay peers like every other node.
         ids = {peer.address: peer.node_id for peer in self.agent.network_configuration.peers}
         return tuple((ids.get(address.rpartition(":")[0], ""), address) for address in self.agent.managers)
 
-    def _follow_lock(self) -> None:
-        """Seal this manager's keys as the cluster wants it; called after every change of the state."""
+    def _sync_autolock(self) -> None:
+        """Seal or unseal this manager's keys to match the autolock setting; called after every state change."""
         store = self.store
         if store is None or not store.is_ready or (self._sealing is not None and not self._sealing.done()):
             return
-        if store.state.cluster is not None and self._kept.needs_lock(store.state.cluster.unlock_key):
+        if store.state.cluster is not None and self._storage.needs_resealing(store.state.cluster.unlock_key):
             self._sealing = asyncio.create_task(self._seal(store))
 
     async def _seal(self, store: "RaftStore") -> None:
         try:
-            # The cluster may want another lock while the disk is busy.
-            while (cluster := store.state.cluster) is not None and self._kept.needs_lock(cluster.unlock_key):
-                if await self._kept.lock_as(cluster.unlock_key):
+            # The unlock key may change again during the write.
+            while (cluster := store.state.cluster) is not None and self._storage.needs_resealing(cluster.unlock_key):
+                if await self._storage.set_unlock_key(cluster.unlock_key):
                     logger.info("the keys of this manager are %s", "locked" if cluster.unlock_key else "not locked")
         except OSError as error:
             logger.error("could not rewrite this manager's keys: %s", error)
 
 
-def _ends_with(store: "RaftStore") -> Callable[[], None]:
-    """A callback that ends the daemon when the store has stopped by itself: a manager needs its store."""
+def _exit_on_failure(store: "RaftStore") -> Callable[[], None]:
+    """A callback that makes the daemon exit if the store has failed: a manager cannot run without it."""
 
     def check() -> None:
         if store.failure is not None:
-            _end_daemon("raft store", store.failure)
+            _exit_daemon("raft store", store.failure)
 
     return check
 
 
-def _end_daemon(part: str, error: BaseException) -> None:
-    context = {"message": f"{part}: swarmd must restart", "exception": error, CRASHED: part}
+def _exit_daemon(component: str, error: BaseException) -> None:
+    context = {"message": f"{component}: swarmd must restart", "exception": error, CRASHED: component}
     asyncio.get_running_loop().call_exception_handler(context)

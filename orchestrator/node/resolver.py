@@ -9,7 +9,7 @@ logger = logging.getLogger(__name__)
 
 
 class NodeResolver:
-    """The settings in a file that other programs write, such as a DHCP client."""
+    """Reads a resolv.conf that other programs write, such as a DHCP client."""
 
     def __init__(self, path: Path = Path("/etc/resolv.conf")) -> None:
         self._path = path

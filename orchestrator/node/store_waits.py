@@ -13,46 +13,46 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 LEADER_DEADLINE_S = 10.0
-ALONE_DEADLINE_S = 300.0
-"""A manager reads its whole log before it leads, and another attempt would read it again. `TimeoutStartSec` in
+RECOVERY_TIMEOUT_S = 300.0
+"""A manager replays its whole log before it becomes leader, and a retry would replay it again. `TimeoutStartSec` in
 `swarmd.service` is longer."""
 SETTLE_DEADLINE_S = 5.0
-READ_DEADLINE_S = 5.0
+REPLAY_TIMEOUT_S = 5.0
 
 
 async def wait_leading(store: Store) -> None:
-    """Return when this manager leads. Raises `Unavailable` after `LEADER_DEADLINE_S`."""
+    """Wait until this manager is the leader. Raises `Unavailable` after `LEADER_DEADLINE_S`."""
     if not await wait_until(lambda: store.is_leader, store.subscribe, LEADER_DEADLINE_S):
         raise Unavailable(f"the first manager did not become leader within {LEADER_DEADLINE_S:g}s")
 
 
-async def wait_leading_alone(store: "RaftStore") -> None:
-    """Return when this manager leads with the log of an earlier time.
+async def wait_recovered_leader(store: "RaftStore") -> None:
+    """Wait until this manager is the leader of a forced new cluster, with its existing log.
 
-    Raises `Unavailable` after `ALONE_DEADLINE_S`, or as soon as the store is damaged.
+    Raises `Unavailable` after `RECOVERY_TIMEOUT_S`, or as soon as the store is damaged.
     """
-    if not await wait_until(lambda: store.is_leader or bool(store.damage), store.subscribe, ALONE_DEADLINE_S):
-        raise Unavailable(f"it did not become leader within {ALONE_DEADLINE_S:g}s")
+    if not await wait_until(lambda: store.is_leader or bool(store.damage), store.subscribe, RECOVERY_TIMEOUT_S):
+        raise Unavailable(f"it did not become leader within {RECOVERY_TIMEOUT_S:g}s")
     if store.damage:
         raise Unavailable(store.damage)
 
 
 async def wait_settled(store: Store, node_id: str) -> None:
-    """Return when the node is ready and has the mesh's network, or when that takes too long.
+    """Wait until the node is ready and attached to the ingress network; a timeout is only logged.
 
-    After that the node does not change by itself for a while. So a client can read it right after `swarm init` and
-    update it.
+    The node's version is then stable for a while, so a client can read it right after `swarm init` and update it
+    without a conflict.
     """
 
-    def is_settled() -> bool:
+    def is_initialized() -> bool:
         state = store.state
         node, ingress = state.nodes.get(node_id), state.ingress
         return node is not None and node.is_ready and ingress is not None and ingress.id in dict(node.gateways)
 
-    if not await wait_until(is_settled, store.subscribe, SETTLE_DEADLINE_S):
+    if not await wait_until(is_initialized, store.subscribe, SETTLE_DEADLINE_S):
         logger.warning("the cluster is initialized, but its first node is not ready yet")
 
 
-async def wait_known(store: Store, node_id: str) -> None:
-    """Return when this manager has read from its disk that the node is in the cluster, or when that takes too long."""
-    await wait_until(lambda: node_id in store.state.nodes, store.subscribe, READ_DEADLINE_S)
+async def wait_node_in_state(store: Store, node_id: str) -> None:
+    """Wait until log replay has added the node to this manager's state, or until the timeout."""
+    await wait_until(lambda: node_id in store.state.nodes, store.subscribe, REPLAY_TIMEOUT_S)

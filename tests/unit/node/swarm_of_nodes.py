@@ -24,7 +24,7 @@ DEADLINE_S = 20.0
 
 
 def fake_adapters(*, hostname: str = "n1", data_plane: FakeDataPlane | None = None) -> Adapters:
-    """A node that acts in memory."""
+    """In-memory fakes of a node's adapters."""
     return Adapters(
         engine=FakeEngine(hostname=hostname),
         data_plane=data_plane or FakeDataPlane(),
@@ -36,7 +36,7 @@ def fake_adapters(*, hostname: str = "n1", data_plane: FakeDataPlane | None = No
 
 
 class Nodes:
-    """Nodes that found and join one cluster; all are closed at the end."""
+    """Nodes that bootstrap and join one cluster; all are closed at the end."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -46,15 +46,14 @@ class Nodes:
         self.running: dict[int, SwarmNode] = {}
 
     def address(self, number: int) -> str:
-        """Of that node."""
         return f"{self._net}.{number}"
 
     def directory(self, number: int) -> Path:
-        """What that node keeps."""
+        """The node's state directory."""
         return self._directory / str(number)
 
     def make(self, number: int) -> SwarmNode:
-        """The node's daemon, as it is after a start of the process."""
+        """Create the node as a freshly started daemon has it."""
         client = FakeEngineClient()
         node = SwarmNode(
             self.directory(number),
@@ -64,26 +63,26 @@ class Nodes:
         self.running[number] = node
         return node
 
-    async def found(self, spec: ClusterSpec | None = None) -> SwarmNode:
-        """Node 1, the first manager."""
+    async def bootstrap(self, spec: ClusterSpec | None = None) -> SwarmNode:
+        """Bootstrap the cluster on node 1."""
         node = self.make(1)
         addresses = Addresses(listen=f"{self.address(1)}:2377", advertise=self.address(1))
         await node.init(InitOptions(addresses=addresses, spec=spec or ClusterSpec()))
         return node
 
     async def join(self, number: int, token: str) -> SwarmNode:
-        """A further node. Raises as `SwarmNode.join`."""
+        """Create and join another node. Raises as `SwarmNode.join`."""
         node = self.make(number)
-        await self.ask_to_join(node, number, token)
+        await self.join_as(node, number, token)
         return node
 
-    async def ask_to_join(self, node: SwarmNode, number: int, token: str) -> None:
+    async def join_as(self, node: SwarmNode, number: int, token: str) -> None:
         """Let the node join under that number's address. Raises as `SwarmNode.join`."""
         addresses = Addresses(listen=f"{self.address(number)}:2377", advertise=self.address(number))
         await node.join(JoinOptions(addresses=addresses, remote_managers=(f"{self.address(1)}:2377",), token=token))
 
     async def restart(self, number: int) -> SwarmNode:
-        """End the node's daemon and start another over the same directory."""
+        """Stop the node's daemon, and start a new one on the same state directory."""
         await self.running[number].close()
         node = self.make(number)
         await node.start()
@@ -92,18 +91,18 @@ class Nodes:
 
 @contextlib.asynccontextmanager
 async def nodes(directory: Path) -> AsyncIterator[Nodes]:
-    """A rig whose nodes end with the block."""
-    rig = Nodes(directory)
+    """A `Nodes` whose nodes are closed when the block ends."""
+    swarm = Nodes(directory)
     try:
         async with asyncio.timeout(3 * DEADLINE_S):
-            yield rig
+            yield swarm
     finally:
-        for node in reversed(rig.running.values()):
+        for node in reversed(swarm.running.values()):
             await node.close()
 
 
 def cluster_of(node: SwarmNode) -> Cluster:
-    """The cluster as this manager has it."""
+    """The cluster object in this manager's state."""
     assert node.manager is not None
     cluster = node.manager.state.cluster
     assert cluster is not None
@@ -111,6 +110,6 @@ def cluster_of(node: SwarmNode) -> Cluster:
 
 
 def ready(node: SwarmNode) -> int:
-    """How many nodes are ready, as this manager has it."""
+    """The number of ready nodes in this manager's state."""
     assert node.manager is not None
     return sum(each.state is NodeState.READY for each in node.manager.state.nodes.values())

@@ -1,4 +1,4 @@
-"""Which address a node listens on and advertises, and the words for what cannot be."""
+"""The choice of listen, advertise and data path addresses, and the errors for invalid ones."""
 
 import pytest
 
@@ -8,7 +8,7 @@ from orchestrator.node.addresses import (
     advertised,
     check_listening,
     data_path_address,
-    named,
+    with_interface_names,
     without_container_networks,
 )
 
@@ -16,12 +16,12 @@ KNOWN = [("lo", "127.0.0.1"), ("eth0", "10.0.0.5")]
 
 
 @pytest.mark.parametrize("wanted", ["0.0.0.0", "0.0.0.0:2377", "10.0.0.5", "eth0", "eth0:2377"])
-def test_where_one_can_listen(wanted: str) -> None:
+def test_valid_listen_address(wanted: str) -> None:
     check_listening(wanted, KNOWN)
 
 
 @pytest.mark.parametrize("wanted", ["nonsense", "nonsense::1", "eth1:2377", "0.0.0.0:99999", "eth0:x", ":2377"])
-def test_where_one_cannot_listen(wanted: str) -> None:
+def test_invalid_listen_address(wanted: str) -> None:
     with pytest.raises(InvalidArgument, match=r"^listen address must be an IP address or network interface"):
         check_listening(wanted, KNOWN)
 
@@ -32,7 +32,7 @@ def test_the_advertised_address(wanted: str) -> None:
 
 
 @pytest.mark.parametrize("wanted", ["nonsense", "0.0.0.0", "0.0.0.0:2377"])
-def test_what_cannot_be_advertised(wanted: str) -> None:
+def test_invalid_advertise_address(wanted: str) -> None:
     with pytest.raises(InvalidArgument, match=r"^advertise address must be a non-zero IP address"):
         advertised(wanted, KNOWN)
 
@@ -43,12 +43,12 @@ def test_the_data_path_may_have_an_address_of_its_own(wanted: str) -> None:
 
 
 @pytest.mark.parametrize("wanted", ["nonsense", "0.0.0.0", "0.0.0.0:2000", "eth0:2000"])
-def test_what_cannot_be_the_data_path(wanted: str) -> None:
+def test_invalid_data_path_address(wanted: str) -> None:
     with pytest.raises(InvalidArgument, match=r"^data path address must be a non-zero IP address or network interface"):
         data_path_address(wanted, KNOWN)
 
 
-def test_the_bridges_of_containers_are_no_choice_whatever_they_are_called() -> None:
+def test_container_bridges_are_no_candidates_whatever_their_name() -> None:
     links = [
         Link("", "lo", 1, 0, True),
         Link("", "enp1s0", 2, 3, True),
@@ -63,14 +63,14 @@ def test_the_bridges_of_containers_are_no_choice_whatever_they_are_called() -> N
         Link("tun", "vnet0", 11, 10, True),
     ]
     addresses = [Address(link.index, f"10.0.{link.index}.1", 24, 0) for link in links if link.kind == "bridge"]
-    assert named(without_container_networks(links), addresses) == [("br0", "10.0.3.1")]
+    assert with_interface_names(without_container_networks(links), addresses) == [("br0", "10.0.3.1")]
 
 
-def test_a_card_in_a_container_is_a_choice() -> None:
+def test_veth_of_a_containerized_node_is_a_candidate() -> None:
     links = [Link("", "lo", 1, 0, True), Link("veth", "eth0", 2, 0, True)]
     assert without_container_networks(links) == links
 
 
-def test_several_addresses_are_named() -> None:
+def test_ambiguous_choice_lists_the_addresses() -> None:
     with pytest.raises(InvalidArgument, match=r"multiple addresses .*\(10\.0\.0\.5, 10\.1\.0\.5\) - specify one"):
         advertised("", [*KNOWN, ("eth1", "10.1.0.5")])

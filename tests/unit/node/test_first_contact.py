@@ -1,4 +1,4 @@
-"""A stranger gets the root certificate; every connection stays on 127.0.0.1."""
+"""A joining node downloads the root certificate; every connection stays on 127.0.0.1."""
 
 import asyncio
 
@@ -23,10 +23,10 @@ def download(ca_pem: str, token: str) -> str:
     async def serve_and_fetch() -> str:
         application = web.Application()
 
-        async def answer(_: web.Request) -> web.StreamResponse:
+        async def serve_ca(_: web.Request) -> web.StreamResponse:
             return web.Response(text=ca_pem)
 
-        application.router.add_get("/ca", answer)
+        application.router.add_get("/ca", serve_ca)
         runner = web.AppRunner(application)
         await runner.setup()
         site = web.TCPSite(runner, "127.0.0.1", 0, ssl_context=authority.server_context(MANAGER))
@@ -40,7 +40,7 @@ def download(ca_pem: str, token: str) -> str:
     return asyncio.run(serve_and_fetch())
 
 
-def test_root_is_known_by_the_tokens_digest() -> None:
+def test_root_is_verified_by_the_token_digest() -> None:
     assert download(CLUSTER.ca_certificate, CLUSTER.worker_token) == CLUSTER.ca_certificate
 
 
@@ -50,11 +50,11 @@ def test_another_root_is_refused(served: str) -> None:
         download(served, CLUSTER.worker_token)
 
 
-def test_what_is_no_token_asks_nobody() -> None:
+def test_malformed_token_is_rejected_before_any_request() -> None:
     with pytest.raises(InvalidArgument, match=r"^invalid join token$"):
         asyncio.run(joining.download_root_ca(["127.0.0.1:1"], "SWMTKN-1-" + identity.new_secret(), 5.0))
 
 
-def test_silent_managers_are_given_up() -> None:
+def test_download_times_out_without_a_response() -> None:
     with pytest.raises(Unavailable, match=r"^could not get the root certificate from 127\.0\.0\.1:1: "):
         asyncio.run(joining.download_root_ca(["127.0.0.1:1"], CLUSTER.worker_token, 0.1))

@@ -1,4 +1,4 @@
-"""What a member's disk holds, in clear and locked."""
+"""A member's persistent state, in plaintext and with autolock."""
 
 import asyncio
 import io
@@ -27,43 +27,43 @@ from orchestrator.pki.key_locker import KeyLocker, new_unlock_key
 from tests.until import until
 
 CLUSTER = authority.found("c1", ClusterSpec(), clock.now())
-OWN = authority.issue(CLUSTER, "n1", NodeRole.MANAGER, clock.now())
-REMEMBERED = Remembered("10.1.0.1", ("10.1.0.1:2377",), secret_vault.new_key())
-SECRETS = (OWN.key_pem.encode()[40:80], REMEMBERED.secrets_key.encode())
+IDENTITY = authority.issue(CLUSTER, "n1", NodeRole.MANAGER, clock.now())
+SETTINGS = Remembered("10.1.0.1", ("10.1.0.1:2377",), secret_vault.new_key())
+SECRETS = (IDENTITY.key_pem.encode()[40:80], SETTINGS.secrets_key.encode())
 KEY = new_unlock_key()
 WITHOUT_FORMAT = "71513b5fc8e9fa4d11684809d1e7181e13714782"
 
 
-def in_clear(directory: Path) -> set[bytes]:
+def in_plaintext(directory: Path) -> set[bytes]:
     """Which of the secrets can be read from the disk."""
     texts = [path.read_bytes() for path in directory.rglob("*") if path.is_file()]
     return {secret for secret in SECRETS for text in texts if secret in text}
 
 
-def lock(kept: KeptMembership, unlock_key: str) -> bool:
-    return asyncio.run(kept.lock_as(unlock_key))
+def lock(storage: KeptMembership, unlock_key: str) -> bool:
+    return asyncio.run(storage.set_unlock_key(unlock_key))
 
 
 @pytest.fixture
 def disk(monkeypatch: pytest.MonkeyPatch) -> threading.Event:
-    """Whoever writes waits while this is not set."""
+    """Every fsync blocks while this event is clear."""
     is_free, sync = threading.Event(), os.fsync
     is_free.set()
 
     def sync_slowly(descriptor: int) -> None:
-        assert is_free.wait(10.0), "nothing else went on meanwhile"
+        assert is_free.wait(10.0), "the event loop was blocked"
         sync(descriptor)
 
     monkeypatch.setattr(os, "fsync", sync_slowly)
     return is_free
 
 
-def test_it_is_read_as_it_was_written(tmp_path: Path) -> None:
-    kept = KeptMembership(tmp_path / "swarm")
-    assert not kept.exists
-    kept.save(OWN, REMEMBERED)
+def test_membership_round_trip(tmp_path: Path) -> None:
+    storage = KeptMembership(tmp_path / "swarm")
+    assert not storage.exists
+    storage.save(IDENTITY, SETTINGS)
     again = KeptMembership(tmp_path / "swarm")
-    assert (again.exists, again.is_locked, again.load()) == (True, False, (OWN, REMEMBERED))
+    assert (again.exists, again.is_locked, again.load()) == (True, False, (IDENTITY, SETTINGS))
     assert [(file.name, file.stat().st_mode & 0o777) for file in (tmp_path / "swarm").iterdir()] == [
         ("membership.json", 0o600)
     ]
@@ -72,16 +72,16 @@ def test_it_is_read_as_it_was_written(tmp_path: Path) -> None:
     assert list((tmp_path / "swarm").iterdir()) == []
 
 
-def test_what_is_damaged_is_noticed(tmp_path: Path) -> None:
-    kept = KeptMembership(tmp_path)
-    kept.save(OWN, REMEMBERED)
+def test_damaged_file_is_detected(tmp_path: Path) -> None:
+    storage = KeptMembership(tmp_path)
+    storage.save(IDENTITY, SETTINGS)
     (tmp_path / "membership.json").write_text("{")
     with pytest.raises(ValueError, match="truncated"):
         KeptMembership(tmp_path).load()
 
 
-def test_what_a_newer_version_wrote_is_refused(tmp_path: Path) -> None:
-    KeptMembership(tmp_path).save(OWN, REMEMBERED)
+def test_newer_format_is_rejected(tmp_path: Path) -> None:
+    KeptMembership(tmp_path).save(IDENTITY, SETTINGS)
     path = tmp_path / "membership.json"
     content = json.loads(path.read_text())
     assert content["format"] == 1
@@ -90,7 +90,7 @@ def test_what_a_newer_version_wrote_is_refused(tmp_path: Path) -> None:
         KeptMembership(tmp_path).load()
 
 
-def test_the_version_before_formats_had_numbers_reads_it_and_writes_it_again(tmp_path: Path) -> None:
+def test_version_without_format_numbers_reads_and_rewrites_the_file(tmp_path: Path) -> None:
     checkout = Path(__file__).parents[3]
     archive = subprocess.run(
         ["git", "-C", str(checkout), "archive", WITHOUT_FORMAT, "orchestrator"], capture_output=True, check=False
@@ -99,92 +99,92 @@ def test_the_version_before_formats_had_numbers_reads_it_and_writes_it_again(tmp
         pytest.skip(f"the history of this checkout does not reach back to {WITHOUT_FORMAT[:7]}")
     with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as tar:
         tar.extractall(tmp_path, filter="data")
-    KeptMembership(tmp_path / "swarm").save(OWN, REMEMBERED)
+    KeptMembership(tmp_path / "swarm").save(IDENTITY, SETTINGS)
     source = (
         "from pathlib import Path; from orchestrator.node.kept_membership import KeptMembership\n"
         "kept = KeptMembership(Path('swarm')); kept.save(*kept.load())"
     )
     subprocess.run([sys.executable, "-c", source], cwd=tmp_path, check=True)
     assert "format" not in json.loads((tmp_path / "swarm" / "membership.json").read_text())
-    assert KeptMembership(tmp_path / "swarm").load() == (OWN, REMEMBERED)
+    assert KeptMembership(tmp_path / "swarm").load() == (IDENTITY, SETTINGS)
 
 
-def test_a_disk_that_is_full_leaves_the_member_it_was(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    kept = KeptMembership(tmp_path)
-    kept.save(OWN, REMEMBERED)
-    changed = replace(OWN, role=NodeRole.WORKER)
+def test_full_disk_leaves_the_membership_unchanged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    storage = KeptMembership(tmp_path)
+    storage.save(IDENTITY, SETTINGS)
+    changed = replace(IDENTITY, role=NodeRole.WORKER)
     monkeypatch.setattr(kept_membership, "write_atomically", Mock(side_effect=OSError("no space left on device")))
     with pytest.raises(OSError, match="no space"):
-        kept.save(changed, REMEMBERED)
+        storage.save(changed, SETTINGS)
     with pytest.raises(OSError, match="no space"):
-        asyncio.run(kept.renew(changed))
-    # A term must be obeyed all the same, until the daemon is restarted.
-    asyncio.run(kept.remember_term(7))
-    assert kept.pair == (OWN, replace(REMEMBERED, term=7))
-    assert KeptMembership(tmp_path).load() == (OWN, REMEMBERED)
+        asyncio.run(storage.renew(changed))
+    # The term still applies in memory, until the daemon restarts.
+    asyncio.run(storage.save_term(7))
+    assert storage.pair == (IDENTITY, replace(SETTINGS, term=7))
+    assert KeptMembership(tmp_path).load() == (IDENTITY, SETTINGS)
 
 
 def test_a_slow_disk_does_not_stop_the_daemon(tmp_path: Path, disk: threading.Event) -> None:
-    kept = KeptMembership(tmp_path)
-    kept.save(OWN, REMEMBERED)
+    storage = KeptMembership(tmp_path)
+    storage.save(IDENTITY, SETTINGS)
     disk.clear()
 
     async def scenario() -> None:
-        storing = [asyncio.create_task(kept.remember_term(7)), asyncio.create_task(kept.remember_managers(("n2",)))]
+        storing = [asyncio.create_task(storage.save_term(7)), asyncio.create_task(storage.save_managers(("n2",)))]
         await asyncio.sleep(0)
         assert not any(each.done() for each in storing)
         disk.set()
         await asyncio.gather(*storing)
 
     asyncio.run(scenario())
-    assert KeptMembership(tmp_path).load() == (OWN, replace(REMEMBERED, term=7, managers=("n2",)))
+    assert KeptMembership(tmp_path).load() == (IDENTITY, replace(SETTINGS, term=7, managers=("n2",)))
 
 
-def test_a_certificate_that_is_renewed_on_a_slow_disk_undoes_nothing(tmp_path: Path, disk: threading.Event) -> None:
-    kept, renewed = KeptMembership(tmp_path), replace(OWN, role=NodeRole.WORKER)
-    kept.save(OWN, REMEMBERED)
+def test_renewal_on_a_slow_disk_keeps_concurrent_changes(tmp_path: Path, disk: threading.Event) -> None:
+    storage, renewed = KeptMembership(tmp_path), replace(IDENTITY, role=NodeRole.WORKER)
+    storage.save(IDENTITY, SETTINGS)
     disk.clear()
 
     async def scenario() -> None:
-        renewing = asyncio.create_task(kept.renew(renewed, lambda before: replace(before, secrets_key="")))
+        renewing = asyncio.create_task(storage.renew(renewed, lambda before: replace(before, secrets_key="")))
         await until(lambda: (tmp_path / "membership.json.draft").exists())
-        storing = asyncio.create_task(kept.remember_term(7))
+        storing = asyncio.create_task(storage.save_term(7))
         await asyncio.sleep(0)
-        # The old one counts until the disk has the new one.
-        assert kept.pair == (OWN, replace(REMEMBERED, term=7))
+        # The old certificate stays in use until the new one is durable.
+        assert storage.pair == (IDENTITY, replace(SETTINGS, term=7))
         disk.set()
         await asyncio.gather(renewing, storing)
 
     asyncio.run(scenario())
-    assert kept.pair == (renewed, replace(REMEMBERED, secrets_key="", term=7))
-    assert KeptMembership(tmp_path).load() == kept.pair
+    assert storage.pair == (renewed, replace(SETTINGS, secrets_key="", term=7))
+    assert KeptMembership(tmp_path).load() == storage.pair
 
 
-def test_a_term_that_is_stored_too_late_does_not_make_a_node_a_member_again(tmp_path: Path) -> None:
-    kept = KeptMembership(tmp_path)
-    kept.save(OWN, REMEMBERED)
+def test_late_term_write_does_not_restore_a_deleted_membership(tmp_path: Path) -> None:
+    storage = KeptMembership(tmp_path)
+    storage.save(IDENTITY, SETTINGS)
 
     async def scenario() -> None:
-        with kept._writing:
-            storing = asyncio.create_task(kept.remember_term(7))
+        with storage._writing:
+            storing = asyncio.create_task(storage.save_term(7))
             await asyncio.sleep(0)
-            kept.forget()
+            storage.forget()
         await storing
 
     asyncio.run(scenario())
-    assert not kept.exists
+    assert not storage.exists
 
 
-def test_locked_it_holds_no_key_and_opens_with_the_unlock_key(tmp_path: Path) -> None:
-    kept = KeptMembership(tmp_path)
-    kept.save(OWN, REMEMBERED)
-    assert in_clear(tmp_path) == set(SECRETS)
-    assert lock(kept, KEY)
-    assert not lock(kept, KEY)
-    assert in_clear(tmp_path) == set()
-    # What changes afterwards is sealed as well.
-    kept.save(OWN, REMEMBERED)
-    assert in_clear(tmp_path) == set()
+def test_locked_directory_has_no_plaintext_key_and_needs_the_unlock_key(tmp_path: Path) -> None:
+    storage = KeptMembership(tmp_path)
+    storage.save(IDENTITY, SETTINGS)
+    assert in_plaintext(tmp_path) == set(SECRETS)
+    assert lock(storage, KEY)
+    assert not lock(storage, KEY)
+    assert in_plaintext(tmp_path) == set()
+    # Later writes are sealed too.
+    storage.save(IDENTITY, SETTINGS)
+    assert in_plaintext(tmp_path) == set()
     again = KeptMembership(tmp_path)
     assert (again.exists, again.is_locked) == (True, True)
     with pytest.raises(ValueError, match="locked"):
@@ -192,30 +192,30 @@ def test_locked_it_holds_no_key_and_opens_with_the_unlock_key(tmp_path: Path) ->
     with pytest.raises(WrongKey):
         again.unlock(new_unlock_key())
     again.unlock(KEY)
-    assert again.load() == (OWN, REMEMBERED)
+    assert again.load() == (IDENTITY, SETTINGS)
     again.relock()
     assert again.is_locked
 
 
-def test_the_key_changes_and_the_lock_goes(tmp_path: Path) -> None:
-    kept, other = KeptMembership(tmp_path), new_unlock_key()
-    kept.save(OWN, REMEMBERED)
-    lock(kept, KEY)
-    lock(kept, other)
+def test_unlock_key_is_rotated_and_removed(tmp_path: Path) -> None:
+    storage, other = KeptMembership(tmp_path), new_unlock_key()
+    storage.save(IDENTITY, SETTINGS)
+    lock(storage, KEY)
+    lock(storage, other)
     again = KeptMembership(tmp_path)
     with pytest.raises(WrongKey):
         again.unlock(KEY)
     again.unlock(other)
     again.load()
     lock(again, "")
-    assert in_clear(tmp_path) == set(SECRETS)
+    assert in_plaintext(tmp_path) == set(SECRETS)
     assert not KeptMembership(tmp_path).is_locked
 
 
-def test_a_disk_that_is_full_leaves_the_lock_as_it_was(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    kept = KeptMembership(tmp_path)
-    kept.save(OWN, REMEMBERED)
-    lock(kept, KEY)
+def test_full_disk_leaves_the_lock_unchanged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    storage = KeptMembership(tmp_path)
+    storage.save(IDENTITY, SETTINGS)
+    lock(storage, KEY)
 
     def fail(*_: object) -> None:
         raise OSError("no space left on device")
@@ -223,64 +223,64 @@ def test_a_disk_that_is_full_leaves_the_lock_as_it_was(tmp_path: Path, monkeypat
     with monkeypatch.context() as patch:
         patch.setattr(KeptMembership, "_write", fail)
         with pytest.raises(OSError, match="no space"):
-            lock(kept, "")
-    assert not kept.is_locked
+            lock(storage, "")
+    assert not storage.is_locked
     assert KeptMembership(tmp_path).is_locked
-    assert lock(kept, "")
+    assert lock(storage, "")
     assert not KeptMembership(tmp_path).is_locked
 
 
 def test_keys_that_could_not_be_sealed_are_sealed_the_next_time(tmp_path: Path) -> None:
-    kept = KeptMembership(tmp_path)
-    kept.save(OWN, REMEMBERED)
+    storage = KeptMembership(tmp_path)
+    storage.save(IDENTITY, SETTINGS)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(KeptMembership, "_write", Mock(side_effect=OSError("no space left on device")))
         with pytest.raises(OSError, match="no space"):
-            lock(kept, KEY)
-    assert in_clear(tmp_path) == set(SECRETS)
-    assert lock(kept, KEY)
-    assert in_clear(tmp_path) == set()
+            lock(storage, KEY)
+    assert in_plaintext(tmp_path) == set(SECRETS)
+    assert lock(storage, KEY)
+    assert in_plaintext(tmp_path) == set()
 
 
-def test_keys_that_a_crash_left_in_clear_are_sealed_after_the_unlock(tmp_path: Path) -> None:
-    KeptMembership(tmp_path).save(OWN, REMEMBERED)
+def test_keys_that_a_crash_left_in_plaintext_are_sealed_after_the_unlock(tmp_path: Path) -> None:
+    KeptMembership(tmp_path).save(IDENTITY, SETTINGS)
     KeyLocker(tmp_path / "lock").lock_with(KEY)
     again = KeptMembership(tmp_path)
     again.unlock(KEY)
     again.load()
     assert lock(again, KEY)
-    assert in_clear(tmp_path) == set()
+    assert in_plaintext(tmp_path) == set()
 
 
-def test_a_lock_that_comes_too_late_locks_neither_a_worker_nor_a_node_that_has_left(tmp_path: Path) -> None:
-    kept = KeptMembership(tmp_path)
-    kept.save(OWN, REMEMBERED)
+def test_late_lock_affects_neither_a_worker_nor_a_node_that_has_left(tmp_path: Path) -> None:
+    storage = KeptMembership(tmp_path)
+    storage.save(IDENTITY, SETTINGS)
 
     async def scenario(change: Callable[[], None]) -> None:
-        with kept._writing:
-            locking = asyncio.create_task(kept.lock_as(KEY))
+        with storage._writing:
+            locking = asyncio.create_task(storage.set_unlock_key(KEY))
             await asyncio.sleep(0.01)
             change()
         assert not await locking
         assert not (tmp_path / "lock").exists()
 
-    asyncio.run(scenario(lambda: kept.save(replace(OWN, role=NodeRole.WORKER), REMEMBERED)))
-    kept.save(OWN, REMEMBERED)
-    asyncio.run(scenario(kept.forget))
+    asyncio.run(scenario(lambda: storage.save(replace(IDENTITY, role=NodeRole.WORKER), SETTINGS)))
+    storage.save(IDENTITY, SETTINGS)
+    asyncio.run(scenario(storage.forget))
 
 
-def test_a_slow_disk_does_not_stop_a_manager_that_is_locked(tmp_path: Path, disk: threading.Event) -> None:
-    kept = KeptMembership(tmp_path)
-    kept.save(OWN, REMEMBERED)
+def test_slow_disk_does_not_block_a_manager_while_it_seals_its_keys(tmp_path: Path, disk: threading.Event) -> None:
+    storage = KeptMembership(tmp_path)
+    storage.save(IDENTITY, SETTINGS)
     disk.clear()
 
     async def scenario() -> None:
-        locking = asyncio.create_task(kept.lock_as(KEY))
+        locking = asyncio.create_task(storage.set_unlock_key(KEY))
         await asyncio.sleep(0.01)
-        # It has no key on the disk yet, and it is not one that waits to be unlocked.
-        assert not kept.is_locked
+        # The lock file is not written yet, and the manager must not appear locked.
+        assert not storage.is_locked
         disk.set()
         assert await locking
 
     asyncio.run(scenario())
-    assert in_clear(tmp_path) == set()
+    assert in_plaintext(tmp_path) == set()

@@ -1,4 +1,4 @@
-"""The node's own name servers, as they change."""
+"""The node's resolver settings follow changes of resolv.conf."""
 
 import os
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Other nodes take over from a machine that shuts down: whole nodes, but for their engines and kernels."""
+"""A machine shutdown drains the node. The nodes are real, except for their engines and kernels."""
 
 import asyncio
 from pathlib import Path
@@ -29,10 +29,10 @@ def placed(manager: SwarmNode) -> list[str]:
     return sorted(state.node(node_id).description.hostname for node_id in running)
 
 
-async def a_swarm_with_a_service(rig: Nodes) -> tuple[SwarmNode, SwarmNode]:
+async def a_swarm_with_a_service(swarm: Nodes) -> tuple[SwarmNode, SwarmNode]:
     """A manager and a worker, each with one task."""
-    first = await rig.found()
-    second = await rig.join(2, cluster_of(first).worker_token)
+    first = await swarm.bootstrap()
+    second = await swarm.join(2, cluster_of(first).worker_token)
     await until(lambda: ready(first) == 2 and state_of(first).level == LEVEL)
     assert first.manager is not None
     await first.manager.propose((CreateService(a_service(a_spec(replicas=2))),))
@@ -41,26 +41,28 @@ async def a_swarm_with_a_service(rig: Nodes) -> tuple[SwarmNode, SwarmNode]:
 
 
 @pytest.mark.parametrize("leaving", [1, 2])
-def test_its_tasks_move_and_it_takes_others_when_it_is_back(leaving: int, tmp_path: Path) -> None:
+def test_tasks_move_away_and_the_node_accepts_tasks_after_its_restart(leaving: int, tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with nodes(tmp_path) as rig:
-            first, _ = await a_swarm_with_a_service(rig)
-            node_id = rig.running[leaving].local.node_id
-            await rig.running[leaving].move_tasks_away(DEADLINE_S)
+        async with nodes(tmp_path) as swarm:
+            first, _ = await a_swarm_with_a_service(swarm)
+            node_id = swarm.running[leaving].local.node_id
+            await swarm.running[leaving].move_tasks_away(DEADLINE_S)
             assert placed(first) == [f"n{3 - leaving}"] * 2
             assert state_of(first).node(node_id).state is NodeState.DOWN
-            await rig.restart(leaving)
-            await until(lambda: ready(rig.running[1]) == 2 and state_of(rig.running[1]).node(node_id).accepts_tasks)
+            await swarm.restart(leaving)
+            await until(lambda: ready(swarm.running[1]) == 2 and state_of(swarm.running[1]).node(node_id).accepts_tasks)
 
     asyncio.run(scenario())
 
 
-def test_it_does_not_wait_for_managers_that_cannot_move_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_shutdown_does_not_wait_for_managers_without_drain_support(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(dispatch_rules, "SHUTDOWNS", LEVEL + 1)
 
     async def scenario() -> None:
-        async with nodes(tmp_path) as rig:
-            first, second = await a_swarm_with_a_service(rig)
+        async with nodes(tmp_path) as swarm:
+            first, second = await a_swarm_with_a_service(swarm)
             await asyncio.wait_for(second.move_tasks_away(10 * DEADLINE_S), DEADLINE_S)
             assert placed(first) == ["n1", "n2"]
 

@@ -1,4 +1,4 @@
-"""Two whole nodes in one process, with real consensus and TLS on loopback addresses; engine and kernel are fakes."""
+"""Two nodes in one process, with real Raft and TLS on loopback addresses; engine and kernel are fakes."""
 
 import asyncio
 import errno
@@ -27,7 +27,7 @@ from tests.fakes.fake_data_plane import FakeDataPlane
 from tests.unit.node.swarm_of_nodes import DEADLINE_S, cluster_of, fake_adapters, nodes, ready
 from tests.until import until
 
-# The consensus listens on a port of its own: runs side by side must not meet.
+# The Raft port is fixed, so concurrent test runs need different addresses.
 _OWN = f"{os.getpid() // 250 % 250}.{os.getpid() % 250 + 1}"
 FIRST, SECOND = f"127.101.{_OWN}", f"127.102.{_OWN}"
 
@@ -45,26 +45,26 @@ async def a_node(directory: Path, data_plane: FakeDataPlane) -> AsyncIterator[Sw
         await node.close()
 
 
-async def found(node: SwarmNode, listen: str, advertise: str = FIRST, data_path_port: int = 0) -> None:
+async def bootstrap(node: SwarmNode, listen: str, advertise: str = FIRST, data_path_port: int = 0) -> None:
     addresses = Addresses(listen=listen, advertise=advertise, data_path="10.7.0.1")
     await node.init(InitOptions(addresses=addresses, data_path_port=data_path_port))
 
 
-def test_managers_listen_on_the_ports_they_were_told(tmp_path: Path) -> None:
-    """docker-py's own tests found every cluster on a port of their choice."""
+def test_managers_listen_on_the_configured_ports(tmp_path: Path) -> None:
+    """docker-py's own tests initialize every cluster on a port of their choice."""
 
     async def scenario() -> None:
         async with AsyncExitStack() as stack:
             kernel = FakeDataPlane()
             first = await stack.enter_async_context(a_node(tmp_path / "1", FakeDataPlane()))
             second = await stack.enter_async_context(a_node(tmp_path / "2", kernel))
-            await found(first, "0.0.0.0:12377", data_path_port=4242)
+            await bootstrap(first, "0.0.0.0:12377", data_path_port=4242)
             assert first.local.managers == ((first.local.node_id, f"{FIRST}:12377"),)
             assert first.manager is not None
             cluster = first.manager.state.cluster
             assert cluster is not None
             assert cluster.data_path_port == 4242
-            # Whoever reads the node now may change it: it is ready, and on the mesh.
+            # A client may update the node right away: it is ready and attached to the ingress network.
             (node,) = first.manager.state.nodes.values()
             assert node.is_ready
             assert node.gateways
@@ -77,7 +77,7 @@ def test_managers_listen_on_the_ports_they_were_told(tmp_path: Path) -> None:
             )
             addresses = [f"{FIRST}:12377", f"{SECOND}:12388"]
             assert [address for _, address in sorted(second.local.managers, key=lambda known: known[1])] == addresses
-            # What the managers say to one another and to agents finds these ports too.
+            # Traffic between managers and to agents uses these ports too.
             await until(lambda: bool(kernel.applied) and kernel.applied[-1].data_path_port == 4242)
             assert [peer.data_path for peer in kernel.applied[-1].peers] == ["10.7.0.1"]
             await second.certificate.renew()
@@ -95,41 +95,41 @@ def test_an_advertised_port_is_the_one_listened_on(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with a_node(tmp_path, FakeDataPlane()) as node:
             with pytest.raises(InvalidArgument, match="must use the port listened on: 12377"):
-                await found(node, "0.0.0.0:12377", f"{FIRST}:2377")
+                await bootstrap(node, "0.0.0.0:12377", f"{FIRST}:2377")
             assert not node.local.node_id
 
     asyncio.run(scenario())
 
 
-def test_a_node_leaves_although_a_container_of_somebody_s_own_uses_its_network(
+def test_node_leaves_although_a_standalone_container_uses_its_network(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def scenario() -> None:
         kernel = FakeDataPlane()
         monkeypatch.setattr(kernel, "remove", AsyncMock(side_effect=OSError("network webnet has active endpoints")))
         async with a_node(tmp_path, kernel) as node:
-            await found(node, "0.0.0.0:12377")
+            await bootstrap(node, "0.0.0.0:12377")
             await node.leave()
             assert node.local.state is LocalNodeState.INACTIVE
-            await found(node, "0.0.0.0:12377")
+            await bootstrap(node, "0.0.0.0:12377")
 
     asyncio.run(asyncio.wait_for(scenario(), 3 * DEADLINE_S))
     assert "network webnet has active endpoints" in caplog.text
 
 
-def test_a_node_that_leaves_or_founds_nothing_keeps_the_files_of_others(tmp_path: Path) -> None:
+def test_leave_and_failed_init_keep_foreign_files(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with nodes(tmp_path) as rig:
-            rig.directory(1).mkdir()
-            (rig.directory(1) / "swarm.tar.gz").write_text("a backup")
-            with socket.create_server((rig.address(1), RAFT_PORT)), pytest.raises(InvalidArgument, match="listen"):
-                await rig.found()
-            assert os.listdir(rig.directory(1)) == ["swarm.tar.gz"]
-            node = await rig.found()
-            # A crash has left it.
-            (rig.directory(1) / "membership.json.draft").write_text("keys")
+        async with nodes(tmp_path) as swarm:
+            swarm.directory(1).mkdir()
+            (swarm.directory(1) / "swarm.tar.gz").write_text("a backup")
+            with socket.create_server((swarm.address(1), RAFT_PORT)), pytest.raises(InvalidArgument, match="listen"):
+                await swarm.bootstrap()
+            assert os.listdir(swarm.directory(1)) == ["swarm.tar.gz"]
+            node = await swarm.bootstrap()
+            # A temporary file left by a crash.
+            (swarm.directory(1) / "membership.json.draft").write_text("keys")
             await node.leave()
-            assert os.listdir(rig.directory(1)) == ["swarm.tar.gz"]
+            assert os.listdir(swarm.directory(1)) == ["swarm.tar.gz"]
 
     asyncio.run(scenario())
 
@@ -138,12 +138,12 @@ def test_a_promoted_node_whose_port_is_taken_becomes_a_manager_when_it_is_free(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def scenario() -> None:
-        async with nodes(tmp_path) as rig:
-            first = await rig.found()
-            worker = await rig.join(2, cluster_of(first).worker_token)
+        async with nodes(tmp_path) as swarm:
+            first = await swarm.bootstrap()
+            worker = await swarm.join(2, cluster_of(first).worker_token)
             assert first.manager is not None
             node = first.manager.state.nodes[worker.local.node_id]
-            with socket.create_server((rig.address(2), RAFT_PORT)):
+            with socket.create_server((swarm.address(2), RAFT_PORT)):
                 spec = replace(node.spec, role=NodeRole.MANAGER)
                 await first.manager.propose((UpdateNodeSpec(node.id, node.version, spec),))
                 await until(lambda: worker.certificate.certified_role is NodeRole.MANAGER)
@@ -155,22 +155,22 @@ def test_a_promoted_node_whose_port_is_taken_becomes_a_manager_when_it_is_free(
     asyncio.run(scenario())
 
 
-def test_a_manager_that_cannot_go_on_alone_goes_on_as_before(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_force_new_cluster_leaves_the_manager_running(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def fails(_: Path) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
     async def scenario() -> None:
-        async with nodes(tmp_path) as rig:
-            node = await rig.found()
-            addresses = Addresses(listen=f"{rig.address(1)}:2377", advertise=rig.address(1))
-            alone = InitOptions(addresses=addresses, force_new_cluster=True)
+        async with nodes(tmp_path) as swarm:
+            node = await swarm.bootstrap()
+            addresses = Addresses(listen=f"{swarm.address(1)}:2377", advertise=swarm.address(1))
+            force_new_cluster = InitOptions(addresses=addresses, force_new_cluster=True)
             with monkeypatch.context() as patch:
                 patch.setattr(recovery, "stand_alone", fails)
                 with pytest.raises(Unavailable, match=r"cannot force a new cluster: .*No space left"):
-                    await node.init(alone)
+                    await node.init(force_new_cluster)
             assert state_of(node).network_revision < recovery.FALLBACK_INCREMENT
             await until(lambda: ready(node) == 1)
-            await node.init(alone)
+            await node.init(force_new_cluster)
             assert state_of(node).network_revision > recovery.FALLBACK_INCREMENT
             await until(lambda: ready(node) == 1)
 
@@ -178,20 +178,19 @@ def test_a_manager_that_cannot_go_on_alone_goes_on_as_before(tmp_path: Path, mon
 
 
 def state_of(node: SwarmNode) -> ClusterState:
-    """The state as this manager has it."""
     assert node.manager is not None
     return node.manager.state
 
 
 def cluster_managers(node: SwarmNode) -> list[str]:
-    """Ids of those that this manager has as managers."""
+    """The ids of the managers in this manager's state."""
     return [each.id for each in state_of(node).nodes.values() if each.role is NodeRole.MANAGER]
 
 
-def test_a_restarted_node_takes_part_once_its_port_is_free(tmp_path: Path) -> None:
+def test_restarted_node_resumes_once_its_port_is_free(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with a_node(tmp_path, FakeDataPlane()) as node:
-            await found(node, f"{FIRST}:2377")
+            await bootstrap(node, f"{FIRST}:2377")
             node_id = node.local.node_id
         with socket.socket() as holder:
             holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -209,16 +208,16 @@ def test_a_restarted_node_takes_part_once_its_port_is_free(tmp_path: Path) -> No
     asyncio.run(scenario())
 
 
-def test_a_role_that_is_half_taken_on_ends_the_daemon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_partial_role_change_exits_the_daemon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
-        told: list[str] = []
-        asyncio.get_running_loop().set_exception_handler(lambda _, context: told.append(context[CRASHED]))
+        crashed: list[str] = []
+        asyncio.get_running_loop().set_exception_handler(lambda _, context: crashed.append(context[CRASHED]))
         async with a_node(tmp_path, FakeDataPlane()) as node:
-            await found(node, f"{FIRST}:2377")
-            _, membership = node._kept.pair
+            await bootstrap(node, f"{FIRST}:2377")
+            _, membership = node._storage.pair
             monkeypatch.setattr(node._parts, "start_manager", AsyncMock(side_effect=RuntimeError("half")))
             with pytest.raises(RuntimeError, match="half"):
                 await node._parts.change_role(NodeRole.MANAGER, membership)
-        assert told == ["role of the node"]
+        assert crashed == ["role of the node"]
 
     asyncio.run(scenario())

@@ -1,4 +1,4 @@
-"""The stock CLI replaces the root and locks managers, on whole nodes in one process."""
+"""The stock CLI rotates the root CA and locks managers, on real nodes in one process."""
 
 import asyncio
 import contextlib
@@ -18,24 +18,24 @@ from tests.until import until
 pytestmark = pytest.mark.skipif(shutil.which("docker") is None, reason="there is no docker CLI")
 
 Docker = Callable[..., Awaitable[tuple[int, str]]]
-"""`docker` with these arguments and this input: (status, what it wrote)."""
+"""Runs `docker` with the given arguments and stdin; returns (exit status, output)."""
 
 
 @contextlib.asynccontextmanager
 async def command_line(node: SwarmNode, socket: Path) -> AsyncIterator[Docker]:
-    """The node's API on a socket, and the CLI that asks there."""
+    """Serve the node's API on a socket, and yield a CLI that connects to it."""
     runner = web.AppRunner(create_app(node, lambda: node.manager, FakeEngineClient()), shutdown_timeout=1)
     await runner.setup()
     await web.UnixSite(runner, str(socket)).start()
 
-    async def docker(*arguments: str, typed: str = "") -> tuple[int, str]:
+    async def docker(*arguments: str, stdin: str = "") -> tuple[int, str]:
         process = await asyncio.create_subprocess_exec(
             *("docker", "--host", f"unix://{socket}", *arguments),
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.STDOUT,
         )
-        output, _ = await process.communicate(typed.encode())
+        output, _ = await process.communicate(stdin.encode())
         assert process.returncode is not None
         return process.returncode, output.decode().strip()
 
@@ -47,20 +47,20 @@ async def command_line(node: SwarmNode, socket: Path) -> AsyncIterator[Docker]:
 
 def run(directory: Path, scenario: Callable[[Nodes], Awaitable[None]]) -> None:
     async def bounded() -> None:
-        async with nodes(directory / "kept") as rig:
-            await scenario(rig)
+        async with nodes(directory / "kept") as swarm:
+            await scenario(swarm)
 
     asyncio.run(bounded())
 
 
 def test_ca_rotate_waits_for_every_node_and_shows_the_new_root(tmp_path: Path) -> None:
-    async def scenario(rig: Nodes) -> None:
-        first = await rig.found()
-        second = await rig.join(2, cluster_of(first).manager_token)
-        await rig.join(3, cluster_of(first).worker_token)
+    async def scenario(swarm: Nodes) -> None:
+        first = await swarm.bootstrap()
+        second = await swarm.join(2, cluster_of(first).manager_token)
+        await swarm.join(3, cluster_of(first).worker_token)
         await until(lambda: ready(first) == 3)
         before = cluster_of(first)
-        # Asked of a manager that does not lead: it hands the request on.
+        # The request goes to a follower, which forwards it.
         async with command_line(second, tmp_path / "api") as docker:
             assert await docker("swarm", "ca") == (0, before.ca_certificate.strip())
             status, output = await docker("swarm", "ca", "--rotate")
@@ -73,9 +73,9 @@ def test_ca_rotate_waits_for_every_node_and_shows_the_new_root(tmp_path: Path) -
     run(tmp_path, scenario)
 
 
-def test_ca_rotate_to_a_root_of_the_user_s(tmp_path: Path) -> None:
-    async def scenario(rig: Nodes) -> None:
-        first = await rig.found()
+def test_ca_rotate_to_a_user_provided_root(tmp_path: Path) -> None:
+    async def scenario(swarm: Nodes) -> None:
+        first = await swarm.bootstrap()
         await until(lambda: ready(first) == 1)
         assert first.manager is not None
         rotation = first.manager.new_root("", "")
@@ -98,8 +98,8 @@ def test_ca_rotate_to_a_root_of_the_user_s(tmp_path: Path) -> None:
 
 
 def test_autolock_and_unlock(tmp_path: Path) -> None:
-    async def scenario(rig: Nodes) -> None:
-        first = await rig.found()
+    async def scenario(swarm: Nodes) -> None:
+        first = await swarm.bootstrap()
         async with command_line(first, tmp_path / "api") as docker:
             status, output = await docker("swarm", "update", "--autolock")
             key = cluster_of(first).unlock_key
@@ -107,16 +107,16 @@ def test_autolock_and_unlock(tmp_path: Path) -> None:
             assert await docker("swarm", "unlock-key", "-q") == (0, key)
             status, changed = await docker("swarm", "unlock-key", "-q", "--rotate")
             assert (status, changed) == (0, cluster_of(first).unlock_key)
-            assert await docker("swarm", "unlock", typed=f"{changed}\n") == (1, "Error: swarm is not locked")
-            await until(lambda: (rig.directory(1) / "lock").exists())
-        again = await rig.restart(1)
+            assert await docker("swarm", "unlock", stdin=f"{changed}\n") == (1, "Error: swarm is not locked")
+            await until(lambda: (swarm.directory(1) / "lock").exists())
+        again = await swarm.restart(1)
         async with command_line(again, tmp_path / "again") as docker:
             assert await docker("info", "--format", "{{.Swarm.LocalNodeState}}") == (0, "locked")
             status, output = await docker("node", "ls")
             assert (status, 'Please use "docker swarm unlock" to unlock it.' in output) == (1, True), output
-            status, output = await docker("swarm", "unlock", typed=f"{key}\n")
+            status, output = await docker("swarm", "unlock", stdin=f"{key}\n")
             assert (status, "swarm could not be unlocked: invalid key provided" in output) == (1, True), output
-            status, output = await docker("swarm", "unlock", typed=f"{changed}\n")
+            status, output = await docker("swarm", "unlock", stdin=f"{changed}\n")
             assert status == 0, output
             await until(lambda: again.manager is not None and again.manager.is_leader)
             assert await docker("swarm", "unlock-key", "-q") == (0, changed)
