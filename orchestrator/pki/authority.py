@@ -2,8 +2,8 @@
 
 Every node has a certificate from the cluster's own root. As in swarm mode, its subject is the node's identity: CN =
 node id, OU = role, O = cluster id. Nodes connect to addresses, not to names. So a server certificate has the role as
-its DNS name, and our clients accept only that of a manager, at any address. A node that joins verifies the root by the
-digest in its join token. What a peer may do is decided elsewhere.
+its DNS name, and our clients accept only that of a manager, at any address. A node that joins verifies the root against
+the digest in its join token. Authorization is not part of this module.
 """
 
 import datetime
@@ -30,15 +30,14 @@ from orchestrator.model.replacing import replace
 ROOT_VALIDITY = 20 * 365 * 86400.0
 """Seconds; swarmkit's RootCAExpiration."""
 BACKDATE = 3600.0
-"""How many seconds before its issue a certificate is valid, because the nodes' clocks differ (swarmkit's
-CertBackdate)."""
+"""Seconds by which a certificate's NotBefore is backdated to tolerate clock skew (swarmkit's CertBackdate)."""
 
 INVALID_TOKEN = "invalid join token"
 REFUSED_TOKEN = "A valid join token is necessary to join this cluster"
-"""Docker's texts for a malformed token, and for one of another cluster."""
+"""Docker's messages for a malformed token, and for one of another cluster."""
 
 TOKEN = re.compile(r"SWMTKN-1-([0-9a-z]{50})-([0-9a-z]{25})")
-"""The root's digest and the secret."""
+"""Matches a join token; the groups are the root's digest and the secret."""
 _DIGEST_LENGTH = 50
 _ID_LENGTH = 25
 _UNIT_OF_ROLE = {NodeRole.MANAGER: "swarm-manager", NodeRole.WORKER: "swarm-worker"}
@@ -63,17 +62,17 @@ class NodeIdentity(Struct, frozen=True):
 
     @property
     def expires_at(self) -> float:
-        """When the certificate ends, seconds since the epoch."""
+        """When the certificate expires, in seconds since the epoch."""
         return x509.load_pem_x509_certificate(self.certificate_pem.encode()).not_valid_after_utc.timestamp()
 
     @property
     def issued_at(self) -> float:
-        """When the certificate was made, seconds since the epoch."""
+        """When the certificate was issued, in seconds since the epoch."""
         certificate = x509.load_pem_x509_certificate(self.certificate_pem.encode())
         return certificate.not_valid_before_utc.timestamp() + BACKDATE
 
     def is_valid(self, now: float) -> bool:
-        """Whether others accept the certificate at this time. One made by a clock that was ahead is not valid yet."""
+        """Whether the certificate is valid at `now`. One issued by a clock that was ahead is not valid yet."""
         return self.issued_at - BACKDATE <= now < self.expires_at
 
     def trusting(self, ca_pem: str) -> "NodeIdentity":
@@ -81,7 +80,7 @@ class NodeIdentity(Struct, frozen=True):
         return replace(self, ca_pem=ca_pem)
 
 
-# Founding and tokens ---------------------------------------------------------------------------------------
+# Bootstrap and tokens --------------------------------------------------------------------------------------
 
 
 def found(cluster_id: str, spec: ClusterSpec, now: float) -> Cluster:
@@ -120,14 +119,14 @@ def new_token(ca_pem: str) -> str:
 
 
 def verify_token(cluster: Cluster, token: str) -> NodeRole:
-    """The role the token admits to. Raises `InvalidArgument`; takes the same time for every wrong secret."""
+    """The role that the token grants. Raises `InvalidArgument`. The comparison takes constant time."""
     if TOKEN.fullmatch(token) is None:
         raise InvalidArgument(INVALID_TOKEN)
-    admits = {
+    matches_by_role = {
         role: hmac.compare_digest(token.encode(), known.encode())
         for role, known in ((NodeRole.WORKER, cluster.worker_token), (NodeRole.MANAGER, cluster.manager_token))
     }
-    for role, matches in admits.items():
+    for role, matches in matches_by_role.items():
         if matches:
             return role
     raise InvalidArgument(REFUSED_TOKEN)
@@ -142,7 +141,7 @@ def digest_of(ca_pem: str) -> str:
 
 
 def certificate_request() -> tuple[str, str]:
-    """A fresh key and a request to certify it, both PEM; the key stays on the node."""
+    """A new key and its certificate signing request (CSR), both PEM; the key stays on the node."""
     key = ec.generate_private_key(ec.SECP256R1())
     request = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([])).sign(key, hashes.SHA256())
     return _key_pem(key), request.public_bytes(serialization.Encoding.PEM).decode()
@@ -151,14 +150,14 @@ def certificate_request() -> tuple[str, str]:
 def sign(cluster: Cluster, request_pem: str, node_id: str, role: NodeRole, now: float) -> str:
     """A certificate for the request's key, PEM. The caller gives the identity; the one in the request is ignored.
 
-    While the root is being replaced, the next root issues it, and the cross-signed root is appended. Raises
-    `InvalidArgument` when the request is malformed, or not signed with the P-256 key in it.
+    During a root rotation, the new root issues it, and the cross-signed root is appended. Raises `InvalidArgument` when
+    the request is malformed, or not signed with the P-256 key in it.
     """
     return _certify(cluster, _requested_key(request_pem), node_id, role, now)
 
 
 def node_id_for(request_pem: str) -> str:
-    """The node id for the request's key. A node that missed the answer and asks again gets the same id.
+    """The node id for the request's key. A node that missed the response and retries gets the same id.
 
     Every join makes a new key, so the ids are as unique as random ones. Raises `InvalidArgument` as `sign` does.
     """
@@ -172,16 +171,20 @@ def _requested_key(request_pem: str) -> ec.EllipticCurvePublicKey:
     try:
         request = x509.load_pem_x509_csr(request_pem.encode())
         public_key = request.public_key()
-        proven = request.is_signature_valid
+        has_valid_signature = request.is_signature_valid
     except (ValueError, UnsupportedAlgorithm) as error:
         raise InvalidArgument("invalid certificate signing request") from error
-    if not proven or not isinstance(public_key, ec.EllipticCurvePublicKey) or public_key.curve.name != "secp256r1":
+    if (
+        not has_valid_signature
+        or not isinstance(public_key, ec.EllipticCurvePublicKey)
+        or public_key.curve.name != "secp256r1"
+    ):
         raise InvalidArgument("invalid certificate signing request")
     return public_key
 
 
 def issue(cluster: Cluster, node_id: str, role: NodeRole, now: float) -> NodeIdentity:
-    """A complete identity, made here. For the first manager, which has no one to ask."""
+    """Issue a complete identity locally, for a manager that has no other manager to request it from."""
     key_pem, request_pem = certificate_request()
     return NodeIdentity(
         node_id=node_id,
@@ -204,13 +207,13 @@ def _certify(cluster: Cluster, public_key: ec.EllipticCurvePublicKey, node_id: s
             x509.NameAttribute(NameOID.COMMON_NAME, node_id),
         ]
     )
-    both_ways = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
+    server_and_client = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
     validity = cluster.spec.node_certificate_expiry
     certificate = (
         certificate_builder(subject, root, public_key, now, validity)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(key_usage(signs_certificates=False), critical=True)
-        .add_extension(x509.ExtendedKeyUsage(both_ways), critical=False)
+        .add_extension(x509.ExtendedKeyUsage(server_and_client), critical=False)
         .add_extension(x509.SubjectAlternativeName([x509.DNSName(unit), x509.DNSName(node_id)]), critical=False)
         .sign(root_key, hashes.SHA256())
     )
@@ -232,7 +235,7 @@ def certificate_builder(
     validity: float,
     identifier: x509.SubjectKeyIdentifier | None = None,
 ) -> x509.CertificateBuilder:
-    """The common part of all our certificates. By default it is self-signed, with a key identifier of ours."""
+    """A builder with the common fields. By default it is self-signed, and derives the key identifier from the key."""
     identifier = identifier or x509.SubjectKeyIdentifier.from_public_key(public_key)
     return (
         x509.CertificateBuilder()
@@ -256,7 +259,7 @@ def _issuer_identifier(
 
 
 def key_identifier(certificate: x509.Certificate) -> x509.SubjectKeyIdentifier:
-    """The key identifier in a root certificate, which users may compute differently. Raises `InvalidArgument`."""
+    """A root's subject key identifier, which a user's CA may compute differently. Raises `InvalidArgument`."""
     try:
         return certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     except (x509.ExtensionNotFound, ValueError) as error:
@@ -264,7 +267,7 @@ def key_identifier(certificate: x509.Certificate) -> x509.SubjectKeyIdentifier:
 
 
 def key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
-    """What the key may be used for: to sign certificates, or everything else."""
+    """The KeyUsage extension for a CA or a leaf certificate."""
     return x509.KeyUsage(
         digital_signature=not signs_certificates,
         key_cert_sign=signs_certificates,
@@ -287,23 +290,23 @@ def _key_pem(key: ec.EllipticCurvePrivateKey) -> str:
 # TLS -------------------------------------------------------------------------------------------------------
 
 
-_OF_A_MANAGER = {"server_hostname": _UNIT_OF_ROLE[NodeRole.MANAGER]}
+_EXPECT_MANAGER = {"server_hostname": _UNIT_OF_ROLE[NodeRole.MANAGER]}
 
 
 class ManagerContext(ssl.SSLContext):
     """A client context that accepts only managers of the cluster, at any address."""
 
     def wrap_socket(self, *arguments: Any, **options: Any) -> ssl.SSLSocket:
-        """As in `ssl`, for callers with a socket of their own."""
-        return super().wrap_socket(*arguments, **(options | _OF_A_MANAGER))
+        """As in `ssl`, for callers that pass a socket."""
+        return super().wrap_socket(*arguments, **(options | _EXPECT_MANAGER))
 
     def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
         """As in `ssl`; event loops make every connection through this."""
-        return super().wrap_bio(*arguments, **(options | _OF_A_MANAGER))
+        return super().wrap_bio(*arguments, **(options | _EXPECT_MANAGER))
 
 
 def server_context(own: NodeIdentity) -> ssl.SSLContext:
-    """For the managers' port. Members show their certificate; new nodes have none. See `peer_identity`."""
+    """The context for the management port. Members present a certificate; joining nodes have none."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     _trust(context, own.ca_pem)
     context.verify_mode = ssl.CERT_OPTIONAL
@@ -312,21 +315,21 @@ def server_context(own: NodeIdentity) -> ssl.SSLContext:
 
 
 def consensus_context(own: NodeIdentity) -> ssl.SSLContext:
-    """For the port of the consensus. Only peers with a certificate of the cluster can connect."""
+    """The context for the Raft port. Only peers with a certificate of the cluster can connect."""
     context = server_context(own)
     context.verify_mode = ssl.CERT_REQUIRED
     return context
 
 
 def client_context(own: NodeIdentity) -> ssl.SSLContext:
-    """For a member's connections to managers. Shows its own certificate, and accepts only a manager's."""
+    """The context for a member's connections to managers. It presents its certificate, and accepts only a manager's."""
     context = anonymous_context(own.ca_pem)
     load_identity(context, own)
     return context
 
 
 def anonymous_context(ca_pem: str) -> ssl.SSLContext:
-    """For a new node that knows the root. Accepts a manager's certificate, and shows none."""
+    """The context for a joining node that has the root. It accepts a manager's certificate, and presents none."""
     context = ManagerContext(ssl.PROTOCOL_TLS_CLIENT)
     _trust(context, ca_pem)
     return context
@@ -360,8 +363,8 @@ def _trust(context: ssl.SSLContext, ca_pem: str) -> None:
 
 
 def load_identity(context: ssl.SSLContext, own: NodeIdentity) -> None:
-    """Use this certificate for new connections. Open ones stay."""
-    # `ssl` reads the key only from a file. This one is in memory, so that the disk has no second copy of the key.
+    """Use this certificate for new connections. Open connections are not affected."""
+    # `ssl` reads the key only from a file. A memfd keeps a second copy of the key off the disk.
     with os.fdopen(os.memfd_create("identity"), "wb") as file:
         file.write(f"{own.certificate_pem}\n{own.key_pem}".encode())
         file.flush()

@@ -1,6 +1,6 @@
 """Rotates the cluster's root CA to a generated or user-provided one, which the current root cross-signs.
 
-During the change, each node presents two certificates: its own, signed by the new root, and the new root's, signed by
+During the rotation, each node presents two certificates: its own, signed by the new root, and the new root's, signed by
 the old one. So nodes that trust either root accept it.
 """
 
@@ -21,8 +21,8 @@ from orchestrator.model.node import NodeRole, NodeTrust
 from orchestrator.pki import authority
 
 MIN_VALIDITY = 365 * 86400.0
-"""For how many more seconds a new root must be valid; swarmkit's minRootExpiration."""
-_TRIAL_STEPS = 10
+"""The minimum remaining validity of a new root, in seconds; swarmkit's minRootExpiration."""
+_HANDSHAKE_STEPS_MAX = 10
 
 
 def rotation_to(cluster: Cluster, certificate_pem: str, key_pem: str, now: float) -> RootRotation:
@@ -42,13 +42,13 @@ def rotation_to(cluster: Cluster, certificate_pem: str, key_pem: str, now: float
         digest=authority.digest_of(certificate_pem),
         issuer_public_key=_public_key(root),
     )
-    _try_out(cluster, rotation, now)
+    _test_handshake(cluster, rotation, now)
     return rotation
 
 
 @lru_cache(maxsize=8)
 def wanted_trust(root_pem: str, issuer_pem: str) -> NodeTrust:
-    """The root that every node is to trust, and the issuer for its certificate."""
+    """The desired trust root of every node, and the desired issuer of its certificate."""
     return _trust(root_pem, x509.load_pem_x509_certificate(issuer_pem.encode()))
 
 
@@ -95,7 +95,7 @@ def _check(certificate_pem: str, key_pem: str, now: float) -> None:
 
 
 def _cross_signed(cluster: Cluster, root: x509.Certificate, now: float) -> str:
-    """The new root's name and key, signed by the present root. Valid as long as that."""
+    """The new root's subject and key, signed by the current root and valid as long as the current root."""
     issuer = x509.load_pem_x509_certificate(cluster.ca_certificate.encode())
     key = authority.load_key(cluster.ca_key)
     public_key = root.public_key()
@@ -111,29 +111,29 @@ def _cross_signed(cluster: Cluster, root: x509.Certificate, now: float) -> str:
     return certificate.public_bytes(Encoding.PEM).decode()
 
 
-def _try_out(cluster: Cluster, rotation: RootRotation, now: float) -> None:
+def _test_handshake(cluster: Cluster, rotation: RootRotation, now: float) -> None:
     """Try a handshake in memory between a manager and a worker with certificates of the new root.
 
-    They trust the old root and the new one. If OpenSSL rejects the user's certificate, that shows here, before anything
-    depends on it.
+    The handshake runs once with each root as the trust anchor. So a user's certificate that OpenSSL rejects fails here,
+    before anything depends on it.
     """
-    during = authority.with_rotation(cluster, rotation)
-    manager, worker = (authority.issue(during, "trial", role, now) for role in (NodeRole.MANAGER, NodeRole.WORKER))
+    rotating = authority.with_rotation(cluster, rotation)
+    manager, worker = (authority.issue(rotating, "trial", role, now) for role in (NodeRole.MANAGER, NodeRole.WORKER))
     for root in (cluster.ca_certificate, rotation.ca_certificate):
         try:
-            _shake_hands(manager.trusting(root), worker.trusting(root))
+            _handshake(manager.trusting(root), worker.trusting(root))
         except ssl.SSLError as error:
             raise InvalidArgument(f"the desired CA certificate cannot be used: {error.reason or error}") from error
 
 
-def _shake_hands(manager: authority.NodeIdentity, worker: authority.NodeIdentity) -> None:
+def _handshake(manager: authority.NodeIdentity, worker: authority.NodeIdentity) -> None:
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     ends = (
         authority.client_context(worker).wrap_bio(to_client, to_server),
         authority.server_context(manager).wrap_bio(to_server, to_client, server_side=True),
     )
     done = [False, False]
-    for _ in range(_TRIAL_STEPS):
+    for _ in range(_HANDSHAKE_STEPS_MAX):
         for number, end in enumerate(ends):
             if not done[number]:
                 try:

@@ -1,4 +1,4 @@
-"""Join tokens, certificates, and what TLS makes of them; every connection stays on 127.0.0.1."""
+"""Join tokens, certificates, and TLS handshakes with them; every connection stays on 127.0.0.1."""
 
 import asyncio
 import ssl
@@ -28,7 +28,7 @@ def certificate(own: NodeIdentity) -> x509.Certificate:
 # Tokens ----------------------------------------------------------------------------------------------------
 
 
-def test_token_has_swarm_modes_form() -> None:
+def test_token_has_swarm_mode_format() -> None:
     prefix, version, digest, secret = CLUSTER.worker_token.split("-")
     assert (prefix, version, len(digest), len(secret)) == ("SWMTKN", "1", 50, 25)
 
@@ -38,12 +38,12 @@ def test_tokens_of_a_cluster_differ_in_the_secret_only() -> None:
     assert CLUSTER.worker_token != CLUSTER.manager_token
 
 
-def test_token_admits_to_its_role() -> None:
+def test_token_grants_its_role() -> None:
     assert authority.verify_token(CLUSTER, CLUSTER.worker_token) is NodeRole.WORKER
     assert authority.verify_token(CLUSTER, CLUSTER.manager_token) is NodeRole.MANAGER
 
 
-def test_rotated_token_admits_no_longer() -> None:
+def test_rotated_token_is_rejected() -> None:
     rotated = replace(CLUSTER, worker_token=authority.new_token(CLUSTER.ca_certificate))
     with pytest.raises(InvalidArgument, match=r"^A valid join token is necessary to join this cluster$"):
         authority.verify_token(rotated, CLUSTER.worker_token)
@@ -54,7 +54,7 @@ def test_rotated_token_admits_no_longer() -> None:
     ["", "SWMTKN-1-x-y", CLUSTER.worker_token + "0", CLUSTER.worker_token[:-1] + "Ä"],
     ids=["empty", "made-up", "longer", "not-ascii"],
 )
-def test_what_is_no_token_is_refused(token: str) -> None:
+def test_malformed_token_is_rejected(token: str) -> None:
     with pytest.raises(InvalidArgument, match=r"^invalid join token$"):
         authority.verify_token(CLUSTER, token)
 
@@ -62,7 +62,7 @@ def test_what_is_no_token_is_refused(token: str) -> None:
 # Certificates ----------------------------------------------------------------------------------------------
 
 
-def test_certificate_is_backdated_and_ends_as_the_cluster_says() -> None:
+def test_certificate_is_backdated_and_has_the_configured_expiry() -> None:
     cluster = replace(CLUSTER, spec=ClusterSpec(node_certificate_expiry=7200.0))
     issued = certificate(authority.issue(cluster, "n", NodeRole.WORKER, 1_700_000_000.0))
     assert issued.not_valid_before_utc.timestamp() == 1_700_000_000.0 - 3600
@@ -77,12 +77,12 @@ def test_request_cannot_choose_its_identity() -> None:
 
 
 @pytest.mark.parametrize("request_pem", ["", "junk", CLUSTER.ca_certificate], ids=["empty", "junk", "a-certificate"])
-def test_what_is_no_request_is_refused(request_pem: str) -> None:
+def test_malformed_csr_is_rejected(request_pem: str) -> None:
     with pytest.raises(InvalidArgument, match="invalid certificate signing request"):
         authority.sign(CLUSTER, request_pem, "n1", NodeRole.WORKER, NOW)
 
 
-def test_a_certificate_says_when_it_ends() -> None:
+def test_identity_reports_its_expiry() -> None:
     assert WORKER.expires_at == pytest.approx(NOW + ClusterSpec().node_certificate_expiry, abs=1)
 
 
@@ -90,7 +90,7 @@ def test_a_certificate_says_when_it_ends() -> None:
 
 
 async def handshake(server: ssl.SSLContext, client: ssl.SSLContext) -> PeerIdentity | None:
-    """Connect, exchange a byte, and return whom the server saw."""
+    """Connect, exchange a byte, and return the client identity that the server saw."""
     seen: list[PeerIdentity | None] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -104,7 +104,7 @@ async def handshake(server: ssl.SSLContext, client: ssl.SSLContext) -> PeerIdent
         reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=client)
         try:
             writer.write(b"x")
-            # TLS 1.3 tells a client that it was refused only with the first answer, or with its absence.
+            # In TLS 1.3 a client learns of its rejection only at its first read.
             if await asyncio.wait_for(reader.read(1), 5) != b"x":
                 raise ConnectionError("refused")
         finally:
@@ -117,12 +117,12 @@ def connect(server: NodeIdentity, client: ssl.SSLContext) -> PeerIdentity | None
 
 
 @pytest.mark.parametrize("member", [MANAGER, WORKER], ids=["manager", "worker"])
-def test_server_knows_the_member(member: NodeIdentity) -> None:
+def test_server_identifies_the_member(member: NodeIdentity) -> None:
     seen = connect(MANAGER, authority.client_context(member))
     assert seen == PeerIdentity(member.node_id, member.role, "cluster-a")
 
 
-def test_stranger_may_connect_and_is_nobody() -> None:
+def test_client_without_a_certificate_connects_anonymously() -> None:
     assert connect(MANAGER, authority.anonymous_context(CLUSTER.ca_certificate)) is None
 
 

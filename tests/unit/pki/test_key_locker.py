@@ -14,22 +14,22 @@ KEY = new_unlock_key()
 
 
 def locker(tmp_path: Path) -> KeyLocker:
-    """As it is after a restart."""
+    """A locker as a restarted daemon has it."""
     return KeyLocker(tmp_path / "swarm" / "lock")
 
 
-def test_an_unlock_key_has_swarm_modes_form() -> None:
+def test_unlock_key_has_swarm_mode_format() -> None:
     assert re.fullmatch(r"SWMKEY-1-[A-Za-z0-9+/]{43}", KEY)
     assert new_unlock_key() != KEY
 
 
-def test_without_a_lock_everything_is_as_it_is(tmp_path: Path) -> None:
+def test_without_a_lock_nothing_is_encrypted(tmp_path: Path) -> None:
     first = locker(tmp_path)
     assert not first.is_locked
     assert first.open(first.seal("secret")) == "secret"
 
 
-def test_what_is_sealed_opens_after_a_restart_with_the_key_alone(tmp_path: Path) -> None:
+def test_sealed_text_needs_the_unlock_key_after_a_restart(tmp_path: Path) -> None:
     first = locker(tmp_path)
     first.lock_with(KEY)
     sealed = first.seal("secret")
@@ -46,7 +46,7 @@ def test_what_is_sealed_opens_after_a_restart_with_the_key_alone(tmp_path: Path)
     assert (again.is_locked, again.unlock_key, again.open(sealed)) == (False, KEY, "secret")
 
 
-def test_another_unlock_key_opens_what_was_sealed_before(tmp_path: Path) -> None:
+def test_rotated_unlock_key_decrypts_earlier_text(tmp_path: Path) -> None:
     first = locker(tmp_path)
     first.lock_with(KEY)
     sealed = first.seal("secret")
@@ -59,13 +59,13 @@ def test_another_unlock_key_opens_what_was_sealed_before(tmp_path: Path) -> None
     assert again.open(sealed) == "secret"
 
 
-def test_a_crash_on_the_way_to_no_lock_loses_nothing(tmp_path: Path) -> None:
+def test_crash_while_disabling_autolock_loses_nothing(tmp_path: Path) -> None:
     first = locker(tmp_path)
     first.lock_with(KEY)
     sealed = first.seal("one")
     first.stop_sealing()
     assert first.seal("two") == "two"
-    # Some is in clear and some is not, and the lock is there: the key opens both.
+    # One value is plaintext, one is sealed, and the lock file exists: both are readable after the unlock.
     again = locker(tmp_path)
     again.unlock(KEY)
     assert (again.open(sealed), again.open("two")) == ("one", "two")
@@ -73,9 +73,7 @@ def test_a_crash_on_the_way_to_no_lock_loses_nothing(tmp_path: Path) -> None:
     assert not locker(tmp_path).is_locked
 
 
-def test_nothing_is_sealed_under_a_key_that_the_disk_does_not_have(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_nothing_is_sealed_until_the_data_key_is_durable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     first = locker(tmp_path)
     with monkeypatch.context() as patch:
         patch.setattr(durable_files, "write_atomically", Mock(side_effect=OSError("no space left on device")))
@@ -107,14 +105,14 @@ def test_a_manager_does_not_count_as_locked_while_its_lock_is_removed(
     ["", "x", "SWMKEY-1-", "SWMKEY-1-" + "A" * 42, "SWMKEY-1-" + "!" * 43, KEY[9:], KEY + "A"],
     ids=["nothing", "a letter", "the prefix alone", "too short", "not base64", "no prefix", "too long"],
 )
-def test_what_is_no_key_is_refused(tmp_path: Path, key: str) -> None:
+def test_malformed_key_is_rejected(tmp_path: Path, key: str) -> None:
     first = locker(tmp_path)
     first.lock_with(KEY)
     with pytest.raises(InvalidArgument, match=r"^invalid key string$"):
         locker(tmp_path).unlock(key)
 
 
-def test_the_lock_is_the_owner_s_alone_and_damage_is_noticed(tmp_path: Path) -> None:
+def test_lock_file_is_private_and_damage_is_detected(tmp_path: Path) -> None:
     first = locker(tmp_path)
     first.lock_with(KEY)
     path = tmp_path / "swarm" / "lock"

@@ -1,4 +1,4 @@
-"""Another root: who knows whom before, while and after it takes the old one's place."""
+"""Root CA rotation: which nodes accept each other before, during and after it."""
 
 import asyncio
 import datetime
@@ -30,8 +30,7 @@ def issued(cluster: Cluster, role: NodeRole, trusting: Cluster) -> NodeIdentity:
     return authority.issue(cluster, "n1", role, NOW).trusting(trusting.ca_certificate)
 
 
-def meet(manager: NodeIdentity, worker: NodeIdentity) -> bool:
-    """Whether they accept each other."""
+def accept_each_other(manager: NodeIdentity, worker: NodeIdentity) -> bool:
     try:
         seen = asyncio.run(handshake(authority.server_context(manager), authority.client_context(worker)))
     except (ssl.SSLError, ConnectionError):
@@ -50,20 +49,21 @@ ORDER = list(STAGES)
 
 @pytest.mark.parametrize("manager", ORDER)
 @pytest.mark.parametrize("worker", ORDER)
-def test_nodes_one_step_apart_know_each_other(manager: str, worker: str) -> None:
+def test_nodes_one_step_apart_accept_each_other(manager: str, worker: str) -> None:
     one, other = issued(STAGES[manager][0], NodeRole.MANAGER, STAGES[manager][1]), STAGES[worker]
     apart = abs(ORDER.index(manager) - ORDER.index(worker))
-    # An old certificate and the new root alone: those never meet, for the rotation ends when there are none.
+    # An old certificate never faces a node that trusts only the new root: the rotation ends only when no old
+    # certificate is left.
     expected = apart <= 1
-    assert meet(one, issued(other[0], NodeRole.WORKER, other[1])) is expected
+    assert accept_each_other(one, issued(other[0], NodeRole.WORKER, other[1])) is expected
 
 
-def test_a_certificate_of_the_old_root_is_worth_nothing_afterwards() -> None:
-    assert not meet(issued(AFTER, NodeRole.MANAGER, AFTER), issued(BEFORE, NodeRole.WORKER, AFTER))
-    assert not meet(issued(BEFORE, NodeRole.MANAGER, AFTER), issued(AFTER, NodeRole.WORKER, AFTER))
+def test_certificate_of_the_old_root_is_rejected_afterwards() -> None:
+    assert not accept_each_other(issued(AFTER, NodeRole.MANAGER, AFTER), issued(BEFORE, NodeRole.WORKER, AFTER))
+    assert not accept_each_other(issued(BEFORE, NodeRole.MANAGER, AFTER), issued(AFTER, NodeRole.WORKER, AFTER))
 
 
-def test_a_node_says_who_vouches_for_it() -> None:
+def test_node_reports_its_trust_root_and_issuer() -> None:
     old, new = roots.wanted_trust(BEFORE.ca_certificate, BEFORE.issuer_certificate), ROTATION.issuer_public_key
     before, during = (issued(cluster, NodeRole.WORKER, BEFORE) for cluster in (BEFORE, DURING))
     assert roots.trust_of(before.certificate_pem, before.ca_pem) == old
@@ -81,8 +81,8 @@ def test_a_node_says_who_vouches_for_it() -> None:
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 
-def own_root(key: Key, *, days: int = 3650, is_ca: bool = True, identified: bool = True) -> tuple[str, str]:
-    """(certificate, key) as a user's own authority would make them."""
+def user_root(key: Key, *, days: int = 3650, is_ca: bool = True, identified: bool = True) -> tuple[str, str]:
+    """(certificate, key) of a user's own CA."""
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "our own")])
     now = datetime.datetime.now(datetime.UTC)
     builder = (
@@ -111,21 +111,21 @@ RSA_KEY = rsa.generate_private_key(65537, 2048)
 
 
 @pytest.mark.parametrize("key", [CURVE_KEY, RSA_KEY], ids=["EC", "RSA"])
-def test_a_user_s_own_root_serves_as_well(key: Key) -> None:
-    certificate, key_pem = own_root(key)
+def test_user_provided_root_works(key: Key) -> None:
+    certificate, key_pem = user_root(key)
     rotation = roots.rotation_to(BEFORE, certificate, key_pem, NOW)
     during = authority.with_rotation(BEFORE, rotation)
     after = replace(BEFORE, ca_certificate=rotation.ca_certificate, ca_key=rotation.ca_key)
     assert rotation.ca_certificate == certificate
-    assert meet(issued(during, NodeRole.MANAGER, BEFORE), issued(BEFORE, NodeRole.WORKER, BEFORE))
-    assert meet(issued(during, NodeRole.MANAGER, after), issued(after, NodeRole.WORKER, after))
+    assert accept_each_other(issued(during, NodeRole.MANAGER, BEFORE), issued(BEFORE, NodeRole.WORKER, BEFORE))
+    assert accept_each_other(issued(during, NodeRole.MANAGER, after), issued(after, NodeRole.WORKER, after))
     again = roots.rotation_to(after, "", "", NOW)
-    assert meet(
+    assert accept_each_other(
         issued(authority.with_rotation(after, again), NodeRole.MANAGER, after), issued(after, NodeRole.WORKER, after)
     )
 
 
-GOOD, GOOD_KEY = own_root(CURVE_KEY)
+GOOD, GOOD_KEY = user_root(CURVE_KEY)
 
 
 @pytest.mark.parametrize(
@@ -135,12 +135,12 @@ GOOD, GOOD_KEY = own_root(CURVE_KEY)
         (GOOD * 2, GOOD_KEY, "cannot contain multiple certificates"),
         (GOOD, "junk", "could not parse the desired CA key"),
         (GOOD, BEFORE.ca_key, "certificate key mismatch"),
-        (*own_root(CURVE_KEY, days=300), "CA certificate expires too soon"),
-        (*own_root(CURVE_KEY, is_ca=False), "the desired CA certificate cannot be used"),
-        (*own_root(CURVE_KEY, identified=False), "has no subject key identifier"),
+        (*user_root(CURVE_KEY, days=300), "CA certificate expires too soon"),
+        (*user_root(CURVE_KEY, is_ca=False), "the desired CA certificate cannot be used"),
+        (*user_root(CURVE_KEY, identified=False), "has no subject key identifier"),
     ],
 )
-def test_what_cannot_be_a_root_is_refused(certificate: str, key: str, message: str) -> None:
+def test_invalid_root_is_rejected(certificate: str, key: str, message: str) -> None:
     with pytest.raises(InvalidArgument, match=message):
         roots.rotation_to(BEFORE, certificate, key, NOW)
 
