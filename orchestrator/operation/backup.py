@@ -25,28 +25,28 @@ from orchestrator.raft import recovery, snapshots
 from orchestrator.raft.journal import DamagedData
 from orchestrator.start_conditions import lock_state
 
-ANSWER_DEADLINE_S = 2.0
-"""How long the other managers have to answer, all at once."""
+CONNECT_TIMEOUT_S = 2.0
+"""The timeout for connecting to the other managers, which are probed in parallel."""
 START_DEADLINE_S = 400.0
 """More than `TimeoutStartSec` in `swarmd.service`."""
 _CHUNK = 1 << 20
 
 
 def backup(directory: Path, file: Path) -> None:
-    """Write what is ours in the folder into the file, which only its owner can read.
+    """Archive the state files of `directory` into `file`, which only its owner can read.
 
-    Raises `InvalidArgument` for a path where no file can be, `FailedPrecondition` and `OSError`.
+    Raises `InvalidArgument` for an invalid path, `FailedPrecondition` and `OSError`.
     """
     if not file.parent.is_dir() or (file.exists() and not file.is_file()):
         raise InvalidArgument(f"{file} cannot be written: specify a file in an existing directory")
     if not (directory / LOG).is_dir():
         raise FailedPrecondition("this node is not a manager: only managers have the full swarm state")
-    draft = draft_of(file)
-    draft.unlink(missing_ok=True)
+    temporary = draft_of(file)
+    temporary.unlink(missing_ok=True)
     try:
         with (
-            os.fdopen(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as target,
-            # It has no name, so whatever happens, nothing is left of it.
+            os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as target,
+            # The file is unlinked, so no failure leaves the keys behind.
             tempfile.TemporaryFile(dir=file.parent) as copy,
         ):
             with _paused(directory), tarfile.open(fileobj=copy, mode="w") as archive:
@@ -55,55 +55,56 @@ def backup(directory: Path, file: Path) -> None:
             copy.seek(0)
             with gzip.open(target, "wb", compresslevel=1) as packed:
                 shutil.copyfileobj(copy, packed, _CHUNK)
-        sync_path(draft)
-        draft.replace(file)
+        sync_path(temporary)
+        temporary.replace(file)
         sync_path(file.parent)
     finally:
-        draft.unlink(missing_ok=True)
+        temporary.unlink(missing_ok=True)
 
 
 def restore(directory: Path, file: Path) -> None:
-    """Make this node the manager that it was, and the only one. What fails leaves the folder as it was.
+    """Restore this node from the backup as the only manager. A failure leaves the directory unchanged.
 
-    Raises `InvalidArgument` for another file, `FailedPrecondition`, also if another manager answers, and `OSError`.
+    Raises `InvalidArgument` if the file is no backup, `FailedPrecondition` if this node is a member or another manager
+    is reachable, and `OSError`.
     """
-    _refuse_member(directory)
+    _reject_if_member(directory)
     is_new = not directory.exists()
-    # Within the folder: it may be a mount, and nothing can be moved into that from outside.
-    draft = draft_of(directory / LOG)
-    shutil.rmtree(draft, ignore_errors=True)
-    fresh, before = draft / "fresh", draft / "before"
+    # Unpack inside the directory: it may be a mount point, and a rename cannot cross file systems.
+    temporary = draft_of(directory / LOG)
+    shutil.rmtree(temporary, ignore_errors=True)
+    restored, previous = temporary / "fresh", temporary / "before"
     try:
-        for each in (directory, draft, fresh, before):
+        for each in (directory, temporary, restored, previous):
             each.mkdir(mode=0o700, parents=True, exist_ok=True)
-        _unpack(file, fresh)
+        _unpack(file, restored)
         with _paused(directory):
-            _refuse_member(directory)
-            _exchange(directory, fresh, before)
+            _reject_if_member(directory)
+            _swap_files(directory, restored, previous)
     finally:
-        shutil.rmtree(draft, ignore_errors=True)
+        shutil.rmtree(temporary, ignore_errors=True)
         if is_new:
             with contextlib.suppress(OSError):
                 directory.rmdir()
 
 
-def _refuse_member(directory: Path) -> None:
+def _reject_if_member(directory: Path) -> None:
     if KeptMembership(directory).exists:
         raise FailedPrecondition("this node is in a swarm: use docker swarm leave --force first")
 
 
 def _unpack(file: Path, target: Path) -> None:
-    """Unpack a manager that goes on alone: the nodes may know more than the backup, and other managers are lost."""
+    """Unpack the backup and force a new cluster: nodes may be ahead of the backup, and the other managers are lost."""
     try:
         with gzip.open(file) as unpacked:
             with tarfile.open(fileobj=unpacked, mode="r|") as archive:
-                archive.extractall(target, filter=_only_ours)
+                archive.extractall(target, filter=_state_file_filter)
             # The checksum comes last, and is compared when all has been read.
             while unpacked.read(_CHUNK):
                 pass
         if not (target / MEMBERSHIP).is_file() or not (target / LOG / "journal").is_file():
             raise InvalidArgument(f"{file} is not a manager backup: create one with swarmd backup")
-        _refuse_beside_others(target / LOG)
+        _reject_if_peer_reachable(target / LOG)
         recovery.stand_alone(target / LOG)
     except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, DamagedData) as error:
         raise InvalidArgument(f"{file} is not a manager backup, or is damaged: {error}") from error
@@ -111,41 +112,41 @@ def _unpack(file: Path, target: Path) -> None:
         sync_path(path)
 
 
-def _refuse_beside_others(log: Path) -> None:
-    """Raise `FailedPrecondition` if another manager answers: the swarm would have two leaders, and lose what is new."""
+def _reject_if_peer_reachable(log: Path) -> None:
+    """Raise `FailedPrecondition` if another manager is reachable: the swarm would split and lose changes."""
     others = snapshots.read_members(log / "members.json")
     if not others:
         return
-    with ThreadPoolExecutor(len(others)) as at_once:
-        answers = list(at_once.map(_answers, others))
-    if any(answers):
-        address = others[answers.index(True)].rpartition(":")[0]
+    with ThreadPoolExecutor(len(others)) as pool:
+        reachable = list(pool.map(_is_reachable, others))
+    if any(reachable):
+        address = others[reachable.index(True)].rpartition(":")[0]
         raise FailedPrecondition(
             f"the manager {address} is still reachable: join this machine as a new manager, or, if most managers are "
             f"lost, use docker swarm init --force-new-cluster on {address}, whose state is newer than a backup"
         )
 
 
-def _answers(manager: str) -> bool:
+def _is_reachable(manager: str) -> bool:
     try:
-        socket.create_connection(host_and_port(manager), ANSWER_DEADLINE_S).close()
+        socket.create_connection(host_and_port(manager), CONNECT_TIMEOUT_S).close()
     except OSError:
         return False
     return True
 
 
-def _only_ours(member: tarfile.TarInfo, target: str) -> tarfile.TarInfo | None:
-    """A backup of an earlier version has all that was in the folder."""
+def _state_file_filter(member: tarfile.TarInfo, target: str) -> tarfile.TarInfo | None:
+    """Extract only state files: backups of earlier versions contain the whole directory."""
     top, *_ = (*PurePath(member.name).parts, "")
     return tarfile.data_filter(member, target) if top in OWN_FILES else None
 
 
-def _exchange(directory: Path, fresh: Path, before: Path) -> None:
-    """Put the fresh files in the place of ours, and these into `before`. If that fails, everything is as it was."""
-    ours = [name for name in OWN_FILES if (directory / name).exists()]
-    moves = [(directory / name, before / name) for name in ours]
-    # The membership is the last: without it, `swarmd` would found a new swarm over nothing.
-    moves += [(fresh / name, directory / name) for name in OWN_FILES if (fresh / name).exists()]
+def _swap_files(directory: Path, restored: Path, previous: Path) -> None:
+    """Move the current state files into `previous`, and the restored ones into place. A failure is rolled back."""
+    existing = [name for name in OWN_FILES if (directory / name).exists()]
+    moves = [(directory / name, previous / name) for name in existing]
+    # The membership file moves last: without its log, `swarmd` would bootstrap a new, empty swarm.
+    moves += [(restored / name, directory / name) for name in OWN_FILES if (restored / name).exists()]
     try:
         for source, target in moves:
             source.replace(target)
@@ -159,23 +160,23 @@ def _exchange(directory: Path, fresh: Path, before: Path) -> None:
 
 @contextlib.contextmanager
 def _paused(directory: Path) -> Iterator[None]:
-    """Nobody uses the folder within this block. Raises `FailedPrecondition` if a `swarmd` runs outside of systemd.
+    """Stop `swarmd` and lock the directory. Raises `FailedPrecondition` if a `swarmd` runs outside of systemd.
 
-    A signal may end the block, but not what stops and starts `swarmd`.
+    A signal may interrupt the block, but not the commands that stop and start `swarmd`.
     """
     is_service = units.are_installed()
-    with signals.held_back():
+    with signals.blocked():
         try:
             if is_service:
-                # Its socket stays open, so clients wait. They would start it again, but without the lock it ends at
-                # once.
+                # The socket stays open, so clients wait. Socket activation may start `swarmd` again, but it exits
+                # immediately without the lock.
                 run(["systemctl", "stop", "swarmd.service"])
             lock = lock_state(directory)
             try:
-                with signals.let_through():
+                with signals.unblocked():
                     yield
             finally:
                 os.close(lock)
         finally:
             if is_service:
-                run(["systemctl", "start", "swarmd.service"], deadline_s=START_DEADLINE_S)
+                run(["systemctl", "start", "swarmd.service"], timeout_s=START_DEADLINE_S)

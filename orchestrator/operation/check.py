@@ -26,16 +26,16 @@ from orchestrator.model.node import MANAGEMENT_PORT
 from orchestrator.network.own_subnets import own_subnets
 from orchestrator.operation import units
 from orchestrator.operation.commands import run
-from orchestrator.operation.engine import info, takes_passed_socket
+from orchestrator.operation.engine import info, uses_socket_activation
 from orchestrator.raft.node import RAFT_PORT
 from orchestrator.start_conditions import check_machine
 
 OK, NOTE, MISSING = "ok", "note", "MISSING"
 
 CONNECT_TIMEOUT_S = 3.0
-CLOCKS_APART_S = 30.0
-"""Certificates are valid from a few minutes before they were made."""
-LEAST_FREE = 1 << 30
+MAX_CLOCK_SKEW_S = 30.0
+"""Certificates are backdated, which tolerates some skew."""
+MIN_FREE_BYTES = 1 << 30
 DEFAULT_POOL = IPv4Network("10.0.0.0/8")
 PORTS = ((MANAGEMENT_PORT, "tcp"), (RAFT_PORT, "tcp"), (GOSSIP_PORT, "udp"), (DEFAULT_DATA_PATH_PORT, "udp"))
 NFT_RULES = """\
@@ -51,7 +51,7 @@ _LAST_PORT = 65535
 
 
 class Finding(Struct, frozen=True):
-    """One thing that a node needs, and how it is here."""
+    """The result of checking one requirement."""
 
     state: str
     what: str
@@ -59,29 +59,29 @@ class Finding(Struct, frozen=True):
 
     @property
     def is_missing(self) -> bool:
-        """Whether this machine cannot be a node until it is changed."""
+        """Whether the requirement is not met."""
         return self.state == MISSING
 
     @property
     def line(self) -> str:
-        """As the command prints it."""
+        """The finding as the command prints it."""
         return f"{self.state:<9}{self.what:<11}{self.text}"
 
 
-def examine(config: Config, managers: Sequence[str] = ()) -> list[Finding]:
-    """All that can be said of this machine, with the connections to these managers. Raises `FailedPrecondition`."""
+def run_checks(config: Config, managers: Sequence[str] = ()) -> list[Finding]:
+    """Check this machine and its connections to the given managers. Raises `FailedPrecondition`."""
     engine = info((config.engine_socket, *config.api_sockets))
-    own = info((config.run_directory / "api.sock",))
-    found = [*_program(), *_kernel(), engine_finding(engine), *_memory(config), *_disk(config), *_clock()]
-    found += [] if own else [*_ports(), *_networks()]
-    known = [each["Addr"] for each in (own.get("Swarm") or {}).get("RemoteManagers") or ()]
+    swarmd_info = info((config.run_directory / "api.sock",))
+    found = [*_programs(), *_kernel(), engine_finding(engine), *_memory(config), *_disk(config), *_clock()]
+    found += [] if swarmd_info else [*_ports(), *_networks()]
+    known = [each["Addr"] for each in (swarmd_info.get("Swarm") or {}).get("RemoteManagers") or ()]
     found += [finding for address in (*known, *managers) for finding in _manager(address)]
     prefix = "WARNING: swarmd: "
-    warnings = [text.removeprefix(prefix) for text in own.get("Warnings") or () if text.startswith(prefix)]
+    warnings = [text.removeprefix(prefix) for text in swarmd_info.get("Warnings") or () if text.startswith(prefix)]
     return [*found, *(Finding(NOTE, "swarmd", text) for text in warnings)]
 
 
-def _program() -> Iterator[Finding]:
+def _programs() -> Iterator[Finding]:
     try:
         check_machine()
     except ClusterError as error:
@@ -95,15 +95,15 @@ def _program() -> Iterator[Finding]:
 
 
 def _kernel() -> Iterator[Finding]:
-    alone = ["unshare", "--net"]
-    add = [*alone, "ip", "link", "add", "swarmd0", "type"]
-    yield _tried("bridge", lambda: run([*add, "bridge"]), "load the module bridge")
-    yield _tried("vxlan", lambda: run([*add, "vxlan", "id", "1", "dstport", "4789"]), "load the module vxlan")
+    unshare = ["unshare", "--net"]
+    add = [*unshare, "ip", "link", "add", "swarmd0", "type"]
+    yield _probe("bridge", lambda: run([*add, "bridge"]), "load the module bridge")
+    yield _probe("vxlan", lambda: run([*add, "vxlan", "id", "1", "dstport", "4789"]), "load the module vxlan")
     tables = "load the modules nf_tables, nft_chain_nat, nft_masq, nft_fib_ipv4 and nft_numgen"
-    yield _tried("nftables", lambda: run([*alone, "nft", "--file", "-"], NFT_RULES), tables)
+    yield _probe("nftables", lambda: run([*unshare, "nft", "--file", "-"], NFT_RULES), tables)
 
 
-def _tried(what: str, attempt: Callable[[], object], remedy: str) -> Finding:
+def _probe(what: str, attempt: Callable[[], object], remedy: str) -> Finding:
     try:
         attempt()
     except OSError as error:
@@ -112,34 +112,32 @@ def _tried(what: str, attempt: Callable[[], object], remedy: str) -> Finding:
 
 
 def engine_finding(engine: dict[str, Any]) -> Finding:
-    """Whether `swarmd` can be put before the engine that says this of itself."""
+    """Check whether `swarmd` can run in front of the engine with this `docker info`."""
     if not engine:
         return Finding(MISSING, "engine", "Docker Engine is not responding: run systemctl start docker")
     if not units.are_installed():
         if (engine.get("Swarm") or {}).get("LocalNodeState", "inactive") != "inactive":
             return Finding(MISSING, "engine", "this machine is in a Docker swarm: run docker swarm leave")
         with contextlib.suppress(OSError):
-            if not takes_passed_socket():
+            if not uses_socket_activation():
                 text = "dockerd must get its socket from systemd: start it with --host fd:// and no other hosts"
                 return Finding(MISSING, "engine", text)
     return Finding(OK, "engine", f"Docker {engine.get('ServerVersion', '')}")
 
 
 def _memory(config: Config) -> Iterator[Finding]:
-    place = config.run_directory.parent
-    if file_system_of(place) in MEMORY_FILE_SYSTEMS:
-        yield Finding(OK, "secrets", f"{place} is in memory")
+    path = config.run_directory.parent
+    if file_system_of(path) in MEMORY_FILE_SYSTEMS:
+        yield Finding(OK, "secrets", f"{path} is in memory")
     else:
-        yield Finding(
-            MISSING, "secrets", f"{place} must be in memory to keep secrets off the disk: mount a tmpfs there"
-        )
+        yield Finding(MISSING, "secrets", f"{path} must be in memory to keep secrets off the disk: mount a tmpfs there")
 
 
 def _disk(config: Config) -> Iterator[Finding]:
-    place = next(path for path in (config.state_directory, *config.state_directory.parents) if path.exists())
-    free = shutil.disk_usage(place).free
-    state = OK if free >= LEAST_FREE else MISSING
-    text = "" if state == OK else f": {LEAST_FREE // _MIB} MiB are required"
+    path = next(path for path in (config.state_directory, *config.state_directory.parents) if path.exists())
+    free = shutil.disk_usage(path).free
+    state = OK if free >= MIN_FREE_BYTES else MISSING
+    text = "" if state == OK else f": {MIN_FREE_BYTES // _MIB} MiB are required"
     yield Finding(state, "disk", f"{free // _MIB} MiB are free for {config.state_directory}{text}")
 
 
@@ -185,7 +183,7 @@ def _manager(given: str) -> Iterator[Finding]:
         return
     management = int(port)
     try:
-        apart = _clock_difference(host, management)
+        skew = _clock_skew(host, management)
     except socket.gaierror as error:
         yield Finding(MISSING, "manager", f"cannot resolve {host}: pass the address of a manager: {error.strerror}")
         return
@@ -193,11 +191,11 @@ def _manager(given: str) -> Iterator[Finding]:
         text = f"{host} cannot be reached: it must be a manager, with {management}/tcp open"
         yield Finding(MISSING, "manager", f"{text}: {getattr(error, 'strerror', None) or error}")
         return
-    if abs(apart) > CLOCKS_APART_S:
+    if abs(skew) > MAX_CLOCK_SKEW_S:
         yield Finding(
             MISSING,
             "manager",
-            f"the clock of {host} differs by {apart:.0f} s: synchronize both with the same time servers",
+            f"the clock of {host} differs by {skew:.0f} s: synchronize both with the same time servers",
         )
     else:
         yield Finding(OK, "manager", f"{host} is reachable, and the clocks agree")
@@ -207,15 +205,15 @@ def _manager(given: str) -> Iterator[Finding]:
         yield Finding(NOTE, "manager", f"to be a manager as well, this machine must reach {host}:{RAFT_PORT}: {error}")
 
 
-def _clock_difference(host: str, port: int) -> float:
-    # Only the time is taken from the answer, so it does not matter who has signed the certificate.
+def _clock_skew(host: str, port: int) -> float:
+    # Only the Date header is used, so the certificate need not be verified.
     connection = http.client.HTTPSConnection(
         host, port, timeout=CONNECT_TIMEOUT_S, context=ssl._create_unverified_context()
     )
     with contextlib.closing(connection):
         connection.request("GET", "/ca")
-        sent = connection.getresponse().getheader("Date", "")
+        date = connection.getresponse().getheader("Date", "")
     try:
-        return parsedate_to_datetime(sent).timestamp() - clock.now()
+        return parsedate_to_datetime(date).timestamp() - clock.now()
     except ValueError:
         raise OSError("the server at that address is not a manager") from None

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 DEADLINE_S = 120.0
 
 
-def run(command: Sequence[str], stdin: str = "", deadline_s: float = DEADLINE_S) -> str:
-    """What the command prints. Raises `OSError` when it is missing, fails or takes too long."""
+def run(command: Sequence[str], stdin: str = "", timeout_s: float = DEADLINE_S) -> str:
+    """Run the command and return its stdout. Raises `OSError` when it is missing, fails or times out."""
     try:
-        result = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False, timeout=deadline_s)
+        result = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False, timeout=timeout_s)
     except subprocess.TimeoutExpired:
-        raise OSError(f"{' '.join(command)} timed out after {deadline_s:g} s") from None
+        raise OSError(f"{' '.join(command)} timed out after {timeout_s:g} s") from None
     if result.returncode != 0:
         lines = (result.stderr or result.stdout).strip().splitlines()
         raise OSError(f"{' '.join(command)} failed: {lines[-1].strip() if lines else 'no message'}")

@@ -23,7 +23,7 @@ _KEY = "live-restore"
 
 
 def info(sockets: Sequence[Path]) -> dict[str, Any]:
-    """The answer to `docker info` at the first socket where one comes; {} if there is none."""
+    """The `docker info` of the first socket that responds; {} if none does."""
     return asyncio.run(_info(sockets))
 
 
@@ -32,25 +32,25 @@ async def _info(sockets: Sequence[Path]) -> dict[str, Any]:
         client = EngineClient(str(path))
         try:
             with contextlib.suppress(OSError):
-                answer: dict[str, Any] = await client.call("GET", "info", deadline_s=DEADLINE_S)
-                return answer
+                response: dict[str, Any] = await client.call("GET", "info", deadline_s=DEADLINE_S)
+                return response
         finally:
             await client.close()
     return {}
 
 
-def takes_passed_socket() -> bool:
-    """Whether docker.service listens where docker.socket says, as it does in the packages of Debian and Docker."""
-    started = run(["systemctl", "show", "--property=ExecStart", "--value", "docker.service"])
-    return "fd://" in shlex.split(started.replace(";", " "))
+def uses_socket_activation() -> bool:
+    """Whether docker.service gets its socket from docker.socket, as in Debian's and Docker's packages."""
+    exec_start = run(["systemctl", "show", "--property=ExecStart", "--value", "docker.service"])
+    return "fd://" in shlex.split(exec_start.replace(";", " "))
 
 
-def end_tasks(sockets: Sequence[Path]) -> None:
+def remove_task_containers(sockets: Sequence[Path]) -> None:
     """Remove the containers of the swarm's tasks. Raises `OSError`."""
-    asyncio.run(_end_tasks(next((path for path in sockets if path.is_socket()), sockets[0])))
+    asyncio.run(_remove_task_containers(next((path for path in sockets if path.is_socket()), sockets[0])))
 
 
-async def _end_tasks(path: Path) -> None:
+async def _remove_task_containers(path: Path) -> None:
     client = EngineClient(str(path))
     try:
         labelled = {"all": "true", "filters": json.dumps({"label": [LABEL_TASK_ID]})}
@@ -62,42 +62,42 @@ async def _end_tasks(path: Path) -> None:
 
 def add_live_restore(file: Path = SETTINGS) -> None:
     """Add the setting, unless it is on. Raises `OSError`, also for a file that is not JSON."""
-    before = file.read_bytes() if file.exists() else b""
-    settings = _parse(file, before)
+    original = file.read_bytes() if file.exists() else b""
+    settings = _parse(file, original)
     if settings.get(_KEY) is True:
         return
     file.parent.mkdir(parents=True, exist_ok=True)
-    # It may have tokens and proxies' passwords.
-    write_atomically(_kept(file), before, 0o600)
+    # The file may contain tokens and proxy passwords.
+    write_atomically(_backup_path(file), original, 0o600)
     _write(file, {**settings, _KEY: True})
 
 
 def restore_settings(reload: Callable[[], None], file: Path = SETTINGS) -> None:
-    """Make the file what it was, with all that others have changed since. `reload` lets the engine read it."""
-    kept = _kept(file)
-    if not kept.exists():
+    """Restore the original `live-restore` setting, and keep other changes. `reload` makes the engine read the file."""
+    backup = _backup_path(file)
+    if not backup.exists():
         return
-    text = kept.read_bytes()
-    before = _parse(kept, text)
-    now = _parse(file, file.read_bytes()) if file.exists() else {}
-    wanted = {key: value for key, value in now.items() if key != _KEY}
-    if _KEY in before:
-        wanted[_KEY] = before[_KEY]
+    text = backup.read_bytes()
+    original = _parse(backup, text)
+    current = _parse(file, file.read_bytes()) if file.exists() else {}
+    restored = {key: value for key, value in current.items() if key != _KEY}
+    if _KEY in original:
+        restored[_KEY] = original[_KEY]
     else:
-        # The engine keeps a setting that is gone from the file.
-        _write(file, {**wanted, _KEY: False})
+        # On reload, the engine keeps a setting that is absent from the file.
+        _write(file, {**restored, _KEY: False})
         reload()
-    if wanted != before:
-        _write(file, wanted)
+    if restored != original:
+        _write(file, restored)
     elif text:
         _replace(file, text)
     else:
         remove(file)
     reload()
-    remove(kept)
+    remove(backup)
 
 
-def _kept(file: Path) -> Path:
+def _backup_path(file: Path) -> Path:
     return file.with_name(f"{file.name}.before-swarmd")
 
 
@@ -116,5 +116,5 @@ def _write(file: Path, settings: Mapping[str, Any]) -> None:
 
 
 def _replace(file: Path, text: bytes) -> None:
-    """Write it where a link leads, with the mode and the owner that the file has."""
+    """Replace the file, following symlinks and keeping its mode and owner."""
     write_atomically(file.resolve(), text, 0o644, like=file.stat() if file.exists() else None)

@@ -20,7 +20,7 @@ SHUTDOWN_DEADLINE_S = 1.0
 
 @contextlib.asynccontextmanager
 async def serving_metrics(config: Config, node: SwarmNode) -> AsyncIterator[None]:
-    """Answer within this block, if an address is set. Raises `OSError` when one cannot listen there."""
+    """Serve metrics within this block, if an address is set. Raises `OSError` if it cannot be bound."""
     if not config.metrics_address:
         yield
         return
@@ -42,46 +42,46 @@ class _Metrics:
     def __init__(self, node: SwarmNode, haproxy: HaproxyProcess) -> None:
         self._node = node
         self._haproxy = haproxy
-        self._drains = metrics_rules.Drains()
-        self._followed: Manager | None = None
+        self._drains = metrics_rules.DrainTimeouts()
+        self._watched: Manager | None = None
         self._unsubscribe: Callable[[], None] = lambda: None
-        self._follow()
+        self._watch_manager()
 
     async def handle(self, _: web.Request) -> web.Response:
-        manager = self._follow()
+        manager = self._watch_manager()
         local, consensus = self._node.local, self._node.consensus
         swarm_id = manager.state.cluster.id if manager and manager.state.cluster else ""
-        held = await self._held()
-        found = [*metrics_rules.node_metrics(local.node_id, swarm_id, is_manager=local.is_manager, held=held)]
+        held = await self._held_requests()
+        metrics = [*metrics_rules.node_metrics(local.node_id, swarm_id, is_manager=local.is_manager, held=held)]
         if manager is not None:
-            found += metrics_rules.manager_metrics(manager.state, self._drains, is_leader=manager.is_leader)
+            metrics += metrics_rules.manager_metrics(manager.state, self._drains, is_leader=manager.is_leader)
         if consensus is not None:
-            found += metrics_rules.consensus_metrics(consensus)
+            metrics += metrics_rules.consensus_metrics(consensus)
         return web.Response(
-            body=metrics_rules.exposition(found).encode(), headers={"Content-Type": metrics_rules.CONTENT_TYPE}
+            body=metrics_rules.exposition(metrics).encode(), headers={"Content-Type": metrics_rules.CONTENT_TYPE}
         )
 
-    async def _held(self) -> int:
+    async def _held_requests(self) -> int:
         if not self._haproxy.control_socket.exists():
             return 0
         try:
             return metrics_rules.held_requests(await self._haproxy.ask("show stat"), HOLD_SERVER)
         except (OSError, ValueError):
-            # It starts again, and then holds none.
+            # haproxy is restarting, so it holds no requests.
             return 0
 
-    def _follow(self) -> "Manager | None":
-        """The manager, if this node is one. Its tasks are looked at whenever they change."""
+    def _watch_manager(self) -> "Manager | None":
+        """Return this node's manager, if any, and subscribe to its state changes."""
         manager = self._node.manager
-        if manager is not self._followed:
+        if manager is not self._watched:
             self._unsubscribe()
-            self._followed, self._drains.seen_until = manager, 0
-            self._unsubscribe = manager.subscribe(self._look) if manager is not None else lambda: None
+            self._watched, self._drains.seen_until = manager, 0
+            self._unsubscribe = manager.subscribe(self._on_change) if manager is not None else lambda: None
         return manager
 
-    def _look(self) -> None:
-        if self._followed is not None:
-            self._drains.look(self._followed.state)
+    def _on_change(self) -> None:
+        if self._watched is not None:
+            self._drains.update(self._watched.state)
 
     def close(self) -> None:
         self._unsubscribe()

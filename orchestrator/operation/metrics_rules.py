@@ -17,19 +17,19 @@ CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 GAUGE, COUNTER = "gauge", "counter"
 
 
-class Drains(Struct):
-    """Counts the drains that reached their limit, since `swarmd` started. A task is seen while the state has it."""
+class DrainTimeouts(Struct):
+    """Counts the drains that timed out since `swarmd` started. A task is counted only while it is in the state."""
 
     timeouts: int = 0
     connections: int = 0
     seen_until: int = 0
     counted: frozenset[str] = frozenset()
 
-    def look(self, state: ClusterState) -> None:
-        """Count those that are new in what has changed since the last look."""
-        touched = state.services_changed_since(self.seen_until)
+    def update(self, state: ClusterState) -> None:
+        """Count the new timeouts among the changes since the last call."""
+        changed = state.services_changed_since(self.seen_until)
         self.seen_until = state.mutations
-        for service_id in touched:
+        for service_id in changed:
             for task in state.tasks_of_service(service_id):
                 if task.cut_off and task.id not in self.counted:
                     self.counted |= {task.id}
@@ -39,7 +39,7 @@ class Drains(Struct):
 
 
 class Metric(Struct, frozen=True):
-    """One name, and its values by their labels."""
+    """A metric family: its name, help text, and values by label set."""
 
     name: str
     text: str
@@ -48,7 +48,7 @@ class Metric(Struct, frozen=True):
 
 
 def exposition(metrics: Iterable[Metric]) -> str:
-    """The answer to `GET /metrics`."""
+    """The response body of `GET /metrics`."""
     return "".join(f"{line}\n" for metric in metrics for line in _lines(metric))
 
 
@@ -60,7 +60,7 @@ def _lines(metric: Metric) -> Iterator[str]:
 
 
 def node_metrics(node_id: str, swarm_id: str, *, is_manager: bool, held: int) -> Iterator[Metric]:
-    """What every node knows."""
+    """The metrics of every node."""
     if node_id:
         labels = f'node_id="{node_id}",swarm_id="{swarm_id}"'
         yield Metric("swarm_node_info", "Information related to the swarm", {labels: 1})
@@ -68,8 +68,8 @@ def node_metrics(node_id: str, swarm_id: str, *, is_manager: bool, held: int) ->
     yield Metric("swarm_ingress_held_requests", "Requests waiting for a task at this node's HTTP ingress", {"": held})
 
 
-def manager_metrics(state: ClusterState, drains: Drains, *, is_leader: bool) -> Iterator[Metric]:
-    """What every manager knows of the swarm."""
+def manager_metrics(state: ClusterState, drains: DrainTimeouts, *, is_leader: bool) -> Iterator[Metric]:
+    """A manager's metrics of the swarm's objects."""
     yield Metric("swarm_manager_leader", "Indicates if this manager node is a leader", {"": int(is_leader)})
     nodes = Counter(node.shown_state for node in state.nodes.values())
     by_state = {f'state="{each}"': nodes[each] for each in sorted(NodeState)}
@@ -87,7 +87,7 @@ def manager_metrics(state: ClusterState, drains: Drains, *, is_leader: bool) -> 
 
 
 def consensus_metrics(status: ConsensusStatus) -> Iterator[Metric]:
-    """What a manager knows of the consensus."""
+    """A manager's Raft metrics."""
     yield Metric("swarm_raft_leader_known", "Whether this manager knows a leader", {"": int(bool(status.leader))})
     yield Metric("swarm_raft_term", "The current Raft term; each election increments it", {"": status.term})
     yield Metric("swarm_raft_committed_index", "Index of the last committed Raft entry", {"": status.commit_index})
@@ -102,7 +102,7 @@ def consensus_metrics(status: ConsensusStatus) -> Iterator[Metric]:
 
 
 def held_requests(statistics: str, server: str) -> int:
-    """How many requests wait at the servers of this name, in haproxy's answer to `show stat`."""
+    """How many requests wait at the servers of this name, in haproxy's output of `show stat`."""
     header, *rows = (line.split(",") for line in statistics.lstrip("# ").splitlines() if "," in line)
     name, current = header.index("svname"), header.index("scur")
     return sum(int(row[current] or 0) for row in rows if row[name] == server)

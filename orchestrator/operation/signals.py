@@ -5,38 +5,38 @@ import signal
 from collections.abc import Iterator
 from types import FrameType
 
-_ENDING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+_TERMINATION_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-def end_by_exception() -> None:
-    """Let the first of them raise `SystemExit`, with a shell's exit code. Further ones are ignored meanwhile."""
+def exit_on_termination() -> None:
+    """Make the first termination signal raise `SystemExit` with status 128 + signal. Later ones are ignored."""
 
-    def end(number: int, _: FrameType | None) -> None:
-        for each in _ENDING:
+    def handler(number: int, _: FrameType | None) -> None:
+        for each in _TERMINATION_SIGNALS:
             signal.signal(each, signal.SIG_IGN)
         raise SystemExit(128 + number)
 
-    for each in _ENDING:
-        # `nohup` ignores one of them.
+    for each in _TERMINATION_SIGNALS:
+        # `nohup` ignores SIGHUP.
         if signal.getsignal(each) is not signal.SIG_IGN:
-            signal.signal(each, end)
+            signal.signal(each, handler)
 
 
 @contextlib.contextmanager
-def held_back() -> Iterator[None]:
-    """Let them wait until the end of this block, also for the commands that it runs."""
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, _ENDING)
+def blocked() -> Iterator[None]:
+    """Block termination signals within this block. Child processes inherit the mask."""
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, _TERMINATION_SIGNALS)
     try:
         yield
     finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+        signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
 
 
 @contextlib.contextmanager
-def let_through() -> Iterator[None]:
-    """Within `held_back`: they may end this block."""
-    before = signal.pthread_sigmask(signal.SIG_UNBLOCK, _ENDING)
+def unblocked() -> Iterator[None]:
+    """Unblock termination signals within this block; for use inside `blocked`."""
+    previous_mask = signal.pthread_sigmask(signal.SIG_UNBLOCK, _TERMINATION_SIGNALS)
     try:
         yield
     finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+        signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)

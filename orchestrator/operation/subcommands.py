@@ -12,42 +12,44 @@ from orchestrator.operation import signals
 
 
 def add_subcommands(parser: argparse.ArgumentParser) -> None:
-    """Let the parser take a command; without one, `run` is None, and the daemon is meant."""
+    """Add the subcommands. Without one, `run` is None, and the daemon starts."""
     parser.set_defaults(run=None)
     commands = parser.add_subparsers(title="commands", metavar="COMMAND")
 
     def command(name: str, text: str, run: Callable[[Config, argparse.Namespace], int]) -> argparse.ArgumentParser:
-        made = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
-        made.set_defaults(run=run)
-        return made
+        subparser = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
+        subparser.set_defaults(run=run)
+        return subparser
 
-    checked = command("check", "check that this machine meets the requirements for a node", _check)
-    checked.add_argument(
+    check_parser = command("check", "check that this machine meets the requirements for a node", _check)
+    check_parser.add_argument(
         "managers", metavar="MANAGER", nargs="*", help="address of a manager to test the connection to"
     )
     command("install", "install swarmd in front of this machine's engine; containers keep running", _install)
-    removed = command("uninstall", "remove swarmd and restore plain Docker; containers keep running", _uninstall)
-    removed.add_argument(
+    uninstall_parser = command(
+        "uninstall", "remove swarmd and restore plain Docker; containers keep running", _uninstall
+    )
+    uninstall_parser.add_argument(
         "-f",
         "--force",
         action="store_true",
         help="uninstall even if the node is in a swarm: stop its tasks and delete its swarm state",
     )
-    saved = command("backup", "save the swarm state, including its keys, to a file (managers only)", _backup)
-    saved.add_argument("file", metavar="FILE", type=Path)
-    restored = command("restore", "restore a manager on this machine from a backup", _restore)
-    restored.add_argument("file", metavar="FILE", type=Path)
+    backup_parser = command("backup", "save the swarm state, including its keys, to a file (managers only)", _backup)
+    backup_parser.add_argument("file", metavar="FILE", type=Path)
+    restore_parser = command("restore", "restore a manager on this machine from a backup", _restore)
+    restore_parser.add_argument("file", metavar="FILE", type=Path)
 
 
-def run_subcommand(config: Config, given: argparse.Namespace) -> int:
+def run_subcommand(config: Config, arguments: argparse.Namespace) -> int:
     """Run the command; returns the exit code."""
     if os.geteuid() != 0:
         return _fail("only root can use this command")
-    signals.end_by_exception()
+    signals.exit_on_termination()
     try:
-        return int(given.run(config, given))
+        return int(arguments.run(config, arguments))
     except OSError as error:
-        # As other commands say it, without Python's "[Errno 2]".
+        # Format it like other Unix commands, without Python's "[Errno 2]".
         return _fail(f"{error.filename}: {error.strerror}" if error.filename else str(error))
     except ClusterError as error:
         return _fail(str(error))
@@ -58,10 +60,10 @@ def _fail(reason: str) -> int:
     return 1
 
 
-def _check(config: Config, given: argparse.Namespace) -> int:
-    from orchestrator.operation.check import examine
+def _check(config: Config, arguments: argparse.Namespace) -> int:
+    from orchestrator.operation.check import run_checks
 
-    findings = examine(config, given.managers)
+    findings = run_checks(config, arguments.managers)
     sys.stdout.writelines(f"{finding.line}\n" for finding in findings)
     return int(any(finding.is_missing for finding in findings))
 
@@ -71,29 +73,29 @@ def _install(config: Config, _: argparse.Namespace) -> int:
     from orchestrator.operation.install import install
 
     install(config)
-    # After an upgrade there is nothing to go on with.
+    # After an upgrade the node is already a member, and needs no next step.
     is_member = KeptMembership(config.state_directory).exists
     sys.stdout.write(f"swarmd is running{'' if is_member else '. Next, run docker swarm init or docker swarm join'}\n")
     return 0
 
 
-def _uninstall(config: Config, given: argparse.Namespace) -> int:
+def _uninstall(config: Config, arguments: argparse.Namespace) -> int:
     from orchestrator.operation.install import uninstall
 
-    uninstall(config, force=given.force)
+    uninstall(config, force=arguments.force)
     sys.stdout.write("swarmd is uninstalled: the engine is plain Docker again\n")
     return 0
 
 
-def _backup(config: Config, given: argparse.Namespace) -> int:
+def _backup(config: Config, arguments: argparse.Namespace) -> int:
     from orchestrator.operation.backup import backup
 
-    backup(config.state_directory, given.file)
+    backup(config.state_directory, arguments.file)
     return 0
 
 
-def _restore(config: Config, given: argparse.Namespace) -> int:
+def _restore(config: Config, arguments: argparse.Namespace) -> int:
     from orchestrator.operation.backup import restore
 
-    restore(config.state_directory, given.file)
+    restore(config.state_directory, arguments.file)
     return 0

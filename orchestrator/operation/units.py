@@ -10,18 +10,18 @@ DIRECTORY = Path("/etc/systemd/system")
 SWARMD = ("swarmd.socket", "swarmd.service")
 ENGINE = ("docker.socket", "docker.service")
 ENGINE_SOCKET = Path("/run/engine/docker.sock")
-"""Where the engine listens as long as the files are there."""
+"""The engine's socket while the units are installed."""
 _SOURCE = Path(__file__).parents[1] / "systemd"
 _FILES = (*SWARMD, "docker.socket.d/swarmd.conf")
 
 
 def are_installed(directory: Path = DIRECTORY) -> bool:
-    """Whether this machine's engine has been taken over."""
+    """Whether any of the unit files is installed."""
     return any((directory / name).exists() for name in _FILES)
 
 
 def write(directory: Path = DIRECTORY) -> None:
-    """Write the files, over those that are there, and let systemd read them. Raises `OSError`."""
+    """Write or overwrite the unit files, and reload systemd. Raises `OSError`."""
     for name in _FILES:
         target = directory / name
         target.parent.mkdir(exist_ok=True)
@@ -31,11 +31,11 @@ def write(directory: Path = DIRECTORY) -> None:
 
 
 def delete(directory: Path = DIRECTORY) -> None:
-    """Remove the files, and let systemd forget them. Raises `OSError`."""
+    """Remove the files, and reload systemd. Raises `OSError`."""
     for name in _FILES:
         if (directory / name).exists():
             remove(directory / name)
-    folder = directory / "docker.socket.d"
-    if folder.exists() and not any(folder.iterdir()):
-        folder.rmdir()
+    drop_in_directory = directory / "docker.socket.d"
+    if drop_in_directory.exists() and not any(drop_in_directory.iterdir()):
+        drop_in_directory.rmdir()
     run(["systemctl", "daemon-reload"])

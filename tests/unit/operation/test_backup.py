@@ -22,7 +22,7 @@ from orchestrator.start_conditions import lock_state
 
 
 def manager(directory: Path, entry: bytes = b"entry") -> Path:
-    """A folder with a manager's files."""
+    """Create a manager's state directory."""
     (directory / "raft").mkdir(parents=True)
     (directory / "membership.json").write_text("{}")
     journal = DurableJournal(directory / "raft" / "journal")
@@ -33,11 +33,11 @@ def manager(directory: Path, entry: bytes = b"entry") -> Path:
 
 
 def content(directory: Path) -> dict[str, bytes]:
-    """All files in the folder."""
+    """The content of all files in the directory."""
     return {str(path.relative_to(directory)): path.read_bytes() for path in directory.rglob("*") if path.is_file()}
 
 
-def test_a_folder_comes_back(tmp_path: Path) -> None:
+def test_backup_round_trip(tmp_path: Path) -> None:
     file = tmp_path / "swarm.tar.gz"
     backup(manager(tmp_path / "old"), file)
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
@@ -51,8 +51,8 @@ def test_a_folder_comes_back(tmp_path: Path) -> None:
     assert sorted(os.listdir(tmp_path)) == ["new", "old", "swarm.tar.gz"]
 
 
-def test_files_of_others_in_the_folder_stay_out_of_it(tmp_path: Path) -> None:
-    """The backup may lie there, too."""
+def test_foreign_files_are_neither_archived_nor_removed(tmp_path: Path) -> None:
+    """The backup itself may be in the state directory."""
     directory = manager(tmp_path / "state")
     (directory / "notes").write_text("mine")
     backup(directory, directory / "swarm.tar.gz")
@@ -63,7 +63,7 @@ def test_files_of_others_in_the_folder_stay_out_of_it(tmp_path: Path) -> None:
     assert sorted(os.listdir(directory)) == ["membership.json", "notes", "raft", "swarm.tar.gz"]
 
 
-def test_a_backup_of_an_earlier_version_puts_back_only_what_is_ours(tmp_path: Path) -> None:
+def test_backup_of_an_earlier_version_restores_only_state_files(tmp_path: Path) -> None:
     directory = manager(tmp_path / "old")
     (directory / "notes").write_text("old")
     with tarfile.open(tmp_path / "swarm.tar.gz", "w:gz") as archive:
@@ -75,7 +75,7 @@ def test_a_backup_of_an_earlier_version_puts_back_only_what_is_ours(tmp_path: Pa
     assert (tmp_path / "new" / "membership.json").exists()
 
 
-def test_the_folder_may_be_a_mount(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_state_directory_may_be_a_mount_point(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     backup(manager(tmp_path / "old"), tmp_path / "swarm.tar.gz")
     mount, replace = tmp_path / "new", Path.replace
 
@@ -90,14 +90,12 @@ def test_the_folder_may_be_a_mount(tmp_path: Path, monkeypatch: pytest.MonkeyPat
 
 
 @pytest.mark.parametrize("moves", range(4))
-def test_a_restore_that_fails_leaves_what_was_there(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, moves: int
-) -> None:
+def test_failed_restore_is_rolled_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, moves: int) -> None:
     backup(manager(tmp_path / "old"), tmp_path / "swarm.tar.gz")
     directory = manager(tmp_path / "state", b"not in the backup")
     (directory / "membership.json").rename(directory / "lock")
     before, replace = content(directory), Path.replace
-    exchange, left = module._exchange, iter(range(moves))
+    swap_files, left = module._swap_files, iter(range(moves))
 
     def fails_once(source: Path, target: Path) -> Path:
         if next(left, None) is None:
@@ -105,11 +103,11 @@ def test_a_restore_that_fails_leaves_what_was_there(
             raise OSError(errno.EIO, os.strerror(errno.EIO), str(source))
         return replace(source, target)
 
-    def exchange_that_fails(*folders: Path) -> None:
+    def failing_swap(*directories: Path) -> None:
         monkeypatch.setattr(Path, "replace", fails_once)
-        exchange(*folders)
+        swap_files(*directories)
 
-    monkeypatch.setattr(module, "_exchange", exchange_that_fails)
+    monkeypatch.setattr(module, "_swap_files", failing_swap)
     with pytest.raises(OSError, match="Input/output error"):
         restore(directory, tmp_path / "swarm.tar.gz")
     assert content(directory) == before
@@ -117,37 +115,37 @@ def test_a_restore_that_fails_leaves_what_was_there(
 
 @pytest.fixture
 def service(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
-    """What systemd was asked to do with `swarmd`."""
-    asked: list[str] = []
-    before = {each: signal.getsignal(each) for each in signals._ENDING}
+    """Records the systemctl verbs that were run for `swarmd`."""
+    commands: list[str] = []
+    before = {each: signal.getsignal(each) for each in signals._TERMINATION_SIGNALS}
     monkeypatch.setattr(units, "are_installed", lambda: True)
-    monkeypatch.setattr(module, "run", lambda command, **_: asked.append(command[1]))
-    signals.end_by_exception()
-    yield asked
+    monkeypatch.setattr(module, "run", lambda command, **_: commands.append(command[1]))
+    signals.exit_on_termination()
+    yield commands
     for each, handler in before.items():
         signal.signal(each, handler)
 
 
 @pytest.mark.parametrize("at", ["stop", "copy", "start"])
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGINT])
-def test_a_backup_that_is_ended_leaves_a_manager_that_runs_and_no_keys(
+def test_interrupted_backup_restarts_the_manager_and_leaves_no_keys(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, service: list[str], number: signal.Signals, at: str
 ) -> None:
     directory, add = manager(tmp_path / "state"), tarfile.TarFile.add
 
-    def ask(command: Sequence[str], **_: float) -> None:
+    def fake_systemctl(command: Sequence[str], **_: float) -> None:
         if command[1] == at:
             os.kill(os.getpid(), number)
         service.append(command[1])
 
     def copy(self: tarfile.TarFile, *args: object, **kwargs: object) -> None:
         if at == "copy":
-            # Somebody is impatient.
+            # The user sends the signal twice.
             os.kill(os.getpid(), number)
             os.kill(os.getpid(), number)
         add(self, *args, **kwargs)
 
-    monkeypatch.setattr(module, "run", ask)
+    monkeypatch.setattr(module, "run", fake_systemctl)
     monkeypatch.setattr(tarfile.TarFile, "add", copy)
     with pytest.raises(SystemExit) as ended:
         backup(directory, tmp_path / "swarm.tar.gz")
@@ -194,8 +192,8 @@ def test_a_member_of_a_swarm_is_not_overwritten(tmp_path: Path) -> None:
         restore(tmp_path / "state", tmp_path / "swarm.tar.gz")
 
 
-def one_of_several(directory: Path, *others: socket.socket) -> Path:
-    """A folder with the files of a manager that knows these others."""
+def manager_with_peers(directory: Path, *others: socket.socket) -> Path:
+    """Create the state directory of a manager with these peers."""
     manager(directory)
     snapshots.write_members(
         directory / "raft" / "members.json", [f"127.0.0.1:{each.getsockname()[1]}" for each in others]
@@ -203,10 +201,10 @@ def one_of_several(directory: Path, *others: socket.socket) -> Path:
     return directory
 
 
-def test_a_restore_beside_a_manager_that_lives_changes_nothing(tmp_path: Path) -> None:
-    with socket.socket() as dead, socket.create_server(("127.0.0.1", 0)) as living:
+def test_restore_is_rejected_while_a_peer_is_reachable(tmp_path: Path) -> None:
+    with socket.socket() as dead, socket.create_server(("127.0.0.1", 0)) as reachable:
         dead.bind(("127.0.0.1", 0))
-        backup(one_of_several(tmp_path / "old", dead, living), tmp_path / "swarm.tar.gz")
+        backup(manager_with_peers(tmp_path / "old", dead, reachable), tmp_path / "swarm.tar.gz")
         with pytest.raises(FailedPrecondition) as refused:
             restore(tmp_path / "new", tmp_path / "swarm.tar.gz")
     assert str(refused.value) == (
@@ -218,20 +216,20 @@ def test_a_restore_beside_a_manager_that_lives_changes_nothing(tmp_path: Path) -
     assert (tmp_path / "new" / "membership.json").exists()
 
 
-def test_a_restore_waits_for_all_silent_managers_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "ANSWER_DEADLINE_S", 0.5)
-    # The kernel ignores whoever connects to a full queue.
+def test_restore_probes_unresponsive_managers_in_parallel(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(module, "CONNECT_TIMEOUT_S", 0.5)
+    # The kernel drops connection attempts when the accept queue is full.
     with (
         socket.create_server(("127.0.0.1", 0), backlog=0) as silent,
         socket.create_connection(silent.getsockname()),
     ):
-        backup(one_of_several(tmp_path / "old", *[silent] * 20), tmp_path / "swarm.tar.gz")
+        backup(manager_with_peers(tmp_path / "old", *[silent] * 20), tmp_path / "swarm.tar.gz")
         before = time.monotonic()
         restore(tmp_path / "new", tmp_path / "swarm.tar.gz")
         assert 0.5 <= time.monotonic() - before < 5
 
 
-def test_another_file_changes_nothing(tmp_path: Path) -> None:
+def test_file_that_is_no_backup_changes_nothing(tmp_path: Path) -> None:
     (tmp_path / "text").write_text("no archive")
     with tarfile.open(tmp_path / "other.tar", "w") as archive:
         archive.add(tmp_path / "text", arcname="text")

@@ -1,4 +1,4 @@
-"""What `swarmd check` says of single things. The whole is tried on real machines, in tests/cluster/hosts."""
+"""The individual checks of `swarmd check`. tests/cluster/hosts runs the whole command on real machines."""
 
 import socket
 from pathlib import Path
@@ -9,13 +9,13 @@ from orchestrator.operation import check
 from orchestrator.operation.check import MISSING, NOTE, OK, Finding
 
 
-def test_a_line_names_the_thing() -> None:
+def test_finding_line_format() -> None:
     assert Finding(MISSING, "engine", "start it").line == "MISSING  engine     start it"
     assert Finding(MISSING, "engine", "").is_missing
     assert not Finding(NOTE, "engine", "").is_missing
 
 
-def test_a_taken_port_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_port_in_use_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as taken:
         taken.bind(("127.0.0.1", 0))
         port = taken.getsockname()[1]
@@ -26,7 +26,7 @@ def test_a_taken_port_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     assert finding.state == OK
 
 
-def test_a_machine_on_all_addresses_of_the_pool_is_told_the_way_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_subnet_that_covers_the_address_pool_is_reported_with_a_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(check, "own_subnets", lambda: {"10.0.0.0/8": "eth1"})
     (finding,) = check._networks()
     assert finding.is_missing
@@ -34,7 +34,7 @@ def test_a_machine_on_all_addresses_of_the_pool_is_told_the_way_out(monkeypatch:
     assert "--default-addr-pool" in finding.text
 
 
-def test_a_manager_that_does_not_answer_is_named() -> None:
+def test_unreachable_manager_is_reported() -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         port = closed.getsockname()[1]
@@ -44,7 +44,7 @@ def test_a_manager_that_does_not_answer_is_named() -> None:
 
 
 @pytest.mark.parametrize("given", ["http://127.0.0.1", "127.0.0.1:here", "127.0.0.1:99999", ":2377"])
-def test_what_is_no_address_is_named(given: str) -> None:
+def test_invalid_address_is_reported(given: str) -> None:
     (finding,) = check._manager(given)
     assert finding.is_missing
     assert finding.text == f"{given} is not a valid address: use one such as 192.168.7.1"
@@ -57,8 +57,8 @@ def test_an_engine_in_a_swarm_of_its_own_is_refused() -> None:
     assert finding.text == "Docker Engine is not responding: run systemctl start docker"
 
 
-def test_a_nearly_full_disk_is_missing_room(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(check, "LEAST_FREE", 1 << 62)
+def test_nearly_full_disk_is_reported(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setattr(check, "MIN_FREE_BYTES", 1 << 62)
     (finding,) = check._disk(check.Config(state_directory=tmp_path / "swarm"))
     assert finding.is_missing
     assert "MiB are free for" in finding.text

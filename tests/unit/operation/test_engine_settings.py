@@ -1,4 +1,4 @@
-"""The engine's daemon.json, with our setting and without it again."""
+"""Adding `live-restore` to the engine's daemon.json, and restoring the file."""
 
 import json
 import os
@@ -12,18 +12,18 @@ from orchestrator.operation.engine import add_live_restore, restore_settings
 OWN = '{"log-opts": {"max-size": "10m"}}\n'
 
 
-def test_a_file_that_was_not_there_is_gone_again(tmp_path: Path) -> None:
+def test_created_file_is_removed_again(tmp_path: Path) -> None:
     file = tmp_path / "docker" / "daemon.json"
     add_live_restore(file)
     assert json.loads(file.read_text()) == {"live-restore": True}
     read: list[str] = []
     restore_settings(lambda: read.append(file.read_text() if file.exists() else ""), file)
-    # An engine keeps a setting that is gone from its file, so it is told first that it is off.
+    # On reload the engine keeps a setting that is absent from the file, so it is first set to false.
     assert [json.loads(text or "null") for text in read] == [{"live-restore": False}, None]
     assert list(file.parent.iterdir()) == []
 
 
-def test_an_administrators_file_comes_back_as_it_was_written(tmp_path: Path) -> None:
+def test_existing_file_is_restored_byte_for_byte(tmp_path: Path) -> None:
     file = tmp_path / "daemon.json"
     file.write_text(OWN)
     add_live_restore(file)
@@ -54,7 +54,7 @@ def test_a_private_file_stays_private(tmp_path: Path) -> None:
     assert access(target) == (*owner, 0o640)
 
 
-def test_what_was_changed_meanwhile_stays(tmp_path: Path) -> None:
+def test_later_changes_are_kept(tmp_path: Path) -> None:
     file = tmp_path / "daemon.json"
     file.write_text('{"live-restore": false}')
     add_live_restore(file)
@@ -72,7 +72,7 @@ def test_a_setting_that_was_on_is_left_alone(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["{", "[]"])
-def test_what_the_engine_could_not_read_is_named(tmp_path: Path, text: str) -> None:
+def test_invalid_file_is_reported(tmp_path: Path, text: str) -> None:
     file = tmp_path / "daemon.json"
     file.write_text(text)
     with pytest.raises(OSError, match=r"daemon\.json (is not JSON|must be a JSON object)"):

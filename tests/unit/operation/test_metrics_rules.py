@@ -1,8 +1,8 @@
-"""The numbers of a node, as Prometheus reads them."""
+"""A node's Prometheus metrics."""
 
 from orchestrator.model.task import TaskState
 from orchestrator.operation.metrics_rules import (
-    Drains,
+    DrainTimeouts,
     Metric,
     exposition,
     held_requests,
@@ -21,7 +21,7 @@ hold60-1,BACKEND,0,0,11,11,
 """
 
 
-def test_a_metric_is_written_as_the_format_wants_it() -> None:
+def test_metric_is_written_in_the_exposition_format() -> None:
     text = exposition([Metric("swarm_manager_nodes", "The number of nodes", {'state="ready"': 3, 'state="down"': 0})])
     assert text.splitlines() == [
         "# HELP swarm_manager_nodes The number of nodes",
@@ -38,7 +38,7 @@ def test_large_numbers_lose_no_digit() -> None:
 def test_tasks_are_counted_by_state() -> None:
     scene = Scene([a_node("n1")])
     a_task_running(scene, scene.create(a_spec()).id, "n1")
-    text = exposition(manager_metrics(scene.state, Drains(), is_leader=True))
+    text = exposition(manager_metrics(scene.state, DrainTimeouts(), is_leader=True))
     lines = text.splitlines()
     assert "swarm_manager_leader 1" in lines
     assert 'swarm_manager_tasks_total{state="running"} 1' in lines
@@ -46,22 +46,22 @@ def test_tasks_are_counted_by_state() -> None:
     assert "swarm_manager_services_total 1" in lines
 
 
-def test_a_drain_at_its_limit_counts_once_and_for_good() -> None:
+def test_drain_timeout_is_counted_once() -> None:
     scene = Scene([a_node("n1")])
     task = a_task_running(scene, scene.create(a_spec()).id, "n1")
-    drains = Drains()
-    drains.look(scene.state)
+    drains = DrainTimeouts()
+    drains.update(scene.state)
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
     scene.apply(ConfirmWithdrawal(task.id))
     scene.apply(ReleaseEndpoint(task.id, cut_off=2))
     for _ in range(2):
-        drains.look(scene.state)
+        drains.update(scene.state)
         assert (drains.timeouts, drains.connections) == (1, 2)
     text = exposition(manager_metrics(scene.state, drains, is_leader=True))
     assert "# TYPE swarm_manager_drain_timeouts_total counter\nswarm_manager_drain_timeouts_total 1\n" in text
 
 
-def test_held_requests_are_those_at_the_server_that_nobody_answers() -> None:
+def test_held_requests_are_the_sessions_of_the_hold_server() -> None:
     assert held_requests(STATISTICS, "hold") == 4
     text = exposition(node_metrics("n1", "s1", is_manager=False, held=4))
     assert 'swarm_node_info{node_id="n1",swarm_id="s1"} 1\n' in text
