@@ -1,6 +1,6 @@
 """`python3 -m orchestrator`: the command `swarmd`, which is in `command_line.py`.
 
-This module imports next to nothing, so that all else can come from the file with the compiled modules.
+This module imports almost nothing, so that all other modules can be loaded from the compiled bundle.
 """
 
 import sys

@@ -9,5 +9,5 @@ def now() -> float:
 
 
 def monotonic() -> float:
-    """Seconds since an unknown moment. Unlike the time of day, this never jumps."""
+    """Seconds since an arbitrary point. Unlike the wall clock, this never jumps."""
     return time.monotonic()

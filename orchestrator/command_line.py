@@ -34,8 +34,8 @@ environment variables (defaults in parentheses):
   SWARM_LOG_LEVEL         DEBUG, INFO, WARNING, ERROR or CRITICAL (INFO)
 """
 _LOG_FORMAT = "time=%(asctime)s level=%(levelname)s logger=%(name)s %(message)s"
-_OF_EVERY_RECORD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
-"""The attributes that every log record has. All others were given as `extra`."""
+_STANDARD_RECORD_ATTRIBUTES = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
+"""The attributes that every log record has. All others come from `extra`."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -58,7 +58,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         check_machine()
     except ClusterError as error:
-        # Who waits at a socket that the service manager holds would wait for ever.
+        # Clients that wait on a socket held by the service manager would otherwise wait forever.
         refuse_all_waiting(config.handed_sockets, f"swarmd failed to start: {error}")
         return _fail(str(error))
     try:
@@ -75,7 +75,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(LineFormatter())
     logging.basicConfig(level=config.log_level, handlers=[handler])
-    # The CLI polls five times a second: a line for each would bury what matters.
+    # The CLI polls five times a second: an access log would flood the journal.
     logging.getLogger("aiohttp.access").setLevel(logging.WARNING)
     try:
         return uvloop.run(run(config))
@@ -93,11 +93,11 @@ def _fail(reason: str, code: int = 1) -> int:
 
 @contextmanager
 def loading() -> Iterator[None]:
-    """Import the daemon within this block: nothing then slows that down that the daemon does not need."""
-    # What is imported stays for good, so the garbage collector need not look at it, now or later.
+    """Speed up the imports within this block by skipping work that the daemon does not need."""
+    # Imported objects live until exit, so the garbage collector need not scan them, now or later.
     gc.disable()
     try:
-        with _without_public_authorities():
+        with _without_system_cas():
             yield
     finally:
         gc.freeze()
@@ -105,31 +105,33 @@ def loading() -> Iterator[None]:
 
 
 @contextmanager
-def _without_public_authorities() -> Iterator[None]:
+def _without_system_cas() -> Iterator[None]:
     """Keep aiohttp from reading the system's certificate authorities, twice, for its default contexts.
 
-    The daemon never uses these: each of its TLS connections has a context with the swarm's own authority.
+    The daemon never uses those contexts: all its TLS connections trust only the swarm's CA.
     """
     name = "SSL_CERT_FILE"
-    before = os.environ.get(name)
+    previous = os.environ.get(name)
     os.environ[name] = os.devnull
     try:
         yield
     finally:
-        if before is None:
+        if previous is None:
             del os.environ[name]
         else:
-            os.environ[name] = before
+            os.environ[name] = previous
 
 
 class LineFormatter(logging.Formatter):
-    """Time, level, logger and message, then the message's extra values as key=value. Only a traceback takes more."""
+    """Formats a record as one line: time, level, logger, message, and extras as key=value. A traceback follows it."""
 
     def __init__(self) -> None:
         super().__init__(_LOG_FORMAT)
 
     def formatMessage(self, record: logging.LogRecord) -> str:
-        given = [f" {key}={_quoted(value)}" for key, value in vars(record).items() if key not in _OF_EVERY_RECORD]
+        given = [
+            f" {key}={_quoted(value)}" for key, value in vars(record).items() if key not in _STANDARD_RECORD_ATTRIBUTES
+        ]
         return super().formatMessage(record) + "".join(given)
 
 

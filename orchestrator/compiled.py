@@ -19,14 +19,14 @@ from types import CodeType, ModuleType
 
 FILE = os.path.join(os.path.dirname(__file__), "compiled.modules")
 _HEADER_BYTES = len(MAGIC_NUMBER) + 4
-"""The file begins with the mark of its Python and the length of the index. Then come the index and all code."""
+"""The header: Python's magic number and the length of the index. The index and the code follow it."""
 
 Index = dict[str, tuple[str, int, int]]
-"""By the module's name: where the source is, and where its code begins and ends behind the index."""
+"""By module name: the source path, and the start and end offsets of its code after the index."""
 
 
 class CompiledModules:
-    """Finds modules that were written to the file; give it to `sys.meta_path`."""
+    """A `sys.meta_path` finder for the bundled modules."""
 
     def __init__(self, file: int, start: int, index: Index) -> None:
         self._file = file
@@ -36,7 +36,6 @@ class CompiledModules:
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """As every finder has it."""
         if name not in self._index:
             return None
         source, begin, end = self._index[name]
@@ -50,7 +49,7 @@ class _Loader(SourceFileLoader):
         self._code = code
 
     def get_code(self, fullname: str) -> CodeType | None:
-        # The module keeps its loader for good. Who asks again is given the source's code.
+        # The module keeps its loader forever, so release the bytes. Later calls compile the source.
         written, self._code = self._code, b""
         if not written:
             return super().get_code(fullname)
@@ -72,18 +71,18 @@ def use_compiled(path: str | os.PathLike[str] = FILE) -> None:
             # The file stays open: a node that becomes a manager loads more.
             sys.meta_path.insert(0, CompiledModules(file, _HEADER_BYTES + length, index))
             return
-    except (OSError, EOFError, TypeError, ValueError):  # it is damaged
+    except (OSError, EOFError, TypeError, ValueError):  # the file is damaged
         pass
     os.close(file)
 
 
 def write_compiled(imported: Mapping[str, ModuleType], path: str | os.PathLike[str] = FILE) -> None:
-    """Write these modules, given by their names."""
+    """Write the bundle of these modules, keyed by name."""
     index: Index = {}
     code = bytearray()
     for name, module in sorted(imported.items()):
         loader = getattr(getattr(module, "__spec__", None), "loader", None)
-        # A loader knows its module by another name if this one is an alias, or `__main__`.
+        # The loader's name differs if the module is an alias or `__main__`.
         if type(loader) is SourceFileLoader and loader.name == name:
             begin = len(code)
             code += marshal.dumps(loader.get_code(name))

@@ -43,17 +43,17 @@ from orchestrator.network.names.server import NameServer
 from orchestrator.node.resolver import NodeResolver
 from orchestrator.node.swarm_node import SwarmNode
 from orchestrator.operation.metrics import serving_metrics
-from orchestrator.service_manager import READY, STOPPING, extended, machine_shuts_down, notify
+from orchestrator.service_manager import READY, STOPPING, extend_timeout, is_machine_shutting_down, notify
 
 logger = logging.getLogger(__name__)
 
 ENGINE_DEADLINE_S = 30.0
 ENGINE_POLL_INTERVAL_S = 0.05
 SHUTDOWN_DEADLINE_S = 1.0
-REQUESTS_GRACE_S = 0.3
-"""How long requests may take when the daemon ends. Most take a few milliseconds, and followed logs never end."""
+REQUEST_GRACE_S = 0.3
+"""The grace period for in-flight requests at shutdown. Most take milliseconds, and followed logs never end."""
 CLOSE_MARGIN_S = 15.0
-"""What the daemon needs at most to end, once it has nothing more to wait for."""
+"""The longest time that the daemon needs to exit after its tasks have moved."""
 INFO_PATH = "/info"
 NO_LIVE_RESTORE = (
     "WARNING: swarmd: a restart of the node's engine ends all its containers: start it with --live-restore, or set "
@@ -62,16 +62,16 @@ NO_LIVE_RESTORE = (
 
 
 async def run(config: Config) -> int:
-    """Serve until SIGTERM or SIGINT. Returns the exit code: 1 after a crash that needs a new start."""
+    """Serve until SIGTERM or SIGINT. Returns the exit code: 1 after a crash that needs a restart."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     starting = asyncio.current_task()
     crashed: list[str] = []
     failing = FailingDuties()
 
-    def end() -> None:
+    def request_stop() -> None:
         if not stop.is_set() and starting is not None:
-            # The start may wait for the engine, for half a minute.
+            # Startup may be waiting for the engine, for up to `ENGINE_DEADLINE_S`.
             starting.cancel()
         stop.set()
 
@@ -85,19 +85,19 @@ async def run(config: Config) -> int:
             loop.default_exception_handler(context)
         if CRASHED in context:
             crashed.append(context[CRASHED])
-            end()
+            request_stop()
 
     loop.set_exception_handler(on_exception)
     for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, end)
+        loop.add_signal_handler(number, request_stop)
     with contextlib.suppress(asyncio.CancelledError):
         async with serving(config, failing) as node, serving_metrics(config, node):
             starting = None
             notify(config.notify_socket, READY)
             await stop.wait()
             notify(config.notify_socket, STOPPING)
-            if not crashed and config.shutdown_timeout and await machine_shuts_down(config.notify_socket):
-                notify(config.notify_socket, extended(config.shutdown_timeout + CLOSE_MARGIN_S))
+            if not crashed and config.shutdown_timeout and await is_machine_shutting_down(config.notify_socket):
+                notify(config.notify_socket, extend_timeout(config.shutdown_timeout + CLOSE_MARGIN_S))
                 await node.move_tasks_away(config.shutdown_timeout)
     logger.info("swarmd stopped")
     return 1 if crashed else 0
@@ -105,7 +105,7 @@ async def run(config: Config) -> int:
 
 @contextlib.asynccontextmanager
 async def serving(config: Config, failing: FailingDuties | None = None) -> AsyncIterator[SwarmNode]:
-    """Run the daemon within this block. When it ends, the tasks and their connections go on.
+    """Run the daemon within this block. Tasks and their connections outlive it.
 
     Clients can connect before the daemon is ready: they wait, and get an error if it does not start.
     """
@@ -114,7 +114,7 @@ async def serving(config: Config, failing: FailingDuties | None = None) -> Async
     async with contextlib.AsyncExitStack() as stack:
         for listener in listeners:
             stack.callback(listener.close)
-        stack.push(partial(_tell_waiting, listeners))
+        stack.push(partial(_reject_waiting_clients, listeners))
         client = EngineClient(str(config.engine_socket))
         stack.push_async_callback(client.close)
         engine_wait = asyncio.create_task(_wait_engine(client))
@@ -148,25 +148,25 @@ async def serving(config: Config, failing: FailingDuties | None = None) -> Async
         )
         failing = failing or FailingDuties()
         own_files = (FILES_DIRECTORY, str(resolvers))
-        answers = _EngineAnswers(client, resolver_files, own_files, lambda: [*failing.warnings(), *data_plane.warnings])
-        node = SwarmNode(config.state_directory, adapters, make_api=lambda node: _api(node, answers, forwards=False))
+        gateway = _EngineGateway(client, resolver_files, own_files, lambda: [*failing.warnings(), *data_plane.warnings])
+        node = SwarmNode(config.state_directory, adapters, make_api=lambda node: _api(node, gateway, forwards=False))
         stack.push_async_callback(node.close)
         await node.start()
         await engine_wait
-        runner = web.AppRunner(_api(node, answers), shutdown_timeout=SHUTDOWN_DEADLINE_S)
+        runner = web.AppRunner(_api(node, gateway), shutdown_timeout=SHUTDOWN_DEADLINE_S)
         await runner.setup()
         stack.push_async_callback(runner.cleanup)
         await web.UnixSite(runner, str(config.run_directory / "api.sock")).start()
         assert runner.server is not None
         proxy = EngineProxy(is_swarm_path, runner.server, str(config.engine_socket))
-        stack.push_async_callback(proxy.close, grace_s=REQUESTS_GRACE_S)
+        stack.push_async_callback(proxy.close, grace_s=REQUEST_GRACE_S)
         for listener in listeners:
             await proxy.listen(listener)
         logger.info("swarmd is listening on %s", ", ".join(listener.getsockname() for listener in listeners))
         yield node
 
 
-def _tell_waiting(
+def _reject_waiting_clients(
     listeners: Sequence[socket.socket],
     _: type[BaseException] | None,
     error: BaseException | None,
@@ -178,7 +178,7 @@ def _tell_waiting(
             refuse_waiting(listener, f"swarmd failed to start: {error}")
 
 
-class _EngineAnswers:
+class _EngineGateway:
     def __init__(
         self,
         client: EngineClient,
@@ -199,20 +199,22 @@ class _EngineAnswers:
             raise Unavailable(f"the container's resolv.conf cannot be written: {error}") from error
 
     async def get_json(self, path: str) -> dict[str, Any]:
-        """For `/info` with our own warnings."""
+        """GET the path from the engine. The response for `/info` also gets the daemon's warnings."""
         try:
-            answer: dict[str, Any] = await self._client.call("GET", path.lstrip("/"))
+            response: dict[str, Any] = await self._client.call("GET", path.lstrip("/"))
         except OSError as error:
             raise Unavailable(f"the node's engine is not responding: {error}") from error
         if path == INFO_PATH:
-            own = self._warnings() if answer.get("LiveRestoreEnabled", True) else [NO_LIVE_RESTORE, *self._warnings()]
-            answer["Warnings"] = [*(answer.get("Warnings") or ()), *own]
-        return answer
+            warnings = (
+                self._warnings() if response.get("LiveRestoreEnabled", True) else [NO_LIVE_RESTORE, *self._warnings()]
+            )
+            response["Warnings"] = [*(response.get("Warnings") or ()), *warnings]
+        return response
 
     @contextlib.asynccontextmanager
     async def stream(self, path: str, params: Mapping[str, str]) -> AsyncIterator[AsyncIterator[bytes]]:
-        """The lines of the engine's answer, as they come. Raises the same errors as `request`."""
-        with _refusals():
+        """Stream the lines of the engine's response. Raises the same errors as `request`."""
+        with _translate_errors():
             async with self._client.stream("GET", path.lstrip("/"), params) as lines:
                 yield aiter(lines)
 
@@ -224,14 +226,14 @@ class _EngineAnswers:
         body: Mapping[str, Any] | None = None,
         deadline_s: float = CALL_DEADLINE_S,
     ) -> Any:
-        """The engine's answer, as JSON. Raises `EngineRefusal` with its message, or `Unavailable` if none comes."""
-        with _refusals():
+        """The engine's JSON response. Raises `EngineRefusal` with its message, or `Unavailable` without a response."""
+        with _translate_errors():
             return await self._client.call(method, path.lstrip("/"), params, body, deadline_s)
 
 
 @contextlib.contextmanager
-def _refusals() -> Iterator[None]:
-    """Raise the API's errors for the engine's."""
+def _translate_errors() -> Iterator[None]:
+    """Translate the engine client's errors into the API's."""
     try:
         yield
     except EngineError as error:
@@ -240,12 +242,12 @@ def _refusals() -> Iterator[None]:
         raise Unavailable(f"the node's engine is not responding: {error}") from error
 
 
-def _api(node: SwarmNode, answers: _EngineAnswers, *, forwards: bool = True) -> web.Application:
-    return create_app(node, lambda: node.manager, answers, forwards=forwards)
+def _api(node: SwarmNode, gateway: _EngineGateway, *, forwards: bool = True) -> web.Application:
+    return create_app(node, lambda: node.manager, gateway, forwards=forwards)
 
 
 async def _wait_engine(client: EngineClient) -> None:
-    """Wait until the engine answers, up to a limit: the node can take part in the cluster without it."""
+    """Wait until the engine responds, or until the timeout: the node can participate in the cluster without it."""
     try:
         async with asyncio.timeout(ENGINE_DEADLINE_S):
             while True:

@@ -1,4 +1,4 @@
-"""Runs and awaits background jobs (duties). A failed job is reported and restarted; the daemon keeps running."""
+"""Supervises and awaits background jobs. A failed job is reported and restarted; the daemon keeps running."""
 
 import asyncio
 import contextlib
@@ -9,21 +9,21 @@ from orchestrator import clock
 
 
 class Backoff:
-    """Pauses between attempts: each is twice as long as the one before, up to the longest."""
+    """Exponential backoff: each delay is twice the previous one, up to `longest`."""
 
     def __init__(self, first: float, longest: float) -> None:
-        self._first = first
-        self._longest = longest
-        self._pause = first
+        self._initial = first
+        self._maximum = longest
+        self._delay = first
 
     def next(self) -> float:
-        """The next pause, in seconds."""
-        pause, self._pause = self._pause, min(2 * self._pause, self._longest)
-        return pause
+        """The next delay, in seconds."""
+        delay, self._delay = self._delay, min(2 * self._delay, self._maximum)
+        return delay
 
     def reset(self) -> None:
-        """Start again with the first pause. Call this after a success."""
-        self._pause = self._first
+        """Return to the initial delay. Call this after a success."""
+        self._delay = self._initial
 
 
 First = TypeVar("First")
@@ -31,71 +31,71 @@ Second = TypeVar("Second")
 
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 10.0
 HEALTHY_AFTER_S = 30.0
-"""A duty that ran this long without a failure counts as healthy again."""
+"""A job that ran this long without a failure counts as healthy again."""
 
 FAILING = "failing duty"
-"""Key in the context of the event loop's exception handler: the name of a duty that failed and is started again."""
+"""Key in the context of the event loop's exception handler: the name of a failed job that will be restarted."""
 CRASHED = "crashed duty"
-"""Also a key there: the name of a part whose memory cannot be trusted any more. The daemon then ends with an error,
-so that it is started again."""
+"""Key in the same context: the name of a component whose in-memory state cannot be trusted. The daemon then exits with
+an error, so that it is restarted."""
 
 
-def start_duty(work: Callable[[], Coroutine[Any, Any, None]], name: str) -> asyncio.Task[None]:
-    """Run the work in a task until it returns. If it raises, it is started again after a pause.
+def start_duty(job: Callable[[], Coroutine[Any, Any, None]], name: str) -> asyncio.Task[None]:
+    """Run the job in a task until it returns. If it raises, it is restarted with backoff.
 
-    So the work must be able to start over whatever its last attempt left half done.
+    The job must therefore be able to resume from any partial state that a failed attempt left.
     """
-    return asyncio.create_task(_keep_running(work, name), name=name)
+    return asyncio.create_task(_supervise(job, name), name=name)
 
 
 def report_failure(name: str, error: Exception) -> None:
-    """Tell the event loop's exception handler that this part failed and is tried again."""
+    """Report to the event loop's exception handler that this component failed and will be retried."""
     context = {"message": f"{name} failed and will be retried", "exception": error, FAILING: name}
     asyncio.get_running_loop().call_exception_handler(context)
 
 
 class FailingDuties:
-    """The duties that failed recently, for `docker info`."""
+    """The jobs that failed recently, for `docker info`."""
 
     def __init__(self) -> None:
         self._failures: dict[str, tuple[float, Exception]] = {}
 
     def note(self, name: str, error: Exception) -> None:
-        self._forget_old()
+        self._expire()
         self._failures[name] = (clock.monotonic(), error)
 
     def warnings(self) -> list[str]:
-        """One line for each failing duty, sorted by name."""
-        self._forget_old()
+        """One line for each failing job, sorted by name."""
+        self._expire()
         return [
             f"WARNING: swarmd: {name} is failing and will be retried: {str(error) or type(error).__name__}"
             for name, (_, error) in sorted(self._failures.items())
         ]
 
-    def _forget_old(self) -> None:
+    def _expire(self) -> None:
         recent = clock.monotonic() - LONGEST_PAUSE_S - HEALTHY_AFTER_S
         self._failures = {name: failure for name, failure in self._failures.items() if failure[0] > recent}
 
 
-async def _keep_running(work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
-    pauses = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S)
+async def _supervise(job: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
+    backoff = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S)
     while True:
         started_at = clock.monotonic()
         try:
-            await work()
-        except Exception as error:  # noqa: BLE001 - every error is reported, and the other duties go on
+            await job()
+        except Exception as error:  # noqa: BLE001 - every error is reported, and the other jobs continue
             report_failure(name, error)
         else:
             return
         if clock.monotonic() - started_at >= HEALTHY_AFTER_S:
-            pauses.reset()
-        await asyncio.sleep(pauses.next())
+            backoff.reset()
+        await asyncio.sleep(backoff.next())
 
 
-async def end_duties(*duties: asyncio.Task[Any]) -> None:
-    for duty in duties:
-        duty.cancel()
-    await asyncio.gather(*duties, return_exceptions=True)
+async def end_duties(*tasks: asyncio.Task[Any]) -> None:
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
 
 
 @overload
@@ -106,19 +106,19 @@ async def first_ended(
 
 @overload
 async def first_ended(
-    *works: Coroutine[Any, Any, First], timeout_s: float | None = None
+    *jobs: Coroutine[Any, Any, First], timeout_s: float | None = None
 ) -> Sequence[asyncio.Task[First] | None]: ...
 
 
 async def first_ended(
-    *works: Coroutine[Any, Any, Any], timeout_s: float | None = None
+    *jobs: Coroutine[Any, Any, Any], timeout_s: float | None = None
 ) -> Sequence[asyncio.Task[Any] | None]:
-    """Run the works in parallel until one ends or the time is over. Then cancel the others, and wait for their end.
+    """Run the jobs concurrently until the first completes or the timeout expires, then cancel and await the rest.
 
-    Returns one entry for each work: its task if it ended by itself, else None. Call the task's `result` if you need to
-    know whether the work failed.
+    Returns one entry per job: its task if it completed, else None. Call the task's `result` to learn whether the job
+    failed.
     """
-    tasks = [asyncio.create_task(work) for work in works]
+    tasks = [asyncio.create_task(job) for job in jobs]
     try:
         ended, _ = await asyncio.wait(tasks, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
     finally:
@@ -127,8 +127,8 @@ async def first_ended(
 
 
 async def wait_set(event: asyncio.Event, timeout_s: float | None) -> bool:
-    """Wait until the event is set. Returns whether that was in time."""
-    # Not `wait_for`: before Python 3.12 it may swallow a cancellation that comes with the event.
+    """Wait until the event is set. Returns False on timeout."""
+    # Not `wait_for`: before Python 3.12 it may swallow a cancellation that coincides with the event.
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(timeout_s):
             return await event.wait()
@@ -138,7 +138,7 @@ async def wait_set(event: asyncio.Event, timeout_s: float | None) -> bool:
 async def wait_until(
     condition: Callable[[], bool], subscribe: Callable[[Callable[[], None]], Callable[[], None]], timeout_s: float
 ) -> bool:
-    """Wait until the condition holds, which is asked after each change. Returns whether that was in time.
+    """Wait until the condition holds; it is checked after each change. Returns False on timeout.
 
     `subscribe` is that of a `Store`.
     """

@@ -22,7 +22,7 @@ def new_id() -> str:
 
 
 def random_bytes(count: int) -> bytes:
-    """Bytes that nobody can guess."""
+    """Cryptographically secure random bytes."""
     return secrets.token_bytes(count)
 
 

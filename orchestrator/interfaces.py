@@ -24,15 +24,15 @@ class Store(Protocol):
 
     @property
     def state(self) -> ClusterState:
-        """This manager's copy of the state. Only read it. It may be older than the leader's."""
+        """This manager's copy of the state. It is read-only, and may lag behind the leader's."""
 
     @property
     def is_leader(self) -> bool:
-        """Whether this manager believes that it leads. It may be wrong, so act only on what was committed."""
+        """Whether this manager believes that it is the leader. That may be stale, so act only on what was committed."""
 
     @property
     def is_followed(self) -> bool:
-        """Whether `is_leader`, and a majority has said so a moment ago. It may still be wrong, but hardly ever is."""
+        """Whether `is_leader` holds and a quorum has confirmed it recently. This is rarely stale, but can be."""
 
     @property
     def leader_address(self) -> str | None:
@@ -40,13 +40,13 @@ class Store(Protocol):
 
     @property
     def leading_term(self) -> int | None:
-        """The number of the election that this manager won, higher with each election; None while it does not lead."""
+        """The Raft term in which this manager is the leader; None if it is not the leader."""
 
     def now(self) -> float:
-        """The cluster's time, in seconds since the epoch. All times in the state are in this time.
+        """The cluster's time, in seconds since the epoch. All timestamps in the state use this clock.
 
-        It does not jump when a machine's clock is set or the leader changes. On a manager that does not lead, it may
-        be behind by the time since it last heard from the leader.
+        It does not jump when a machine's clock is set or the leader changes. On a follower, it may lag by the time
+        since the leader's last heartbeat.
         """
 
     async def catch_up(self) -> None:
@@ -59,14 +59,14 @@ class Store(Protocol):
         """Commit the actions as one batch, and return once it is applied here.
 
         `at` is the time at which they were decided, in seconds since the epoch; by default now. Raises the
-        `ClusterError` with which `apply` refused the batch. Raises `Unavailable` when this manager does not lead, or no
-        majority answered within the deadline.
+        `ClusterError` with which `apply` rejected the batch. Raises `Unavailable` if this manager is not the leader, or
+        no quorum responded in time.
         """
 
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
-        """Call `callback` after batches were applied or the leader changed. Returns a function that ends this.
+        """Call `callback` after batches were applied or the leader changed. Returns a function that unsubscribes.
 
-        The call comes soon after, on the event loop, and once for several batches. A refused batch causes none.
+        The call comes soon after, on the event loop, and once for several batches. A rejected batch causes none.
         """
 
 
@@ -77,7 +77,7 @@ class SecretVault(Protocol):
         """Encrypt the payload, so that only `open` with the same id decrypts it."""
 
     def open(self, secret_id: str, sealed: bytes) -> bytes:
-        """Decrypt what `seal` returned. Raises `Unavailable` if the key or the id was another."""
+        """Decrypt what `seal` returned. Raises `Unavailable` if the key or the id differs."""
 
 
 class TaskFiles(Protocol):
@@ -105,7 +105,8 @@ class Engine(Protocol):
     def descriptions(self) -> AsyncIterator[NodeDescription]:
         """The description now, and again whenever it may have changed.
 
-        Ends when the engine does, and raises `OSError` while it does not answer. Then ask again.
+        The iteration ends when the engine stops, and raises `OSError` while it does not respond. Call the method again
+        in both cases.
         """
 
     async def pull(self, task: Task) -> None:
@@ -129,7 +130,8 @@ class Engine(Protocol):
     async def wait_healthy(self, task: Task) -> None:
         """Wait until the container is healthy. Returns at once if it has no healthcheck.
 
-        Raises `TaskFailed` when it becomes unhealthy or ends, or when the healthcheck's own time is over.
+        Raises `TaskFailed` when it becomes unhealthy or ends, or when the healthcheck's start period and retries are
+        exhausted.
         """
 
     def has_healthcheck(self, task: Task) -> bool:
@@ -140,7 +142,7 @@ class Engine(Protocol):
 
         A container that becomes unhealthy is FAILED at once, with `still_runs`. It is stopped later, when it gets no
         more requests. With `watch_health=False`, only the container's end counts. Raises `TaskFailed` when there is no
-        such container, and `OSError` when the engine does not answer.
+        such container, and `OSError` when the engine does not respond.
         """
 
     async def stop(self, task: Task) -> None:
@@ -174,40 +176,41 @@ class TaskRejected(TaskFailed):
 
 
 class DataPlane(Protocol):
-    """The node's share of the overlay networks and the routing mesh. Implemented by `network`."""
+    """The node's part of the overlay networks and the routing mesh. Implemented by `network`."""
 
     async def apply(self, configuration: NetworkConfiguration) -> frozenset[str]:
         """Set up the kernel's networks, tunnels and balancers as the configuration says.
 
-        Balancers change atomically. After the call, new connections go only to endpoints in the configuration. Closed
-        connections to withdrawn endpoints are forgotten, so that a reused source port is balanced anew. Returns the ids
-        of networks that the engine refused for now: call again later. Raises `OSError` when the kernel refuses; the
-        previous configuration then stays.
+        Balancers change atomically. After the call, new connections go only to endpoints in the configuration. The
+        conntrack entries of closed connections to withdrawn endpoints are deleted, so that a reused source port is
+        balanced again. Returns the ids of networks that the engine refused for now: call again later. Raises `OSError`
+        when the kernel refuses; the previous configuration then stays.
         """
 
     async def avoid(self, node_ids: frozenset[str]) -> None:
-        """Send no new connections to tasks on these nodes, and leave them out of DNS answers.
+        """Send no new connections to tasks on these nodes, and leave them out of DNS responses.
 
         A service that has tasks only on these nodes keeps them. This holds until the next call, also when `apply` is
-        called. Established connections stay. Unanswered ones are forgotten, so that the client's next attempt is
-        balanced anew. Draining endpoints and the result of `flows` do not change. Raises `OSError` when the kernel
+        called. Established connections stay. Unreplied conntrack entries are deleted, so that the client's next attempt
+        is balanced again. Draining endpoints and the result of `flows` do not change. Raises `OSError` when the kernel
         refuses: call again then.
         """
 
     def note_idle_clients(self, clients: Mapping[str, frozenset[str]]) -> None:
         """By address of a draining task: the addresses of this node's tasks that keep idle connections to it.
 
-        After it has ended, they may ask its address again, and get another task of the service for a while.
+        After the task has stopped, they may reconnect to its address, and are redirected to another task of the service
+        for a while.
         """
 
     async def flows(self, configuration: NetworkConfiguration) -> Flows:
-        """Count the open connections through this node to draining endpoints, and forget closed ones.
+        """Count the open connections through this node to draining endpoints, and delete the entries of closed ones.
 
-        A client that may have looked up such an endpoint's own address a moment ago counts as one.
+        A client that may have recently resolved such an endpoint's own address counts as one connection.
         """
 
     def recently_resolved(self, configuration: NetworkConfiguration) -> frozenset[str]:
-        """Ids of the draining tasks whose own address a client may have looked up here a moment ago."""
+        """Ids of the draining tasks whose own address a client may have recently resolved on this node."""
 
     async def subnets(self) -> tuple[str, ...]:
         """The IPv4 subnets that the node's interfaces are on, without the cluster's networks. Raises `OSError`."""
@@ -221,7 +224,7 @@ class FailureDetector(Protocol):
 
     @property
     def dead(self) -> frozenset[str]:
-        """Ids of the nodes that seem to be dead. This can be wrong."""
+        """Ids of the nodes that are declared dead. False positives are possible."""
 
     def follow(self, configuration: GossipConfiguration) -> None:
         """Use this configuration from now on. It takes effect while `run` runs."""
@@ -230,11 +233,11 @@ class FailureDetector(Protocol):
         """Wait until `dead` may have changed since the last call. Only one caller may wait."""
 
     async def run(self) -> None:
-        """Probe other nodes, and answer them, until cancelled. Then `dead` is empty, and everything is forgotten."""
+        """Probe other nodes and respond to their probes until cancelled. Then `dead` and all other state is cleared."""
 
 
 class Connections(Protocol):
-    """Looks at the sockets in a task's network namespace. Implemented by `network`."""
+    """Inspects the sockets in a task's network namespace. Implemented by `network`."""
 
     async def accepts(self, process_id: int, port: int | None = None) -> bool:
         """Whether a server in the process's namespace listens on the TCP port; without a port, on any."""
@@ -249,25 +252,25 @@ class Connections(Protocol):
         known: Set[tuple[str, int]] = frozenset(),
         in_hand_for: float = 0.0,
     ) -> int:
-        """Count the clients' open connections to servers in the process's namespace, also those with unread answers.
+        """Count the open connections to servers in the process's namespace, including those with unread responses.
 
-        A connection does not count if its last request was answered, and nothing has happened on it for `idle_after`
-        seconds. At the `known` (address, port), an answer is enough. A request counts once it has been in hand for
+        A connection does not count if its last request got a response and it has been idle for `idle_after` seconds. At
+        a `known` (address, port), the response alone is enough. A request counts once it has been in flight for
         `in_hand_for` seconds.
         """
 
     async def hold_back(self, process_id: int) -> None:
-        """Keep servers in the process's namespace from getting any request on a connection that they have answered."""
+        """Block further requests on keep-alive connections on which the namespace's servers have already responded."""
 
     async def kept(self, process_id: int) -> frozenset[tuple[str, str]]:
-        """(own address, server's address) of connections that clients in the process's namespace keep idle."""
+        """(own address, server's address) of the idle keep-alive connections of clients in the process's namespace."""
 
 
 class Memory(Protocol):
     """The node's memory. Implemented by `executor`."""
 
     async def look(self, process_ids: Mapping[str, int]) -> MemoryUse:
-        """How much is free, and how much the processes of these tasks take. What has ended is left out.
+        """The free memory, and the usage of these tasks' processes. Processes that have exited are omitted.
 
         Raises `OSError`.
         """

@@ -21,27 +21,27 @@ _CONNECT_TIMEOUT_S = 2.0
 
 
 async def remove_from_kernel(config: Config) -> None:
-    """Remove the rules, tunnels and networks of the swarm, and end haproxy. Idempotent.
+    """Remove the rules, tunnels and networks of the swarm, and stop haproxy. Idempotent.
 
-    Raises `OSError` with what stays and why. `swarmd` must not run.
+    Raises `OSError` that says what remains and why. `swarmd` must not run.
     """
-    if _answers(config.run_directory / "api.sock"):
+    if _is_listening(config.run_directory / "api.sock"):
         raise OSError("swarmd is running: stop it first, or let the node leave with `docker swarm leave`")
     # Once `swarmd` is gone, the engine often has its usual socket again.
-    engine = next((path for path in (config.engine_socket, *config.api_sockets) if _answers(path)), None)
+    engine = next((path for path in (config.engine_socket, *config.api_sockets) if _is_listening(path)), None)
     client = EngineClient(str(engine or config.engine_socket))
     http_ingress = HttpIngress(HaproxyProcess(config.run_directory / "http"))
     try:
         await KernelDataPlane(DockerBridgeNetworks(client), http_ingress=http_ingress).remove()
     except OSError as error:
         containers = f"docker rm --force $(docker ps --all --quiet --filter label={LABEL_TASK_ID})"
-        way_out = f"Remove the tasks' containers first: {containers}" if engine else "Start the engine, and try again"
-        raise OSError(f"some networks could not be removed: {error}. {way_out}") from error
+        remedy = f"Remove the tasks' containers first: {containers}" if engine else "Start the engine, and try again"
+        raise OSError(f"some networks could not be removed: {error}. {remedy}") from error
     finally:
         await client.close()
 
 
-def _answers(path: Path) -> bool:
+def _is_listening(path: Path) -> bool:
     with socket.socket(socket.AF_UNIX) as client:
         client.settimeout(_CONNECT_TIMEOUT_S)
         try:

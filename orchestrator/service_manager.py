@@ -8,11 +8,11 @@ logger = logging.getLogger(__name__)
 
 READY = "READY=1"
 STOPPING = "STOPPING=1"
-ANSWER_DEADLINE_S = 5.0
+SYSTEMCTL_TIMEOUT_S = 5.0
 
 
-def extended(seconds: float) -> str:
-    """The state that asks for this much time from now on, whatever the unit's own timeouts are."""
+def extend_timeout(seconds: float) -> str:
+    """The notification that requests this many seconds from now, overriding the unit's timeouts."""
     return f"EXTEND_TIMEOUT_USEC={int(seconds * 1_000_000)}"
 
 
@@ -27,8 +27,8 @@ def notify(address: str, state: str) -> None:
         logger.warning("could not send %s to the service manager: %s", state, error)
 
 
-async def machine_shuts_down(address: str) -> bool:
-    """Whether the daemon was told to end because the whole machine shuts down. Without a service manager: no.
+async def is_machine_shutting_down(address: str) -> bool:
+    """Whether the daemon is being stopped by a machine shutdown. False without a service manager.
 
     systemd queues a shutdown as one transaction: it is "stopping" before it stops the first service. This holds however
     the shutdown began. The usual alternative, logind's inhibitor locks, sees only those that logind began, and other
@@ -37,18 +37,18 @@ async def machine_shuts_down(address: str) -> bool:
     if not address:
         return False
     try:
-        asking = await asyncio.create_subprocess_exec(
+        process = await asyncio.create_subprocess_exec(
             "systemctl", "is-system-running", stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE
         )
     except OSError as error:
         logger.warning("could not determine whether the machine is shutting down: %s", error)
         return False
     try:
-        async with asyncio.timeout(ANSWER_DEADLINE_S):
-            answer, _ = await asking.communicate()
+        async with asyncio.timeout(SYSTEMCTL_TIMEOUT_S):
+            output, _ = await process.communicate()
     except TimeoutError:
-        asking.kill()
-        await asking.wait()
+        process.kill()
+        await process.wait()
         logger.warning("systemd did not report whether the machine is shutting down")
         return False
-    return answer.strip() == b"stopping"
+    return output.strip() == b"stopping"

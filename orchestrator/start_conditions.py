@@ -8,26 +8,26 @@ from pathlib import Path
 
 from orchestrator.model.errors import FailedPrecondition
 
-NEEDED = {"nft": "nftables"}
+REQUIRED_COMMANDS = {"nft": "nftables"}
 """Command -> its Debian package."""
 
 
 def check_machine() -> None:
-    """Raise `FailedPrecondition` if this process cannot do its work on this machine."""
+    """Raise `FailedPrecondition` if this process is not root, or a required command is missing."""
     if os.geteuid() != 0:
         raise FailedPrecondition("swarmd must be started with root privileges")
-    for command, package in NEEDED.items():
+    for command, package in REQUIRED_COMMANDS.items():
         if shutil.which(command) is None:
             raise FailedPrecondition(f"the command {command} is missing: install the package {package}")
 
 
 def lock_state(directory: Path) -> int:
-    """Lock the state folder until the returned descriptor is closed, at the latest by the end of the process.
+    """Lock the state directory until the returned descriptor is closed or the process exits.
 
-    Raises `FailedPrecondition` if another `swarmd` has it, and `OSError`.
+    Raises `FailedPrecondition` if another `swarmd` holds the lock, and `OSError`.
     """
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    # The folder itself is locked, so that a copy of its content is the whole state and nothing else.
+    # The lock is on the directory itself, so that its content is exactly the state, with no lock file.
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -1,4 +1,4 @@
-"""The file with the daemon's compiled modules."""
+"""The bundle of the daemon's compiled modules."""
 
 import importlib
 import marshal
@@ -40,7 +40,7 @@ def test_a_module_comes_from_the_file(written: Path, source: Path) -> None:
     assert module.__file__ == str(source)
 
 
-def test_a_loader_gives_its_code_away(written: Path) -> None:
+def test_loader_releases_its_code_after_the_import(written: Path) -> None:
     use_compiled(written)
     loader = importlib.import_module(NAME).__loader__
 
@@ -48,7 +48,7 @@ def test_a_loader_gives_its_code_away(written: Path) -> None:
     assert "changed since" in loader.get_code(NAME).co_consts
 
 
-def test_what_is_not_in_the_file_is_imported_as_ever(written: Path, source: Path) -> None:
+def test_module_outside_the_bundle_is_imported_normally(written: Path, source: Path) -> None:
     source.with_name("another_example.py").write_text("VALUE = 'from its source'\n")
     use_compiled(written)
 

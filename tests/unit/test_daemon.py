@@ -1,4 +1,4 @@
-"""The daemon as a whole, outside of a swarm: what its API says about an engine that hangs, and about its own duties."""
+"""The whole daemon, outside of a swarm: how its API reports an unresponsive engine and failing background jobs."""
 
 import asyncio
 import json
@@ -27,28 +27,28 @@ def config_in(directory: Path) -> Config:
     )
 
 
-async def ask(config: Config, path: str) -> tuple[int, Any]:
+async def get(config: Config, path: str) -> tuple[int, Any]:
     async with (
         aiohttp.ClientSession(connector=aiohttp.UnixConnector(str(config.api_sockets[0]))) as client,
-        client.get(f"http://docker{path}") as answer,
+        client.get(f"http://docker{path}") as response,
     ):
-        return answer.status, await answer.json(content_type=None) if path != "/_ping" else await answer.text()
+        return response.status, await response.json(content_type=None) if path != "/_ping" else await response.text()
 
 
-def test_it_serves_without_its_engine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_daemon_serves_without_its_engine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(daemon, "ENGINE_DEADLINE_S", 0.1)
 
     async def scenario() -> None:
         config = config_in(tmp_path)
         async with serving(config):
-            assert await ask(config, "/_ping") == (200, "OK")
-            status, answer = await ask(config, "/info")
-            assert (status, answer["message"][:35]) == (503, "the node's engine is not responding")
+            assert await get(config, "/_ping") == (200, "OK")
+            status, content = await get(config, "/info")
+            assert (status, content["message"][:35]) == (503, "the node's engine is not responding")
 
     asyncio.run(scenario())
 
 
-def test_docker_info_names_what_fails(tmp_path: Path) -> None:
+def test_docker_info_reports_failing_jobs(tmp_path: Path) -> None:
     async def info(_: web.Request) -> web.Response:
         warnings = ["WARNING: No swap limit support"]
         return web.json_response({"Warnings": warnings, "ApiVersion": "1.45", "LiveRestoreEnabled": False})
@@ -62,9 +62,9 @@ def test_docker_info_names_what_fails(tmp_path: Path) -> None:
         await web.UnixSite(engine, str(config.engine_socket)).start()
         async with serving(config, failing):
             failing.note("network", OSError("no table"))
-            _, answer = await ask(config, "/info")
+            _, content = await get(config, "/info")
         await engine.cleanup()
-        assert answer["Warnings"] == [
+        assert content["Warnings"] == [
             "WARNING: No swap limit support",
             daemon.NO_LIVE_RESTORE,
             "WARNING: swarmd: network is failing and will be retried: no table",
@@ -73,12 +73,12 @@ def test_docker_info_names_what_fails(tmp_path: Path) -> None:
     asyncio.run(scenario())
 
 
-def test_sockets_handed_to_another_process_are_not_taken() -> None:
+def test_sockets_passed_to_another_process_are_ignored() -> None:
     assert from_environment({"LISTEN_FDS": "2", "LISTEN_PID": "1"}).handed_sockets == 0
 
 
 @pytest.mark.parametrize("wrong", ["1m", "-1", "7.5"])
-def test_a_wrong_shutdown_timeout_is_named(wrong: str) -> None:
+def test_invalid_shutdown_timeout_is_reported(wrong: str) -> None:
     assert from_environment({"SWARM_SHUTDOWN_TIMEOUT": "120"}).shutdown_timeout == 120.0
     with pytest.raises(InvalidArgument, match=f"SWARM_SHUTDOWN_TIMEOUT={wrong}: use a number of seconds, such as 75"):
         from_environment({"SWARM_SHUTDOWN_TIMEOUT": wrong})
@@ -93,24 +93,22 @@ def test_the_address_of_the_metrics_may_be_of_any_family(address: str, parts: tu
 
 
 @pytest.mark.parametrize("wrong", ["127.0.0.1", "[::1]", "127.0.0.1:93240"])
-def test_a_wrong_address_of_the_metrics_is_named(wrong: str) -> None:
+def test_invalid_metrics_address_is_reported(wrong: str) -> None:
     with pytest.raises(InvalidArgument, match="use an address and a port, such as"):
         from_environment({"SWARM_METRICS_ADDR": wrong})
 
 
-def test_who_waits_for_a_daemon_that_does_not_start_is_told_why(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_waiting_clients_get_the_startup_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         config = config_in(tmp_path)
         client = socket.socket(socket.AF_UNIX)
 
-        async def no_start(_: object) -> None:
+        async def failing_start(_: object) -> None:
             client.connect(str(config.api_sockets[0]))
             client.sendall(b"GET /info HTTP/1.1\r\nHost: docker\r\n\r\n")
             raise ValueError("membership.json is no JSON")
 
-        monkeypatch.setattr(SwarmNode, "start", no_start)
+        monkeypatch.setattr(SwarmNode, "start", failing_start)
         with pytest.raises(ValueError, match="no JSON"):
             async with serving(config):
                 pass

@@ -1,4 +1,4 @@
-"""What a power cut leaves: simulated by what the disk had been told of when a call returned."""
+"""Durability under power loss, simulated by recording what was synced when a call returned."""
 
 import os
 from pathlib import Path
@@ -10,7 +10,7 @@ from orchestrator.pki.key_locker import KeyLocker, new_unlock_key
 
 
 class Disk:
-    """Knows of a directory what was there when it was last synced."""
+    """Records a directory's content at its last fsync."""
 
     def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.content: dict[str, bytes] = {}
@@ -24,7 +24,7 @@ class Disk:
         monkeypatch.setattr(os, "fsync", observed)
 
 
-def test_a_file_that_was_replaced_or_removed_stays_so(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_replace_and_remove_are_durable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     disk, path = Disk(tmp_path, monkeypatch), tmp_path / "file"
     durable_files.write_atomically(path, b"old")
     durable_files.write_atomically(path, b"new")
@@ -34,7 +34,7 @@ def test_a_file_that_was_replaced_or_removed_stays_so(tmp_path: Path, monkeypatc
     assert disk.content == {}
 
 
-def test_a_draft_that_finds_no_room_is_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_temporary_file_is_removed_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(_: int) -> None:
         raise OSError("no space left on device")
 
@@ -46,7 +46,7 @@ def test_a_draft_that_finds_no_room_is_removed(tmp_path: Path, monkeypatch: pyte
     assert [(file.name, file.read_bytes()) for file in tmp_path.iterdir()] == [("file", b"old")]
 
 
-def test_no_power_cut_brings_an_old_unlock_key_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unlock_key_rotation_is_durable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     disk, path = Disk(tmp_path, monkeypatch), tmp_path / "lock"
     locker, old, new = KeyLocker(path), new_unlock_key(), new_unlock_key()
     locker.lock_with(old)

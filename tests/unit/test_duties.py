@@ -1,4 +1,4 @@
-"""Background work: a duty that fails begins again; of things run side by side the first to end decides."""
+"""Supervision of background jobs, and the helpers that wait for them."""
 
 import asyncio
 from collections.abc import Callable
@@ -29,7 +29,7 @@ async def _failure() -> None:
 
 
 class _Endless:
-    """A work that never ends, and remembers that it was cancelled."""
+    """A job that never completes, and records its cancellation."""
 
     def __init__(self) -> None:
         self.was_cancelled = False
@@ -42,7 +42,7 @@ class _Endless:
             raise
 
 
-def test_the_first_to_end_is_told_and_the_other_is_cancelled() -> None:
+def test_first_completed_job_is_returned_and_the_other_cancelled() -> None:
     async def scenario() -> None:
         endless = _Endless()
         first, second = await first_ended(_value(), endless.run())
@@ -66,7 +66,7 @@ def test_a_failure_is_left_to_the_caller() -> None:
     asyncio.run(scenario())
 
 
-def test_nothing_has_ended_in_time() -> None:
+def test_timeout_returns_no_task() -> None:
     async def scenario() -> None:
         one, other = _Endless(), _Endless()
         assert await first_ended(one.run(), other.run(), timeout_s=0.0) == (None, None)
@@ -89,9 +89,9 @@ def test_a_cancelled_caller_leaves_nothing_behind() -> None:
     asyncio.run(scenario())
 
 
-def test_a_duty_that_fails_begins_again_while_the_others_go_on(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_job_restarts_while_the_others_continue(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(duties, "FIRST_PAUSE_S", 0.001)
-    told: list[dict[str, Any]] = []
+    reported: list[dict[str, Any]] = []
     attempts: list[int] = []
 
     async def fails_twice() -> None:
@@ -100,7 +100,7 @@ def test_a_duty_that_fails_begins_again_while_the_others_go_on(monkeypatch: pyte
             raise RuntimeError("dump interrupted")
 
     async def scenario() -> None:
-        asyncio.get_running_loop().set_exception_handler(lambda _, context: told.append(context))
+        asyncio.get_running_loop().set_exception_handler(lambda _, context: reported.append(context))
         endless = _Endless()
         other = start_duty(endless.run, "other")
         await start_duty(fails_twice, "network")
@@ -110,11 +110,11 @@ def test_a_duty_that_fails_begins_again_while_the_others_go_on(monkeypatch: pyte
 
     asyncio.run(scenario())
     assert attempts == [0, 1, 2]
-    assert [context[FAILING] for context in told] == ["network", "network"]
-    assert not any(CRASHED in context for context in told)
+    assert [context[FAILING] for context in reported] == ["network", "network"]
+    assert not any(CRASHED in context for context in reported)
 
 
-def test_a_duty_is_named_until_it_is_well_for_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failing_job_is_reported_until_it_is_healthy_again(monkeypatch: pytest.MonkeyPatch) -> None:
     now = 1000.0
     monkeypatch.setattr(clock, "monotonic", lambda: now)
     failing = FailingDuties()
@@ -130,30 +130,30 @@ def test_a_duty_is_named_until_it_is_well_for_a_while(monkeypatch: pytest.Monkey
     assert failing.warnings() == []
 
 
-def test_pauses_double_up_to_the_longest_and_begin_anew_after_a_success() -> None:
-    pauses = Backoff(0.1, 0.5)
-    assert [pauses.next() for _ in range(5)] == [0.1, 0.2, 0.4, 0.5, 0.5]
-    pauses.reset()
-    assert pauses.next() == 0.1
+def test_backoff_doubles_up_to_its_maximum_and_resets() -> None:
+    backoff = Backoff(0.1, 0.5)
+    assert [backoff.next() for _ in range(5)] == [0.1, 0.2, 0.4, 0.5, 0.5]
+    backoff.reset()
+    assert backoff.next() == 0.1
 
 
-def test_a_condition_is_asked_after_each_change_until_the_time_is_over() -> None:
+def test_condition_is_checked_after_each_change_until_the_timeout() -> None:
     async def scenario() -> None:
         callbacks: list[Callable[[], None]] = []
-        asked = iter((False, False, True, False))
+        results = iter((False, False, True, False))
 
         def subscribe(callback: Callable[[], None]) -> Callable[[], None]:
             callbacks.append(callback)
             return callbacks.clear
 
-        waiting = asyncio.create_task(wait_until(asked.__next__, subscribe, 5.0))
+        waiting = asyncio.create_task(wait_until(results.__next__, subscribe, 5.0))
         for _ in range(2):
             await asyncio.sleep(1.0)
             assert not waiting.done()
             callbacks[0]()
         assert await waiting
         assert (clock.monotonic(), callbacks) == (2.0, [])
-        assert not await wait_until(asked.__next__, subscribe, 5.0)
+        assert not await wait_until(results.__next__, subscribe, 5.0)
         assert (clock.monotonic(), callbacks) == (7.0, [])
 
     virtual_time.run(scenario())

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 CHECKOUT = Path(__file__).parents[2]
-OF_A_MANAGER = ("orchestrator.manager", "orchestrator.raft", "pysyncobj")
+MANAGER_MODULES = ("orchestrator.manager", "orchestrator.raft", "pysyncobj")
 WORKER = """
 import asyncio, sys
 from pathlib import Path
@@ -37,16 +37,16 @@ def loaded(program: str, *arguments: str) -> set[str]:
 def test_a_worker_does_not_load_what_only_managers_need(tmp_path: Path) -> None:
     modules = loaded(WORKER, str(tmp_path))
     assert "orchestrator.agent.agent" in modules
-    assert modules.isdisjoint(OF_A_MANAGER)
+    assert modules.isdisjoint(MANAGER_MODULES)
 
 
-def test_the_sockets_of_a_node_are_there_before_any_library_is_loaded() -> None:
+def test_sockets_are_opened_before_any_library_is_imported() -> None:
     modules = loaded("import sys, orchestrator.api.held_sockets; print(*sys.modules)")
     assert "orchestrator.config" in modules
     assert modules.isdisjoint(["msgspec", "asyncio", "logging", "inspect"])
 
 
-def test_what_speeds_up_the_import_ends_with_it() -> None:
+def test_import_optimizations_are_undone_afterwards() -> None:
     program = """
 import gc, os
 before = dict(os.environ)

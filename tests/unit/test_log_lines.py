@@ -1,4 +1,4 @@
-"""A log line says what its message is about."""
+"""The format of log lines."""
 
 import logging
 
@@ -12,7 +12,7 @@ def line(message: str, *arguments: object, **extra: object) -> str:
     return LineFormatter().format(record)
 
 
-def test_what_was_given_as_extra_follows_the_message() -> None:
+def test_extras_follow_the_message() -> None:
     written = line("raft leadership", address="10.0.0.2", leading_term=3)
     assert written.endswith("level=INFO logger=orchestrator.raft raft leadership address=10.0.0.2 leading_term=3")
 
@@ -21,5 +21,5 @@ def test_text_with_spaces_is_quoted() -> None:
     assert line("failed", error="no such file", reason="").endswith("failed error='no such file' reason=''")
 
 
-def test_a_message_alone_stays_alone() -> None:
+def test_message_without_extras_is_unchanged() -> None:
     assert line("started %s", "now").endswith("logger=orchestrator.raft started now")

@@ -1,4 +1,4 @@
-"""Whether the machine shuts down, or only `swarmd` ends: as systemd says it."""
+"""Distinguishing a machine shutdown from a stop of `swarmd`, by querying systemd."""
 
 import asyncio
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from orchestrator import service_manager
-from orchestrator.service_manager import machine_shuts_down
+from orchestrator.service_manager import is_machine_shutting_down
 
 SOCKET = "/run/systemd/notify"
 
@@ -24,15 +24,15 @@ SOCKET = "/run/systemd/notify"
 def test_only_a_shutdown_counts(
     systemctl: str | None, expected: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(service_manager, "ANSWER_DEADLINE_S", 5.0 if expected else 1.0)
+    monkeypatch.setattr(service_manager, "SYSTEMCTL_TIMEOUT_S", 5.0 if expected else 1.0)
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin" if systemctl else str(tmp_path))
     if systemctl:
         program = tmp_path / "systemctl"
         program.write_text(f'#!/bin/sh\n[ "$*" = is-system-running ] || exit 2\n{systemctl}\n')
         program.chmod(0o755)
-    assert asyncio.run(machine_shuts_down(SOCKET)) is expected
+    assert asyncio.run(is_machine_shutting_down(SOCKET)) is expected
 
 
-def test_without_a_service_manager_nobody_is_asked(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_systemctl_is_not_run_without_a_service_manager(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(asyncio, "create_subprocess_exec", None)
-    assert asyncio.run(machine_shuts_down("")) is False
+    assert asyncio.run(is_machine_shutting_down("")) is False

@@ -1,4 +1,4 @@
-"""How the command `swarmd` starts and ends: what it prints, and what it leaves alone when it is refused."""
+"""Startup and exit of `swarmd`: its output, and that a rejected start has no side effects."""
 
 import contextlib
 import json
@@ -25,16 +25,16 @@ DEADLINE_S = 30.0
 
 
 def command(*arguments: str) -> subprocess.CompletedProcess[str]:
-    """The result of `swarmd` with arguments that end it at once."""
+    """Run `swarmd` with arguments that make it exit immediately."""
     return subprocess.run(
         [sys.executable, "-m", "orchestrator", *arguments], cwd=CHECKOUT, capture_output=True, text=True, check=False
     )
 
 
 class Swarmd:
-    """A daemon that has all its paths in a folder, so that it never sees one of this machine, and no engine there.
+    """A daemon without an engine, with all its paths in one directory, so that it never touches this machine's.
 
-    It is a copy of this process: a new one would import for a second.
+    It is forked from this process: a new interpreter would spend a second on imports.
     """
 
     def __init__(self, folder: Path, api: str, engine_deadline_s: float) -> None:
@@ -46,20 +46,20 @@ class Swarmd:
         self.kill = self._process.kill
 
     def wait(self) -> int | None:
-        """The exit code; None when it does not end."""
+        """The exit code; None if the process does not exit."""
         self._process.join(DEADLINE_S)
         return self._process.exitcode
 
     def errors(self) -> str:
-        """What it has written to standard error."""
+        """The daemon's standard error."""
         return self._errors.read_text()
 
 
 def run_daemon(folder: Path, api: str, engine_deadline_s: float, errors: Path) -> None:
-    """Be the command `swarmd`."""
+    """Run `swarmd` in this forked process."""
     with errors.open("w") as file:
         os.dup2(file.fileno(), 2)
-    sys.stderr = open(2, "w", buffering=1, closefd=False)  # noqa: SIM115 - as long as the process
+    sys.stderr = open(2, "w", buffering=1, closefd=False)  # noqa: SIM115 - open until the process exits
     logging.getLogger().handlers.clear()
     daemon.ENGINE_DEADLINE_S = engine_deadline_s
     command_line.from_environment = lambda: Config(
@@ -75,7 +75,7 @@ def run_daemon(folder: Path, api: str, engine_deadline_s: float, errors: Path) -
 
 @contextlib.contextmanager
 def swarmd(folder: Path, api: str = "api", engine_deadline_s: float = 0.1) -> Iterator[Swarmd]:
-    """One that runs in this folder until the test is over."""
+    """Run a daemon in this directory until the block ends."""
     process = Swarmd(folder, api, engine_deadline_s)
     try:
         yield process
@@ -85,10 +85,10 @@ def swarmd(folder: Path, api: str = "api", engine_deadline_s: float = 0.1) -> It
 
 
 def test_help_and_version_start_nothing() -> None:
-    helped, versioned = command("--help"), command("--version")
-    assert (helped.returncode, helped.stdout[:14], helped.stderr) == (0, "usage: swarmd ", "")
+    help_result, version_result = command("--help"), command("--version")
+    assert (help_result.returncode, help_result.stdout[:14], help_result.stderr) == (0, "usage: swarmd ", "")
     project = tomllib.loads((CHECKOUT / "pyproject.toml").read_text())["project"]
-    assert (versioned.returncode, versioned.stdout) == (0, f"swarmd version {project['version']}\n")
+    assert (version_result.returncode, version_result.stdout) == (0, f"swarmd version {project['version']}\n")
     assert __version__ == project["version"]
 
 
@@ -99,14 +99,14 @@ def test_unknown_arguments_are_refused_with_the_usage() -> None:
     assert result.stderr.endswith("swarmd: error: unrecognized arguments: --debug\n")
 
 
-def test_it_ends_at_once_without_an_engine(tmp_path: Path) -> None:
+def test_sigterm_exits_immediately_while_waiting_for_the_engine(tmp_path: Path) -> None:
     with swarmd(tmp_path, engine_deadline_s=2 * DEADLINE_S) as process:
         wait_until((tmp_path / "api").exists)
         process.terminate()
         assert process.wait() == 0
 
 
-def test_a_second_one_is_refused_before_it_touches_a_socket(tmp_path: Path) -> None:
+def test_second_daemon_is_rejected_before_it_touches_a_socket(tmp_path: Path) -> None:
     with swarmd(tmp_path):
         wait_until((tmp_path / "api").exists)
         with swarmd(tmp_path, "another") as second:
@@ -125,7 +125,7 @@ def test_a_socket_in_use_is_refused_in_one_line(tmp_path: Path) -> None:
     assert process.errors().count("\n") == 1
 
 
-def test_the_service_manager_hears_when_the_api_answers(tmp_path: Path) -> None:
+def test_service_manager_is_notified_when_the_api_is_ready(tmp_path: Path) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(tmp_path / "notify"))
         manager.settimeout(DEADLINE_S)
@@ -141,9 +141,7 @@ def test_the_service_manager_hears_when_the_api_answers(tmp_path: Path) -> None:
             assert process.wait() == 0
 
 
-def test_a_shutdown_of_the_machine_gets_the_time_that_it_may_take(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_machine_shutdown_extends_the_stop_timeout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "systemctl").write_text("#!/bin/sh\necho stopping\n")
     (tmp_path / "systemctl").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
@@ -158,7 +156,7 @@ def test_a_shutdown_of_the_machine_gets_the_time_that_it_may_take(
             assert process.wait() == 0
 
 
-def test_what_the_machine_lacks_is_named_once_and_to_who_waits(
+def test_missing_requirement_is_reported_on_stderr_and_to_waiting_clients(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
@@ -171,19 +169,19 @@ def test_what_the_machine_lacks_is_named_once_and_to_who_waits(
         monkeypatch.setattr("orchestrator.api.held_sockets._handed_sockets", lambda _: [passed])
         monkeypatch.setattr(command_line, "from_environment", lambda: Config(state_directory=tmp_path / "state"))
         assert command_line.main([]) == 1
-        said = "the command nft is missing: install the package nftables"
-        assert capsys.readouterr().err == f"swarmd: {said}\n"
+        reason = "the command nft is missing: install the package nftables"
+        assert capsys.readouterr().err == f"swarmd: {reason}\n"
         _, _, body = client.recv(4096).partition(b"\r\n\r\n")
-    assert json.loads(body) == {"message": f"swarmd failed to start: {said}"}
+    assert json.loads(body) == {"message": f"swarmd failed to start: {reason}"}
     assert not (tmp_path / "state").exists()
 
 
-def test_it_needs_root(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_root_is_required(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(start_conditions.os, "geteuid", lambda: 1000)
     with pytest.raises(start_conditions.FailedPrecondition, match="root privileges"):
         check_machine()
 
 
-def test_the_lock_ends_with_its_holder(tmp_path: Path) -> None:
+def test_lock_is_released_when_its_descriptor_is_closed(tmp_path: Path) -> None:
     os.close(lock_state(tmp_path / "state"))
     os.close(lock_state(tmp_path / "state"))
