@@ -73,7 +73,7 @@ class Elections(Struct):
         """Campaign soon if the disconnected peer was the leader."""
         replica = self.replica
         if peer_id == replica.leader_id and not replica.leads:
-            soon = replica.now + self.timing.failover_delay * replica.random()
+            soon = replica.now + self.timing.succession_delay * replica.random()
             replica.election_deadline = min(replica.election_deadline, soon)
 
     def admit(self, node: StableNode, message: Message) -> bool:
@@ -135,7 +135,7 @@ class Elections(Struct):
         elif replica.is_vote_durable and self._yields_to(node, message):
             # Give the candidate time to start its election.
             self._pre_vote_term = 0
-            replica.election_deadline = max(replica.election_deadline, replica.now + self.timing.failover_delay)
+            replica.election_deadline = max(replica.election_deadline, replica.now + self.timing.succession_delay)
             replica.send(node, {"type": PROMISE, "term": term})
 
     def _on_pre_vote_granted(self, node: StableNode, message: Message) -> None:

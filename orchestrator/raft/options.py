@@ -33,7 +33,7 @@ class RaftTiming(Struct, frozen=True):
     election_timeout_min: float = 0.85
     election_timeout_max: float = 1.6
     """A follower campaigns after a random time between these two without a message from the leader."""
-    failover_delay: float = 0.15
+    succession_delay: float = 0.15
     """When the connection to the leader breaks, a follower campaigns after a random fraction of this delay."""
     leader_fallback: float = 1.8
     """A leader steps down when no quorum has responded for this long (CheckQuorum)."""

@@ -221,7 +221,7 @@ def test_leader_disconnect_shortens_the_election_timeout() -> None:
     tested.on_disconnect("p2:1")
     assert replica.election_deadline == 101.0
     tested.on_disconnect("p1:1")
-    assert 100.0 < replica.election_deadline <= 100.0 + RaftTiming().failover_delay
+    assert 100.0 < replica.election_deadline <= 100.0 + RaftTiming().succession_delay
 
 
 def test_leadership_transfer_skips_the_pre_vote() -> None:
