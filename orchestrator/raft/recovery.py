@@ -11,8 +11,9 @@ from pathlib import Path
 from orchestrator import clock
 from orchestrator.durable_files import remove, write_atomically
 from orchestrator.raft import snapshots
+from orchestrator.raft.internals import NO_OP
 from orchestrator.raft.journal import DurableJournal, LogEntry
-from orchestrator.raft.named_sync_obj import NO_OP, is_conf_change
+from orchestrator.raft.named_sync_obj import is_conf_change
 
 FALLBACK_INCREMENT = 1_000_000
 """What `next_unused` adds if this machine's clock is behind the known value."""

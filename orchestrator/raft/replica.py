@@ -76,7 +76,7 @@ class Replica(NamedSyncObj):
             transportClass=self._make_transport,
         )
         if self.snapshots is not None:
-            self._SyncObj__serializer = self.snapshots
+            self.set_serializer(self.snapshots)
         self.transport.setOnMessageReceivedCallback(self._receive)
         self.transport.setOnNodeDisconnectedCallback(self._on_disconnect)
 
@@ -181,7 +181,7 @@ class Replica(NamedSyncObj):
         return message
 
     def _on_disconnect(self, node: StableNode) -> None:
-        self._SyncObj__onNodeDisconnected(node)
+        self._handle_disconnect(node)
         self.elections.on_disconnect(str(node.id))
 
     def _receive(self, node: StableNode, message: Message) -> None:
@@ -200,7 +200,7 @@ class Replica(NamedSyncObj):
                 message = self.transfer.receive_chunk(node, message)
         elif message["type"] == "next_node_idx":
             message = self._on_append_response(node, message)
-        self._SyncObj__onMessageReceived(node, message)
+        self._handle_message(node, message)
         if self.snapshots is not None and not self.snapshots.is_installed:
             # PySyncObj reports a snapshot as installed even if that failed.
             self.snapshots.is_installed = True
@@ -247,18 +247,18 @@ class Replica(NamedSyncObj):
         self.send(node, {**log_matching.HEARD, "has_room": False})
         return log_matching.sign_of_life(message, self.commit_index)
 
-    def _SyncObj__tryLogCompaction(self) -> None:
+    def _compact_log(self) -> None:
         """Called by PySyncObj in each tick. If a snapshot was written synchronously, finish it in the same tick.
 
         A damaged state is never snapshotted.
         """
         if self.corruption.damage and not (self.snapshots is not None and self.snapshots.is_written):
             return
-        super()._SyncObj__tryLogCompaction()
+        super()._compact_log()
         if self.snapshots is not None and self.snapshots.is_written:
-            super()._SyncObj__tryLogCompaction()
+            super()._compact_log()
 
-    def _SyncObj__doChangeCluster(self, request: Sequence[Any], reverse: bool = False) -> bool:
+    def _change_members(self, request: Sequence[Any], reverse: bool = False) -> bool:
         """Called by PySyncObj for each configuration change, when it is appended and again when it is applied.
 
         A leader never removes itself, so an entry that removes the current leader is followed by one that adds it
@@ -267,9 +267,9 @@ class Replica(NamedSyncObj):
         kind, node_id = request[0], str(request[1])
         if kind == "rem" and not reverse and node_id == self.leader_id:
             return False
-        return bool(super()._SyncObj__doChangeCluster(request, reverse))
+        return bool(super()._change_members(request, reverse))
 
-    def _SyncObj__doApplyCommand(self, command: bytes) -> Any:
+    def _apply_entry(self, command: bytes) -> Any:
         """Called by PySyncObj for each committed entry.
 
         PySyncObj applies a configuration change when it is appended, and again here. If a later entry has changed the
@@ -279,9 +279,9 @@ class Replica(NamedSyncObj):
             next_position = int(self.raftLastApplied) + 2 - self.journal[0][1]
             if is_superseded(command, self.journal[next_position:]):
                 return None
-        return super()._SyncObj__doApplyCommand(command)
+        return super()._apply_entry(command)
 
-    def _SyncObj__applyLogEntries(self) -> bool:
+    def _apply_committed(self) -> bool:
         """Called by PySyncObj after it has advanced the commit index.
 
         PySyncObj counts the leader toward the quorum immediately. Here the leader counts only when the entry is on its
@@ -298,7 +298,7 @@ class Replica(NamedSyncObj):
             # This manager has just stepped down.
             self.set_commit_index(self._committed)
         try:
-            if super()._SyncObj__applyLogEntries() and self.leads:
+            if super()._apply_committed() and self.leads:
                 self.replicate_within(COMMIT_BROADCAST_DELAY)
         except ApplyHalted:
             if self.leads:

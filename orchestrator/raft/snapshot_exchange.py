@@ -13,12 +13,12 @@ from typing import Any
 
 from msgspec import Struct
 from pysyncobj.config import SERIALIZER_STATE
-from pysyncobj.serializer import Serializer
 
 from orchestrator import clock
 from orchestrator.durable_files import write_atomically
 from orchestrator.raft import snapshots
 from orchestrator.raft.background_journal import BackgroundJournal, Job
+from orchestrator.raft.internals import SerializerInternals
 from orchestrator.raft.journal import LogEntry
 from orchestrator.raft.snapshots import Dump
 from orchestrator.raft.stable_node import StableNode
@@ -40,7 +40,7 @@ class _SnapshotWrite(Struct):
     error: Exception | None = None
 
 
-class SnapshotExchange(Serializer):  # type: ignore[misc]  # the library has no types
+class SnapshotExchange(SerializerInternals):
     def __init__(
         self, path: Path, journal: BackgroundJournal, run: Callable[[Job], None], make: MakeDump, load: LoadDump
     ) -> None:
@@ -71,12 +71,12 @@ class SnapshotExchange(Serializer):  # type: ignore[misc]  # the library has no 
 
     def is_sending(self, node: StableNode) -> bool:
         """Whether the peer has been sent some chunks of the snapshot, but not the last."""
-        return node in self._Serializer__transmissions
+        return node in self.outgoing_transfers
 
     @property
     def is_transferring(self) -> bool:
         """Whether a snapshot is being sent or received."""
-        return self._incoming is not None or bool(self._Serializer__transmissions)
+        return self._incoming is not None or bool(self.outgoing_transfers)
 
     @property
     def is_written(self) -> bool:
@@ -98,7 +98,7 @@ class SnapshotExchange(Serializer):  # type: ignore[misc]  # the library has no 
             self._retry_at = clock.monotonic() + RETRY_SECONDS
             return SERIALIZER_STATE.FAILED, writing.last_index
         # Chunks of the old snapshot do not match the new start of the log.
-        self._Serializer__transmissions: dict[StableNode, Any] = {}
+        self.outgoing_transfers.clear()
         return SERIALIZER_STATE.SUCCESS, writing.last_index
 
     def serialize(self, data: tuple[Any, LogEntry, LogEntry, Iterable[StableNode]], id_: int) -> None:

@@ -31,6 +31,7 @@ from pysyncobj.monotonic import monotonic
 from pysyncobj.tcp_connection import CONNECTION_STATE, TcpConnection
 from pysyncobj.transport import TCPTransport, Transport
 
+from orchestrator.raft.internals import replace_socket, socket_of
 from orchestrator.raft.listener import HANDSHAKE_BYTES_MAX, BoundedServer
 from orchestrator.raft.options import RaftTiming
 from orchestrator.raft.poller import EpollPoller
@@ -159,13 +160,13 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
             self._onNodeConnected(node)
             return node_id
 
-        raw = connection._TcpConnection__socket
         try:
-            tls = secure(raw, self._tls.connecting(), admit, server_side=False)
+            tls = secure(socket_of(connection), self._tls.connecting(), admit, server_side=False)
         except OSError:
             connection.disconnect()
             return
-        connection._TcpConnection__socket = self._outgoing[connection] = tls
+        replace_socket(connection, tls)
+        self._outgoing[connection] = tls
         self._sendSelfAddress(connection)
 
     def _manager_id(self, tls: ssl.SSLSocket) -> str:
@@ -203,7 +204,7 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
             self._keep_alive()
 
     def _keep_alive(self) -> None:
-        leader = self._syncObj._getLeader()
+        leader = self._syncObj.leader_node
         if leader == self._selfNode:
             return
         for node in sorted(self._nodes, key=str):
