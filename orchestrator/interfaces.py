@@ -128,7 +128,7 @@ class Engine(Protocol):
         """
 
     async def wait_healthy(self, task: Task) -> None:
-        """Wait until the container is healthy. Returns at once if it has no healthcheck.
+        """Wait until the container is healthy. Returns immediately if it has no healthcheck.
 
         Raises `TaskFailed` when it becomes unhealthy or ends, or when the healthcheck's start period and retries are
         exhausted.
@@ -140,7 +140,7 @@ class Engine(Protocol):
     async def wait_exit(self, task: Task, *, watch_health: bool = True) -> TaskStatus:
         """Wait until the container has ended: COMPLETE for exit code 0, else FAILED with the code and a message.
 
-        A container that becomes unhealthy is FAILED at once, with `still_runs`. It is stopped later, when it gets no
+        An unhealthy container is FAILED immediately, with `still_runs`. It is stopped later, when it gets no
         more requests. With `watch_health=False`, only the container's end counts. Raises `TaskFailed` when there is no
         such container, and `OSError` when the engine does not respond.
         """
