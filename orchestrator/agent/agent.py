@@ -6,7 +6,7 @@ import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 
 from orchestrator import clock
-from orchestrator.agent.agent_rules import Departure, Fence, knows_of_tasks
+from orchestrator.agent.agent_rules import Departure, Fence, runs_or_routes_to_tasks
 from orchestrator.agent.certificate_keeper import CertificateKeeper
 from orchestrator.agent.failure_follower import FailureFollower
 from orchestrator.agent.network_follower import NetworkFollower
@@ -20,8 +20,8 @@ from orchestrator.model.node import NodeDescription
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import Assignments, Heartbeat, Hello, LogFrame, LogRequest
 
-ENGINE_PAUSE_S = 1.0
-"""Before an engine that has ended is asked again."""
+ENGINE_RETRY_INTERVAL_S = 1.0
+"""Delay before reconnecting to an engine that has exited."""
 DEPARTURE_POLL_INTERVAL_S = 0.1
 
 logger = logging.getLogger(__name__)
@@ -53,7 +53,7 @@ class Agent:
         self._failure_detector = adapters.failure_detector
         self._managers = tuple(managers)
         self._fence = Fence(term)
-        self._kept_term = term
+        self._persisted_term = term
         self._remember_term = remember_term
         self._description: NodeDescription | None = None
         self._remember_managers = remember_managers
@@ -64,23 +64,23 @@ class Agent:
             adapters.memory,
             process_ids=lambda: self._worker.process_ids(),
             task=lambda task_id: self._worker.task(task_id),
-            progressed=self._session.progressed,
+            report_progress=self._session.progressed,
         )
         self._failures = FailureFollower(
-            adapters.failure_detector, adapters.data_plane, held_dead=self._leave_dead_managers
+            adapters.failure_detector, adapters.data_plane, held_dead=self._avoid_dead_managers
         )
         self._worker = Worker(
             adapters.engine,
             adapters.connections,
             adapters.files,
-            networks_carried=self._network.wait_carried,
-            data_plane_reached=self._network.wait_reached,
+            wait_networks_ready=self._network.wait_networks_ready,
+            wait_revision_applied=self._network.wait_revision_applied,
             report=self._session.report,
         )
-        self._duties: list[asyncio.Task[None]] = []
+        self._background_tasks: list[asyncio.Task[None]] = []
         self._is_shutting_down = False
-        self._told: Assignments | None = None
-        """The last assignments of the present session."""
+        self._assignments: Assignments | None = None
+        """The latest assignments of the current session."""
 
     @property
     def managers(self) -> tuple[str, ...]:
@@ -88,43 +88,43 @@ class Agent:
 
     @property
     def network_configuration(self) -> NetworkConfiguration:
-        """What the managers last told this node to carry."""
+        """The latest network configuration received from the managers."""
         return self._network.newest or NetworkConfiguration()
 
     def start(self) -> None:
-        self._duties = [
+        self._background_tasks = [
             start_duty(self._network.run, "network"),
             start_duty(self._failure_detector.run, "failure detector"),
             start_duty(self._failures.run, "failure follower"),
             start_duty(self._session.run, "session"),
-            start_duty(self._follow_description, "node description"),
-            start_duty(lambda: self._certificates.run(self._session.certified), "certificate keeper"),
+            start_duty(self._watch_description, "node description"),
+            start_duty(lambda: self._certificates.run(self._session.report_trust), "certificate keeper"),
         ]
 
     async def close(self) -> None:
-        """End the session; containers and data plane stay as they are."""
-        await end_duties(*self._duties)
+        """Close the session. Containers and the data plane keep running."""
+        await end_duties(*self._background_tasks)
         await self._worker.close()
 
     async def move_tasks_away(self, timeout: float) -> None:
-        """Let the managers move this node's tasks elsewhere: its machine shuts down.
+        """Let the managers reschedule this node's tasks before its machine shuts down.
 
-        Returns when no task is left here, and earlier when there is nothing to wait for (`Departure`).
+        Returns when the node has no task left, or earlier if waiting is pointless (`Departure`).
         """
-        self._is_shutting_down, self._told = True, None
+        self._is_shutting_down, self._assignments = True, None
         departure = Departure(clock.monotonic(), timeout)
         self._session.renew()
-        while not (end := departure.end(clock.monotonic(), self._told if self._session.connected_to else None)):
+        while not (end := departure.end(clock.monotonic(), self._assignments if self._session.connected_to else None)):
             await asyncio.sleep(DEPARTURE_POLL_INTERVAL_S)
         logger.info("machine shutdown can proceed: %s", end)
 
     async def leave(self) -> None:
-        """End the session, and every container and rule of the swarm on this node.
+        """Close the session, and remove all of the swarm's containers and rules from this node.
 
-        A network that somebody's own container uses stays, and goes when the node next belongs to a swarm.
+        A network that a standalone container uses stays, and is removed when the node next joins a swarm.
         """
-        await end_duties(*self._duties)
-        await self._worker.erase_all()
+        await end_duties(*self._background_tasks)
+        await self._worker.remove_all()
         await self._worker.close()
         try:
             await self._data_plane.remove()
@@ -132,8 +132,8 @@ class Agent:
             logger.error("could not remove all swarm networks: %s", error)
 
     async def hello(self) -> Hello:
-        """The node as it is now. With this a session begins."""
-        self._told = None
+        """Build the first message of a session, which describes the node's current state."""
+        self._assignments = None
         progress = self._network.progress
         return Hello(
             self._node_id,
@@ -159,13 +159,13 @@ class Agent:
         try:
             self._description = await self._engine.describe()
         except OSError:
-            # When the engine hangs, its containers and this node's balancers go on, so the node must stay in touch.
+            # While the engine hangs, its containers and the load balancers keep running, so the session must continue.
             if self._description is None:
                 raise
         return replace(self._description, trust=self._certificates.trust, data_path=self._data_path)
 
-    async def _follow_description(self) -> None:
-        """Tell the managers when the engine describes the node otherwise, such as after a restart with new labels."""
+    async def _watch_description(self) -> None:
+        """Reconnect to report a changed node description, such as after an engine restart with new labels."""
         while True:
             try:
                 async for description in self._engine.descriptions():
@@ -174,44 +174,44 @@ class Agent:
                         self._session.renew()
             except OSError as error:
                 logger.debug("could not get the node description from the engine: %s", error)
-            await asyncio.sleep(ENGINE_PAUSE_S)
+            await asyncio.sleep(ENGINE_RETRY_INTERVAL_S)
 
     def progress(self) -> Heartbeat:
         return self._network.progress
 
-    def _leave_dead_managers(self, node_ids: frozenset[str]) -> None:
+    def _avoid_dead_managers(self, node_ids: frozenset[str]) -> None:
         peers = self.network_configuration.peers
         self._session.avoid(frozenset(peer.address for peer in peers if peer.node_id in node_ids))
 
     async def obeys(self, term: int) -> bool:
-        """Whether to obey the leader of this term: no later one is known, not even from before a restart."""
+        """Whether to accept the leader of this term: no higher term is known, including from before a restart."""
         admits = self._fence.admits_leader(term)
-        if self._fence.term != self._kept_term:
+        if self._fence.term != self._persisted_term:
             await self._remember_term(self._fence.term)
-            self._kept_term = self._fence.term
+            self._persisted_term = self._fence.term
         if not admits:
             logger.warning("rejected assignments from a stale leader term=%s newest=%s", term, self._fence.term)
         return admits
 
     async def assigned(self, assignments: Assignments) -> None:
-        """Obey, unless something newer has come."""
-        self._told = assignments
+        """Apply the assignments, unless they are stale."""
+        self._assignments = assignments
         if not self._fence.admits(assignments):
             logger.warning("ignored assignments of revision %s", assignments.network.revision)
             return
         if assignments.managers != self._managers:
             self._managers = assignments.managers
             await self._remember_managers(assignments.managers)
-        self._certificates.heard(assignments.certified_role, assignments.role, assignments.trust)
+        self._certificates.set_desired(assignments.certified_role, assignments.role, assignments.trust)
         self._network.follow(assignments.network)
-        peers, in_use = assignments.network.peers, knows_of_tasks(assignments)
+        peers, in_use = assignments.network.peers, runs_or_routes_to_tasks(assignments)
         self._failure_detector.follow(
             GossipConfiguration(self._node_id, self._address, assignments.keyring, peers, in_use)
         )
         await self._worker.obey(assignments.tasks, (*assignments.secrets, *assignments.configs))
 
     async def logs(self, request: LogRequest) -> AsyncIterator[LogFrame]:
-        """Frames of a task's log; just the end when the task is not here."""
+        """Yield the frames of a task's log; only the end frame if the task is not on this node."""
         async for frame in self._engine.logs(request):
             yield frame
 

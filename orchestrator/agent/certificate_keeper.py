@@ -18,108 +18,111 @@ from orchestrator.pki.authority import BACKDATE
 
 logger = logging.getLogger(__name__)
 
-EARLIEST, LATEST = 0.5, 0.8
-"""Share of the validity after which it is renewed (swarmkit's CertLowerRotationRange and CertUpperRotationRange)."""
+RENEWAL_RANGE_START, RENEWAL_RANGE_END = 0.5, 0.8
+"""Fractions of the validity period between which the certificate is renewed (swarmkit's CertLowerRotationRange and
+CertUpperRotationRange)."""
 RETRY_INTERVAL_S = 1.0
 CLOCK_CHECK_INTERVAL_S = 60.0
-"""How soon a change of the machine's clock is noticed, which may end the validity or make the renewal due."""
-SPREAD_S = 0.5
+"""Interval between checks for a wall-clock change, which may invalidate the certificate or make renewal due."""
+JITTER_S = 0.5
 
 
 class HeldCertificate(Protocol):
-    """What the keeper needs of the node."""
+    """The node's certificate operations that `CertificateKeeper` uses."""
 
     @property
     def certified_role(self) -> NodeRole:
-        """The role the present certificate names."""
+        """The role in the current certificate."""
 
     @property
     def validity(self) -> tuple[float, float]:
-        """When the present certificate was issued and when it ends, seconds since the epoch."""
+        """The current certificate's issue and expiry times, in seconds since the epoch."""
 
     @property
     def trust(self) -> NodeTrust:
-        """The root that is trusted, and who vouches for the present certificate."""
+        """The trusted root CA, and the issuer of the current certificate."""
 
     async def trust_root(self, root: str) -> None:
-        """Trust this root (PEM) and no other from now on."""
+        """Replace the trusted root CA (PEM)."""
 
     async def renew(self) -> None:
-        """Get a new certificate and live by it.
+        """Request a new certificate and switch to it.
 
-        Raises `ClusterError` when no manager gave one, `OSError` when it cannot be kept or its role not be taken on.
+        Raises `ClusterError` if no manager issued one, and `OSError` if it cannot be stored or its role cannot be
+        assumed.
         """
 
     async def become_voter(self) -> None:
-        """Ask to take part in the consensus. Raises `ClusterError`."""
+        """Request to join the Raft group as a voter. Raises `ClusterError`."""
 
 
 class CertificateKeeper:
-    """One node's; `heard` may be called at any time."""
+    """Renews one node's certificate. `set_desired` may be called at any time."""
 
     def __init__(self, membership: HeldCertificate) -> None:
         self._membership = membership
-        self._wanted: NodeRole | None = None
+        self._desired_role: NodeRole | None = None
         self._role: NodeRole | None = None
         self._trust: NodeTrust | None = None
         self._changed = asyncio.Event()
 
     @property
     def trust(self) -> NodeTrust:
-        """Whom the node trusts and who vouches for it."""
+        """The node's trusted root CA and certificate issuer."""
         return self._membership.trust
 
-    def heard(self, wanted: NodeRole | None, role: NodeRole | None, trust: NodeTrust | None = None) -> None:
-        """The managers say which role the certificate is to name, which one the node has, and whom to trust."""
-        if (wanted, role, trust) != (self._wanted, self._role, self._trust):
-            self._wanted, self._role, self._trust = wanted, role, trust
+    def set_desired(self, desired_role: NodeRole | None, role: NodeRole | None, trust: NodeTrust | None = None) -> None:
+        """Record the certificate role, the node's actual role and the trust settings that the managers sent."""
+        if (desired_role, role, trust) != (self._desired_role, self._role, self._trust):
+            self._desired_role, self._role, self._trust = desired_role, role, trust
             self._changed.set()
 
-    async def run(self, certified: Callable[[NodeTrust], None] = lambda _: None) -> None:
-        """Renew when it is time or wanted, until cancelled; `certified` is told of every change."""
+    async def run(self, on_trust_change: Callable[[NodeTrust], None] = lambda _: None) -> None:
+        """Renew the certificate when due or requested, until cancelled. `on_trust_change` receives every change."""
         renew_at = self._next_renewal()
         while True:
             self._changed.clear()
             before = self._membership.trust
             try:
-                if self._is_vouched_for_by_another():
-                    await asyncio.sleep(SPREAD_S * identity.random_fraction())
-                if self._is_in_wrong_role() or self._is_vouched_for_by_another() or self._is_due(renew_at):
+                if self._has_wrong_issuer():
+                    await asyncio.sleep(JITTER_S * identity.random_fraction())
+                if self._has_wrong_role() or self._has_wrong_issuer() or self._is_due(renew_at):
                     await self._membership.renew()
                     renew_at = self._next_renewal()
-                await self._follow_root()
+                await self._update_root()
                 if self._membership.trust != before:
-                    certified(self._membership.trust)
-                if self._waits_for_vote():
+                    on_trust_change(self._membership.trust)
+                if self._must_become_voter():
                     await self._membership.become_voter()
             except (ClusterError, OSError) as error:
-                # There may be no manager, no room on the disk, or the port may be taken. The node goes on as it is.
+                # No manager may be reachable, the disk may be full, or the port may be in use. The node keeps its
+                # current state.
                 logger.warning("certificate or role not renewed yet: %s", error)
                 await asyncio.sleep(RETRY_INTERVAL_S)
                 continue
-            # Whether the node has become a voter is told with the next assignments. Until then there is nothing to do.
+            # The next assignments report whether the node has become a voter. Until then there is nothing to do.
             await wait_set(self._changed, max(min(renew_at - clock.now(), CLOCK_CHECK_INTERVAL_S), RETRY_INTERVAL_S))
 
     def _is_due(self, renew_at: float) -> bool:
         issued_at, _ = self._membership.validity
         return clock.now() >= renew_at or clock.now() < issued_at - BACKDATE
 
-    def _is_in_wrong_role(self) -> bool:
-        return self._wanted is not None and self._wanted is not self._membership.certified_role
+    def _has_wrong_role(self) -> bool:
+        return self._desired_role is not None and self._desired_role is not self._membership.certified_role
 
-    def _is_vouched_for_by_another(self) -> bool:
-        wanted = self._trust
-        return wanted is not None and wanted.issuer_public_key != self._membership.trust.issuer_public_key
+    def _has_wrong_issuer(self) -> bool:
+        desired = self._trust
+        return desired is not None and desired.issuer_public_key != self._membership.trust.issuer_public_key
 
-    async def _follow_root(self) -> None:
+    async def _update_root(self) -> None:
         if self._trust is not None and self._trust.root != self._membership.trust.root:
             await self._membership.trust_root(self._trust.root)
 
-    def _waits_for_vote(self) -> bool:
-        wanted = self._wanted is NodeRole.MANAGER and self._role is NodeRole.WORKER
-        return wanted and self._membership.certified_role is NodeRole.MANAGER
+    def _must_become_voter(self) -> bool:
+        is_promoted = self._desired_role is NodeRole.MANAGER and self._role is NodeRole.WORKER
+        return is_promoted and self._membership.certified_role is NodeRole.MANAGER
 
     def _next_renewal(self) -> float:
         issued_at, expires_at = self._membership.validity
-        share = EARLIEST + (LATEST - EARLIEST) * identity.random_fraction()
-        return issued_at + share * (expires_at - issued_at)
+        fraction = RENEWAL_RANGE_START + (RENEWAL_RANGE_END - RENEWAL_RANGE_START) * identity.random_fraction()
+        return issued_at + fraction * (expires_at - issued_at)

@@ -14,24 +14,25 @@ from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.task import Task
 from orchestrator.model.zero_loss import DEFAULT_DRAIN_IDLE_S, switches_of
 
-LOOK_INTERVAL_S = 0.5
-"""Between looks at the connections of possible clients. A look takes about a millisecond for each task."""
+SCAN_INTERVAL_S = 0.5
+"""Interval between scans of possible clients' connections. A scan takes about a millisecond per task."""
 LONG_REQUEST_S = 1.0
-"""A request that has been in hand for so long may take much longer, and others would have to wait for it."""
-TOLD_S = 1.0
-"""How long an idle moment is told: enough for a report and its answer on a busy machine."""
+"""A request in flight for this long may take much longer, and would delay other requests."""
+IDLE_REPORT_S = 1.0
+"""How long an idle moment stays reported: enough for a round trip to the managers on a busy machine."""
 _SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
 
 
 def idle_after(task: Task | None) -> float:
-    """For how many seconds a connection to the task must be silent to be idle."""
+    """Seconds of inactivity after which a connection to the task counts as idle."""
     return switches_of(task.labels).drain_idle if task else DEFAULT_DRAIN_IDLE_S
 
 
 def ingress_sockets(configuration: NetworkConfiguration, task_id: str) -> frozenset[tuple[str, int]]:
-    """(address, port) where a draining task answers only the nodes' own haproxies.
+    """The (address, port) pairs at which a draining task serves only the nodes' haproxies.
 
-    These say themselves when they have a request there (`HttpIngress.busy_tasks`), and send no other to such a task.
+    The haproxies report their own in-flight requests (`HttpIngress.busy_tasks`), and send no new request to a draining
+    task.
     """
     return frozenset(
         (task.address, target)
@@ -52,24 +53,27 @@ def reads_api(task: Task | None) -> bool:
 
 
 def possible_clients(configuration: NetworkConfiguration) -> frozenset[str]:
-    """Ids of this node's tasks that share a network with a draining one."""
-    shared = {network_id for network_id, _ in _draining(configuration)}
+    """Ids of this node's tasks that share a network with a draining task."""
+    shared_networks = {network_id for network_id, _ in _draining(configuration)}
     return frozenset(
-        client.task_id for names in configuration.names if names.network_id in shared for client in names.clients
+        client.task_id
+        for names in configuration.names
+        if names.network_id in shared_networks
+        for client in names.clients
     )
 
 
 def clients_of_draining(
-    configuration: NetworkConfiguration, kept: Iterable[tuple[str, str]], readers: Set[str]
+    configuration: NetworkConfiguration, idle_connections: Iterable[tuple[str, str]], readers: Set[str]
 ) -> Mapping[str, frozenset[str]]:
-    """By address of a draining task, the addresses of this node's tasks that may come back to it.
+    """Map each draining task's address to the addresses of local tasks that may reconnect to it.
 
-    `kept` are the (own address, server's address) of idle connections, `readers` the ids of tasks that read the API.
+    `idle_connections` has (local address, server address) pairs. `readers` has the ids of tasks that poll the API.
     """
     draining = _draining(configuration)
     addresses = {address for _, address in draining}
     found: dict[str, set[str]] = {}
-    for client_address, server in kept:
+    for client_address, server in idle_connections:
         if server in addresses:
             found.setdefault(server, set()).add(client_address)
     for names in configuration.names:
@@ -82,30 +86,28 @@ def clients_of_draining(
 
 
 def _draining(configuration: NetworkConfiguration) -> list[tuple[str, str]]:
-    """(network id, address)."""
-    return [place for service in configuration.services for task in service.draining for place in task.addresses]
+    """(network id, address) of every draining task."""
+    return [pair for service in configuration.services for task in service.draining for pair in task.addresses]
 
 
 class IdleMoments:
-    """Lets the managers hear of short moments in which a withdrawn task has only requests that came just now.
+    """Extends the brief moments in which a withdrawn task has only very recent requests, so that the managers see them.
 
-    A busy proxy sends the next request some milliseconds later, and one of them may take long. Until a report has
-    reached the managers and they have acted on it, it would be taken back, again and again. So the moment is told for a
-    while longer. No request is forgotten: before a node stops the task, it holds back later ones and waits for the
-    answers.
+    A busy proxy sends its next request milliseconds later, and any request may be slow. Each idle report would be
+    superseded before the managers could act on it, so a zero count stays reported for `IDLE_REPORT_S`. No request is
+    lost: before a node stops the task, it blocks new requests and waits for the in-flight responses.
 
-    This is only for services whose clients repeat their requests. All times are seconds of one clock that never goes
-    back.
+    This applies only to services whose clients retry their requests. All times are seconds on one monotonic clock.
     """
 
     def __init__(self) -> None:
         self._latest: dict[str, float] = {}
 
-    def count_to_tell(self, task_id: str, count: int, now: float) -> int:
-        """The number of busy connections to report, when there are `count`."""
+    def count_to_report(self, task_id: str, count: int, now: float) -> int:
+        """Return the number of busy connections to report, given the measured `count`."""
         if not count:
             self._latest[task_id] = now
-        return 0 if now - self._latest.get(task_id, -TOLD_S) < TOLD_S else count
+        return 0 if now - self._latest.get(task_id, -IDLE_REPORT_S) < IDLE_REPORT_S else count
 
-    def keep_only(self, task_ids: Set[str]) -> None:
+    def retain(self, task_ids: Set[str]) -> None:
         self._latest = {task_id: at for task_id, at in self._latest.items() if task_id in task_ids}

@@ -13,11 +13,11 @@ from orchestrator.interfaces import DataPlane, FailureDetector
 logger = logging.getLogger(__name__)
 
 RETRY_INTERVAL_S = 0.5
-"""Before the kernel is asked again after it refused."""
+"""Delay before retrying after a kernel error."""
 
 
 class FailureFollower:
-    """Hands the verdicts of one failure detector to one data plane, and to `held_dead` as they come."""
+    """Passes the failure detector's set of dead nodes to the data plane and to `held_dead` whenever it changes."""
 
     def __init__(
         self, detector: FailureDetector, data_plane: DataPlane, *, held_dead: Callable[[frozenset[str]], None]
@@ -28,11 +28,11 @@ class FailureFollower:
 
     async def run(self) -> None:
         avoided: frozenset[str] = frozenset()
-        # The data plane may still avoid nodes from an earlier run that live by now.
-        is_known = False
+        # The data plane may still exclude nodes from an earlier run that are alive by now.
+        is_synced = False
         while True:
             dead = self._detector.dead
-            if is_known and dead == avoided:
+            if is_synced and dead == avoided:
                 await self._detector.wait_changed()
                 continue
             self._held_dead(dead)
@@ -44,4 +44,4 @@ class FailureFollower:
                 continue
             if dead != avoided:
                 logger.info("nodes excluded from load balancing: %s", ", ".join(sorted(dead)) or "none")
-            avoided, is_known = dead, True
+            avoided, is_synced = dead, True

@@ -7,7 +7,7 @@ from itertools import chain
 from orchestrator import clock
 from orchestrator.agent.client_rules import (
     LONG_REQUEST_S,
-    LOOK_INTERVAL_S,
+    SCAN_INTERVAL_S,
     IdleMoments,
     clients_of_draining,
     idle_after,
@@ -25,7 +25,7 @@ from orchestrator.model.task import Task
 
 
 class NetworkFollower:
-    """Applies configurations one at a time, always the newest, and measures the flows to what was withdrawn."""
+    """Applies the newest configuration, one at a time, and counts the flows to withdrawn tasks."""
 
     def __init__(
         self,
@@ -35,51 +35,51 @@ class NetworkFollower:
         *,
         process_ids: Callable[[], Mapping[str, int]],
         task: Callable[[str], Task | None],
-        progressed: Callable[[], None],
+        report_progress: Callable[[], None],
     ) -> None:
         self._data_plane = data_plane
         self._connections = connections
         self._memory = memory
         self._process_ids = process_ids
         self._task = task
-        self._progressed = progressed
+        self._on_progress = report_progress
         self._state = NetworkProgress()
         self._idle_moments = IdleMoments()
-        self._look_at = 0.0
-        """When to look at the clients of draining tasks again."""
-        self._looked_at = frozenset[str]()
-        """The draining tasks whose clients were looked at. The first look comes before the managers hear of a task's
-        withdrawal: it may be released right after that."""
+        self._next_scan_at = 0.0
+        """When to scan the clients of draining tasks next."""
+        self._scanned = frozenset[str]()
+        """The draining tasks whose clients have been scanned. The first scan must precede the report of a task's
+        withdrawal, because the managers may release the task immediately afterwards."""
         self._memory_use: MemoryUse | None = None
-        """At the last of these looks; None while no task is draining."""
+        """Memory use at the latest scan; None while no task is draining."""
         self._wake = asyncio.Event()
-        self._carried = asyncio.Condition()
+        self._applied = asyncio.Condition()
 
     @property
     def newest(self) -> NetworkConfiguration | None:
-        """The configuration to reach; None before the managers said anything."""
+        """The desired configuration; None before the first assignments."""
         return self._state.newest
 
     @property
     def progress(self) -> Heartbeat:
-        """The revision in force, and what was measured after it took effect."""
+        """The applied revision, and the measurements taken after it took effect."""
         return replace(self._state.said, memory=self._memory_use)
 
     def follow(self, configuration: NetworkConfiguration) -> None:
-        """Make this the configuration to reach."""
+        """Set the desired configuration."""
         if self._state.follow(configuration):
             self._wake.set()
 
-    async def wait_carried(self, task: Task) -> None:
-        """Return when this node carries every network of the task; see `NetworkProgress.carries`."""
-        async with self._carried:
-            await self._carried.wait_for(lambda: self._state.carries(task))
+    async def wait_networks_ready(self, task: Task) -> None:
+        """Wait until all of the task's networks are set up on this node; see `NetworkProgress.carries`."""
+        async with self._applied:
+            await self._applied.wait_for(lambda: self._state.carries(task))
 
-    async def wait_reached(self, revision: int) -> None:
-        """Return when the kernel has that revision or a later one, and all that was heard until now."""
+    async def wait_revision_applied(self, revision: int) -> None:
+        """Wait until the kernel has at least this revision, and every configuration received so far."""
         revision = max(revision, self._state.newest.revision if self._state.newest else 0)
-        async with self._carried:
-            await self._carried.wait_for(lambda: self.progress.revision >= revision)
+        async with self._applied:
+            await self._applied.wait_for(lambda: self.progress.revision >= revision)
 
     async def run(self) -> None:
         while True:
@@ -100,42 +100,42 @@ class NetworkFollower:
         if self._state.must_apply(clock.monotonic()):
             self._state.note_refused(await self._data_plane.apply(newest), clock.monotonic())
         flows = await self._measure(newest)
-        has_news = self._state.note_measured(newest, flows, self._data_plane.recently_resolved(newest))
-        async with self._carried:
-            self._carried.notify_all()
-        if has_news:
-            self._progressed()
+        has_changed = self._state.note_measured(newest, flows, self._data_plane.recently_resolved(newest))
+        async with self._applied:
+            self._applied.notify_all()
+        if has_changed:
+            self._on_progress()
 
     async def _measure(self, configuration: NetworkConfiguration) -> Flows:
         draining = draining_in(configuration)
-        self._idle_moments.keep_only(draining)
+        self._idle_moments.retain(draining)
         if not draining:
             self._memory_use = None
             return ()
         counts = dict(await self._data_plane.flows(configuration))
         process_ids = self._process_ids()
-        sought = self._data_plane.recently_resolved(configuration)
+        resolved = self._data_plane.recently_resolved(configuration)
         for task_id, process_id in process_ids.items():
             if task_id in draining:
-                # Those that came in at this node itself are among both.
-                silence, ingress = idle_after(self._task(task_id)), ingress_sockets(configuration, task_id)
-                # What comes later is held back until the task has stopped (`task_runner`).
-                in_hand_for = 0.0 if silence else LONG_REQUEST_S
-                count = await self._connections.open_count(process_id, silence, ingress, in_hand_for)
-                if silence:
+                # Connections that entered through this node appear in both counts.
+                idle_s, ingress = idle_after(self._task(task_id)), ingress_sockets(configuration, task_id)
+                # Later requests are blocked until the task has stopped (`task_runner`).
+                min_request_age = 0.0 if idle_s else LONG_REQUEST_S
+                count = await self._connections.open_count(process_id, idle_s, ingress, min_request_age)
+                if idle_s:
                     counts[task_id] = max(counts.get(task_id, 0), count)
                 else:
-                    told = self._idle_moments.count_to_tell(task_id, count, clock.monotonic())
-                    counts[task_id] = max(told, task_id in sought)
-        if not draining <= self._looked_at or clock.monotonic() >= self._look_at:
-            await self._look_at_clients(configuration, process_ids)
-            own = {task_id: process_ids[task_id] for task_id in draining & process_ids.keys()}
-            self._memory_use = await self._memory.look(own)
-            self._looked_at = draining
+                    reported = self._idle_moments.count_to_report(task_id, count, clock.monotonic())
+                    counts[task_id] = max(reported, task_id in resolved)
+        if not draining <= self._scanned or clock.monotonic() >= self._next_scan_at:
+            await self._scan_clients(configuration, process_ids)
+            local = {task_id: process_ids[task_id] for task_id in draining & process_ids.keys()}
+            self._memory_use = await self._memory.look(local)
+            self._scanned = draining
         return tuple(sorted((task_id, count) for task_id, count in counts.items() if count))
 
-    async def _look_at_clients(self, configuration: NetworkConfiguration, process_ids: Mapping[str, int]) -> None:
-        self._look_at = clock.monotonic() + LOOK_INTERVAL_S
+    async def _scan_clients(self, configuration: NetworkConfiguration, process_ids: Mapping[str, int]) -> None:
+        self._next_scan_at = clock.monotonic() + SCAN_INTERVAL_S
         found = [
             await self._connections.kept(process_ids[task_id])
             for task_id in sorted(possible_clients(configuration) & process_ids.keys())

@@ -12,40 +12,40 @@ from orchestrator.model.session import Flows, Heartbeat
 from orchestrator.model.task import Task
 
 FLOW_POLL_INTERVAL_S = 0.1
-"""Between looks at the connections of withdrawn tasks."""
+"""Interval between counts of the connections to withdrawn tasks."""
 RETRY_INTERVAL_S = 0.5
-"""Before a configuration is tried again that the kernel refused, or a network that the engine did."""
+"""Delay before retrying a configuration that the kernel rejected, or a network that the engine rejected."""
 
 
 class NetworkProgress:
-    """The configuration to reach, the one in force, and the connections to what was withdrawn."""
+    """The desired configuration, the applied configuration, and the flows to withdrawn tasks."""
 
     def __init__(self) -> None:
         self.newest: NetworkConfiguration | None = None
-        """The configuration to reach; None before the managers said anything."""
+        """The desired configuration; None before the first assignments."""
         self._applied: NetworkConfiguration | None = None
         self._refused: frozenset[str] = frozenset()
-        """Ids of networks that the engine will not have as they should be for now."""
+        """Ids of the networks that the engine currently refuses to create or update."""
         self._retry_at = 0.0
         self._flows: Flows = ()
         self._resolved: tuple[str, ...] | None = None
         self._has_draining = False
-        """Whether the configuration in force has withdrawn tasks. A node looks ten times a second while it has."""
+        """Whether the applied configuration has withdrawn tasks. If so, the node polls flows ten times a second."""
 
     @property
     def said(self) -> Heartbeat:
-        """The revision in force and the flows measured after it took effect."""
+        """The applied revision, and the flows measured after it took effect."""
         return Heartbeat(self._applied.revision if self._applied else 0, self._flows, resolved=self._resolved)
 
     def follow(self, configuration: NetworkConfiguration) -> bool:
-        """Make this the configuration to reach; returns whether that is news."""
+        """Set the desired configuration, and return whether it changed."""
         if configuration == self.newest:
             return False
         self.newest = configuration
         return True
 
     def idle_for(self, now: float) -> float | None:
-        """For how long there is nothing to do unless something new comes; None: for ever."""
+        """Seconds until the next work is due, unless a new configuration arrives; None if no work is pending."""
         if self.newest is not self._applied:
             return 0.0
         if self._has_draining:
@@ -53,21 +53,21 @@ class NetworkProgress:
         return max(self._retry_at - now, 0.0) if self._refused else None
 
     def must_apply(self, now: float) -> bool:
-        """Whether the kernel is to be given the newest configuration, before the flows are measured."""
+        """Whether the desired configuration must be applied before the flows are measured."""
         return self.newest is not self._applied or (bool(self._refused) and self._retry_at <= now)
 
     def note_refused(self, network_ids: frozenset[str], now: float) -> None:
-        """The kernel has been given a configuration; these networks the engine refused."""
+        """Record that a configuration was applied, and which networks the engine rejected."""
         self._refused = network_ids
         self._retry_at = now + RETRY_INTERVAL_S
 
     def note_measured(
         self, configuration: NetworkConfiguration, flows: Flows, resolved: frozenset[str] | None = None
     ) -> bool:
-        """The configuration is in force, and with it there are these flows; returns whether the managers are to hear.
+        """Record the applied configuration and its flows, and return whether the managers must be notified.
 
-        Both at once: a revision is only ever reported with flows measured after it took effect. `resolved` has the ids
-        of the tasks that a recent DNS response named.
+        Both are recorded together, so a revision is only reported with flows measured after it took effect. `resolved`
+        has the ids of the tasks that a recent DNS response named.
         """
         before = self.said
         if configuration is not self._applied:
@@ -77,19 +77,19 @@ class NetworkProgress:
         return self.said != before
 
     def carries(self, task: Task) -> bool:
-        """Whether the node carries every network of the task as the managers now want it.
+        """Whether all of the task's networks are set up on this node in their desired configuration.
 
-        A node that had given a network back may get it anew with another gateway: a container that joined the old
-        bridge would keep it from ever being replaced.
+        A node that has released a network may get it again with another gateway. A container attached to the old bridge
+        would block the bridge's replacement indefinitely.
         """
         if self._applied is None or self.newest is None:
             return not task.attachments
-        as_wanted = set(self._applied.networks) & set(self.newest.networks)
-        carried = {network.network_id for network in as_wanted} - self._refused
-        return {attachment.network_id for attachment in task.attachments} <= carried
+        up_to_date = set(self._applied.networks) & set(self.newest.networks)
+        ready = {network.network_id for network in up_to_date} - self._refused
+        return {attachment.network_id for attachment in task.attachments} <= ready
 
 
 def draining_in(configuration: NetworkConfiguration) -> frozenset[str]:
-    """Ids of the withdrawn tasks whose connections are to be counted."""
+    """Ids of the withdrawn tasks whose connections must be counted."""
     drained = [service.draining for service in configuration.services if service.draining]
     return frozenset(endpoint.task_id for endpoints in drained for endpoint in endpoints)

@@ -22,7 +22,7 @@ import contextlib
 import logging
 from collections.abc import AsyncIterator, Callable
 
-from orchestrator.agent.task_rules import named
+from orchestrator.agent.task_rules import format_ports
 from orchestrator.duties import Backoff
 from orchestrator.interfaces import Connections, Engine
 from orchestrator.model.task import Task, TaskStatus
@@ -31,23 +31,23 @@ from orchestrator.model.zero_loss import ZeroLossSwitches, switches_of
 logger = logging.getLogger(__name__)
 
 POLL_INTERVAL_S = 0.05
-"""How often the listening sockets of a starting task are listed."""
+"""Interval between listings of a starting task's listening sockets."""
 UNPUBLISHED_WAIT_S = 5.0
-"""How long a task that others reach by name alone may take to listen, if no earlier one is known to have listened."""
+"""Time for a task without published ports to start listening, if no earlier task is known to have listened."""
 OTHER_PORTS_WAIT_S = 15.0
-"""How long one that listens already may take to open its other ports. Nothing may ever listen there."""
-FIRST_PORT_SHARE = 0.5
-"""How much of `swarm.readiness-timeout` a task may take to listen on a published port if no earlier task did."""
-FIRST_RANDOM_PORT = 32768
-"""From here on the kernel gives out ports at random, so the next task has others."""
-FIRST_LOOK_S, LONGEST_PAUSE_S = 1.0, 60.0
-"""When a running task that does not listen everywhere is looked at: each pause is twice as long as the one before.
+"""Time for a task that already listens to open its other ports. It may never open them."""
+FIRST_PORT_TIMEOUT_FRACTION = 0.5
+"""The fraction of `swarm.readiness-timeout` allowed for listening on a published port if no earlier task did."""
+FIRST_EPHEMERAL_PORT = 32768
+"""Start of the kernel's ephemeral port range. The next task will have different ports in this range."""
+FIRST_POLL_DELAY_S, MAX_POLL_DELAY_S = 1.0, 60.0
+"""Exponential backoff for polling a running task that does not listen on all of its ports.
 
 A poll takes about 1 ms of CPU, and a node may have a hundred workers that never listen.
 """
 
-Tell = Callable[[str, bool], None]
-"""Is told what a task waits for, and whether it is late."""
+WaitReporter = Callable[[str, bool], None]
+"""Receives the reason why a task is not ready, and whether its readiness timeout has expired."""
 
 
 class ReadinessGate:
@@ -57,60 +57,60 @@ class ReadinessGate:
         self._engine = engine
         self._connections = connections
 
-    async def wait(self, task: Task, status: TaskStatus, tell: Tell) -> tuple[int, ...] | None:
-        """Return when the task is ready; `tell` is told what it waits for when that takes long.
+    async def wait(self, task: Task, status: TaskStatus, report: WaitReporter) -> tuple[int, ...] | None:
+        """Wait until the task is ready. During a long wait, `report` receives the reason.
 
-        The status has the ports of the service's earlier tasks. Returns those on which this one accepts connections, or
-        None if they were of no concern. A healthcheck says itself how long it may take, with its start period, interval
-        and retries; then the task has failed, and `TaskFailed` is raised.
+        `status` has the ports of the service's earlier tasks. Returns the ports on which this task accepts connections,
+        or None if ports were not checked. A healthcheck defines its own timeout through its start period, interval and
+        retries; after that, `TaskFailed` is raised.
         """
         switches = switches_of(task.labels)
         if self._engine.has_healthcheck(task):
             await self._engine.wait_healthy(task)
             return None
-        if not switches.readiness or not _is_reached(task):
+        if not switches.readiness or not _is_reachable(task):
             return None
         if task.published_targets:
-            await self._wait_published(task, status, switches.readiness_timeout, tell)
+            await self._wait_published(task, status, switches.readiness_timeout, report)
         else:
             await self._wait_unpublished(task, status.process_id, switches, status.listens_on)
         return await self._connections.listening(status.process_id)
 
     async def watch(self, task: Task, process_id: int) -> AsyncIterator[tuple[int, ...]]:
-        """Yield the ports of a running task once it listens, and again with each further published one.
+        """Yield a running task's ports when it starts listening, and again for each further published port.
 
-        One with a healthcheck, too: the tasks after it may have none.
+        Tasks with a healthcheck are watched too, because later tasks may have none.
         """
         known: tuple[int, ...] = ()
         missing = set(task.published_targets)
-        pauses = Backoff(FIRST_LOOK_S, LONGEST_PAUSE_S)
-        while _is_reached(task) and (missing or not known):
-            await asyncio.sleep(pauses.next())
+        backoff = Backoff(FIRST_POLL_DELAY_S, MAX_POLL_DELAY_S)
+        while _is_reachable(task) and (missing or not known):
+            await asyncio.sleep(backoff.next())
             ports = await self._connections.listening(process_id)
             # The managers store each report, and a task may open and close other ports all the time.
             if missing.intersection(ports) or (ports and not known):
                 known, missing = ports, missing.difference(ports)
                 yield ports
 
-    async def _wait_published(self, task: Task, status: TaskStatus, timeout: float, tell: Tell) -> None:
+    async def _wait_published(self, task: Task, status: TaskStatus, timeout: float, report: WaitReporter) -> None:
         process_id, published = status.process_id, task.published_targets
         expected = [port for port in published if port not in status.unserved]
         ports, at_least = (expected, len(expected)) if expected else (published, 1)
-        short = min(OTHER_PORTS_WAIT_S, timeout)
-        if missing := await self._missing(process_id, ports, at_least, short):
-            tell(f"nothing listens on published {named(missing)} yet", False)
-            longest = timeout if expected else timeout * FIRST_PORT_SHARE
-            missing = await self._missing(process_id, ports, at_least, longest - short)
+        short_wait = min(OTHER_PORTS_WAIT_S, timeout)
+        if missing := await self._wait_ports(process_id, ports, at_least, short_wait):
+            report(f"nothing listens on published {format_ports(missing)} yet", False)
+            max_wait = timeout if expected else timeout * FIRST_PORT_TIMEOUT_FRACTION
+            missing = await self._wait_ports(process_id, ports, at_least, max_wait - short_wait)
             if missing and not expected:
                 return
             if missing:
-                what = f"published {named(missing)} accepted no connection"
-                tell(f"{what} within {timeout:g}s: still waiting for it", True)
-                await self._missing(process_id, ports, at_least, None)
-        await self._missing(process_id, published, len(published), short)
+                problem = f"published {format_ports(missing)} accepted no connection"
+                report(f"{problem} within {timeout:g}s: still waiting for it", True)
+                await self._wait_ports(process_id, ports, at_least, None)
+        await self._wait_ports(process_id, published, len(published), short_wait)
 
-    async def _missing(self, process_id: int, ports: list[int], at_least: int, limit: float | None) -> list[int]:
-        """Wait until so many of the ports accept connections. Returns those that do not when the time is over."""
+    async def _wait_ports(self, process_id: int, ports: list[int], at_least: int, limit: float | None) -> list[int]:
+        """Wait until `at_least` ports accept connections. On timeout, return the ports that do not."""
         missing = ports
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(limit):
@@ -124,23 +124,23 @@ class ReadinessGate:
     async def _wait_unpublished(
         self, task: Task, process_id: int, switches: ZeroLossSwitches, known: tuple[int, ...]
     ) -> None:
-        longest = switches.readiness_timeout
+        max_wait = switches.readiness_timeout
         try:
-            async with asyncio.timeout(longest if known else min(UNPUBLISHED_WAIT_S, longest)):
-                await self._accepts(process_id)
-            async with asyncio.timeout(min(OTHER_PORTS_WAIT_S, longest)):
+            async with asyncio.timeout(max_wait if known else min(UNPUBLISHED_WAIT_S, max_wait)):
+                await self._wait_listening(process_id)
+            async with asyncio.timeout(min(OTHER_PORTS_WAIT_S, max_wait)):
                 for port in known:
-                    if port < FIRST_RANDOM_PORT:
-                        await self._accepts(process_id, port)
+                    if port < FIRST_EPHEMERAL_PORT:
+                        await self._wait_listening(process_id, port)
         except TimeoutError:
             ports = f"ports {', '.join(map(str, known))}" if known else "no port"
             logger.info("readiness wait timed out: earlier tasks listened on %s", ports, extra={"task_id": task.id})
 
-    async def _accepts(self, process_id: int, port: int | None = None) -> None:
+    async def _wait_listening(self, process_id: int, port: int | None = None) -> None:
         while not await self._connections.accepts(process_id, port):
             await asyncio.sleep(POLL_INTERVAL_S)
 
 
-def _is_reached(task: Task) -> bool:
-    """Whether clients have a way to it, by a published port or by its name on a network."""
+def _is_reachable(task: Task) -> bool:
+    """Whether clients can reach the task, through a published port or by name on a network."""
     return bool(task.published_targets or task.spec.networks)

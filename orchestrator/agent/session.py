@@ -44,49 +44,49 @@ logger = logging.getLogger(__name__)
 
 CONNECT_DEADLINE_S = 5.0
 FIRST_BACKOFF_S = 0.05
-LONGEST_BACKOFF_S = 1.0
-"""Short, because a new leader is useless until the agents are back; swarmkit waits up to 8 s."""
+MAX_BACKOFF_S = 1.0
+"""Short, because a new leader can do nothing until the agents have reconnected; swarmkit waits up to 8 s."""
 PING_PERIOD_S = 4.0
-"""How often the connection is pinged. The answer may take half as long, so the agent leaves a leader that stands still
-within 6 s, not only after three heartbeat periods. When a leader dies, the failure detector tells sooner (`avoid`)."""
+"""WebSocket ping interval. The pong timeout is half of it, so the agent disconnects from a stalled leader within 6 s
+instead of after three heartbeat periods. The failure detector detects a dead leader sooner (`avoid`)."""
 HEARTBEAT_PERIOD_S = 5.0
-"""Until the first assignments name the cluster's own period."""
+"""The default, until the first assignments bring the cluster's heartbeat period."""
 OUTBOX_SIZE = 10_000
 LOG_STREAMS_MAX = 100
 
 
 class AgentParts(Protocol):
-    """What the session needs of the node."""
+    """The agent operations that a session uses."""
 
     async def hello(self) -> Hello:
-        """The node as it is now."""
+        """Describe the node's current state."""
 
     def progress(self) -> Heartbeat:
-        """How far the data plane is."""
+        """Return the data plane's progress."""
 
     async def obeys(self, term: int) -> bool:
-        """Whether to obey the leader of this term: no later one is known."""
+        """Whether to accept the leader of this term: no higher term is known."""
 
     async def assigned(self, assignments: Assignments) -> None:
-        """Obey."""
+        """Apply the assignments."""
 
     def logs(self, request: LogRequest) -> AsyncIterator[LogFrame]:
-        """Frames of a task's log."""
+        """Yield the frames of a task's log."""
 
     async def attached(self) -> Mapping[str, str]:
-        """Network id -> name of a container there that is no task. Raises `OSError`."""
+        """Map network ids to the name of an attached standalone container. Raises `OSError`."""
 
 
 class _Attempt(Struct, frozen=True):
-    """A manager that is asked for a session or holds one, and the timeout that ends this."""
+    """A pending or established connection to a manager, and the timeout that aborts it."""
 
     address: str
-    limit: asyncio.Timeout
+    timeout_scope: asyncio.Timeout
 
-    def give_up(self) -> None:
-        """End the attempt now; `Session.run` begins another."""
-        if not self.limit.expired():
-            self.limit.reschedule(asyncio.get_running_loop().time())
+    def abort(self) -> None:
+        """Abort the attempt; `Session.run` starts another."""
+        if not self.timeout_scope.expired():
+            self.timeout_scope.reschedule(asyncio.get_running_loop().time())
 
 
 class Session:
@@ -106,43 +106,43 @@ class Session:
         self._logs: dict[int, asyncio.Task[None]] = {}
         self._credits: dict[int, asyncio.Semaphore] = {}
         self._assembly = Assembly("", "")
-        self._looking: asyncio.Task[None] | None = None
+        self._attached_query: asyncio.Task[None] | None = None
         self._leader: str | None = None
-        self._left: str | None = None
+        self._previous_manager: str | None = None
         self.connected_to: str | None = None
-        """Address of the manager this session is with; None while there is none."""
+        """Address of the connected manager; None while disconnected."""
 
     def report(self, task_id: str, status: TaskStatus) -> None:
         """Send a task's status; without a session the next `Hello` will carry it."""
         self._send(StatusReport(((task_id, status),)))
 
     def progressed(self) -> None:
-        """Send how far the data plane is, now."""
+        """Send the data plane's progress immediately."""
         self._send(self._parts.progress())
 
-    def certified(self, trust: NodeTrust) -> None:
-        """Send whom the node trusts and who vouches for it; without a session the next `Hello` will say so."""
+    def report_trust(self, trust: NodeTrust) -> None:
+        """Send the node's root CA and certificate issuer; without a session the next `Hello` will carry them."""
         self._send(Certified(trust))
 
     def avoid(self, hosts: frozenset[str]) -> None:
-        """Keep away from managers on these hosts, whose nodes are held dead. They replace those of the last call.
+        """Avoid managers on these hosts, whose nodes are considered dead. Replaces the hosts of the previous call.
 
-        A session with such a manager is left. The manager is asked again only if another names it the leader, or if
-        there is no other. The verdict may be wrong, so a session that begins in spite of it stays.
+        A session with such a manager is closed. The manager is tried again only if another manager redirects to it, or
+        if no other exists. The failure detector may be wrong, so a session that is established later stays open.
         """
-        newly = hosts - self._avoided
+        newly_dead = hosts - self._avoided
         self._avoided = hosts
-        if self._attempt is not None and _host(self._attempt.address) in newly:
+        if self._attempt is not None and _host(self._attempt.address) in newly_dead:
             logger.info("disconnecting from the manager at %s: its node is considered dead", self._attempt.address)
-            self._attempt.give_up()
+            self._attempt.abort()
 
     def renew(self) -> None:
-        """Begin another session, whose `Hello` describes the node as it is now. Managers of all versions know that."""
+        """Reconnect, so that a new `Hello` describes the node's current state. All manager versions support this."""
         if self.connected_to is not None and self._attempt is not None:
-            self._attempt.give_up()
+            self._attempt.abort()
 
     async def run(self) -> None:
-        """Hold sessions, one after another, until cancelled."""
+        """Run sessions, reconnecting after each, until cancelled."""
         backoff = FIRST_BACKOFF_S
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_DEADLINE_S)
         async with aiohttp.ClientSession(timeout=timeout) as http:
@@ -150,37 +150,37 @@ class Session:
                 tried: dict[str, None] = {}
                 while (address := self._candidate(tried)) is not None:
                     tried[address] = None
-                    if await self._try(http, address):
+                    if await self._try_manager(http, address):
                         backoff = FIRST_BACKOFF_S
                         break
                 await asyncio.sleep(backoff)
-                backoff = min(2 * backoff, LONGEST_BACKOFF_S)
+                backoff = min(2 * backoff, MAX_BACKOFF_S)
 
     def _candidate(self, tried: Mapping[str, None]) -> str | None:
-        """Whom to ask next: first the leader, if one was named; last the manager whose session has just ended."""
+        """Pick the next manager: first the leader from a redirect, last the manager whose session just ended."""
         leader, self._leader = self._leader, None
         if leader is not None and leader not in tried:
             return leader
         managers = self._managers()
-        # A dead machine does not even refuse: each attempt at it would last until the deadline.
-        living = [address for address in managers if _host(address) not in self._avoided] or managers
-        untried = [address for address in living if address not in tried]
-        return min(untried, key=lambda address: address == self._left, default=None)
+        # A dead machine does not even refuse connections, so each attempt would last until the timeout.
+        alive = [address for address in managers if _host(address) not in self._avoided] or managers
+        untried = [address for address in alive if address not in tried]
+        return min(untried, key=lambda address: address == self._previous_manager, default=None)
 
-    async def _try(self, http: aiohttp.ClientSession, address: str) -> bool:
-        """Hold a session with this manager; returns whether there was one."""
-        was_held = False
+    async def _try_manager(self, http: aiohttp.ClientSession, address: str) -> bool:
+        """Run a session with this manager, and return whether it was established."""
+        was_established = False
         try:
-            async with asyncio.timeout(CONNECT_DEADLINE_S) as limit:
-                self._attempt = _Attempt(address, limit)
+            async with asyncio.timeout(CONNECT_DEADLINE_S) as timeout_scope:
+                self._attempt = _Attempt(address, timeout_scope)
                 async with await self._connect(http, address) as socket:
-                    limit.reschedule(None)
-                    was_held = True
-                    self._left = address
-                    await self._hold(socket, address)
-        except aiohttp.WSServerHandshakeError as refusal:
-            self._leader = refusal.headers.get(REDIRECT_HEADER) if refusal.headers else None
-            logger.debug("manager %s refused the session: %s", address, refusal.message)
+                    timeout_scope.reschedule(None)
+                    was_established = True
+                    self._previous_manager = address
+                    await self._run_session(socket, address)
+        except aiohttp.WSServerHandshakeError as rejection:
+            self._leader = rejection.headers.get(REDIRECT_HEADER) if rejection.headers else None
+            logger.debug("manager %s refused the session: %s", address, rejection.message)
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
             logger.debug("no session with %s: %s", address, error)
         except LostDifference as error:
@@ -189,7 +189,7 @@ class Session:
             logger.error("the manager at %s sent a message that this version cannot decode: %s", address, error)
         finally:
             self._attempt = None
-        return was_held
+        return was_established
 
     async def _connect(self, http: aiohttp.ClientSession, address: str) -> aiohttp.ClientWebSocketResponse:
         return await http.ws_connect(
@@ -199,37 +199,39 @@ class Session:
             max_msg_size=MAX_MANAGER_MESSAGE_BYTES,
         )
 
-    async def _hold(self, socket: aiohttp.ClientWebSocketResponse, address: str) -> None:
+    async def _run_session(self, socket: aiohttp.ClientWebSocketResponse, address: str) -> None:
         self._outbox = asyncio.Queue(OUTBOX_SIZE)
         self.connected_to = address
         hello = replace(await self._parts.hello(), takes_differences=True, level=LEVEL)
         self._assembly = Assembly(hello.node_id, hello.address)
         await socket.send_bytes(encode_message(hello))
         try:
-            for duty in await first_ended(self._post(socket), self._beat(), self._listen(socket)):
-                if duty:
-                    duty.result()
+            for finished in await first_ended(
+                self._send_loop(socket), self._heartbeat_loop(), self._receive_loop(socket)
+            ):
+                if finished:
+                    finished.result()
         finally:
             self._outbox = None
             self.connected_to = None
-            await end_duties(*self._logs.values(), *([self._looking] if self._looking else []))
-            self._looking = None
+            await end_duties(*self._logs.values(), *([self._attached_query] if self._attached_query else []))
+            self._attached_query = None
             self._logs.clear()
 
-    async def _post(self, socket: aiohttp.ClientWebSocketResponse) -> None:
+    async def _send_loop(self, socket: aiohttp.ClientWebSocketResponse) -> None:
         outbox = self._outbox
         assert outbox is not None
         while True:
             await socket.send_bytes(encode_message(await outbox.get()))
 
-    async def _beat(self) -> None:
+    async def _heartbeat_loop(self) -> None:
         while True:
             self._period_changed.clear()
             self.progressed()
             await wait_set(self._period_changed, self._period)
 
-    async def _listen(self, socket: aiohttp.ClientWebSocketResponse) -> None:
-        """Take messages until the manager is deposed, or silent for three periods: it sends once a period."""
+    async def _receive_loop(self, socket: aiohttp.ClientWebSocketResponse) -> None:
+        """Handle messages until the manager is deposed or misses three heartbeat periods; it sends once per period."""
         while True:
             received = await socket.receive(timeout=3 * self._period)
             if received.type not in (aiohttp.WSMsgType.BINARY, aiohttp.WSMsgType.TEXT):
@@ -241,7 +243,7 @@ class Session:
                 message = self._assembly.take(message)
             if isinstance(message, Assignments):
                 if message.heartbeat_period != self._period:
-                    # A heartbeat at once tells the managers from when on the new period counts.
+                    # An immediate heartbeat shows the managers when the new period starts.
                     self._period = message.heartbeat_period
                     self._period_changed.set()
                 await self._parts.assigned(message)
@@ -253,16 +255,16 @@ class Session:
             elif isinstance(message, LogCancel) and message.number in self._logs:
                 self._logs[message.number].cancel()
             elif isinstance(message, AttachedRequest):
-                self._looking = asyncio.create_task(self._look(message, self._looking))
+                self._attached_query = asyncio.create_task(self._report_attached(message, self._attached_query))
 
-    async def _look(self, request: AttachedRequest, before: asyncio.Task[None] | None) -> None:
-        """Answer, one after the other."""
-        if before is not None:
-            await before
+    async def _report_attached(self, request: AttachedRequest, previous: asyncio.Task[None] | None) -> None:
+        """Respond to the request after the previous one has been served."""
+        if previous is not None:
+            await previous
         try:
             found = await self._parts.attached()
         except OSError as error:
-            # No answer is better than a guess: the manager may remove a network by it.
+            # No response is safer than a guess, because the manager may remove a network based on it.
             logger.warning("could not get the networks' containers from the engine: %s", error)
         else:
             self._send(Attached(request.number, tuple(sorted(found.items()))))
@@ -288,7 +290,7 @@ class Session:
             outbox = self._outbox
             if outbox is None:
                 return
-            # Waiting here slows the log down, so that it does not crowd out status reports.
+            # Blocking here applies backpressure to the log, so that it does not starve status reports.
             await outbox.put(frame)
 
     def _send(self, message: AgentMessage) -> None:
@@ -299,7 +301,7 @@ class Session:
         except asyncio.QueueFull:
             logger.error("send queue is full because the manager is not reading: reconnecting")
             if self._attempt is not None:
-                self._attempt.give_up()
+                self._attempt.abort()
 
 
 def _host(address: str) -> str:

@@ -16,41 +16,41 @@ from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.model.zero_loss import switches_of
 
 WITHDRAWAL_DEADLINE_S = 20.0
-"""How long a stop waits for this node's own balancers, which the managers no longer wait for."""
-LAST_ANSWERS_S = 10.0
-"""How long a stop waits for requests that came after the managers had found the task's connections idle, at least."""
+"""How long a stop waits for this node's own load balancers, which the managers no longer wait for."""
+LAST_RESPONSES_TIMEOUT_S = 10.0
+"""The minimum timeout for requests that arrived after the managers found the task's connections idle."""
 NETWORK_DEADLINE_S = 30.0
-"""How long a task waits for this node to carry its networks before it is rejected."""
+"""How long a task waits for its networks to be set up on this node before it is rejected."""
 
 
-def named(ports: Sequence[int]) -> str:
-    """TCP ports in words."""
+def format_ports(ports: Sequence[int]) -> str:
+    """Format TCP ports for a message."""
     return f"port{'s' if len(ports) > 1 else ''} {', '.join(f'{port}/tcp' for port in ports)}"
 
 
-def _doubt(task: Task, status: TaskStatus) -> str:
-    """What to say of a running task that does not listen on all of its published ports; empty if it does."""
+def _unserved_ports_error(task: Task, status: TaskStatus) -> str:
+    """Describe the published ports on which a running task does not listen; empty if there are none."""
     if not status.unserved or not switches_of(task.labels).readiness:
         return ""
-    others = named(status.listens_on) if status.listens_on else "no port"
-    return f"nothing listens on published {named(status.unserved)}: the task listens on {others}"
+    listening = format_ports(status.listens_on) if status.listens_on else "no port"
+    return f"nothing listens on published {format_ports(status.unserved)}: the task listens on {listening}"
 
 
 class Step(StrEnum):
     """The next step of a task."""
 
     PREPARE = "prepare"
-    """Get the image, create the container."""
+    """Pull the image and create the container."""
     START = "start"
     """Start the container."""
     AWAIT_READINESS = "await readiness"
-    """Wait until it is healthy or accepts connections."""
+    """Wait until the container is healthy or accepts connections."""
     AWAIT_EXIT = "await exit"
     """Watch the running container."""
     STOP = "stop"
-    """End the container: stop signal, grace period, kill."""
+    """Stop the container: stop signal, grace period, kill."""
     REST = "rest"
-    """Nothing, until another order comes."""
+    """Do nothing until the ordered state changes."""
 
 
 _S = TaskState
@@ -66,10 +66,10 @@ TOWARDS_RUNNING: dict[TaskState, Step] = {
 
 
 def next_step(observed: TaskState, ordered: TaskState) -> Step:
-    """The step for a task observed in one state and ordered into another."""
+    """Return the step that moves a task from its observed state towards `Task.ordered_state`."""
     if observed.is_terminal:
         return Step.REST
-    # A job's task is ordered to be complete: it runs like any other, but is not stopped.
+    # A job task's desired state is COMPLETE: it runs like any other task, but is not stopped.
     if ordered > _S.COMPLETE:
         return Step.STOP
     if observed is _S.READY and ordered is _S.READY:
@@ -78,11 +78,11 @@ def next_step(observed: TaskState, ordered: TaskState) -> Step:
 
 
 def resumed_state(assigned: TaskState, container: TaskState | None) -> TaskState:
-    """The state in which an agent that has just started takes up a task.
+    """Return the state in which a restarted agent resumes a task.
 
-    `assigned` is what the managers know, `container` what the engine shows (None: there is no container). A task
-    never goes back, so the later of both counts. If the container runs but nobody has called the task running, it has
-    yet to pass the readiness gate. If there should be a container and there is none, the task has failed.
+    `assigned` is the state that the managers know, `container` the state that the engine reports (None: no container).
+    Task states only advance, so the later one wins. A running container that was never reported as running must still
+    pass the readiness gate. If the container should exist and does not, the task has failed.
     """
     if assigned.is_terminal:
         return assigned
@@ -94,71 +94,71 @@ def resumed_state(assigned: TaskState, container: TaskState | None) -> TaskState
 
 
 def first_status(task: Task, found: TaskStatus | None, now: float) -> TaskStatus:
-    """The status in which an agent takes up an assigned task; `found` is what the engine showed when it started."""
+    """Return an assigned task's initial status. `found` is what the engine reported when the agent started."""
     if task.status.state.is_terminal:
-        # It may still run: the daemon can have ended after it reported the failure and before it stopped the task.
+        # The container may still run: the daemon may have exited between reporting the failure and stopping the task.
         return replace(task.status, still_runs=found is not None and found.state is _S.RUNNING)
     state = resumed_state(task.status.state, found.state if found else None)
     known = found.listening_on(task.status.listens_on, task.status.unserved) if found else task.status
     if state is _S.FAILED and not known.state.is_terminal:
         return replace(known, state=state, message="finished", error="the container is gone", at=now)
-    # What was said of one that runs, its unserved ports, is still true.
+    # A running task's error, which lists its unserved ports, is still valid.
     return replace(known, state=state, error=task.status.error if state is _S.RUNNING else known.error)
 
 
 class Work(StrEnum):
-    """What a node does or waits for, as part of a step."""
+    """One operation or wait within a step."""
 
     AWAIT_NETWORKS = "await networks"
-    """Wait until the node carries the task's networks."""
+    """Wait until the task's networks are set up on the node."""
     GATHER = "gather"
-    """Write the task's files, pull its image: may take minutes."""
+    """Write the task's files and pull its image. This may take minutes."""
     CREATE = "create"
     """Create the container."""
     START = "start"
-    """Start it."""
+    """Start the container."""
     AWAIT_READINESS = "await readiness"
-    """Wait until it is ready, or has ended."""
+    """Wait until the container is ready or has exited."""
     AWAIT_EXIT = "await exit"
-    """Wait until it has ended or turns unhealthy."""
+    """Wait until the container exits or becomes unhealthy."""
     AWAIT_END = "await end"
-    """Wait until it has ended, healthy or not."""
+    """Wait until the container exits, regardless of its health."""
     AWAIT_WITHDRAWAL = "await withdrawal"
-    """Wait until this node's own balancers send nothing to the task any more."""
+    """Wait until this node's load balancers no longer route to the task."""
     AWAIT_ANSWERS = "await answers"
-    """Wait until no request is in hand."""
+    """Wait until no request is in flight."""
     STOP = "stop"
     """Stop the container."""
     REST = "rest"
-    """Wait for another order."""
+    """Wait until the ordered state changes."""
 
 
 class Todo(Struct, frozen=True):
-    """Work to do now."""
+    """An operation for the caller to execute."""
 
     work: Work
     limit_s: float | None = None
-    """Seconds after which the work is given up."""
+    """The operation's timeout, in seconds."""
     is_moot: Callable[[], bool] | None = None
-    """Whether the work is pointless by now: to be asked when the assignment changes. None: it is never broken off."""
+    """Whether to cancel the operation, evaluated whenever the assignment changes. None: it is never cancelled."""
 
 
 class Result(Struct, frozen=True):
-    """How the work ended."""
+    """The outcome of an operation."""
 
     status: TaskStatus | None = None
-    """What the engine then shows of the container, where the work is about that."""
+    """The container's status afterwards, for operations on the container."""
     is_moot: bool = False
     is_late: bool = False
 
 
 DONE = Result()
 Todos = Generator[Todo, Result, None]
-"""The work of one step, piece by piece. What is sent in is how the last piece ended."""
+"""Yields the operations of one step. The caller sends back the result of each."""
 
 
 class TaskLife:
-    """One task. `now` gives the time in seconds since the epoch; `report` is told every new status."""
+    """One task's state machine. `now` returns seconds since the epoch; `report` receives every new status."""
 
     def __init__(
         self, task: Task, status: TaskStatus, *, now: Callable[[], float], report: Callable[[TaskStatus], None]
@@ -169,7 +169,7 @@ class TaskLife:
         self._report = report
 
     def step(self) -> Todos:
-        """The next step. Breaking it off does no harm: the following call begins it anew."""
+        """Return the next step. It is safe to cancel: the next call restarts it."""
         if self.status.still_runs:
             return self._stop_once_released()
         step = next_step(self.status.state, self.task.ordered_state)
@@ -181,38 +181,38 @@ class TaskLife:
             return self._await_readiness()
         if step is Step.AWAIT_EXIT:
             return self._await_exit()
-        return self._stop() if step is Step.STOP else self._rest()
+        return self._stop() if step is Step.STOP else self._idle()
 
     def explain(self, reason: str, is_late: bool) -> None:
-        """Say what a task that is not ready waits for. Once it is late, its update goes no further."""
+        """Report why the task is not ready. After the readiness timeout (`is_late`), its update stops."""
         status = self.status
         late, early = replace(status, error=reason), replace(status, message=f"starting: {reason}")
-        self._put(late if is_late else early)
+        self._set_status(late if is_late else early)
 
     def note_ports(self, ports: tuple[int, ...]) -> None:
-        """Remember on which ports it accepts connections, for the tasks after it, and name those that nobody serves."""
+        """Record the task's listening ports for later tasks, and report published ports without a listener."""
         status = self.status.listening_on(ports, [port for port in self.task.published_targets if port not in ports])
-        status = replace(status, error=_doubt(self.task, status))
+        status = replace(status, error=_unserved_ports_error(self.task, status))
         if self.status.state is _S.RUNNING and status != self.status:
-            self._put(status)
+            self._set_status(status)
         self.status = status
 
     def state_after_failure(self, *, is_rejection: bool) -> TaskState:
-        """REJECTED if it never started, else FAILED: its container may run, and is to be stopped before `fail`."""
+        """REJECTED if the task never started, else FAILED. Stop a FAILED task's container before calling `fail`."""
         return _S.REJECTED if is_rejection or self.status.state < _S.STARTING else _S.FAILED
 
     def fail(self, state: TaskState, error: str) -> None:
-        """The task is over, as `state_after_failure` says."""
+        """Move the task to the terminal state that `state_after_failure` returned."""
         self.status = replace(self.status, error=error, still_runs=False)
         self._observe(state, "preparing" if state is _S.REJECTED else "starting")
 
     def _prepare(self) -> Todos:
         self._observe(_S.PREPARING, "preparing")
-        # All that takes long is broken off when the task is to stop: the one that follows it waits for that.
-        carried = yield Todo(Work.AWAIT_NETWORKS, NETWORK_DEADLINE_S, self._is_to_stop)
-        if carried.is_late:
+        # Slow operations are cancelled when the task must stop, because its replacement waits for that.
+        networks = yield Todo(Work.AWAIT_NETWORKS, NETWORK_DEADLINE_S, self._must_stop)
+        if networks.is_late:
             self.fail(_S.REJECTED, f"the task's networks are not ready on the node after {NETWORK_DEADLINE_S:g}s")
-        if carried.is_late or carried.is_moot or (yield Todo(Work.GATHER, is_moot=self._is_to_stop)).is_moot:
+        if networks.is_late or networks.is_moot or (yield Todo(Work.GATHER, is_moot=self._must_stop)).is_moot:
             return
         created = (yield Todo(Work.CREATE)).status
         self.status = replace(self.status, container_id=created.container_id if created else "")
@@ -222,62 +222,68 @@ class TaskLife:
         self._observe(_S.STARTING, "starting")
         started = (yield Todo(Work.START)).status or self.status
         started = started.listening_on(self.status.listens_on, self.status.unserved)
-        self._put(replace(started, state=_S.STARTING, message="starting", at=self._now()))
+        self._set_status(replace(started, state=_S.STARTING, message="starting", at=self._now()))
 
     def _await_readiness(self) -> Todos:
-        result = yield Todo(Work.AWAIT_READINESS, is_moot=self._is_to_stop)
+        result = yield Todo(Work.AWAIT_READINESS, is_moot=self._must_stop)
         if result.status is not None:
-            self._end(result.status)
+            self._record_exit(result.status)
         elif not result.is_moot:
             self._observe(_S.RUNNING, "started")
 
     def _await_exit(self) -> Todos:
-        result = yield Todo(Work.AWAIT_EXIT, is_moot=self._is_to_stop)
+        result = yield Todo(Work.AWAIT_EXIT, is_moot=self._must_stop)
         if result.status is not None:
-            self._end(result.status)
+            self._record_exit(result.status)
 
     def _stop(self) -> Todos:
-        yield from self._stop_unbalanced()
+        yield from self._drain_and_stop()
         self._observe(_S.SHUTDOWN, "shutdown")
 
     def _stop_once_released(self) -> Todos:
-        """Stop a task that failed by its health: it still answers, and so is drained like one stopped by plan."""
+        """Stop a task that failed its healthcheck. It may still serve requests, so it is drained like any other."""
         timeout_s = WITHDRAWAL_DEADLINE_S + switches_of(self.task.labels).drain_timeout
         yield Todo(Work.AWAIT_END, timeout_s, self._is_released)
-        yield from self._stop_unbalanced()
-        self._put(replace(self.status.without_published_ports, still_runs=False, process_id=0))
+        yield from self._drain_and_stop()
+        self._set_status(replace(self.status.without_published_ports, still_runs=False, process_id=0))
 
-    def _stop_unbalanced(self) -> Todos:
-        """The last step of a withdrawal: `control/withdrawal.py` has those before it."""
-        # After a time without managers, one message may bring both the stop and the change for this node's balancers.
+    def _drain_and_stop(self) -> Todos:
+        """Run the last step of a withdrawal; `control/withdrawal.py` has the earlier steps."""
+        # After a manager outage, one message may bring both the stop and the change to this node's load balancers.
         yield Todo(Work.AWAIT_WITHDRAWAL, WITHDRAWAL_DEADLINE_S)
-        # A client with an idle connection may have sent a request since. What is cut off on purpose is not waited for.
+        # An idle connection may have received a request in the meantime. A deliberate cut-off skips this wait.
         switches = switches_of(self.task.labels)
         if self.status.process_id and not self.task.cut_off and switches.drain:
-            # The managers have not waited for the latest requests of clients that repeat theirs (`network_follower`).
-            timeout_s = max(LAST_ANSWERS_S, switches.drain_timeout) if switches.repeats_requests else LAST_ANSWERS_S
+            # If clients retry, the managers have not waited for the most recent requests (`network_follower`).
+            timeout_s = (
+                max(LAST_RESPONSES_TIMEOUT_S, switches.drain_timeout)
+                if switches.repeats_requests
+                else LAST_RESPONSES_TIMEOUT_S
+            )
             yield Todo(Work.AWAIT_ANSWERS, timeout_s)
         yield Todo(Work.STOP)
 
-    def _rest(self) -> Todos:
+    def _idle(self) -> Todos:
         state = self.status.state
         yield Todo(Work.REST, is_moot=lambda: next_step(state, self.task.ordered_state) is not Step.REST)
 
-    def _is_to_stop(self) -> bool:
+    def _must_stop(self) -> bool:
         return next_step(self.status.state, self.task.ordered_state) is Step.STOP
 
     def _is_released(self) -> bool:
         return self.task.is_released
 
-    def _end(self, ending: TaskStatus) -> None:
-        self.status = replace(self.status, error=ending.error, exit_code=ending.exit_code, still_runs=ending.still_runs)
-        if not ending.still_runs:
+    def _record_exit(self, exit_status: TaskStatus) -> None:
+        self.status = replace(
+            self.status, error=exit_status.error, exit_code=exit_status.exit_code, still_runs=exit_status.still_runs
+        )
+        if not exit_status.still_runs:
             self.status = replace(self.status.without_published_ports, process_id=0)
-        self._observe(ending.state, ending.message)
+        self._observe(exit_status.state, exit_status.message)
 
     def _observe(self, state: TaskState, message: str) -> None:
-        self._put(replace(self.status, state=state, message=message, at=self._now()))
+        self._set_status(replace(self.status, state=state, message=message, at=self._now()))
 
-    def _put(self, status: TaskStatus) -> None:
+    def _set_status(self, status: TaskStatus) -> None:
         self.status = status
         self._report(status)

@@ -17,101 +17,101 @@ from orchestrator.model.zero_loss import switches_of
 
 logger = logging.getLogger(__name__)
 
-FIRST_RETRY_S, LONGEST_RETRY_S = 0.1, 5.0
-ANSWERS_POLL_INTERVAL_S = 0.02
+FIRST_RETRY_S, MAX_RETRY_S = 0.1, 5.0
+IN_FLIGHT_POLL_INTERVAL_S = 0.02
 
 
 class TaskEnvironment(Struct, frozen=True):
-    """What the node has for its tasks."""
+    """The node's facilities that a task runner uses."""
 
     engine: Engine
     files: TaskFiles
     connections: Connections
     readiness: ReadinessGate
     payloads: Callable[[], Mapping[str, FilePayload]]
-    """Content by id of the secrets and configs that the last assignments brought."""
-    networks_carried: Callable[[Task], Coroutine[Any, Any, None]]
-    data_plane_reached: Callable[[int], Coroutine[Any, Any, None]]
+    """Contents of the secrets and configs in the latest assignments, by id."""
+    wait_networks_ready: Callable[[Task], Coroutine[Any, Any, None]]
+    wait_revision_applied: Callable[[int], Coroutine[Any, Any, None]]
 
 
 class TaskRunner:
-    """Runs one task. `run` ends only when cancelled, and `erase` comes after it; `reconsider` may come at any time."""
+    """Runs one task. `run` ends only when cancelled; call `remove` after that. `notify_updated` is safe at any time."""
 
     def __init__(self, life: TaskLife, node: TaskEnvironment) -> None:
         self._life = life
         self._node = node
-        self._assigned_anew = asyncio.Event()
-        self._works: dict[Work, Callable[[], Coroutine[Any, Any, TaskStatus | None]]] = {
-            Work.AWAIT_NETWORKS: lambda: self._node.networks_carried(self._task),
-            Work.GATHER: self._gather,
+        self._updated = asyncio.Event()
+        self._handlers: dict[Work, Callable[[], Coroutine[Any, Any, TaskStatus | None]]] = {
+            Work.AWAIT_NETWORKS: lambda: self._node.wait_networks_ready(self._task),
+            Work.GATHER: self._fetch,
             Work.CREATE: self._create,
             Work.START: lambda: self._node.engine.start(self._task),
             Work.AWAIT_READINESS: self._await_readiness,
             Work.AWAIT_EXIT: self._await_exit,
             Work.AWAIT_END: lambda: self._node.engine.wait_exit(self._task, watch_health=False),
-            Work.AWAIT_WITHDRAWAL: lambda: self._node.data_plane_reached(self._task.withdrawn_revision),
-            Work.AWAIT_ANSWERS: self._await_answers,
+            Work.AWAIT_WITHDRAWAL: lambda: self._node.wait_revision_applied(self._task.withdrawn_revision),
+            Work.AWAIT_ANSWERS: self._await_responses,
             Work.STOP: lambda: self._node.engine.stop(self._task),
-            Work.REST: _rest,
+            Work.REST: _wait_forever,
         }
 
     @property
     def _task(self) -> Task:
         return self._life.task
 
-    def reconsider(self) -> None:
-        """The assignment is another: what is under way may be pointless."""
-        self._assigned_anew.set()
+    def notify_updated(self) -> None:
+        """Signal that the assignment changed, which may cancel the current operation."""
+        self._updated.set()
 
     async def run(self) -> None:
-        backoff = Backoff(FIRST_RETRY_S, LONGEST_RETRY_S)
+        backoff = Backoff(FIRST_RETRY_S, MAX_RETRY_S)
         while True:
             try:
-                await self._follow(self._life.step())
+                await self._run_step(self._life.step())
             except TaskFailed as failure:
                 await self._fail(failure)
             except OSError as error:
-                # What the engine cannot say or do now it may in a moment; until then nothing is known of the task.
+                # Engine errors may be transient. Until the engine responds, the task's state is unknown.
                 logger.warning("the engine is not responding task=%s error=%s", self._task.id, error)
                 await asyncio.sleep(backoff.next())
                 continue
             except Exception as bug:
-                # One task's surprise must not end the node's other tasks.
+                # An unexpected error in one task must not affect the node's other tasks.
                 logger.exception("unexpected task failure task=%s", self._task.id)
                 await self._fail(TaskFailed(f"internal error: {bug}"))
             backoff.reset()
 
-    async def erase(self) -> None:
-        """End the container however it stands and remove it. Call after `run` was cancelled."""
+    async def remove(self) -> None:
+        """Stop and remove the container, whatever its state. Call this after `run` was cancelled."""
         await self._node.engine.stop(self._task)
         self._node.files.erase(self._task.id)
         await self._node.engine.remove(self._task)
 
-    async def _follow(self, todos: Todos) -> None:
+    async def _run_step(self, todos: Todos) -> None:
         try:
             todo = next(todos)
             while True:
-                todo = todos.send(await self._do(todo))
+                todo = todos.send(await self._execute(todo))
         except StopIteration:
             return
 
-    async def _do(self, todo: Todo) -> Result:
-        work = self._works[todo.work]
+    async def _execute(self, todo: Todo) -> Result:
+        work = self._handlers[todo.work]
         if todo.is_moot is None and todo.limit_s is None:
             return Result(await work())
-        done, moot = await first_ended(work(), self._until_moot(todo), timeout_s=todo.limit_s)
+        done, obsolete = await first_ended(work(), self._wait_obsolete(todo), timeout_s=todo.limit_s)
         if done:
             return Result(done.result())
-        if not moot:
+        if not obsolete:
             logger.warning("timed out after %gs task=%s work=%s", todo.limit_s, self._task.id, todo.work)
-        return Result(is_moot=moot is not None, is_late=moot is None)
+        return Result(is_moot=obsolete is not None, is_late=obsolete is None)
 
-    async def _until_moot(self, todo: Todo) -> None:
+    async def _wait_obsolete(self, todo: Todo) -> None:
         while todo.is_moot is None or not todo.is_moot():
-            self._assigned_anew.clear()
-            await self._assigned_anew.wait()
+            self._updated.clear()
+            await self._updated.wait()
 
-    async def _gather(self) -> None:
+    async def _fetch(self) -> None:
         self._node.files.write(self._task, self._node.payloads())
         await self._node.engine.pull(self._task)
 
@@ -130,31 +130,31 @@ class TaskRunner:
         return None
 
     async def _await_ready(self) -> None:
-        ports = await self._node.readiness.wait(self._task, self._life.status, self._explain_wait)
+        ports = await self._node.readiness.wait(self._task, self._life.status, self._report_wait)
         if ports is not None:
             self._life.note_ports(ports)
 
     async def _await_exit(self) -> TaskStatus:
-        watching = asyncio.create_task(self._watch_ports())
+        watcher = asyncio.create_task(self._watch_ports())
         try:
             return await self._node.engine.wait_exit(self._task)
         finally:
-            await end_duties(watching)
+            await end_duties(watcher)
 
     async def _watch_ports(self) -> None:
         async for ports in self._node.readiness.watch(self._task, self._life.status.process_id):
             self._life.note_ports(ports)
 
-    async def _await_answers(self) -> None:
+    async def _await_responses(self) -> None:
         process_id = self._life.status.process_id
-        holds_back = switches_of(self._task.labels).repeats_requests
+        must_block = switches_of(self._task.labels).repeats_requests
         while await self._node.connections.open_count(process_id, idle_after=0.0):
-            if holds_back:
+            if must_block:
                 await self._node.connections.hold_back(process_id)
-                holds_back = False
-            await asyncio.sleep(ANSWERS_POLL_INTERVAL_S)
+                must_block = False
+            await asyncio.sleep(IN_FLIGHT_POLL_INTERVAL_S)
 
-    def _explain_wait(self, reason: str, is_late: bool) -> None:
+    def _report_wait(self, reason: str, is_late: bool) -> None:
         logger.warning("a task is not ready task=%s reason=%s", self._task.id, reason)
         self._life.explain(reason, is_late)
 
@@ -169,5 +169,5 @@ class TaskRunner:
         self._life.fail(state, str(failure))
 
 
-async def _rest() -> None:
+async def _wait_forever() -> None:
     await asyncio.Event().wait()

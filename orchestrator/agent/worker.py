@@ -20,12 +20,12 @@ from orchestrator.model.task import Task, TaskStatus
 
 logger = logging.getLogger(__name__)
 
-FIRST_RETRY_S, LONGEST_RETRY_S = 0.1, 10.0
-ERASURE_ATTEMPTS = 60
+FIRST_RETRY_S, MAX_RETRY_S = 0.1, 10.0
+REMOVAL_ATTEMPTS = 60
 
 
 class Worker:
-    """Keeps the node's containers as the last assignments say."""
+    """Reconciles the node's containers with the latest assignments."""
 
     def __init__(
         self,
@@ -33,8 +33,8 @@ class Worker:
         connections: Connections,
         files: TaskFiles,
         *,
-        networks_carried: Callable[[Task], Coroutine[Any, Any, None]],
-        data_plane_reached: Callable[[int], Coroutine[Any, Any, None]],
+        wait_networks_ready: Callable[[Task], Coroutine[Any, Any, None]],
+        wait_revision_applied: Callable[[int], Coroutine[Any, Any, None]],
         report: Callable[[str, TaskStatus], None],
     ) -> None:
         self._engine = engine
@@ -46,22 +46,22 @@ class Worker:
             connections,
             ReadinessGate(engine, connections),
             lambda: self._payloads,
-            networks_carried,
-            data_plane_reached,
+            wait_networks_ready,
+            wait_revision_applied,
         )
         self._report = report
-        self._table = TaskTable(clock.now, self._note_status)
+        self._table = TaskTable(clock.now, self._on_status)
         self._runners: dict[str, TaskRunner] = {}
         self._running: dict[str, asyncio.Task[None]] = {}
-        self._erasing: dict[str, asyncio.Task[None]] = {}
+        self._removals: dict[str, asyncio.Task[None]] = {}
 
     @property
     def statuses(self) -> tuple[tuple[str, TaskStatus], ...]:
-        """(task id, status) of every task under way or at rest."""
+        """(task id, status) of every assigned task."""
         return self._table.statuses
 
     def process_ids(self) -> Mapping[str, int]:
-        """Process id by task id of tasks whose container runs."""
+        """Map the ids of tasks with a running container to their process ids."""
         return {
             task_id: status.process_id
             for task_id, status in self._table.statuses
@@ -69,96 +69,96 @@ class Worker:
         }
 
     def task(self, task_id: str) -> Task | None:
-        """The assignment, if the task is one of ours."""
+        """Return the task if it is assigned to this node."""
         life = self._table.lives.get(task_id)
         return life.task if life else None
 
     async def obey(self, tasks: Sequence[Task], files: Sequence[FilePayload] = ()) -> None:
-        """Make these the node's tasks: all of them, and no others. `files` are for those yet to be started."""
+        """Replace the node's set of tasks. `files` has the secrets and configs of tasks that have yet to start."""
         self._payloads = {file.object_id: file for file in files}
         if not self._table.has_resumed:
-            self._erase_strangers(self._table.resume(dict(await self._engine.tasks()), [task.id for task in tasks]))
-            self._erase_left_files(tasks)
+            self._remove_orphans(self._table.resume(dict(await self._engine.tasks()), [task.id for task in tasks]))
+            self._remove_orphaned_files(tasks)
         changes = self._table.obey(tasks)
         for life in changes.ended:
-            self._erase(life.task.id)
+            self._remove(life.task.id)
         for runner in self._runners.values():
-            runner.reconsider()
+            runner.notify_updated()
         for life in changes.begun:
             self._start(life)
 
     async def close(self) -> None:
-        """Stop tending the tasks; their containers run on."""
-        await end_duties(*self._running.values(), *self._erasing.values())
+        """Stop managing the tasks. Their containers keep running."""
+        await end_duties(*self._running.values(), *self._removals.values())
         self._running.clear()
         self._runners.clear()
 
-    async def erase_all(self) -> None:
-        """End and erase every task: the node leaves the swarm."""
+    async def remove_all(self) -> None:
+        """Stop and remove every task, because the node is leaving the swarm."""
         for life in self._table.obey(()).ended:
-            self._erase(life.task.id)
-        await asyncio.gather(*self._erasing.values(), return_exceptions=True)
+            self._remove(life.task.id)
+        await asyncio.gather(*self._removals.values(), return_exceptions=True)
 
     def _start(self, life: TaskLife) -> None:
         runner = TaskRunner(life, self._environment)
         self._runners[life.task.id] = runner
         self._running[life.task.id] = start_duty(runner.run, f"task {life.task.id}")
 
-    def _note_status(self, task_id: str, status: TaskStatus) -> None:
+    def _on_status(self, task_id: str, status: TaskStatus) -> None:
         if status.state.is_terminal:
             self._files.erase(task_id)
         self._report(task_id, status)
 
-    def _erase(self, task_id: str) -> None:
+    def _remove(self, task_id: str) -> None:
         runner = self._runners.pop(task_id)
         running = self._running.pop(task_id)
 
-        async def erase() -> None:
+        async def remove() -> None:
             running.cancel()
             await asyncio.gather(running, return_exceptions=True)
-            await self._until_done(runner.erase, task_id)
+            await self._retry_removal(runner.remove, task_id)
 
-        self._track_erasure(task_id, erase)
+        self._track_removal(task_id, remove)
 
-    def _erase_strangers(self, task_ids: Sequence[str]) -> None:
+    def _remove_orphans(self, task_ids: Sequence[str]) -> None:
         for task_id in task_ids:
             logger.info("removing a task that is no longer assigned task=%s", task_id)
-            self._track_erasure(task_id, partial(self._erase_stranger, task_id))
+            self._track_removal(task_id, partial(self._remove_orphan, task_id))
 
-    def _erase_left_files(self, tasks: Sequence[Task]) -> None:
+    def _remove_orphaned_files(self, tasks: Sequence[Task]) -> None:
         live = {task.id for task in tasks if not task.status.state.is_terminal}
         for task_id in self._files.task_ids():
             if task_id not in live:
                 self._files.erase(task_id)
 
-    async def _erase_stranger(self, task_id: str) -> None:
-        # Nothing but the id is known any more, and the engine finds the container by that.
-        stranger = Task(task_id, "", "", 0, TaskSpec(ContainerSpec("")), 0)
+    async def _remove_orphan(self, task_id: str) -> None:
+        # Only the task's id is known, which is enough for the engine to find the container.
+        orphan = Task(task_id, "", "", 0, TaskSpec(ContainerSpec("")), 0)
 
-        async def erase() -> None:
-            await self._engine.stop(stranger)
-            await self._engine.remove(stranger)
+        async def remove() -> None:
+            await self._engine.stop(orphan)
+            await self._engine.remove(orphan)
 
-        await self._until_done(erase, task_id)
+        await self._retry_removal(remove, task_id)
 
-    async def _until_done(self, erase: Callable[[], Coroutine[Any, Any, None]], task_id: str) -> None:
-        backoff = Backoff(FIRST_RETRY_S, LONGEST_RETRY_S)
-        for _ in range(ERASURE_ATTEMPTS):
+    async def _retry_removal(self, remove: Callable[[], Coroutine[Any, Any, None]], task_id: str) -> None:
+        backoff = Backoff(FIRST_RETRY_S, MAX_RETRY_S)
+        for _ in range(REMOVAL_ATTEMPTS):
             try:
-                await erase()
+                await remove()
             except OSError as error:
                 logger.warning("could not remove a container yet task=%s error=%s", task_id, error)
                 await asyncio.sleep(backoff.next())
             else:
                 return
-        # Its label says that it is ours, so the daemon finds it at its next start and tries again.
+        # The container has a task label, so the daemon finds it at its next start and tries again.
         logger.error("gave up removing a container task=%s", task_id)
 
-    def _track_erasure(self, task_id: str, erasure: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        future = start_duty(erasure, f"removal of task {task_id}")
-        self._erasing[task_id] = future
-        future.add_done_callback(lambda _: self._forget_erasure(task_id))
+    def _track_removal(self, task_id: str, removal: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        future = start_duty(removal, f"removal of task {task_id}")
+        self._removals[task_id] = future
+        future.add_done_callback(lambda _: self._forget_removal(task_id))
 
-    def _forget_erasure(self, task_id: str) -> None:
-        self._erasing.pop(task_id, None)
+    def _forget_removal(self, task_id: str) -> None:
+        self._removals.pop(task_id, None)
         self._table.forget(task_id)

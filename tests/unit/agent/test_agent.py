@@ -1,4 +1,4 @@
-"""What a node says of itself reaches the managers when it changes, and costs nothing while it does not."""
+"""The agent reports its node description to the managers only when it changes."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -16,12 +16,12 @@ NEW = replace(OLD, engine_labels=(("disk", "new"),))
 
 
 class Engine(FakeEngine):
-    """An engine that is started again twice, the second time with new labels."""
+    """An engine that restarts twice, the second time with new labels."""
 
     def __init__(self) -> None:
         super().__init__()
         self.starts = iter((OLD, None, OLD, NEW))
-        self.all_told = asyncio.Event()
+        self.all_yielded = asyncio.Event()
 
     async def describe(self) -> NodeDescription:
         return OLD
@@ -29,15 +29,15 @@ class Engine(FakeEngine):
     async def descriptions(self) -> AsyncIterator[NodeDescription]:
         description = next(self.starts, NEW)
         if description is None:
-            raise OSError("the engine does not answer")
+            raise OSError("the engine does not respond")
         yield description
         if description is NEW:
-            self.all_told.set()
+            self.all_yielded.set()
             await asyncio.Event().wait()
 
 
-def test_a_changed_description_opens_another_session(monkeypatch) -> None:
-    monkeypatch.setattr(agent_module, "ENGINE_PAUSE_S", 0.0)
+def test_changed_description_renews_the_session(monkeypatch) -> None:
+    monkeypatch.setattr(agent_module, "ENGINE_RETRY_INTERVAL_S", 0.0)
 
     async def scenario() -> None:
         engine = Engine()
@@ -54,9 +54,9 @@ def test_a_changed_description_opens_another_session(monkeypatch) -> None:
         )
         await agent._describe()
         monkeypatch.setattr(agent, "_session", Mock())
-        following = asyncio.create_task(agent._follow_description())
-        await engine.all_told.wait()
-        following.cancel()
+        watcher = asyncio.create_task(agent._watch_description())
+        await engine.all_yielded.wait()
+        watcher.cancel()
         assert agent._session.renew.call_count == 1
 
     asyncio.run(asyncio.wait_for(scenario(), 10.0))

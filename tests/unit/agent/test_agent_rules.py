@@ -1,15 +1,15 @@
-"""What a node's assignments mean for it."""
+"""Whether a node's assignments require fast failure detection."""
 
 import pytest
 
-from orchestrator.agent.agent_rules import knows_of_tasks
+from orchestrator.agent.agent_rules import runs_or_routes_to_tasks
 from orchestrator.model.names import NamedTask, NetworkNames
 from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration
 from orchestrator.model.session import Assignments
 
 
 @pytest.mark.parametrize(
-    ("network", "knows"),
+    ("network", "expected"),
     [
         (NetworkConfiguration(), False),
         (
@@ -23,5 +23,5 @@ from orchestrator.model.session import Assignments
         (NetworkConfiguration(names=(NetworkNames("n", "net", tasks=(NamedTask("web.1.t", "10.0.1.2"),)),)), True),
     ],
 )
-def test_a_node_knows_of_the_tasks_that_it_may_send_to(network: NetworkConfiguration, knows: bool) -> None:
-    assert knows_of_tasks(Assignments((), network, 5.0, ())) == knows
+def test_node_routes_to_tasks_in_its_endpoints_or_dns_records(network: NetworkConfiguration, expected: bool) -> None:
+    assert runs_or_routes_to_tasks(Assignments((), network, 5.0, ())) == expected

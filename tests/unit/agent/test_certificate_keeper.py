@@ -1,4 +1,4 @@
-"""When a node renews its certificate, and when it asks for a vote."""
+"""When a node renews its certificate, and when it requests to become a voter."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -18,15 +18,15 @@ WORKER, MANAGER = NodeRole.WORKER, NodeRole.MANAGER
 
 
 class Node:
-    """Gets whatever role it is to have; counts what it is asked."""
+    """A node that receives `next_role` with each renewal, and counts the keeper's calls."""
 
-    def __init__(self, age_share: float = 0.0) -> None:
+    def __init__(self, age_fraction: float = 0.0) -> None:
         self.certified_role = WORKER
-        self.validity = (clock.now() - 1000 * age_share, clock.now() + 1000 * (1 - age_share))
+        self.validity = (clock.now() - 1000 * age_fraction, clock.now() + 1000 * (1 - age_fraction))
         self.next_role = WORKER
         self.renewals = 0
         self.votes = 0
-        self.told: list[NodeTrust] = []
+        self.reported: list[NodeTrust] = []
         self.failures: list[Exception] = []
         self.trust = NodeTrust("old", "subject", "old")
         self.next_issuer = "old"
@@ -47,22 +47,22 @@ class Node:
 
 
 def run(node: Node, scenario: Callable[[CertificateKeeper], Awaitable[None]]) -> None:
-    async def live() -> None:
+    async def main() -> None:
         keeper = CertificateKeeper(node)
-        duty = asyncio.create_task(keeper.run(node.told.append))
+        running = asyncio.create_task(keeper.run(node.reported.append))
         try:
             async with asyncio.timeout(5):
                 await scenario(keeper)
         finally:
-            duty.cancel()
-            await asyncio.gather(duty, return_exceptions=True)
+            running.cancel()
+            await asyncio.gather(running, return_exceptions=True)
 
-    virtual_time.run(live())
+    virtual_time.run(main())
 
 
-@pytest.mark.parametrize(("age_share", "renewals"), [(0.49, 0), (0.81, 1)])
-def test_it_is_renewed_in_the_second_half_of_its_life(age_share: float, renewals: int) -> None:
-    node = Node(age_share)
+@pytest.mark.parametrize(("age_fraction", "renewals"), [(0.49, 0), (0.81, 1)])
+def test_certificate_is_renewed_in_the_second_half_of_its_validity(age_fraction: float, renewals: int) -> None:
+    node = Node(age_fraction)
 
     async def scenario(_: CertificateKeeper) -> None:
         await asyncio.sleep(1)
@@ -71,17 +71,17 @@ def test_it_is_renewed_in_the_second_half_of_its_life(age_share: float, renewals
     run(node, scenario)
 
 
-def test_a_promoted_node_renews_and_then_asks_for_a_vote_once() -> None:
+def test_promoted_node_renews_then_requests_to_become_a_voter_once() -> None:
     node = Node()
     node.next_role = MANAGER
 
     async def scenario(keeper: CertificateKeeper) -> None:
-        keeper.heard(WORKER, WORKER)
+        keeper.set_desired(WORKER, WORKER)
         await asyncio.sleep(1)
         assert (node.renewals, node.votes) == (0, 0)
-        keeper.heard(MANAGER, WORKER)
+        keeper.set_desired(MANAGER, WORKER)
         await until(lambda: node.votes == 1)
-        keeper.heard(MANAGER, MANAGER)
+        keeper.set_desired(MANAGER, MANAGER)
         await asyncio.sleep(1)
         assert (node.renewals, node.votes) == (1, 1)
 
@@ -95,41 +95,41 @@ def test_a_demoted_node_renews(monkeypatch: pytest.MonkeyPatch) -> None:
     node.failures = [Unavailable("no manager"), OSError("no space left on device")]
 
     async def scenario(keeper: CertificateKeeper) -> None:
-        keeper.heard(MANAGER, MANAGER)
-        keeper.heard(WORKER, WORKER)
+        keeper.set_desired(MANAGER, MANAGER)
+        keeper.set_desired(WORKER, WORKER)
         await until(lambda: node.certified_role is WORKER)
         assert (node.renewals, node.votes) == (1, 0)
 
     run(node, scenario)
 
 
-def test_another_root_is_followed_step_by_step_and_each_step_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(certificate_keeper, "SPREAD_S", 0.001)
+def test_root_rotation_is_applied_and_reported_step_by_step(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(certificate_keeper, "JITTER_S", 0.001)
     node = Node()
     node.next_issuer = "new"
 
     async def scenario(keeper: CertificateKeeper) -> None:
-        keeper.heard(WORKER, WORKER, NodeTrust("old", "subject", "old"))
+        keeper.set_desired(WORKER, WORKER, NodeTrust("old", "subject", "old"))
         await asyncio.sleep(1)
-        assert (node.renewals, node.told) == (0, [])
-        keeper.heard(WORKER, WORKER, NodeTrust("old", "subject", "new"))
-        await until(lambda: node.told == [NodeTrust("old", "subject", "new")])
-        keeper.heard(WORKER, WORKER, NodeTrust("new", "subject", "new"))
-        await until(lambda: node.told[1:] == [NodeTrust("new", "subject", "new")])
+        assert (node.renewals, node.reported) == (0, [])
+        keeper.set_desired(WORKER, WORKER, NodeTrust("old", "subject", "new"))
+        await until(lambda: node.reported == [NodeTrust("old", "subject", "new")])
+        keeper.set_desired(WORKER, WORKER, NodeTrust("new", "subject", "new"))
+        await until(lambda: node.reported[1:] == [NodeTrust("new", "subject", "new")])
         assert node.renewals == 1
 
     run(node, scenario)
 
 
-def test_a_renewal_that_failed_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(certificate_keeper, "SPREAD_S", 0.001)
+def test_failed_renewal_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(certificate_keeper, "JITTER_S", 0.001)
     monkeypatch.setattr(certificate_keeper, "RETRY_INTERVAL_S", 0.001)
     node = Node()
     node.next_issuer = "new"
     node.failures += 3 * [Unavailable("no manager")]
 
     async def scenario(keeper: CertificateKeeper) -> None:
-        keeper.heard(WORKER, WORKER, NodeTrust("old", "subject", "new"))
+        keeper.set_desired(WORKER, WORKER, NodeTrust("old", "subject", "new"))
         await until(lambda: node.renewals == 1)
 
     run(node, scenario)

@@ -1,4 +1,4 @@
-"""Who may ask for a task after its end."""
+"""Which clients may reconnect to a task after it has exited."""
 
 import pytest
 
@@ -23,14 +23,14 @@ def task(*mounts: Mount, labels: tuple[tuple[str, str], ...] = ()) -> Task:
     return Task("t", "s", "web", 1, TaskSpec(ContainerSpec("web:1", mounts=mounts)), 1, labels=labels)
 
 
-def test_only_tasks_on_the_same_network_are_looked_at() -> None:
+def test_only_tasks_on_the_same_network_are_possible_clients() -> None:
     assert possible_clients(CONFIGURATION) == {"proxy", "pool"}
 
 
-def test_who_keeps_a_connection_or_reads_the_api_may_come_back() -> None:
-    kept = [("10.0.4.21", "10.0.4.11"), ("10.0.4.21", "10.0.4.12")]
-    assert clients_of_draining(CONFIGURATION, kept, frozenset()) == {"10.0.4.11": {"10.0.4.21"}}
-    assert clients_of_draining(CONFIGURATION, kept, {"proxy"}) == {"10.0.4.11": {"10.0.4.20", "10.0.4.21"}}
+def test_keep_alive_clients_and_api_readers_may_reconnect() -> None:
+    idle_connections = [("10.0.4.21", "10.0.4.11"), ("10.0.4.21", "10.0.4.12")]
+    assert clients_of_draining(CONFIGURATION, idle_connections, frozenset()) == {"10.0.4.11": {"10.0.4.21"}}
+    assert clients_of_draining(CONFIGURATION, idle_connections, {"proxy"}) == {"10.0.4.11": {"10.0.4.20", "10.0.4.21"}}
 
 
 @pytest.mark.parametrize(
@@ -46,6 +46,6 @@ def test_proxies_read_the_api_through_the_engines_socket(mount: Mount, reads: bo
     assert reads_api(task(mount)) is reads
 
 
-def test_a_label_says_when_a_connection_is_idle() -> None:
+def test_drain_idle_label_sets_the_idle_timeout() -> None:
     assert idle_after(task(labels=(("swarm.drain-idle", "1m"),))) == 60.0
     assert idle_after(None) == idle_after(task()) == 5.0

@@ -1,4 +1,4 @@
-"""Verdicts on other nodes reach the data plane."""
+"""The failure detector's set of dead nodes reaches the data plane."""
 
 import asyncio
 from collections.abc import Callable
@@ -15,14 +15,14 @@ from tests.until import until
 DEADLINE_S = 20.0
 
 
-class Verdicts:
-    """A `FailureDetector` whose verdicts the test gives."""
+class FakeDetector:
+    """A `FailureDetector` whose dead nodes the test sets."""
 
     def __init__(self) -> None:
         self.dead: frozenset[str] = frozenset()
         self._changed = asyncio.Event()
 
-    def hold_dead(self, *node_ids: str) -> None:
+    def set_dead(self, *node_ids: str) -> None:
         self.dead = frozenset(node_ids)
         self._changed.set()
 
@@ -37,32 +37,32 @@ class Verdicts:
         raise NotImplementedError
 
 
-def following(
-    verdicts: Verdicts, data_plane: FakeDataPlane, held_dead: Callable[[frozenset[str]], None] = lambda _: None
+def start_follower(
+    detector: FakeDetector, data_plane: FakeDataPlane, held_dead: Callable[[frozenset[str]], None] = lambda _: None
 ) -> asyncio.Task[None]:
-    return asyncio.create_task(FailureFollower(verdicts, data_plane, held_dead=held_dead).run())
+    return asyncio.create_task(FailureFollower(detector, data_plane, held_dead=held_dead).run())
 
 
-def test_each_verdict_is_carried_out_and_taken_back() -> None:
+def test_dead_nodes_are_excluded_and_restored() -> None:
     async def scenario() -> None:
-        verdicts, data_plane = Verdicts(), FakeDataPlane()
-        told: list[frozenset[str]] = []
-        running = following(verdicts, data_plane, told.append)
+        detector, data_plane = FakeDetector(), FakeDataPlane()
+        reported: list[frozenset[str]] = []
+        running = start_follower(detector, data_plane, reported.append)
         for node_ids in (("n1",), ("n1", "n2"), ()):
-            verdicts.hold_dead(*node_ids)
-            await until(lambda wanted=frozenset(node_ids): data_plane.avoided == wanted)  # type: ignore[misc]
-            assert told[-1] == frozenset(node_ids)
+            detector.set_dead(*node_ids)
+            await until(lambda expected=frozenset(node_ids): data_plane.avoided == expected)  # type: ignore[misc]
+            assert reported[-1] == frozenset(node_ids)
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
 
     virtual_time.run(scenario())
 
 
-def test_what_an_earlier_session_left_out_is_taken_back_at_the_start() -> None:
+def test_exclusions_of_an_earlier_run_are_cleared_at_startup() -> None:
     async def scenario() -> None:
         data_plane = FakeDataPlane()
         data_plane.avoided = frozenset({"n1"})
-        running = following(Verdicts(), data_plane)
+        running = start_follower(FakeDetector(), data_plane)
         await until(lambda: not data_plane.avoided)
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
@@ -70,12 +70,12 @@ def test_what_an_earlier_session_left_out_is_taken_back_at_the_start() -> None:
     virtual_time.run(scenario())
 
 
-def test_a_kernel_that_refuses_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_kernel_error_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
-        verdicts, data_plane = Verdicts(), FakeDataPlane()
+        detector, data_plane = FakeDetector(), FakeDataPlane()
         data_plane.refusals = 2
-        verdicts.hold_dead("n1")
-        running = following(verdicts, data_plane)
+        detector.set_dead("n1")
+        running = start_follower(detector, data_plane)
         await until(lambda: data_plane.avoided == {"n1"})
         assert data_plane.refusals == 0
         running.cancel()

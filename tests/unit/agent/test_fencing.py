@@ -1,4 +1,4 @@
-"""Orders of a deposed leader are refused, by a restarted daemon too."""
+"""Assignments from a deposed leader are rejected, even after a restart."""
 
 import asyncio
 from unittest.mock import AsyncMock, Mock, call
@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock, call
 from orchestrator.agent.agent import Agent
 
 
-def test_an_earlier_term_is_refused_and_a_later_one_remembered() -> None:
+def test_lower_term_is_rejected_and_higher_term_is_persisted() -> None:
     remember = AsyncMock()
     agent = Agent(
         "n1",

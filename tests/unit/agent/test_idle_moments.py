@@ -1,19 +1,19 @@
-"""How long the managers are told of a moment without requests."""
+"""How long a moment without requests stays reported to the managers."""
 
-from orchestrator.agent.client_rules import TOLD_S, IdleMoments
+from orchestrator.agent.client_rules import IDLE_REPORT_S, IdleMoments
 
 
-def test_a_moment_without_requests_is_told_until_the_managers_can_have_heard_of_it() -> None:
+def test_idle_moment_stays_reported_for_a_round_trip() -> None:
     moments = IdleMoments()
-    assert moments.count_to_tell("old", 2, 10.0) == 2
-    assert moments.count_to_tell("old", 0, 10.1) == 0
-    assert moments.count_to_tell("old", 3, 10.2) == 0
-    assert moments.count_to_tell("old", 3, 10.1 + TOLD_S) == 3
+    assert moments.count_to_report("old", 2, 10.0) == 2
+    assert moments.count_to_report("old", 0, 10.1) == 0
+    assert moments.count_to_report("old", 3, 10.2) == 0
+    assert moments.count_to_report("old", 3, 10.1 + IDLE_REPORT_S) == 3
 
 
-def test_each_task_has_its_own_moments() -> None:
+def test_idle_moments_are_tracked_per_task() -> None:
     moments = IdleMoments()
-    moments.count_to_tell("old", 0, 10.0)
-    assert moments.count_to_tell("other", 1, 10.1) == 1
-    moments.keep_only({"other"})
-    assert moments.count_to_tell("old", 1, 10.1) == 1
+    moments.count_to_report("old", 0, 10.0)
+    assert moments.count_to_report("other", 1, 10.1) == 1
+    moments.retain({"other"})
+    assert moments.count_to_report("old", 1, 10.1) == 1

@@ -1,4 +1,4 @@
-"""What a node says of its data plane, and when."""
+"""What a node reports about its data plane, and when."""
 
 import asyncio
 from collections.abc import Callable
@@ -29,7 +29,7 @@ def configuration(
 
 
 class Node:
-    """A follower with fakes around it."""
+    """A `NetworkFollower` with fake dependencies."""
 
     def __init__(self) -> None:
         self.data_plane = FakeDataPlane()
@@ -37,7 +37,7 @@ class Node:
         self.memory = FakeMemory()
         self.process_ids: dict[str, int] = {}
         self.tasks: dict[str, Task] = {}
-        self.said: list[Heartbeat] = []
+        self.reported: list[Heartbeat] = []
         self._changed = asyncio.Event()
         self.follower = NetworkFollower(
             self.data_plane,
@@ -45,11 +45,11 @@ class Node:
             self.memory,
             process_ids=lambda: self.process_ids,
             task=self.tasks.get,
-            progressed=self._progressed,
+            report_progress=self._on_progress,
         )
 
-    def _progressed(self) -> None:
-        self.said.append(self.follower.progress)
+    def _on_progress(self) -> None:
+        self.reported.append(self.follower.progress)
         self._changed.set()
 
     async def until(self, condition: Callable[[], bool]) -> None:
@@ -58,10 +58,10 @@ class Node:
                 self._changed.clear()
                 await self._changed.wait()
 
-    async def carry(self, wanted: NetworkConfiguration) -> None:
-        """Follow it until it is said to be in force."""
-        self.follower.follow(wanted)
-        await self.until(lambda: self.follower.progress.revision == wanted.revision)
+    async def apply(self, desired: NetworkConfiguration) -> None:
+        """Set the configuration, and wait until it is reported as applied."""
+        self.follower.follow(desired)
+        await self.until(lambda: self.follower.progress.revision == desired.revision)
 
     async def __aenter__(self) -> "Node":
         self._running = asyncio.create_task(self.follower.run())
@@ -72,7 +72,7 @@ class Node:
         await asyncio.gather(self._running, return_exceptions=True)
 
 
-def test_a_revision_is_said_only_once_the_kernel_has_it() -> None:
+def test_revision_is_reported_only_after_it_is_applied() -> None:
     async def scenario() -> None:
         async with Node() as node:
             node.data_plane.gate = asyncio.Event()
@@ -85,7 +85,7 @@ def test_a_revision_is_said_only_once_the_kernel_has_it() -> None:
     virtual_time.run(scenario())
 
 
-def test_configurations_that_were_overtaken_are_skipped() -> None:
+def test_superseded_configurations_are_skipped() -> None:
     async def scenario() -> None:
         async with Node() as node:
             node.data_plane.gate = asyncio.Event()
@@ -98,24 +98,24 @@ def test_configurations_that_were_overtaken_are_skipped() -> None:
     virtual_time.run(scenario())
 
 
-def test_a_refusal_by_the_kernel_is_not_acknowledged_but_tried_again() -> None:
+def test_kernel_error_is_retried_before_the_revision_is_acknowledged() -> None:
     async def scenario() -> None:
         async with Node() as node:
             node.data_plane.refusals = 1
-            await node.carry(configuration(1))
-            assert [heartbeat.revision for heartbeat in node.said] == [1]
+            await node.apply(configuration(1))
+            assert [heartbeat.revision for heartbeat in node.reported] == [1]
 
     virtual_time.run(scenario())
 
 
-def test_connections_to_a_withdrawn_task_are_said_until_they_are_gone() -> None:
+def test_connections_to_a_withdrawn_task_are_reported_until_closed() -> None:
     async def scenario() -> None:
         async with Node() as node:
             node.data_plane.open["t1"] = 2
             node.process_ids["t1"] = 77
             node.connections.open[77] = 3
             node.follower.follow(configuration(1, draining=("t1",)))
-            # The two that came in at this node itself are among the three.
+            # The two connections that entered through this node are among the three.
             await node.until(lambda: node.follower.progress.flows == (("t1", 3),))
             node.data_plane.open.clear()
             node.connections.open.clear()
@@ -124,31 +124,31 @@ def test_connections_to_a_withdrawn_task_are_said_until_they_are_gone() -> None:
     virtual_time.run(scenario())
 
 
-def test_who_has_looked_up_a_task_counts_also_where_clients_repeat_their_requests() -> None:
+def test_recent_dns_lookup_counts_even_if_clients_retry() -> None:
     async def scenario() -> None:
         async with Node() as node:
             node.tasks["old"] = replace(attached(), id="old", attachments=(), labels=(("swarm.drain-idle", "0s"),))
             node.process_ids["old"] = 7
             node.data_plane.looked_up = frozenset({"old"})
-            await node.carry(configuration(1, draining=("old",)))
-            assert node.said[-1].flows == (("old", 1),)
+            await node.apply(configuration(1, draining=("old",)))
+            assert node.reported[-1].flows == (("old", 1),)
             node.data_plane.looked_up = frozenset()
-            await node.until(lambda: node.said[-1].flows == ())
+            await node.until(lambda: node.reported[-1].flows == ())
 
     virtual_time.run(scenario())
 
 
-def test_its_memory_is_said_with_a_withdrawal_and_only_until_the_task_is_gone() -> None:
+def test_memory_is_reported_only_while_a_task_drains() -> None:
     async def scenario() -> None:
         async with Node() as node:
             node.process_ids |= {"t1": 77, "t2": 78}
             node.data_plane.open["t1"] = 2
-            await node.carry(configuration(1))
-            assert node.said[-1].memory is None
-            await node.carry(configuration(2, draining=("t1",)))
-            assert node.said[-1].memory == MemoryUse(node.memory.free, (("t1", 1 << 20),))
-            await node.carry(configuration(3))
-            assert node.said[-1].memory is None
+            await node.apply(configuration(1))
+            assert node.reported[-1].memory is None
+            await node.apply(configuration(2, draining=("t1",)))
+            assert node.reported[-1].memory == MemoryUse(node.memory.free, (("t1", 1 << 20),))
+            await node.apply(configuration(3))
+            assert node.reported[-1].memory is None
 
     virtual_time.run(scenario())
 
@@ -159,11 +159,11 @@ def attached() -> Task:
     return replace(task, attachments=(NetworkAttachment("net", "10.0.0.9"),))
 
 
-def test_a_task_waits_until_the_node_carries_its_networks() -> None:
+def test_task_waits_until_its_networks_are_set_up() -> None:
     async def scenario() -> None:
         async with Node() as node:
-            waiting = asyncio.create_task(node.follower.wait_carried(attached()))
-            await node.carry(configuration(1))
+            waiting = asyncio.create_task(node.follower.wait_networks_ready(attached()))
+            await node.apply(configuration(1))
             assert not waiting.done()
             node.follower.follow(configuration(2, networks=("net",)))
             await asyncio.wait_for(waiting, DEADLINE_S)
@@ -172,14 +172,14 @@ def test_a_task_waits_until_the_node_carries_its_networks() -> None:
 
 
 def test_a_task_does_not_join_a_network_that_is_about_to_be_replaced() -> None:
-    """The node has it still from before, with a gateway that it has given back."""
+    """The node still has the old network, with a gateway that it has released."""
 
     async def scenario() -> None:
         async with Node() as node:
-            await node.carry(configuration(1, networks=("net",)))
+            await node.apply(configuration(1, networks=("net",)))
             node.data_plane.gate = asyncio.Event()
             node.follower.follow(configuration(3, networks=("net",), gateway="10.0.0.7"))
-            waiting = asyncio.create_task(node.follower.wait_carried(attached()))
+            waiting = asyncio.create_task(node.follower.wait_networks_ready(attached()))
             await asyncio.sleep(1)
             assert not waiting.done()
             node.data_plane.gate.set()
@@ -188,13 +188,13 @@ def test_a_task_does_not_join_a_network_that_is_about_to_be_replaced() -> None:
     virtual_time.run(scenario())
 
 
-def test_a_task_waits_for_a_network_that_the_engine_refuses_and_it_is_asked_again() -> None:
+def test_task_waits_while_a_rejected_network_is_retried() -> None:
     async def scenario() -> None:
         async with Node() as node:
             node.data_plane.refused_networks = frozenset({"net"})
-            # The other nodes need not wait for it: the revision is in force.
-            await node.carry(configuration(1, networks=("net",)))
-            waiting = asyncio.create_task(node.follower.wait_carried(attached()))
+            # The other nodes need not wait for the network: the revision is applied.
+            await node.apply(configuration(1, networks=("net",)))
+            waiting = asyncio.create_task(node.follower.wait_networks_ready(attached()))
             await asyncio.sleep(1)
             assert not waiting.done()
             node.data_plane.refused_networks = frozenset()
@@ -203,12 +203,12 @@ def test_a_task_waits_for_a_network_that_the_engine_refuses_and_it_is_asked_agai
     virtual_time.run(scenario())
 
 
-def test_a_refused_network_is_not_asked_for_at_the_pace_of_the_drain() -> None:
+def test_rejected_network_is_not_retried_at_the_flow_poll_rate() -> None:
     async def scenario() -> None:
         async with Node() as node:
             node.data_plane.refused_networks = frozenset({"net"})
             node.data_plane.open["t1"] = 1
-            await node.carry(configuration(1, draining=("t1",), networks=("net",)))
+            await node.apply(configuration(1, draining=("t1",), networks=("net",)))
             for count in range(2, 4):
                 node.data_plane.open["t1"] = count
                 await node.until(lambda count=count: node.follower.progress.flows == (("t1", count),))  # type: ignore[misc]
@@ -217,7 +217,7 @@ def test_a_refused_network_is_not_asked_for_at_the_pace_of_the_drain() -> None:
     virtual_time.run(scenario())
 
 
-def test_idle_connections_do_not_count_and_their_clients_are_kept_in_mind() -> None:
+def test_idle_connections_do_not_count_and_their_clients_are_recorded() -> None:
     async def scenario() -> None:
         async with Node() as node:
             old = Endpoint("old", "web.1", "n1", "", (("front", "10.0.4.11"),))
@@ -225,18 +225,20 @@ def test_idle_connections_do_not_count_and_their_clients_are_kept_in_mind() -> N
             node.process_ids |= {"old": 7, "pool": 8}
             node.connections.idle[7] = [2.0, 10.0]
             node.connections.clients[8] = frozenset({("10.0.4.21", "10.0.4.11")})
-            wanted = replace(configuration(1), services=(BalancedService("s1", "web", (), (), (old,)),), names=(names,))
-            await node.carry(wanted)
-            assert node.said[-1].flows == (("old", 1),)
+            desired = replace(
+                configuration(1), services=(BalancedService("s1", "web", (), (), (old,)),), names=(names,)
+            )
+            await node.apply(desired)
+            assert node.reported[-1].flows == (("old", 1),)
             assert node.data_plane.kept == {"10.0.4.11": {"10.0.4.21"}}
             node.connections.idle[7] = [6.0, 14.0]
-            await node.until(lambda: node.said[-1].flows == ())
+            await node.until(lambda: node.reported[-1].flows == ())
 
     virtual_time.run(scenario())
 
 
-def test_clients_are_kept_in_mind_before_a_withdrawal_is_said() -> None:
-    """The task may be released right after that, so the next regular look would come too late."""
+def test_clients_are_recorded_before_a_withdrawal_is_reported() -> None:
+    """The task may be released immediately afterwards, so the next regular scan would be too late."""
 
     async def scenario() -> None:
         async with Node() as node:
@@ -246,14 +248,14 @@ def test_clients_are_kept_in_mind_before_a_withdrawal_is_said() -> None:
                 old = Endpoint(f"old{revision}", f"web.{revision}", "n1", "", (("front", address),))
                 node.connections.clients[8] = frozenset({("10.0.4.21", address)})
                 service = BalancedService("s1", "web", (), (), (old,))
-                await node.carry(replace(configuration(revision), services=(service,), names=(names,)))
+                await node.apply(replace(configuration(revision), services=(service,), names=(names,)))
                 assert node.data_plane.kept == {address: {"10.0.4.21"}}
 
     virtual_time.run(scenario())
 
 
-def test_a_moment_without_requests_is_not_taken_back_at_once() -> None:
-    """With `swarm.drain-idle=0s`. The managers would hardly ever hear of one behind a busy proxy."""
+def test_idle_report_is_not_retracted_immediately() -> None:
+    """With `swarm.drain-idle=0s` behind a busy proxy, the managers would otherwise rarely see an idle moment."""
 
     async def scenario() -> None:
         async with Node() as node:
@@ -261,13 +263,13 @@ def test_a_moment_without_requests_is_not_taken_back_at_once() -> None:
             node.tasks["old"] = replace(attached(), id="old", attachments=(), labels=labels)
             node.process_ids["old"] = 7
             node.connections.open[7] = 1
-            await node.carry(configuration(1, draining=("old",)))
-            assert node.said[-1].flows == (("old", 1),)
+            await node.apply(configuration(1, draining=("old",)))
+            assert node.reported[-1].flows == (("old", 1),)
             node.connections.open[7] = 0
-            await node.until(lambda: node.said[-1].flows == ())
+            await node.until(lambda: node.reported[-1].flows == ())
             node.connections.open[7] = 1
-            await node.carry(configuration(2, draining=("old",)))
-            assert node.said[-1].flows == ()
-            await node.until(lambda: node.said[-1].flows == (("old", 1),))
+            await node.apply(configuration(2, draining=("old",)))
+            assert node.reported[-1].flows == ()
+            await node.until(lambda: node.reported[-1].flows == (("old", 1),))
 
     virtual_time.run(scenario())

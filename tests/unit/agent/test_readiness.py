@@ -1,4 +1,4 @@
-"""A task is ready when it listens where the tasks before it did; what nobody ever served is waited for only a while."""
+"""A task is ready when it listens on its predecessors' ports. The wait for a port that was never served is short."""
 
 import asyncio
 
@@ -15,7 +15,7 @@ from tests.unit.agent.test_worker import ON_A_NETWORK, Node, node, task
 S = TaskState
 
 
-def after_one_on(*ports: int, unserved: tuple[int, ...] = ()) -> TaskStatus:
+def status_with_earlier_ports(*ports: int, unserved: tuple[int, ...] = ()) -> TaskStatus:
     return TaskStatus(S.ASSIGNED).listening_on(ports, unserved)
 
 
@@ -23,12 +23,12 @@ def accept(n1: Node, port: int) -> None:
     n1.connections.accepting.add((n1.status["t1"].process_id, port))
 
 
-def test_a_slow_task_is_waited_for_where_earlier_ones_listened(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_task_must_listen_on_the_ports_of_earlier_tasks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(readiness, "UNPUBLISHED_WAIT_S", 0.01)
 
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(spec=ON_A_NETWORK, status=after_one_on(80, 45678))])
+            await n1.worker.obey([task(spec=ON_A_NETWORK, status=status_with_earlier_ports(80, 45678))])
             await n1.until_state(S.STARTING)
             await asyncio.sleep(1)
             accept(n1, 9000)
@@ -41,12 +41,12 @@ def test_a_slow_task_is_waited_for_where_earlier_ones_listened(monkeypatch: pyte
     virtual_time.run(scenario())
 
 
-def test_a_version_with_other_ports_is_not_waited_for_long(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_version_with_other_ports_waits_only_briefly(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(readiness, "OTHER_PORTS_WAIT_S", 0.05)
 
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(spec=ON_A_NETWORK, status=after_one_on(80))])
+            await n1.worker.obey([task(spec=ON_A_NETWORK, status=status_with_earlier_ports(80))])
             await n1.until_state(S.STARTING)
             accept(n1, 9000)
             await n1.until_state(S.RUNNING)
@@ -55,9 +55,9 @@ def test_a_version_with_other_ports_is_not_waited_for_long(monkeypatch: pytest.M
     virtual_time.run(scenario())
 
 
-def test_a_task_that_listens_late_is_noted_for_those_after_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ports_opened_late_are_recorded_for_later_tasks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(readiness, "UNPUBLISHED_WAIT_S", 0.01)
-    monkeypatch.setattr(readiness, "FIRST_LOOK_S", 0.01)
+    monkeypatch.setattr(readiness, "FIRST_POLL_DELAY_S", 0.01)
 
     async def scenario() -> None:
         async with node() as n1:
@@ -73,7 +73,7 @@ def test_a_task_that_listens_late_is_noted_for_those_after_it(monkeypatch: pytes
     virtual_time.run(scenario())
 
 
-def test_a_restarted_worker_still_knows(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_restarted_worker_keeps_the_listening_ports(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         async with node() as n1:
             await n1.worker.obey([task()])
@@ -86,8 +86,8 @@ def test_a_restarted_worker_still_knows(monkeypatch: pytest.MonkeyPatch) -> None
     virtual_time.run(scenario())
 
 
-def test_a_task_with_a_healthcheck_says_where_it_listens() -> None:
-    """The next version may have none."""
+def test_task_with_a_healthcheck_reports_its_ports() -> None:
+    """The next version may have no healthcheck."""
 
     async def scenario() -> None:
         async with node({"web:1": Script(has_healthcheck=True, is_healthy=True)}) as n1:
@@ -100,11 +100,11 @@ def test_a_task_with_a_healthcheck_says_where_it_listens() -> None:
 
 
 TWO_PORTS = (PortConfig(8080, 80), PortConfig(8443, 443))
-NEW_SERVICE = after_one_on(unserved=(8080, 8443))
-DEAF_AT_8443 = "nothing listens on published port 8443/tcp: the task listens on port 8080/tcp"
+NEW_SERVICE = status_with_earlier_ports(unserved=(8080, 8443))
+UNSERVED_8443 = "nothing listens on published port 8443/tcp: the task listens on port 8080/tcp"
 
 
-def test_a_published_port_where_nobody_listens_is_named_and_delays_the_task_only_a_while() -> None:
+def test_unserved_published_port_is_reported_and_delays_the_task_briefly() -> None:
     async def scenario() -> None:
         async with node() as n1:
             await n1.worker.obey([task(ports=TWO_PORTS, status=NEW_SERVICE)])
@@ -113,17 +113,17 @@ def test_a_published_port_where_nobody_listens_is_named_and_delays_the_task_only
             await asyncio.sleep(readiness.OTHER_PORTS_WAIT_S - 1)
             assert n1.status["t1"].state is S.STARTING
             await n1.until_state(S.RUNNING)
-            assert (n1.status["t1"].error, n1.status["t1"].listens_on) == (DEAF_AT_8443, (8080,))
+            assert (n1.status["t1"].error, n1.status["t1"].listens_on) == (UNSERVED_8443, (8080,))
             await asyncio.sleep(3600)
             accept(n1, 8443)
-            await asyncio.sleep(readiness.LONGEST_PAUSE_S)
+            await asyncio.sleep(readiness.MAX_POLL_DELAY_S)
             await n1.until(lambda: n1.status["t1"].listens_on == (8080, 8443))
             assert (n1.status["t1"].error, n1.status["t1"].unserved) == ("", ())
 
     virtual_time.run(scenario())
 
 
-def test_ports_that_come_and_go_are_not_reported_again_and_again() -> None:
+def test_transient_ports_are_not_reported_repeatedly() -> None:
     async def scenario() -> None:
         async with node() as n1:
             await n1.worker.obey([task(ports=TWO_PORTS, status=NEW_SERVICE)])
@@ -132,13 +132,13 @@ def test_ports_that_come_and_go_are_not_reported_again_and_again() -> None:
             await n1.until_state(S.RUNNING)
             for port in range(40000, 40010):
                 accept(n1, port)
-                await asyncio.sleep(readiness.LONGEST_PAUSE_S)
+                await asyncio.sleep(readiness.MAX_POLL_DELAY_S)
             assert len(n1.status["t1"].listens_on) <= 2
 
     virtual_time.run(scenario())
 
 
-def test_a_worker_that_listens_nowhere_still_says_so_when_it_has_ended_well() -> None:
+def test_completed_task_keeps_its_unserved_ports() -> None:
     async def scenario() -> None:
         async with node() as n1:
             await n1.worker.obey([task(ports=TWO_PORTS, status=NEW_SERVICE)])
@@ -152,8 +152,8 @@ def test_a_worker_that_listens_nowhere_still_says_so_when_it_has_ended_well() ->
     virtual_time.run(scenario())
 
 
-def test_all_published_ports_are_waited_for_if_the_managers_do_not_say_that_nobody_listened() -> None:
-    """Those of earlier versions never do."""
+def test_all_published_ports_are_required_unless_reported_as_unserved() -> None:
+    """Managers of earlier versions never report unserved ports."""
 
     async def scenario() -> None:
         async with node() as n1:
@@ -183,16 +183,16 @@ def test_a_second_port_that_opens_a_few_seconds_later_is_waited_for() -> None:
     virtual_time.run(scenario())
 
 
-def test_a_task_is_to_listen_on_all_published_ports_that_earlier_tasks_served() -> None:
+def test_task_must_listen_on_all_published_ports_that_earlier_tasks_served() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(ports=TWO_PORTS, status=after_one_on(8080, 8443))])
+            await n1.worker.obey([task(ports=TWO_PORTS, status=status_with_earlier_ports(8080, 8443))])
             await n1.until_state(S.STARTING)
             accept(n1, 8080)
             await asyncio.sleep(100)
             status = n1.status["t1"]
-            said = "starting: nothing listens on published port 8443/tcp yet"
-            assert (status.state, status.message, status.error) == (S.STARTING, said, "")
+            expected = "starting: nothing listens on published port 8443/tcp yet"
+            assert (status.state, status.message, status.error) == (S.STARTING, expected, "")
             await n1.until(lambda: n1.status["t1"].error != "")
             assert n1.status["t1"].state is S.STARTING
             accept(n1, 8443)
@@ -202,12 +202,12 @@ def test_a_task_is_to_listen_on_all_published_ports_that_earlier_tasks_served() 
     virtual_time.run(scenario())
 
 
-def test_a_task_runs_in_the_end_although_it_listens_on_no_published_port() -> None:
-    """A database behind a wrong port is still reached by its name."""
+def test_task_without_any_served_published_port_eventually_runs() -> None:
+    """A database with a wrong published port is still reachable by name."""
 
     async def scenario() -> None:
         async with node() as n1:
-            status = after_one_on(unserved=(3307,))
+            status = status_with_earlier_ports(unserved=(3307,))
             await n1.worker.obey([task(ports=(PortConfig(3307, 3307),), spec=ON_A_NETWORK, status=status)])
             await n1.until_state(S.STARTING)
             accept(n1, 3306)
@@ -215,13 +215,13 @@ def test_a_task_runs_in_the_end_although_it_listens_on_no_published_port() -> No
             assert n1.status["t1"].state is S.STARTING
             await asyncio.sleep(15)
             status = n1.status["t1"]
-            said = "nothing listens on published port 3307/tcp: the task listens on port 3306/tcp"
-            assert (status.state, status.error) == (S.RUNNING, said)
+            expected = "nothing listens on published port 3307/tcp: the task listens on port 3306/tcp"
+            assert (status.state, status.error) == (S.RUNNING, expected)
 
     virtual_time.run(scenario())
 
 
-def test_tasks_from_before_an_upgrade_say_where_they_listen() -> None:
+def test_tasks_from_before_an_upgrade_report_their_ports() -> None:
     async def scenario() -> None:
         async with node() as before:
             await before.worker.obey([task(ports=TWO_PORTS, labels=(("swarm.readiness", "off"),))])

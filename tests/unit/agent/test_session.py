@@ -1,4 +1,4 @@
-"""The agent's end of a session where its manager is a nuisance; the rest is in `unit/manager/test_sessions.py`."""
+"""The agent's side of a session with an unresponsive manager; the rest is in `unit/manager/test_dispatcher.py`."""
 
 import asyncio
 import ssl
@@ -17,7 +17,7 @@ DEADLINE_S = 20.0
 
 
 class Parts:
-    """A node that has nothing to say by itself."""
+    """An agent that reports nothing on its own."""
 
     async def hello(self) -> Hello:
         return Hello("n1", NodeDescription("host"), "10.9.0.1", 0, (), ())
@@ -29,7 +29,7 @@ class Parts:
         return True
 
     async def assigned(self, assignments: Assignments) -> None:
-        raise AssertionError("the manager said nothing")
+        raise AssertionError("the manager sent no assignments")
 
     async def attached(self) -> Mapping[str, str]:
         return {}
@@ -38,16 +38,16 @@ class Parts:
         yield LogFrame(request.number, end=True)
 
 
-class DeafSocket:
-    """Takes the hello, then neither reads nor speaks."""
+class StalledSocket:
+    """A socket that accepts the `Hello`, and then blocks on every send and receive."""
 
     def __init__(self) -> None:
-        self.greeted = asyncio.Event()
+        self.hello_received = asyncio.Event()
 
     async def send_bytes(self, data: bytes) -> None:
-        if self.greeted.is_set():
+        if self.hello_received.is_set():
             await asyncio.Event().wait()
-        self.greeted.set()
+        self.hello_received.set()
 
     async def receive(self, timeout: float) -> None:
         await asyncio.Event().wait()
@@ -59,54 +59,54 @@ class DeafSocket:
         pass
 
 
-def test_a_report_that_finds_no_room_ends_the_session(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Else the managers would never hear of it: the next session's hello tells everything anew."""
+def test_full_outbox_ends_the_session(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise the report would be lost. The next session's `Hello` resends all statuses."""
     monkeypatch.setattr(session_module, "OUTBOX_SIZE", 2)
 
     async def scenario() -> None:
-        sockets = [DeafSocket(), DeafSocket()]
+        sockets = [StalledSocket(), StalledSocket()]
         connections = iter(sockets)
 
-        async def connect(*_: object) -> DeafSocket:
+        async def connect(*_: object) -> StalledSocket:
             return next(connections)
 
         monkeypatch.setattr(Session, "_connect", connect)
         session = Session(Parts(), lambda: ("10.9.0.1:2377",), ssl.create_default_context)
         running = asyncio.create_task(session.run())
-        await sockets[0].greeted.wait()
+        await sockets[0].hello_received.wait()
         for _ in range(4):
             session.report("t1", TaskStatus(TaskState.RUNNING))
             await asyncio.sleep(0)
-        await sockets[1].greeted.wait()
+        await sockets[1].hello_received.wait()
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
 
     asyncio.run(asyncio.wait_for(scenario(), DEADLINE_S))
 
 
-def test_a_manager_that_does_not_answer_is_given_up_once_its_node_is_held_dead(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_connection_attempt_is_aborted_when_the_manager_is_considered_dead(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(session_module, "CONNECT_DEADLINE_S", 60.0)
 
     async def scenario() -> None:
-        asked: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
-        silent = await asyncio.start_server(lambda _, writer: asked.put_nowait(writer), "127.0.0.1", 0)
-        port = silent.sockets[0].getsockname()[1]
+        accepted: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
+        server = await asyncio.start_server(lambda _, writer: accepted.put_nowait(writer), "127.0.0.1", 0)
+        port = server.sockets[0].getsockname()[1]
         session = Session(Parts(), lambda: (f"127.0.0.1:{port}",), ssl.create_default_context)
         running = asyncio.create_task(session.run())
-        writers = [await asked.get()]
+        writers = [await accepted.get()]
         session.avoid(frozenset({"127.0.0.1"}))
-        # It is asked again, since there is no other.
-        writers.append(await asked.get())
+        # The manager is tried again, because there is no other.
+        writers.append(await accepted.get())
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
         for writer in writers:
             writer.close()
-        silent.close()
+        server.close()
 
     asyncio.run(asyncio.wait_for(scenario(), DEADLINE_S))
 
 
-def test_managers_on_nodes_held_dead_are_asked_only_where_there_is_no_other() -> None:
+def test_dead_managers_are_tried_only_if_there_is_no_other() -> None:
     managers = ("10.9.0.1:2377", "10.9.0.2:2377")
     session = Session(Parts(), lambda: managers, ssl.create_default_context)
     session.avoid(frozenset({"10.9.0.1"}))
@@ -116,21 +116,21 @@ def test_managers_on_nodes_held_dead_are_asked_only_where_there_is_no_other() ->
     assert session._candidate({}) == "10.9.0.1:2377"
 
 
-def test_a_renewed_session_says_hello_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_renewed_session_sends_another_hello(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
-        sockets = [DeafSocket(), DeafSocket()]
+        sockets = [StalledSocket(), StalledSocket()]
         connections = iter(sockets)
 
-        async def connect(*_: object) -> DeafSocket:
+        async def connect(*_: object) -> StalledSocket:
             return next(connections)
 
         monkeypatch.setattr(Session, "_connect", connect)
         session = Session(Parts(), lambda: ("10.9.0.1:2377",), ssl.create_default_context)
         session.renew()
         running = asyncio.create_task(session.run())
-        await sockets[0].greeted.wait()
+        await sockets[0].hello_received.wait()
         session.renew()
-        await sockets[1].greeted.wait()
+        await sockets[1].hello_received.wait()
         running.cancel()
 
     asyncio.run(asyncio.wait_for(scenario(), DEADLINE_S))

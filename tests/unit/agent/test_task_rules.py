@@ -1,4 +1,4 @@
-"""The agent's table of a task's life."""
+"""The agent's task state machine."""
 
 import itertools
 
@@ -11,27 +11,27 @@ from orchestrator.model.service import TaskSpec
 from orchestrator.model.task import Task, TaskState, TaskStatus
 
 S = TaskState
-ORDERS = (S.READY, S.RUNNING, S.SHUTDOWN, S.REMOVE)
+ORDERED_STATES = (S.READY, S.RUNNING, S.SHUTDOWN, S.REMOVE)
 LIVE = (S.ASSIGNED, S.ACCEPTED, S.PREPARING, S.READY, S.STARTING, S.RUNNING)
 TERMINAL = (S.COMPLETE, S.SHUTDOWN, S.FAILED, S.REJECTED, S.ORPHANED)
 
 
-@pytest.mark.parametrize(("observed", "order"), list(itertools.product(LIVE, (S.SHUTDOWN, S.REMOVE))))
-def test_a_live_task_that_is_not_wanted_is_stopped(observed: TaskState, order: TaskState) -> None:
-    assert next_step(observed, order) is Step.STOP
+@pytest.mark.parametrize(("observed", "ordered"), list(itertools.product(LIVE, (S.SHUTDOWN, S.REMOVE))))
+def test_live_task_is_stopped_on_shutdown_or_remove(observed: TaskState, ordered: TaskState) -> None:
+    assert next_step(observed, ordered) is Step.STOP
 
 
-@pytest.mark.parametrize(("observed", "order"), list(itertools.product(TERMINAL, ORDERS)))
-def test_nothing_is_done_to_a_task_that_is_over(observed: TaskState, order: TaskState) -> None:
-    assert next_step(observed, order) is Step.REST
+@pytest.mark.parametrize(("observed", "ordered"), list(itertools.product(TERMINAL, ORDERED_STATES)))
+def test_terminal_task_needs_no_step(observed: TaskState, ordered: TaskState) -> None:
+    assert next_step(observed, ordered) is Step.REST
 
 
-def test_the_way_to_running_is_prepare_start_readiness_watch() -> None:
+def test_steps_to_running_are_prepare_start_readiness_and_exit() -> None:
     steps = [next_step(state, S.RUNNING) for state in (S.ASSIGNED, S.READY, S.STARTING, S.RUNNING)]
     assert steps == [Step.PREPARE, Step.START, Step.AWAIT_READINESS, Step.AWAIT_EXIT]
 
 
-def test_a_task_wanted_ready_is_prepared_and_no_more() -> None:
+def test_task_with_desired_state_ready_is_only_prepared() -> None:
     assert next_step(S.ASSIGNED, S.READY) is Step.PREPARE
     assert next_step(S.READY, S.READY) is Step.REST
 
@@ -51,21 +51,19 @@ def test_a_task_wanted_ready_is_prepared_and_no_more() -> None:
         (S.SHUTDOWN, None, S.SHUTDOWN),
     ],
 )
-def test_a_restarted_agent_never_moves_a_task_back(
-    assigned: TaskState, container: TaskState | None, resumed: TaskState
-) -> None:
+def test_resumed_state_never_regresses(assigned: TaskState, container: TaskState | None, resumed: TaskState) -> None:
     assert resumed_state(assigned, container) is resumed
 
 
 @pytest.mark.parametrize(("container", "still_runs"), [(None, False), (S.READY, False), (S.RUNNING, True)])
-def test_a_task_that_is_over_still_runs_if_its_container_does(container: TaskState | None, still_runs: bool) -> None:
-    """One that was stopped before it was started leaves a container that never ran."""
+def test_terminal_task_still_runs_if_its_container_does(container: TaskState | None, still_runs: bool) -> None:
+    """A task that was stopped before its start leaves a container that never ran."""
     task = Task("t1", "s1", "web", 1, TaskSpec(ContainerSpec("web:1")), 1, status=TaskStatus(S.SHUTDOWN))
     found = TaskStatus(container) if container else None
     assert first_status(task, found, now=5.0) == replace(task.status, still_runs=still_runs)
 
 
-def test_what_was_said_of_a_running_task_is_still_said_after_a_restart() -> None:
+def test_error_of_a_running_task_survives_a_restart() -> None:
     status = TaskStatus(S.RUNNING, error="nothing listens on published port 8443/tcp")
     task = Task("t1", "s1", "web", 1, TaskSpec(ContainerSpec("web:1")), 1, status=status)
     assert first_status(task, TaskStatus(S.RUNNING), now=5.0).error == status.error

@@ -1,4 +1,4 @@
-"""The worker against an engine in memory: what becomes of assignments."""
+"""How the worker executes assignments, against an in-memory engine."""
 
 import asyncio
 import contextlib
@@ -27,15 +27,15 @@ def task(image: str = "web:1", **changes: object) -> Task:
     return replace(assigned, **changes)  # type: ignore[arg-type]
 
 
-def released(wanted: Task) -> Task:
-    return replace(wanted, desired_state=S.SHUTDOWN, endpoint=EndpointState.RELEASED)
+def released(assigned: Task) -> Task:
+    return replace(assigned, desired_state=S.SHUTDOWN, endpoint=EndpointState.RELEASED)
 
 
 ON_A_NETWORK = TaskSpec(ContainerSpec("web:1"), networks=(NetworkReference("net1"),))
 
 
 class Node:
-    """A worker with fakes around it."""
+    """A `Worker` with fake dependencies."""
 
     def __init__(self, engine: FakeEngine) -> None:
         self.engine = engine
@@ -48,15 +48,15 @@ class Node:
             engine,
             self.connections,
             FakeTaskFiles(),
-            networks_carried=self._carried,
-            data_plane_reached=self._reached,
+            wait_networks_ready=self._wait_networks_ready,
+            wait_revision_applied=self._wait_revision_applied,
             report=self._report,
         )
 
-    async def _carried(self, _: Task) -> None:
+    async def _wait_networks_ready(self, _: Task) -> None:
         return
 
-    async def _reached(self, revision: int) -> None:
+    async def _wait_revision_applied(self, revision: int) -> None:
         await self.until(lambda: self.revision >= revision)
 
     def _report(self, task_id: str, status: TaskStatus) -> None:
@@ -76,11 +76,11 @@ class Node:
 
 @contextlib.asynccontextmanager
 async def node(scripts: dict[str, Script] | None = None, engine: FakeEngine | None = None) -> AsyncIterator[Node]:
-    tended = Node(engine or FakeEngine(scripts))
+    created = Node(engine or FakeEngine(scripts))
     try:
-        yield tended
+        yield created
     finally:
-        await tended.worker.close()
+        await created.worker.close()
 
 
 UNHEALTHY_LATER = {"web:1": Script(has_healthcheck=True, is_healthy=True)}
@@ -88,13 +88,13 @@ UNHEALTHY_LATER = {"web:1": Script(has_healthcheck=True, is_healthy=True)}
 
 @contextlib.asynccontextmanager
 async def unhealthy_node() -> AsyncIterator[Node]:
-    """A node whose task ran well and then turned unhealthy, which it has just reported."""
-    async with node(UNHEALTHY_LATER) as tended:
-        await tended.worker.obey([task()])
-        await tended.until_state(S.RUNNING)
-        await tended.engine.set_health("t1", healthy=False)
-        await tended.until_state(S.FAILED)
-        yield tended
+    """A node that has just reported that its running task became unhealthy."""
+    async with node(UNHEALTHY_LATER) as created:
+        await created.worker.obey([task()])
+        await created.until_state(S.RUNNING)
+        await created.engine.set_health("t1", healthy=False)
+        await created.until_state(S.FAILED)
+        yield created
 
 
 def test_a_task_is_prepared_started_and_running() -> None:
@@ -107,7 +107,7 @@ def test_a_task_is_prepared_started_and_running() -> None:
     virtual_time.run(scenario())
 
 
-def test_a_task_wanted_ready_waits_prepared_until_it_is_wanted_running() -> None:
+def test_task_stays_ready_until_its_desired_state_is_running() -> None:
     async def scenario() -> None:
         async with node() as n1:
             await n1.worker.obey([task(desired_state=S.READY)])
@@ -119,7 +119,7 @@ def test_a_task_wanted_ready_waits_prepared_until_it_is_wanted_running() -> None
     virtual_time.run(scenario())
 
 
-def test_a_pull_outlasts_the_order_to_run_and_ends_with_the_order_to_stop() -> None:
+def test_pull_continues_on_desired_running_and_is_cancelled_on_shutdown() -> None:
     async def scenario() -> None:
         async with node({"web:1": Script(is_pulled_for_ever=True)}) as n1:
             await n1.worker.obey([task(desired_state=S.READY)])
@@ -147,7 +147,7 @@ def test_a_published_port_must_accept_before_the_task_counts_as_running() -> Non
     virtual_time.run(scenario())
 
 
-def test_the_readiness_switch_opens_the_gate() -> None:
+def test_readiness_label_disables_the_gate() -> None:
     async def scenario() -> None:
         async with node() as n1:
             await n1.worker.obey([task(ports=(PortConfig(8080, 80),), labels=(("swarm.readiness", "off"),))])
@@ -156,15 +156,15 @@ def test_the_readiness_switch_opens_the_gate() -> None:
     virtual_time.run(scenario())
 
 
-def test_a_port_that_earlier_tasks_served_is_waited_for_and_named() -> None:
+def test_port_that_earlier_tasks_served_is_awaited_and_reported() -> None:
     async def scenario() -> None:
         async with node() as n1:
             served_before = TaskStatus(S.ASSIGNED).listening_on([8080])
             labels = (("swarm.readiness-timeout", "30ms"),)
             await n1.worker.obey([task(ports=(PortConfig(8080, 80),), labels=labels, status=served_before)])
             await n1.until(lambda: "t1" in n1.status and n1.status["t1"].error != "")
-            said = "published port 8080/tcp accepted no connection within 0.03s: still waiting for it"
-            assert (n1.status["t1"].state, n1.status["t1"].error) == (S.STARTING, said)
+            expected = "published port 8080/tcp accepted no connection within 0.03s: still waiting for it"
+            assert (n1.status["t1"].state, n1.status["t1"].error) == (S.STARTING, expected)
             assert ("stop", "t1") not in n1.engine.calls
             n1.connections.accepting.add((n1.status["t1"].process_id, 8080))
             await n1.until_state(S.RUNNING)
@@ -173,7 +173,7 @@ def test_a_port_that_earlier_tasks_served_is_waited_for_and_named() -> None:
     virtual_time.run(scenario())
 
 
-def test_a_task_that_is_reached_by_name_alone_must_accept_on_any_port() -> None:
+def test_task_without_published_ports_must_accept_on_any_port() -> None:
     async def scenario() -> None:
         async with node() as n1:
             await n1.worker.obey([task(spec=ON_A_NETWORK)])
@@ -187,7 +187,7 @@ def test_a_task_that_is_reached_by_name_alone_must_accept_on_any_port() -> None:
 
 
 @pytest.mark.parametrize("label", [("swarm.readiness", "off"), ("swarm.readiness-timeout", "30ms")])
-def test_a_task_on_a_network_that_never_listens_runs_all_the_same(label: tuple[str, str]) -> None:
+def test_task_on_a_network_that_never_listens_still_runs(label: tuple[str, str]) -> None:
     async def scenario() -> None:
         async with node() as n1:
             await n1.worker.obey([task(spec=ON_A_NETWORK, labels=(label,))])
@@ -196,7 +196,7 @@ def test_a_task_on_a_network_that_never_listens_runs_all_the_same(label: tuple[s
     virtual_time.run(scenario())
 
 
-def test_with_a_healthcheck_that_alone_decides() -> None:
+def test_healthcheck_alone_decides_readiness() -> None:
     async def scenario() -> None:
         async with node({"web:1": Script(has_healthcheck=True)}) as n1:
             await n1.worker.obey([task(ports=(PortConfig(8080, 80),))])
@@ -207,7 +207,7 @@ def test_with_a_healthcheck_that_alone_decides() -> None:
     virtual_time.run(scenario())
 
 
-def test_a_stop_is_obeyed_only_when_the_endpoint_is_released() -> None:
+def test_task_is_stopped_only_after_its_endpoint_is_released() -> None:
     async def scenario() -> None:
         async with node() as n1:
             await n1.worker.obey([task()])
@@ -223,16 +223,16 @@ def test_a_stop_is_obeyed_only_when_the_endpoint_is_released() -> None:
 
 
 @pytest.mark.parametrize(("label", "waits"), [("0s", False), ("5s", True)])
-def test_later_requests_are_held_back_if_the_clients_repeat_them(label: str, waits: bool) -> None:
-    """Clients that ask again at once would never leave a moment without a request in hand."""
+def test_later_requests_are_blocked_if_clients_retry(label: str, waits: bool) -> None:
+    """Clients that send their next request immediately would always have one in flight."""
 
     async def scenario() -> None:
         async with node() as n1:
-            asked = task(labels=(("swarm.drain-idle", label),))
-            await n1.worker.obey([asked])
+            labelled = task(labels=(("swarm.drain-idle", label),))
+            await n1.worker.obey([labelled])
             await n1.until_state(S.RUNNING)
             n1.connections.open[n1.status["t1"].process_id] = 1
-            await n1.worker.obey([released(asked)])
+            await n1.worker.obey([released(labelled)])
             await asyncio.sleep(1)
             assert (n1.status["t1"].state is S.RUNNING) is waits
             await n1.until_state(S.SHUTDOWN)
@@ -240,7 +240,7 @@ def test_later_requests_are_held_back_if_the_clients_repeat_them(label: str, wai
     virtual_time.run(scenario())
 
 
-def test_a_container_that_ends_by_itself_is_complete_or_failed() -> None:
+def test_exited_container_is_complete_or_failed() -> None:
     async def scenario() -> None:
         for code, state in ((0, S.COMPLETE), (3, S.FAILED)):
             async with node() as n1:
@@ -253,7 +253,7 @@ def test_a_container_that_ends_by_itself_is_complete_or_failed() -> None:
     virtual_time.run(scenario())
 
 
-def test_what_cannot_be_created_is_rejected() -> None:
+def test_task_whose_container_cannot_be_created_is_rejected() -> None:
     async def scenario() -> None:
         async with node({"web:1": Script(rejection="No such image: web:1")}) as n1:
             await n1.worker.obey([task()])
@@ -263,7 +263,7 @@ def test_what_cannot_be_created_is_rejected() -> None:
     virtual_time.run(scenario())
 
 
-def test_a_task_that_is_no_longer_assigned_is_stopped_and_erased() -> None:
+def test_unassigned_task_is_stopped_and_removed() -> None:
     async def scenario() -> None:
         async with node() as n1:
             await n1.worker.obey([task()])
@@ -275,7 +275,7 @@ def test_a_task_that_is_no_longer_assigned_is_stopped_and_erased() -> None:
     virtual_time.run(scenario())
 
 
-def test_a_restarted_worker_takes_up_running_tasks_untouched_and_erases_strangers() -> None:
+def test_restarted_worker_resumes_running_tasks_and_removes_orphans() -> None:
     async def scenario() -> None:
         async with node() as before:
             await before.worker.obey([task(), replace(task(), id="t2")])
@@ -302,7 +302,7 @@ def test_a_restarted_worker_reports_a_running_task_that_is_gone_as_failed() -> N
     virtual_time.run(scenario())
 
 
-def test_a_stop_waits_until_this_node_itself_no_longer_balances_to_the_task() -> None:
+def test_stop_waits_for_the_local_load_balancers() -> None:
     async def scenario() -> None:
         async with node() as n1:
             await n1.worker.obey([task()])
@@ -322,7 +322,7 @@ def test_an_unhealthy_task_is_reported_first_and_stopped_when_the_managers_relea
             failed = n1.status["t1"]
             assert (failed.still_runs, failed.process_id) == (True, 1)
             assert dict(n1.worker.process_ids()) == {"t1": 1}
-            # The managers have heard, and want it shut down at once: others still send to it.
+            # The managers have received the failure and ordered a shutdown, but other nodes still route to the task.
             leaving = replace(released(task(status=failed)), endpoint=EndpointState.WITHDRAWING)
             await n1.worker.obey([leaving])
             await asyncio.sleep(1)
@@ -335,7 +335,7 @@ def test_an_unhealthy_task_is_reported_first_and_stopped_when_the_managers_relea
     virtual_time.run(scenario())
 
 
-def test_an_unhealthy_task_that_ends_by_itself_is_not_waited_for() -> None:
+def test_unhealthy_task_that_exits_is_not_waited_for() -> None:
     async def scenario() -> None:
         async with unhealthy_node() as n1:
             await n1.engine.end("t1", 1)
@@ -358,7 +358,7 @@ def test_a_restarted_worker_stops_an_unhealthy_task_that_was_released_meanwhile(
     virtual_time.run(scenario())
 
 
-def test_a_restarted_worker_tells_of_an_unhealthy_task_that_has_ended_meanwhile() -> None:
+def test_restarted_worker_reports_an_unhealthy_task_that_has_exited() -> None:
     async def scenario() -> None:
         async with node() as n1:
             await n1.worker.obey([task(status=TaskStatus(S.FAILED, error="unhealthy", still_runs=True))])
@@ -368,7 +368,7 @@ def test_a_restarted_worker_tells_of_an_unhealthy_task_that_has_ended_meanwhile(
     virtual_time.run(scenario())
 
 
-def test_an_engine_that_does_not_answer_is_asked_again_and_nothing_is_made_up() -> None:
+def test_engine_errors_are_retried_without_failing_the_task() -> None:
     async def scenario() -> None:
         async with node() as n1:
             n1.engine.fail_next("wait_exit", 2)
@@ -382,7 +382,7 @@ def test_an_engine_that_does_not_answer_is_asked_again_and_nothing_is_made_up() 
     virtual_time.run(scenario())
 
 
-def test_an_erasure_is_tried_until_it_works() -> None:
+def test_removal_is_retried_until_it_succeeds() -> None:
     async def scenario() -> None:
         async with node() as n1:
             await n1.worker.obey([task()])

@@ -1,4 +1,4 @@
-"""A task has its secrets from before its container is made until it ends, and no longer."""
+"""A task's secrets exist from before its container is created until the task ends."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Set
@@ -20,7 +20,7 @@ SECRET = FilePayload("s1", b"payload")
 
 
 class NoConnections:
-    """Nothing is published here, so nobody asks."""
+    """No port is published in these tests, so no connection is ever reported."""
 
     async def accepts(self, process_id: int, port: int | None = None) -> bool:
         return False
@@ -56,8 +56,8 @@ class Rig:
             self.engine,
             NoConnections(),
             self.files,
-            networks_carried=self._carried,
-            data_plane_reached=self._reached,
+            wait_networks_ready=self._wait_networks_ready,
+            wait_revision_applied=self._wait_revision_applied,
             report=self._report,
         )
 
@@ -66,10 +66,10 @@ class Rig:
             self._reported.clear()
             await self._reported.wait()
 
-    async def _carried(self, task: Task) -> None:
+    async def _wait_networks_ready(self, task: Task) -> None:
         return
 
-    async def _reached(self, revision: int) -> None:
+    async def _wait_revision_applied(self, revision: int) -> None:
         return
 
     def _report(self, task_id: str, status: TaskStatus) -> None:
@@ -93,7 +93,7 @@ def test_files_outlast_their_assignment_but_not_their_task() -> None:
     async def scenario(rig: Rig) -> None:
         await rig.worker.obey((TASK,), (SECRET,))
         await rig.until(TaskState.RUNNING)
-        # The managers send a running task's secrets no more.
+        # The managers no longer send the secrets of a running task.
         await rig.worker.obey((TASK,), ())
         assert rig.files.laid_out == {"t1": {"s1": b"payload"}}
         await rig.engine.end("t1", exit_code=0)
@@ -103,7 +103,7 @@ def test_files_outlast_their_assignment_but_not_their_task() -> None:
     run(scenario)
 
 
-def test_a_stopped_task_s_files_are_erased() -> None:
+def test_files_of_a_stopped_task_are_removed() -> None:
     async def scenario(rig: Rig) -> None:
         await rig.worker.obey((TASK,), (SECRET,))
         await rig.until(TaskState.RUNNING)
@@ -125,7 +125,7 @@ def test_a_task_without_its_secret_is_rejected() -> None:
     run(scenario)
 
 
-def test_a_restarted_agent_erases_what_no_live_task_owns() -> None:
+def test_restarted_agent_removes_files_without_a_live_task() -> None:
     async def scenario(rig: Rig) -> None:
         rig.files.laid_out = {"gone": {"s1": b"x"}, "t1": {"s1": b"x"}, "over": {"s1": b"x"}}
         over = replace(TASK, id="over", status=TaskStatus(TaskState.SHUTDOWN), desired_state=TaskState.SHUTDOWN)
