@@ -11,13 +11,13 @@ from collections.abc import Mapping
 from typing import Any
 
 from orchestrator.executor.container_rules import bridge_network_name
-from orchestrator.executor.engine_client import EngineClient, EngineError, unless_gone
+from orchestrator.executor.engine_client import EngineClient, EngineError, ignore_not_found
 from orchestrator.interfaces import BridgeNetworks, NetworkRefused
 from orchestrator.model import docker
 from orchestrator.model.network import AttachedNetwork
 
-_REFUSALS = (400, 403, 409)
-"""HTTP statuses of refusals that a retry does not change, such as for an overlapping subnet."""
+_PERMANENT_ERRORS = (400, 403, 409)
+"""HTTP statuses of permanent errors, such as an overlapping subnet."""
 
 logger = logging.getLogger(__name__)
 
@@ -26,7 +26,7 @@ def network_body(network: AttachedNetwork, bridge_name: str) -> dict[str, Any]:
     """The JSON body of `POST /networks/create`."""
     config = {"Subnet": network.subnet, "Gateway": network.gateway}
     if network.attachment_range:
-        # The addresses that the engine gives out by itself. Those of tasks come from the whole subnet.
+        # The range from which the engine allocates addresses. Task addresses come from the whole subnet.
         config["IPRange"] = network.attachment_range
     return {
         # The name is the same as in Docker: `docker ps --filter network=` and other tools use it.
@@ -41,14 +41,14 @@ def network_body(network: AttachedNetwork, bridge_name: str) -> dict[str, Any]:
 
 
 def _mtu(network: AttachedNetwork) -> int:
-    """What the user asked for, but no more than the tunnels carry."""
+    """The configured MTU, capped at that of the VXLAN tunnels."""
     return min(
         int(dict(network.options).get(docker.OPTION_MTU, "0")) or docker.OVERLAY_MTU_BYTES, docker.OVERLAY_MTU_BYTES
     )
 
 
 class DockerBridgeNetworks(BridgeNetworks):
-    """The networks over Docker's API; every method raises `EngineError`, an `OSError`."""
+    """Manages the networks through the Docker Engine API. Every method raises `EngineError`, an `OSError`."""
 
     def __init__(self, client: EngineClient) -> None:
         self._client = client
@@ -60,47 +60,47 @@ class DockerBridgeNetworks(BridgeNetworks):
         return self._names.get(network_id, bridge_network_name(network_id))
 
     async def ensure(self, network: AttachedNetwork, bridge_name: str) -> bool:
-        """It stays as it is if only its name differs and a container is attached."""
+        """Create or update the network. If only its name differs and a container is attached, it is not changed."""
         body = network_body(network, bridge_name)
-        existing = await self._existing(network.network_id)
-        if existing is not None and _is_same(existing, body):
+        existing = await self._inspect(network.network_id)
+        if existing is not None and _matches(existing, body):
             has_name = existing["Name"] == body["Name"]
-            if has_name or existing["Containers"] or await self._is_taken(body["Name"]):
+            if has_name or existing["Containers"] or await self._is_name_in_use(body["Name"]):
                 self._names[network.network_id] = existing["Name"]
                 return bool(has_name or not network.attachment_range)
         if existing is not None:
             logger.warning(
                 "network configuration differs: recreating the network", extra={"network_id": network.network_id}
             )
-            await self._make_room(network)
+            await self._remove_outdated(network)
         return await self._create(network, body)
 
-    async def _make_room(self, network: AttachedNetwork) -> None:
-        """Remove the network's old version.
+    async def _remove_outdated(self, network: AttachedNetwork) -> None:
+        """Remove the network's outdated version.
 
-        While a container is attached to it, this raises `NetworkRefused`. The node then goes on with its other
-        networks, so that the container can end.
+        Raises `NetworkRefused` while a container is attached to it. The node then continues with its other networks, so
+        that the container can be stopped.
         """
         try:
             await self.remove(network.network_id)
         except EngineError as error:
-            if error.status in _REFUSALS:
+            if error.status in _PERMANENT_ERRORS:
                 raise NetworkRefused(f"network {network.name}: {error}") from error
             raise
 
     async def remove(self, network_id: str) -> None:
-        existing = await self._existing(network_id)
+        existing = await self._inspect(network_id)
         if existing is not None:
-            with unless_gone():
+            with ignore_not_found():
                 await self._client.call("DELETE", f"networks/{existing['Id']}")
         self._names.pop(network_id, None)
 
     async def names(self) -> Mapping[str, str]:
-        return dict(sorted((item["Labels"][docker.LABEL_NETWORK_ID], item["Name"]) for item in await self._listed()))
+        return dict(sorted((item["Labels"][docker.LABEL_NETWORK_ID], item["Name"]) for item in await self._list()))
 
     async def _create(self, network: AttachedNetwork, body: dict[str, Any]) -> bool:
         name = body["Name"]
-        if await self._is_taken(name):
+        if await self._is_name_in_use(name):
             logger.warning(
                 "network name is already in use on this node: containers show the network id instead",
                 extra={"network": name},
@@ -109,33 +109,33 @@ class DockerBridgeNetworks(BridgeNetworks):
         try:
             await self._client.call("POST", "networks/create", body=body)
         except EngineError as error:
-            if error.status in _REFUSALS:
+            if error.status in _PERMANENT_ERRORS:
                 raise NetworkRefused(f"network {network.name}: {error}") from error
             raise
         self._names[network.network_id] = body["Name"]
         return bool(body["Name"] == name or not network.attachment_range)
 
-    async def _is_taken(self, name: str) -> bool:
+    async def _is_name_in_use(self, name: str) -> bool:
         filters = json.dumps({"name": [f"^{re.escape(name)}$"]})
         return bool(await self._client.call("GET", "networks", {"filters": filters}))
 
-    async def _existing(self, network_id: str) -> Mapping[str, Any] | None:
+    async def _inspect(self, network_id: str) -> Mapping[str, Any] | None:
         """The engine's record of the network, with the containers attached to it."""
-        for item in await self._listed(f"={network_id}"):
-            with unless_gone():
+        for item in await self._list(f"={network_id}"):
+            with ignore_not_found():
                 found: Mapping[str, Any] = await self._client.call("GET", f"networks/{item['Id']}")
                 return found
         return None
 
-    async def _listed(self, value: str = "") -> list[Mapping[str, Any]]:
+    async def _list(self, value: str = "") -> list[Mapping[str, Any]]:
         filters = json.dumps({"label": [docker.LABEL_NETWORK_ID + value]})
         listed: list[Mapping[str, Any]] = await self._client.call("GET", "networks", {"filters": filters})
         return listed
 
 
-def _is_same(existing: Mapping[str, Any], body: Mapping[str, Any]) -> bool:
-    """Whether the network has what the body requests. The engine adds keys and subnets of its own and its defaults."""
-    # To request no range is to request the whole subnet.
+def _matches(existing: Mapping[str, Any], body: Mapping[str, Any]) -> bool:
+    """Whether the network matches the request body. The engine adds its own keys, subnets and defaults."""
+    # Omitting the range requests the whole subnet.
     pool = {"IPRange": ""} | body["IPAM"]["Config"][0]
     return (
         any(_includes(found, pool) for found in existing["IPAM"]["Config"] or ())

@@ -24,7 +24,7 @@ from orchestrator.model.templates import expand_container
 JSONObject = dict[str, Any]
 
 FILES_DIRECTORY = "/run/swarm/task-files"
-"""Where a node keeps its tasks' secrets and configs, in memory."""
+"""The in-memory directory for the secrets and configs of a node's tasks."""
 
 _OPTIONS_FIELD = {"bind": "BindOptions", "volume": "VolumeOptions", "tmpfs": "TmpfsOptions"}
 
@@ -52,7 +52,7 @@ def create_body(
     body: JSONObject = {
         "Image": container.image,
         "Hostname": container.hostname,
-        "Env": [*container.env, *_claimed(task)],
+        "Env": [*container.env, *_generic_resource_env(task)],
         "User": container.user,
         "WorkingDir": container.directory,
         "Tty": container.tty,
@@ -70,7 +70,7 @@ def create_body(
     if container.stop_signal:
         body["StopSignal"] = container.stop_signal
     if container.stop_grace_period is not None:
-        # For users who stop it by hand. The engine counts whole seconds, so it is rounded up.
+        # This applies to a manual `docker stop`. The engine takes whole seconds, so the period is rounded up.
         body["StopTimeout"] = math.ceil(container.stop_grace_period)
     if container.healthcheck is not None:
         body["Healthcheck"] = _healthcheck(container.healthcheck)
@@ -78,10 +78,11 @@ def create_body(
 
 
 def endpoint_settings(attachment: NetworkAttachment, references: Sequence[NetworkReference] = ()) -> JSONObject:
-    """Docker's EndpointSettings of a task's place on a network, with the driver options of the spec's `references`.
+    """Docker's EndpointSettings for a network attachment, with the driver options from the spec's `references`.
 
-    The address is always set, because the engine might choose one of another node. Aliases are left out on purpose: the
-    engine's resolver would answer them before the cluster's DNS, with only this node's tasks, ready or not.
+    The address is always set, because the engine might allocate one that is in use on another node. Aliases are omitted
+    on purpose: the engine's resolver would resolve them before the cluster's DNS server, to only this node's tasks,
+    ready or not.
     """
     settings: JSONObject = {"IPAMConfig": {"IPv4Address": attachment.address}} if attachment.address else {}
     for reference in references:
@@ -90,8 +91,8 @@ def endpoint_settings(attachment: NetworkAttachment, references: Sequence[Networ
     return settings
 
 
-def _claimed(task: Task) -> list[str]:
-    """Variables that name the generic resources the task may use, as swarmkit's `genericresource.EnvFormat`."""
+def _generic_resource_env(task: Task) -> list[str]:
+    """Environment variables for the task's generic resources, as in swarmkit's `genericresource.EnvFormat`."""
     by_kind: dict[str, list[str]] = {}
     for kind, value in task.claims:
         by_kind.setdefault(kind, []).append(value)
@@ -189,13 +190,13 @@ def _mount(mount: Mount) -> JSONObject:
 
 
 def _resources(spec: TaskSpec) -> JSONObject:
-    """The limits. As in swarm mode, only the scheduler uses reservations."""
+    """The task's resource limits. As in swarm mode, only the scheduler uses reservations."""
     if spec.limits is None:
         return {}
     return {
         "Memory": spec.limits.memory_bytes,
         "NanoCpus": spec.limits.nano_cpus,
-        # Docker takes any number below 1 for no limit.
+        # Docker treats any number below 1 as unlimited.
         "PidsLimit": max(spec.limits.pids, 0),
     }
 
@@ -205,16 +206,17 @@ def _dns(container: ContainerSpec, nameservers: tuple[str, ...]) -> JSONObject:
     return {
         "Dns": [*nameservers, *dns.nameservers],
         "DnsSearch": list(dns.search),
-        # Programs that ask the engine's resolver by its address get the cluster's names from ours through it.
+        # The engine's embedded resolver forwards to the cluster's DNS server, so programs that query it directly also
+        # resolve cluster names.
         "DnsOptions": passing_on(dns.options) if nameservers else list(dns.options),
     }
 
 
 def resolver_settings(task: Task, nameservers: tuple[str, ...]) -> ResolverSettings:
-    """The resolver settings by which a task uses the cluster's name servers.
+    """The resolver settings that point a task to the cluster's DNS servers.
 
-    They do not include the service's own nameservers: a C library would ask those for cluster names if ours took too
-    long. Our name server asks them instead, for names outside the cluster.
+    They omit the service's own nameservers: libc would send queries for cluster names to those if the cluster's server
+    were slow. Instead, the cluster's server forwards queries for external names to them.
     """
     dns = task.spec.container.dns or DNSConfig()
     return ResolverSettings(nameservers, dns.search, dns.options)

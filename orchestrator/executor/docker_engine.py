@@ -1,7 +1,7 @@
-"""Tasks as containers of the node's own Docker engine.
+"""Runs tasks as containers of the node's Docker engine.
 
-Each method is one step of a task's life, and the agent decides what comes next. Each engine call slows down every task
-start, so the common path has only these: create; start and inspect; wait.
+Each method is one step of the task lifecycle, and the agent decides what comes next. Every engine call delays every
+task start, so the common path has only these: create; start and inspect; wait.
 """
 
 import asyncio
@@ -23,7 +23,7 @@ from orchestrator.executor.container_rules import (
     create_body,
     endpoint_settings,
 )
-from orchestrator.executor.engine_client import CALL_DEADLINE_S, EngineClient, EngineError, unless_gone
+from orchestrator.executor.engine_client import CALL_DEADLINE_S, EngineClient, EngineError, ignore_not_found
 from orchestrator.executor.image_puller import ImagePuller
 from orchestrator.executor.log_rules import MAX_FRAME_BYTES, Demultiplexer
 from orchestrator.executor.task_files import ResolverFiles
@@ -34,21 +34,21 @@ from orchestrator.model.node import NodeDescription
 from orchestrator.model.session import LogFrame, LogRequest
 from orchestrator.model.task import NetworkAttachment, Task, TaskStatus
 
-START_DEADLINE_S = 120.0
-"""Only for engines that hang. Docker's CLI waits without limit."""
+START_TIMEOUT_S = 120.0
+"""This timeout only guards against a hung engine. Docker's CLI waits indefinitely."""
 
 KILL_MARGIN_S = 30.0
-"""Added to the grace period, because the engine kills the container and cleans up before it answers."""
+"""Added to the grace period, because the engine kills the container and cleans up before it responds."""
 
-DESCRIBE_AGAIN_S = 1.0
-"""After this, a node with a hanging engine uses its last description: managers wait only 5 s for it."""
+DESCRIBE_TIMEOUT_S = 1.0
+"""After this timeout, a node with a hung engine uses its cached description: managers wait only 5 s for it."""
 
 DESCRIBE_PERIOD_S = 60.0
-"""How often the node is described without a sign of a change: the engine does not tell of processors and memory."""
+"""Interval between polls of the node description. The engine emits no event for CPU or memory changes."""
 
 _EVENTS_OVERLAP_S = 2.0
-"""The engine answers an events call just before it subscribes. So we also ask for the last seconds, to miss no
-event."""
+"""The engine responds to an events request just before it subscribes. Requesting the last seconds too closes that gap.
+"""
 
 _CONCURRENT_INSPECTIONS = 8
 
@@ -56,7 +56,7 @@ logger = logging.getLogger(__name__)
 
 
 class _Container(Struct, frozen=True):
-    """What we know of a task's container."""
+    """Cached state of a task's container."""
 
     id: str
     has_started: bool = False
@@ -65,11 +65,11 @@ class _Container(Struct, frozen=True):
 
 
 class DockerEngine(Engine):
-    """The engine over Docker's API.
+    """Implements `Engine` with the Docker Engine API.
 
-    `nameservers` returns a task's first name servers, and `resolver_files` writes them to its resolv.conf.
+    `nameservers` returns a task's primary DNS servers, and `resolver_files` writes them to its resolv.conf.
     `network_name` returns the engine's name of a cluster network. With `prefers_offline_images` a local image is used
-    without a look at the registry, even if its tag has moved.
+    without checking the registry, even if its tag has moved.
     """
 
     def __init__(
@@ -81,49 +81,49 @@ class DockerEngine(Engine):
         prefers_offline_images: bool = True,
     ) -> None:
         self._client = client
-        self._described: NodeDescription | None = None
+        self._description: NodeDescription | None = None
         self._images = ImagePuller(client, prefers_offline=prefers_offline_images)
         self._nameservers = nameservers
         self._resolver_files = resolver_files
         self._network_name = network_name
         self._containers: dict[str, _Container] = {}
-        """By task id, until the task is removed."""
+        """Containers by task id, until the task is removed."""
 
     @property
     def description(self) -> NodeDescription:
-        """The last one; empty before the first."""
-        return self._described or NodeDescription("")
+        """The cached node description; empty before the first query."""
+        return self._description or NodeDescription("")
 
     async def describe(self) -> NodeDescription:
-        """The node's description; the last one if the engine does not answer. Raises `EngineError` without any."""
-        known = self._described
+        """Return the node's description, or the cached one if the engine fails. Raises `EngineError` without one."""
+        cached = self._description
         try:
-            return await self._ask_description(DESCRIBE_AGAIN_S if known else CALL_DEADLINE_S)
+            return await self._fetch_description(DESCRIBE_TIMEOUT_S if cached else CALL_DEADLINE_S)
         except EngineError:
-            if known is None:
+            if cached is None:
                 raise
-            return known
+            return cached
 
     async def descriptions(self) -> AsyncIterator[NodeDescription]:
         filters = json.dumps({"type": ["daemon", "plugin"]})
         async with self._client.stream("GET", "events", {"filters": filters}) as events:
             while True:
-                yield await self._ask_description(CALL_DEADLINE_S)
+                yield await self._fetch_description(CALL_DEADLINE_S)
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(DESCRIBE_PERIOD_S):
                         if not await events.readline():
                             return
 
-    async def _ask_description(self, deadline_s: float) -> NodeDescription:
-        self._described = status_rules.node_description(await self._client.call("GET", "info", deadline_s=deadline_s))
-        return self._described
+    async def _fetch_description(self, deadline_s: float) -> NodeDescription:
+        self._description = status_rules.node_description(await self._client.call("GET", "info", deadline_s=deadline_s))
+        return self._description
 
     async def pull(self, task: Task) -> None:
         await self._images.pull(task.spec.container.image, task.spec.container.registry_auth)
 
     async def prepare(self, task: Task) -> str:
         try:
-            node = self._described or await self.describe()
+            node = self._description or await self.describe()
             nameservers = self._nameservers(task)
             resolver_file = await self._resolver_files.write(task, nameservers) if self._resolver_files else ""
             body = create_body(task, node, nameservers, resolver_file, self._network_name)
@@ -132,10 +132,10 @@ class DockerEngine(Engine):
             raise TaskRejected(str(error)) from error
 
     async def start(self, task: Task) -> TaskStatus:
-        """Start the container; returns RUNNING, with process id 0 when it has already ended again."""
+        """Start the container, and return RUNNING. The process id is 0 if the container has already exited."""
         try:
-            known = self._containers.get(task.id)
-            if known is None or known.has_started:
+            cached = self._containers.get(task.id)
+            if cached is None or cached.has_started:
                 found = await self._inspect(task)
                 if status_rules.has_ended(found):
                     # The engine would start it again, but a task runs only once.
@@ -143,20 +143,20 @@ class DockerEngine(Engine):
             try:
                 await self._start(task)
             except EngineError as error:
-                if known is None or known.has_started or not error.is_not_found:
+                if cached is None or cached.has_started or not error.is_not_found:
                     raise
-                await self._prepare_again(task)
+                await self._recreate(task)
             return status_rules.running_status(await self._inspect(task), clock.now())
         except EngineError as error:
             raise TaskFailed(f"starting container failed: {error}") from error
 
     async def _start(self, task: Task) -> None:
-        await self._client.call("POST", f"{self._path(task)}/start", deadline_s=START_DEADLINE_S)
+        await self._client.call("POST", f"{self._path(task)}/start", deadline_s=START_TIMEOUT_S)
 
-    async def _prepare_again(self, task: Task) -> None:
-        """Replace a container that somebody has removed before its start: `docker system prune` takes them for unused.
+    async def _recreate(self, task: Task) -> None:
+        """Recreate a container that was removed before its start: `docker system prune` considers it unused.
 
-        Its image may be gone, too.
+        Its image may have been removed too.
         """
         logger.warning("the prepared container was removed: creating another", extra={"task_id": task.id})
         del self._containers[task.id]
@@ -172,20 +172,20 @@ class DockerEngine(Engine):
             container = await self._inspect(task)
             if not status_rules.has_healthcheck(container):
                 return
-            limit_s = status_rules.health_seconds(container)
+            timeout_s = status_rules.health_seconds(container)
             try:
-                async with asyncio.timeout(limit_s):
+                async with asyncio.timeout(timeout_s):
                     await self._wait_health(task, "healthy")
             except TimeoutError as error:
-                raise TaskFailed(f"container was not healthy within {limit_s:g} s") from error
+                raise TaskFailed(f"container was not healthy within {timeout_s:g} s") from error
         except EngineError as error:
             raise TaskFailed(str(error)) from error
 
     def has_healthcheck(self, task: Task) -> bool:
         """Whether the started container has a healthcheck; before it was started, whether its spec has one."""
-        known = self._containers.get(task.id)
-        if known is not None and known.has_healthcheck is not None:
-            return known.has_healthcheck
+        cached = self._containers.get(task.id)
+        if cached is not None and cached.has_healthcheck is not None:
+            return cached.has_healthcheck
         check = task.spec.container.healthcheck
         return check is not None and bool(check.test) and not check.is_disabled
 
@@ -193,7 +193,7 @@ class DockerEngine(Engine):
         try:
             if task.id not in self._containers:
                 await self._inspect(task)
-            cause = await self._wait_end(task, watch_health and self.has_healthcheck(task))
+            cause = await self._wait_exit_or_unhealthy(task, watch_health and self.has_healthcheck(task))
             container = await self._inspect(task)
         except EngineError as error:
             if error.is_not_found:
@@ -202,9 +202,9 @@ class DockerEngine(Engine):
         return status_rules.ended_status(container, clock.now(), cause)
 
     async def stop(self, task: Task) -> None:
-        # The engine counts whole seconds, so it is rounded up.
+        # The engine takes whole seconds, so the grace period is rounded up.
         grace_s = math.ceil(task.spec.container.stop_grace_period_in_force)
-        with unless_gone():
+        with ignore_not_found():
             await self._client.call(
                 "POST", f"{self._path(task)}/stop", {"t": str(grace_s)}, deadline_s=grace_s + KILL_MARGIN_S
             )
@@ -212,9 +212,9 @@ class DockerEngine(Engine):
     async def remove(self, task: Task) -> None:
         parameters = {"force": "1", "v": "1"}
         try:
-            await self._client.call("DELETE", self._path(task), parameters, deadline_s=START_DEADLINE_S)
+            await self._client.call("DELETE", self._path(task), parameters, deadline_s=START_TIMEOUT_S)
         except EngineError as error:
-            # Conflict: a removal of the same container is already under way.
+            # A conflict means that the container's removal is already in progress.
             if not (error.is_not_found or error.is_conflict):
                 raise
         self._containers.pop(task.id, None)
@@ -224,27 +224,27 @@ class DockerEngine(Engine):
     async def attached(self) -> Mapping[str, str]:
         filters = json.dumps({"label": [LABEL_NETWORK_ID]})
         networks = await self._client.call("GET", "networks", {"filters": filters})
-        ours = {network["Id"]: network["Labels"][LABEL_NETWORK_ID] for network in networks}
+        cluster_networks = {network["Id"]: network["Labels"][LABEL_NETWORK_ID] for network in networks}
         running = await self._client.call("GET", "containers/json")
         found = {
-            ours[endpoint["NetworkID"]]: container["Names"][0].removeprefix("/")
+            cluster_networks[endpoint["NetworkID"]]: container["Names"][0].removeprefix("/")
             for container in running
             if LABEL_TASK_ID not in (container["Labels"] or {})
             for endpoint in container["NetworkSettings"]["Networks"].values()
-            if endpoint["NetworkID"] in ours
+            if endpoint["NetworkID"] in cluster_networks
         }
         return dict(sorted(found.items()))
 
     async def tasks(self) -> Sequence[tuple[str, TaskStatus]]:
-        listed = await self._listed(all="1")
-        gate = asyncio.Semaphore(_CONCURRENT_INSPECTIONS)
+        listed = await self._list(all="1")
+        semaphore = asyncio.Semaphore(_CONCURRENT_INSPECTIONS)
 
         async def observe(listed_container: Mapping[str, Any]) -> tuple[str, TaskStatus] | None:
-            with unless_gone():
-                async with gate:
+            with ignore_not_found():
+                async with semaphore:
                     container = await self._client.call("GET", f"containers/{listed_container['Id']}/json")
                 task_id = container["Config"]["Labels"][LABEL_TASK_ID]
-                self._remember(task_id, container)
+                self._cache(task_id, container)
                 return task_id, status_rules.observed_status(container, clock.now())
             return None
 
@@ -252,17 +252,17 @@ class DockerEngine(Engine):
         return sorted((item for item in found if item is not None), key=lambda item: item[0])
 
     async def host_ports(self) -> frozenset[tuple[str, int]]:
-        """(protocol, port) of all that the tasks publish in host mode. Raises `EngineError` (an `OSError`)."""
-        ports = (port for container in await self._listed() for port in container["Ports"])
+        """(protocol, port) of every port that tasks publish in host mode. Raises `EngineError` (an `OSError`)."""
+        ports = (port for container in await self._list() for port in container["Ports"])
         return frozenset((port["Type"], port["PublicPort"]) for port in ports if port.get("PublicPort"))
 
-    async def _listed(self, label: str = LABEL_TASK_ID, **parameters: str) -> Sequence[Mapping[str, Any]]:
+    async def _list(self, label: str = LABEL_TASK_ID, **parameters: str) -> Sequence[Mapping[str, Any]]:
         parameters["filters"] = json.dumps({"label": [label]})
         found: Sequence[Mapping[str, Any]] = await self._client.call("GET", "containers/json", parameters)
         return found
 
     async def logs(self, request: LogRequest) -> AsyncIterator[LogFrame]:
-        """The log as frames of at most `log_rules.MAX_FRAME_BYTES`; only the end frame when the container is gone."""
+        """Yield the log in frames of at most `log_rules.MAX_FRAME_BYTES`; only the end frame without a container."""
         problem = ""
         try:
             container = await self._container_of(request.task_id)
@@ -288,7 +288,7 @@ class DockerEngine(Engine):
     async def _create(self, task: Task, body: Mapping[str, Any]) -> str:
         try:
             # The engine first copies the image's files into a new volume, which may take minutes.
-            created = await self._client.call_patiently(
+            created = await self._client.call_while_responsive(
                 "POST", "containers/create", {"name": task.container_name}, body
             )
         except EngineError as error:
@@ -300,7 +300,7 @@ class DockerEngine(Engine):
         return str(created["Id"])
 
     async def _adopt(self, task: Task) -> str:
-        """The id of the container that an earlier attempt created: its name contains the task's id."""
+        """Adopt the container that an earlier attempt created, and return its id. Its name contains the task's id."""
         container = await self._inspect(task)
         connected = container["NetworkSettings"]["Networks"]
         missing = [item for item in task.attachments if self._network_name(item.network_id) not in connected]
@@ -308,46 +308,46 @@ class DockerEngine(Engine):
         return str(container["Id"])
 
     async def _connect(self, task: Task, attachments: Sequence[NetworkAttachment]) -> None:
-        """Connect them one after another: the engine names the interfaces in this order."""
+        """Connect the networks sequentially, because the engine names the interfaces in this order."""
         for item in attachments:
             body = {"Container": task.container_name, "EndpointConfig": endpoint_settings(item, task.spec.networks)}
             await self._client.call("POST", f"networks/{self._network_name(item.network_id)}/connect", body=body)
 
     def _path(self, task: Task) -> str:
-        """The path uses the container's id if known: without the assignment, the name is unknown."""
-        known = self._containers.get(task.id)
-        return f"containers/{known.id if known else task.container_name}"
+        """The container's API path, by id if known: the name is unknown for a task that is no longer assigned."""
+        cached = self._containers.get(task.id)
+        return f"containers/{cached.id if cached else task.container_name}"
 
     async def _inspect(self, task: Task) -> Mapping[str, Any]:
-        """Inspect the task's container, and remember what later calls need."""
+        """Inspect the task's container, and cache what later calls need."""
         container: Mapping[str, Any] = await self._client.call("GET", f"{self._path(task)}/json")
-        self._remember(task.id, container)
+        self._cache(task.id, container)
         return container
 
-    def _remember(self, task_id: str, container: Mapping[str, Any]) -> None:
+    def _cache(self, task_id: str, container: Mapping[str, Any]) -> None:
         self._containers[task_id] = _Container(
             container["Id"], status_rules.has_started(container), status_rules.has_healthcheck(container)
         )
 
     async def _container_of(self, task_id: str) -> Mapping[str, Any]:
-        known = self._containers.get(task_id)
-        if known is not None:
-            container_id = known.id
+        cached = self._containers.get(task_id)
+        if cached is not None:
+            container_id = cached.id
         else:
-            listed = await self._listed(f"{LABEL_TASK_ID}={task_id}", all="1")
+            listed = await self._list(f"{LABEL_TASK_ID}={task_id}", all="1")
             if not listed:
                 raise EngineError(404, f"no container of task {task_id}")
             container_id = listed[0]["Id"]
         container: Mapping[str, Any] = await self._client.call("GET", f"containers/{container_id}/json")
         return container
 
-    async def _wait_end(self, task: Task, watch_health: bool) -> str:
-        """Return when the container has ended ("") or is unhealthy (the reason)."""
+    async def _wait_exit_or_unhealthy(self, task: Task, watch_health: bool) -> str:
+        """Wait until the container exits (returns "") or becomes unhealthy (returns the reason)."""
         if watch_health:
-            end, sick = await first_ended(self._wait_exit(task), self._wait_health(task, "unhealthy"))
+            end, health_watch = await first_ended(self._wait_exit(task), self._wait_health(task, "unhealthy"))
             if end:
                 return end.result()
-            if sick and _turned(sick, task):
+            if health_watch and _became_unhealthy(health_watch, task):
                 logger.warning("container is unhealthy", extra={"task_id": task.id})
                 return status_rules.UNHEALTHY
         return await self._wait_exit(task)
@@ -356,8 +356,8 @@ class DockerEngine(Engine):
         await self._client.call("POST", f"{self._path(task)}/wait", deadline_s=None)
         return ""
 
-    async def _wait_health(self, task: Task, wanted: str) -> None:
-        """Return when the container's health is `wanted`. Raises `TaskFailed` when that cannot happen any more."""
+    async def _wait_health(self, task: Task, expected: str) -> None:
+        """Wait until the container's health is `expected`. Raises `TaskFailed` when that is no longer possible."""
         filters = {"container": [self._path(task).rpartition("/")[2]], "event": ["health_status", "die"]}
         since = f"{clock.now() - _EVENTS_OVERLAP_S:.9f}"
         async with self._client.stream("GET", "events", {"filters": json.dumps(filters), "since": since}) as events:
@@ -365,15 +365,15 @@ class DockerEngine(Engine):
             health = status_rules.health_of(container)
             if not container["State"]["Running"]:
                 raise TaskFailed(status_rules.exit_error(container["State"]["ExitCode"]) or "task: has ended")
-            while health != wanted:
+            while health != expected:
                 if health == "unhealthy":
                     raise TaskFailed(status_rules.UNHEALTHY)
                 health = await _next_health(events)
 
 
-def _turned(sick: asyncio.Task[None], task: Task) -> bool:
-    """Whether the watch ended because the container is unhealthy, and not because it ended or was lost."""
-    error = sick.exception()
+def _became_unhealthy(health_watch: asyncio.Task[None], task: Task) -> bool:
+    """Whether the health watch ended because the container is unhealthy, not because of an exit or an engine error."""
+    error = health_watch.exception()
     if isinstance(error, EngineError):
         logger.warning("stopped monitoring container health", extra={"task_id": task.id, "error": str(error)})
     return error is None

@@ -1,7 +1,7 @@
-"""One node's engine over its unix socket. Every call has a deadline, and every failure is an `EngineError`.
+"""A client for the node's engine on its Unix socket. Every call has a timeout, and every failure is an `EngineError`.
 
-The client implements HTTP itself. The usual libraries for this API have no deadline per call, need more round trips,
-and take long to import.
+The client builds its HTTP requests itself. The usual libraries for this API have no per-call timeout, need more round
+trips, and are slow to import.
 """
 
 import asyncio
@@ -19,21 +19,21 @@ from orchestrator import clock
 from orchestrator.duties import first_ended
 
 CALL_DEADLINE_S = 30.0
-"""For calls that only change the engine's own records."""
+"""Timeout for calls that only change the engine's metadata."""
 
-SILENCE_S = 60.0
-"""After this long without any answer, the engine counts as unresponsive."""
-SILENCE_CHECK_S = 10.0
+UNRESPONSIVE_AFTER_S = 60.0
+"""After this long without any response, the engine counts as unresponsive."""
+LIVENESS_CHECK_INTERVAL_S = 10.0
 
 _VERSION_PREFIX = re.compile(r"v\d+\.\d+/")
-"""Of a path for a certain version of the API. Others are for the newest that the engine has."""
-_NO_LIMIT = aiohttp.ClientTimeout()
+"""Matches a path with an explicit API version. Other paths use the engine's newest version."""
+_NO_TIMEOUT = aiohttp.ClientTimeout()
 
 
 class EngineError(OSError):
-    """The engine refused, did not answer in time, or could not be reached; `str(error)` is the engine's own text.
+    """The engine returned an error, timed out, or was unreachable. `str(error)` is the engine's own message.
 
-    `status` is the HTTP status; 0 when there was no answer.
+    `status` is the HTTP status, or 0 if there was no response.
     """
 
     def __init__(self, status: int, message: str) -> None:
@@ -42,18 +42,18 @@ class EngineError(OSError):
 
     @property
     def is_not_found(self) -> bool:
-        """The container, image or network does not exist."""
+        """Whether the container, image or network does not exist."""
         return self.status == 404
 
     @property
     def is_conflict(self) -> bool:
-        """The name is taken, or the object is in the way of the request."""
+        """Whether the name is in use, or the object's state conflicts with the request."""
         return self.status == 409
 
 
 @contextlib.contextmanager
-def unless_gone() -> Iterator[None]:
-    """Within this block, it does not matter if the engine has no such container, image or network."""
+def ignore_not_found() -> Iterator[None]:
+    """Suppress the engine's 404 for a container, image or network."""
     try:
         yield
     except EngineError as error:
@@ -62,18 +62,18 @@ def unless_gone() -> Iterator[None]:
 
 
 class EngineClient:
-    """Calls to the engine listening on `socket_path`. Make it inside a running event loop; close it at the end."""
+    """Calls the engine at `socket_path`. Create the client inside a running event loop, and close it after use."""
 
     def __init__(self, socket_path: str) -> None:
-        # Waits and followed logs each keep a connection as long as their task runs. With aiohttp's default limit of 100
-        # connections they would block all other calls.
-        self._http = aiohttp.ClientSession(connector=aiohttp.UnixConnector(socket_path, limit=0), timeout=_NO_LIMIT)
+        # Each wait call and each followed log holds a connection as long as its task runs. With aiohttp's default limit
+        # of 100 connections they would block all other calls.
+        self._http = aiohttp.ClientSession(connector=aiohttp.UnixConnector(socket_path, limit=0), timeout=_NO_TIMEOUT)
         self._socket_path = socket_path
         self._version = ""
-        """The newest version of the API that the engine has, as in its paths; "" before the first call."""
+        """The path prefix of the engine's newest API version; "" before the first call."""
 
     async def close(self) -> None:
-        """Close all connections, also those of calls under way."""
+        """Close all connections, including those of in-flight calls."""
         await self._http.close()
 
     async def call(
@@ -84,33 +84,35 @@ class EngineClient:
         body: Mapping[str, Any] | None = None,
         deadline_s: float | None = CALL_DEADLINE_S,
     ) -> Any:
-        """The JSON value of the answer; None when it is empty. `deadline_s` is None for calls that wait by design.
+        """Return the response's JSON value, or None for an empty body. Pass `deadline_s=None` for blocking calls.
 
         Raises `EngineError`.
         """
-        async with self._answer(method, path, params, body, deadline_s) as response:
+        async with self._response(method, path, params, body, deadline_s) as response:
             async with asyncio.timeout(deadline_s):
                 content = await response.read()
             return json.loads(content) if content.strip() else None
 
-    async def call_patiently(
+    async def call_while_responsive(
         self, method: str, path: str, params: Mapping[str, str] | None = None, body: Mapping[str, Any] | None = None
     ) -> Any:
-        """As `call`, for work that may take any time. Gives up only when the engine answers no other call either."""
-        answered, _ = await first_ended(self.call(method, path, params, body, None), self._wait_silent())
-        if answered is None:
+        """Like `call`, but without a timeout: fails only if the engine stops responding to other calls too."""
+        finished, _ = await first_ended(self.call(method, path, params, body, None), self._wait_unresponsive())
+        if finished is None:
             raise EngineError(
-                0, f"the engine has not responded to any request for {SILENCE_S:g} s, including {method} {path}"
+                0,
+                f"the engine has not responded to any request for {UNRESPONSIVE_AFTER_S:g} s, "
+                f"including {method} {path}",
             )
-        return answered.result()
+        return finished.result()
 
-    async def _wait_silent(self) -> None:
-        heard_at = clock.monotonic()
-        while clock.monotonic() - heard_at < SILENCE_S:
-            await asyncio.sleep(SILENCE_CHECK_S)
+    async def _wait_unresponsive(self) -> None:
+        responded_at = clock.monotonic()
+        while clock.monotonic() - responded_at < UNRESPONSIVE_AFTER_S:
+            await asyncio.sleep(LIVENESS_CHECK_INTERVAL_S)
             with contextlib.suppress(EngineError):
-                await self.call("GET", "version", deadline_s=SILENCE_CHECK_S)
-                heard_at = clock.monotonic()
+                await self.call("GET", "version", deadline_s=LIVENESS_CHECK_INTERVAL_S)
+                responded_at = clock.monotonic()
 
     @asynccontextmanager
     async def stream(
@@ -121,12 +123,12 @@ class EngineClient:
         headers: Mapping[str, str] | None = None,
         deadline_s: float = CALL_DEADLINE_S,
     ) -> AsyncIterator[aiohttp.StreamReader]:
-        """The body of an answer that arrives over time. `deadline_s` is for its beginning. Raises `EngineError`."""
-        async with self._answer(method, path, params, None, deadline_s, headers) as response:
+        """Yield a streamed response body. `deadline_s` applies only to the response headers. Raises `EngineError`."""
+        async with self._response(method, path, params, None, deadline_s, headers) as response:
             yield response.content
 
     @asynccontextmanager
-    async def _answer(
+    async def _response(
         self,
         method: str,
         path: str,
@@ -146,7 +148,7 @@ class EngineClient:
             try:
                 yield response
             finally:
-                # After a complete body the connection is already back in the pool. A stream that still runs is cut off.
+                # After a complete body the connection is already back in the pool. An unfinished stream is aborted.
                 response.close()
         except TimeoutError as error:
             raise EngineError(0, f"the engine did not respond to {method} {path} within {deadline_s:g} s") from error
@@ -158,7 +160,7 @@ class EngineClient:
     async def _request(
         self, method: str, path: str, *, headers: Mapping[str, str] | None = None, **options: Any
     ) -> aiohttp.ClientResponse:
-        """The engine's answer, its body not read yet. Raises `EngineError` with the engine's text if it refuses."""
+        """Send a request, and return the response with its body unread. Raises `EngineError` for an error status."""
         headers = {"Content-Type": "application/json", **(headers or {})}
         response = await self._http.request(method, f"http://docker/{path}", headers=headers, **options)
         if response.status < HTTPStatus.BAD_REQUEST:

@@ -17,14 +17,14 @@ import aiohttp
 from orchestrator import clock
 from orchestrator.executor.engine_client import EngineClient, EngineError
 
-FIRST_ANSWER_S = 60.0
-"""By then a working registry has sent the manifest."""
-REFRESH_ANSWER_S = 5.0
-"""The same if there is a local copy, which is better than a long wait."""
+PULL_RESPONSE_TIMEOUT_S = 60.0
+"""Timeout for the first response. A working registry sends the manifest within this time."""
+REFRESH_RESPONSE_TIMEOUT_S = 5.0
+"""Timeout for the first response if a local copy exists, which is preferable to a long wait."""
 UNREACHABLE_FOR_S = 600.0
-"""How long an unreachable registry is not asked for moved tags. So only one task waits for it."""
-IDLE_S = 600.0
-"""The longest pause in the progress output. A large layer is unpacked without any."""
+"""How long an unreachable registry is not checked for moved tags, so that only one task waits for it."""
+PROGRESS_TIMEOUT_S = 600.0
+"""Idle timeout of the progress stream. The engine sends no progress while it unpacks a large layer."""
 
 _DIGEST = re.compile(r"(^|@)[a-z0-9]+:[0-9a-f]{32,}$")
 
@@ -32,13 +32,13 @@ logger = logging.getLogger(__name__)
 
 
 class ImagePuller:
-    """Pulls images with one engine. With `prefers_offline` it never pulls an image that is there."""
+    """Pulls images through one engine. With `prefers_offline` it never pulls an image that exists locally."""
 
     def __init__(self, client: EngineClient, *, prefers_offline: bool) -> None:
         self._client = client
         self._prefers_offline = prefers_offline
         self._unreachable_until: dict[str, float] = {}
-        """By registry."""
+        """Monotonic time by registry."""
 
     async def pull(self, image: str, registry_auth: str = "") -> None:
         """Return when the image is up to date, or cannot be pulled.
@@ -46,33 +46,33 @@ class ImagePuller:
         `registry_auth` is an X-Registry-Auth header.
         """
         registry = _registry(image)
-        is_here = await self._is_here(image)
+        is_local = await self._is_local(image)
         is_unreachable = self._unreachable_until.get(registry, 0.0) > clock.monotonic()
-        if is_here and (self._prefers_offline or _DIGEST.search(image) or is_unreachable):
+        if is_local and (self._prefers_offline or _DIGEST.search(image) or is_unreachable):
             return
         try:
-            await self._pull(image, registry_auth, REFRESH_ANSWER_S if is_here else FIRST_ANSWER_S)
+            await self._pull(image, registry_auth, REFRESH_RESPONSE_TIMEOUT_S if is_local else PULL_RESPONSE_TIMEOUT_S)
         except (EngineError, TimeoutError) as error:
             if isinstance(error, EngineError) and not error.is_not_found:
                 self._unreachable_until[registry] = clock.monotonic() + UNREACHABLE_FOR_S
-            level = logging.INFO if is_here else logging.WARNING
-            logger.log(level, "image not pulled image=%s is_here=%s: %s", image, is_here, error or "no progress")
+            level = logging.INFO if is_local else logging.WARNING
+            logger.log(level, "image not pulled image=%s is_local=%s: %s", image, is_local, error or "no progress")
 
-    async def _is_here(self, image: str) -> bool:
+    async def _is_local(self, image: str) -> bool:
         try:
             await self._client.call("GET", f"images/{quote(image)}/json")
         except EngineError as error:
-            # If the engine does not answer, the creation of the container reports that.
+            # If the engine does not respond, the container's creation reports that.
             return not error.is_not_found
         return True
 
-    async def _pull(self, image: str, registry_auth: str, first_answer_s: float) -> None:
+    async def _pull(self, image: str, registry_auth: str, response_timeout_s: float) -> None:
         # Without a tag the engine would pull every tag of the repository.
         has_tag = ":" in image.rpartition("/")[2] or "@" in image
         params = {"fromImage": image} | ({} if has_tag else {"tag": "latest"})
         headers = {"X-Registry-Auth": registry_auth} if registry_auth else {}
-        async with self._client.stream("POST", "images/create", params, headers, first_answer_s) as progress:
-            await _follow(progress)
+        async with self._client.stream("POST", "images/create", params, headers, response_timeout_s) as progress:
+            await _read_progress(progress)
 
 
 def _registry(image: str) -> str:
@@ -80,9 +80,9 @@ def _registry(image: str) -> str:
     return first if slash and ("." in first or ":" in first or first == "localhost") else "docker.io"
 
 
-async def _follow(progress: aiohttp.StreamReader) -> None:
+async def _read_progress(progress: aiohttp.StreamReader) -> None:
     while True:
-        async with timeout(IDLE_S):
+        async with timeout(PROGRESS_TIMEOUT_S):
             line = await progress.readline()
         if not line:
             return

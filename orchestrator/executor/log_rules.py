@@ -9,20 +9,20 @@ from collections.abc import Iterator
 _HEADER_BYTES = 8
 STDOUT = 1
 MAX_FRAME_BYTES = 64 * 1024
-"""A longer frame is passed on in pieces of at most this size, so the buffer stays small."""
+"""A longer frame is split into chunks of at most this size, so the buffer stays small."""
 
 
 class Demultiplexer:
-    """Feed it bytes as they arrive. It returns (stream number, payload) for each complete payload.
+    """Incrementally splits a log stream into (stream number, payload) pairs.
 
-    The log of a terminal has no streams: all of it is standard output.
+    The log of a container with a TTY is not multiplexed: all of it is standard output.
     """
 
     def __init__(self, *, has_streams: bool = True) -> None:
         self._has_streams = has_streams
         self._buffer = bytearray()
         self._stream = 0
-        self._missing = 0
+        self._remaining = 0
 
     def feed(self, data: bytes) -> Iterator[tuple[int, bytes]]:
         """Yield the payloads that `data` completes."""
@@ -31,14 +31,14 @@ class Demultiplexer:
             return
         self._buffer += data
         while True:
-            if not self._missing and not self._read_header():
+            if not self._remaining and not self._read_header():
                 return
-            size = min(self._missing, MAX_FRAME_BYTES)
+            size = min(self._remaining, MAX_FRAME_BYTES)
             if len(self._buffer) < size:
                 return
             payload = bytes(self._buffer[:size])
             del self._buffer[:size]
-            self._missing -= size
+            self._remaining -= size
             if payload:
                 yield self._stream, payload
 
@@ -46,6 +46,6 @@ class Demultiplexer:
         if len(self._buffer) < _HEADER_BYTES:
             return False
         self._stream = self._buffer[0]
-        self._missing = int.from_bytes(self._buffer[4:_HEADER_BYTES], "big")
+        self._remaining = int.from_bytes(self._buffer[4:_HEADER_BYTES], "big")
         del self._buffer[:_HEADER_BYTES]
         return True

@@ -17,7 +17,7 @@ _LIVE_STATES = ("running", "paused", "restarting")
 
 
 def exit_error(exit_code: int, cause: str = "") -> str:
-    """The error text for an ended container; empty for exit code 0 without a cause."""
+    """The error message for an exited container; empty for exit code 0 without a cause."""
     if exit_code == 0:
         return cause
     return f"task: non-zero exit ({exit_code})" + (f": {cause}" if cause else "")
@@ -40,7 +40,7 @@ def ended_status(container: Mapping[str, Any], now: float, cause: str = "") -> T
 
 
 def running_status(container: Mapping[str, Any], now: float) -> TaskStatus:
-    """RUNNING, with the process id (0 when it has already ended again) and the host ports in use."""
+    """The RUNNING status, with the process id (0 if the container has already exited) and the bound host ports."""
     return TaskStatus(
         state=TaskState.RUNNING,
         message="started",
@@ -66,7 +66,7 @@ def has_started(container: Mapping[str, Any]) -> bool:
 
 
 def has_ended(container: Mapping[str, Any]) -> bool:
-    """Whether the inspected container ran and no longer does."""
+    """Whether the inspected container has started and exited."""
     return has_started(container) and container["State"]["Status"] not in _LIVE_STATES
 
 
@@ -82,16 +82,16 @@ def host_ports(container: Mapping[str, Any]) -> tuple[tuple[str, int, int], ...]
 
 
 def has_healthcheck(container: Mapping[str, Any]) -> bool:
-    """Whether the inspected container has a healthcheck that is not switched off."""
+    """Whether the inspected container has a healthcheck that is not disabled."""
     test = ((container.get("Config") or {}).get("Healthcheck") or {}).get("Test") or []
     return bool(test) and test[0] != "NONE"
 
 
 def health_seconds(container: Mapping[str, Any]) -> float:
-    """Seconds after the start by which the engine has decided whether the container is healthy, plus one probe.
+    """Seconds from the start until the engine has determined the container's health, plus one probe.
 
-    Failed probes count after the start period. Then `retries` in a row decide, one every `interval` (Docker's
-    HEALTHCHECK reference, which also has the defaults).
+    Failed probes count after the start period. Then `retries` consecutive failures, one every `interval`, make the
+    container unhealthy (Docker's HEALTHCHECK reference, which also has the defaults).
     """
     check = container["Config"]["Healthcheck"]
     interval, timeout = ((check.get(name) or _HEALTH_NANOSECONDS) / 1e9 for name in ("Interval", "Timeout"))
@@ -101,7 +101,7 @@ def health_seconds(container: Mapping[str, Any]) -> float:
 
 
 def health_of(container: Mapping[str, Any]) -> str:
-    """ "starting", "healthy", "unhealthy"; empty without a healthcheck."""
+    """The health status: "starting", "healthy" or "unhealthy"; empty without a healthcheck."""
     return str((container["State"].get("Health") or {}).get("Status", ""))
 
 

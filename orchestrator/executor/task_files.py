@@ -25,47 +25,48 @@ from orchestrator.model.resolver_settings import ResolverSettings, resolver_file
 from orchestrator.model.task import Task
 from orchestrator.model.templates import expand_payload
 
-# The resolv.conf of this node's tasks, which names only the cluster's name server.
+# The resolv.conf of this node's tasks, which lists only the cluster's DNS server.
 #
-# It is mounted over the engine's, which would lead to the engine's own resolver. That answers differently: it knows
-# only this node's containers, under the engine's name for the network, and on internal networks it asks no other server
-# (moby's `libnetwork/resolver.go`, since 26.0).
+# It is mounted over the engine's file, which points to the engine's embedded resolver. That resolver behaves
+# differently: it knows only this node's containers, under the engine's name for the network, and on internal networks
+# it forwards no queries (moby's `libnetwork/resolver.go`, since 26.0).
 
 
 class ResolverFiles:
-    """One file per task, and some for containers started by hand, in `directory`. The engine must see the same path.
+    """Writes one file per task, and shared files for standalone containers. The engine must see the same `directory`.
 
-    `of_node` returns the node's own settings. Containers without a search list or options get the node's.
+    `node_settings` returns the node's resolver settings. Containers without a search list or options inherit the
+    node's.
     """
 
-    def __init__(self, directory: Path, of_node: Callable[[], ResolverSettings]) -> None:
+    def __init__(self, directory: Path, node_settings: Callable[[], ResolverSettings]) -> None:
         self._directory = directory
-        self._of_node = of_node
+        self._node_settings = node_settings
 
     async def write(self, task: Task, nameservers: tuple[str, ...]) -> str:
-        """Write the task's file and return its path; "" if the task is on no network with names. Raises `OSError`."""
+        """Write the task's file and return its path; "" if none of the task's networks has DNS. Raises `OSError`."""
         if not nameservers:
             return ""
-        return await asyncio.to_thread(self._put, task.id, resolver_settings(task, nameservers))
+        return await asyncio.to_thread(self._write, task.id, resolver_settings(task, nameservers))
 
     async def write_shared(self, settings: ResolverSettings) -> str:
         """Write a file with these settings, and return its path. Equal settings share a file. Raises `OSError`."""
-        return await asyncio.to_thread(self._put, None, settings)
+        return await asyncio.to_thread(self._write, None, settings)
 
     async def erase(self, task_id: str) -> None:
         """Remove the task's file. Idempotent. Raises `OSError`."""
         await asyncio.to_thread((self._directory / task_id).unlink, missing_ok=True)
 
-    def _put(self, task_id: str | None, settings: ResolverSettings) -> str:
-        text = resolver_file(settings, self._of_node())
+    def _write(self, task_id: str | None, settings: ResolverSettings) -> str:
+        text = resolver_file(settings, self._node_settings())
         self._directory.mkdir(parents=True, exist_ok=True)
         path = self._directory / (task_id or f"shared-{hashlib.sha256(text.encode()).hexdigest()[:16]}")
         if not path.exists() or path.read_text("utf-8") != text:
-            # It is replaced as a whole, because a container may have it mounted.
-            fresh = path.with_suffix(".new")
-            fresh.write_text(text, "utf-8")
-            fresh.chmod(0o644)
-            fresh.replace(path)
+            # The file is replaced atomically, because a container may have it mounted.
+            temporary = path.with_suffix(".new")
+            temporary.write_text(text, "utf-8")
+            temporary.chmod(0o644)
+            temporary.replace(path)
         return str(path)
 
 
@@ -74,15 +75,15 @@ _MOUNT_INFO = Path("/proc/self/mountinfo")
 _MOUNT = re.compile(r"^\S+ \S+ \S+ \S+ (\S+) (\S+) (?:.* )?- (\S+) ", re.MULTILINE)
 """Mount point, options and file system type in a line of `_MOUNT_INFO`."""
 _RESTRICTIONS = frozenset({"noexec", "nosuid", "nodev"})
-_MOUNT_DEADLINE_S = 10.0
+_MOUNT_TIMEOUT_S = 10.0
 
 logger = logging.getLogger(__name__)
 
 
 class MemoryTaskFiles(TaskFiles):
-    """A directory per task below `directory`, which must be on a tmpfs. Only root may look inside.
+    """Keeps one directory per task under `directory`, which must be on a tmpfs. Only root can read them.
 
-    `node` describes this node, for contents that are templates.
+    `node` returns this node's description, for expanding templates.
     """
 
     def __init__(self, directory: Path, node: Callable[[], NodeDescription]) -> None:
@@ -120,10 +121,10 @@ class MemoryTaskFiles(TaskFiles):
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         if file_system_of(directory) not in MEMORY_FILE_SYSTEMS:
             raise OSError(f"{self._directory} is not in memory: mount a tmpfs there")
-        lift_restrictions(self._directory)
+        remount_unrestricted(self._directory)
         for file, content in zip(files, contents, strict=True):
             path = directory / file.name
-            # It is replaced as a whole: a container may have the old one mounted, and its mode may forbid writing.
+            # The file is recreated: a container may have the old one mounted, and its mode may forbid writing.
             path.unlink(missing_ok=True)
             handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
             with os.fdopen(handle, "wb") as stream:
@@ -144,7 +145,7 @@ def _mount_of(path: Path, mounts: Path) -> _MountPoint | None:
         for point, options, kind in _MOUNT.findall(mounts.read_text())
     }
     real = path.resolve()
-    return next((points[place] for place in (real, *real.parents) if place in points), None)
+    return next((points[target] for target in (real, *real.parents) if target in points), None)
 
 
 def file_system_of(path: Path, mounts: Path = _MOUNT_INFO) -> str:
@@ -152,22 +153,22 @@ def file_system_of(path: Path, mounts: Path = _MOUNT_INFO) -> str:
     return found.file_system if found else ""
 
 
-def lift_restrictions(directory: Path) -> None:
-    """Let containers use the directory's files in every way, such as run them as scripts.
+def remount_unrestricted(directory: Path) -> None:
+    """Remount the directory without noexec, nosuid and nodev, so that containers can execute its files.
 
-    A bind mount into a container takes over the options of the node's mount, and /run is usually `noexec`. So the
-    directory becomes a mount of its own, on the same file system. Where that is forbidden, the options stay.
+    A bind mount inherits the options of the node's mount, and /run is usually `noexec`. So the directory becomes a
+    separate mount of the same file system. If mounting is not permitted, the options stay.
     """
-    holding = _mount_of(directory, _MOUNT_INFO)
-    if holding is None or holding.options.isdisjoint(_RESTRICTIONS):
+    mount = _mount_of(directory, _MOUNT_INFO)
+    if mount is None or mount.options.isdisjoint(_RESTRICTIONS):
         return
-    place = str(directory.resolve())
-    commands = [["mount", "-o", "remount,bind,exec,suid,dev", place]]
-    if str(holding.path) != place:
-        commands.insert(0, ["mount", "--bind", place, place])
+    target = str(directory.resolve())
+    commands = [["mount", "-o", "remount,bind,exec,suid,dev", target]]
+    if str(mount.path) != target:
+        commands.insert(0, ["mount", "--bind", target, target])
     for command in commands:
         try:
-            subprocess.run(command, check=True, capture_output=True, text=True, timeout=_MOUNT_DEADLINE_S)
+            subprocess.run(command, check=True, capture_output=True, text=True, timeout=_MOUNT_TIMEOUT_S)
         except (OSError, subprocess.SubprocessError) as error:
             reason = getattr(error, "stderr", None) or error
             logger.warning("secrets and configs will not be executable: %s", str(reason).strip())

@@ -25,7 +25,7 @@ class TaskFile(Struct, frozen=True):
     object_name: str
     kind: str
     name: str
-    """Its file's name in the task's directory on the node."""
+    """The file name in the task's directory on the node."""
     target: str
     """Absolute path in the container."""
     uid: int
@@ -34,7 +34,7 @@ class TaskFile(Struct, frozen=True):
 
 
 def files_of(task: Task) -> tuple[TaskFile, ...]:
-    """The files the task mounts, secrets first. Raises `InvalidArgument` for an owner that is no number."""
+    """The files that the task mounts, secrets first. Raises `InvalidArgument` for a non-numeric owner."""
     container = task.spec.container
     secrets = [_file(number, "secret", SECRETS_DIRECTORY, item) for number, item in enumerate(container.secrets)]
     mounted = [config for config in container.configs if not config.runtime]
@@ -42,7 +42,7 @@ def files_of(task: Task) -> tuple[TaskFile, ...]:
 
 
 def mounts_of(task: Task, directory: str) -> list[dict[str, Any]]:
-    """Docker's Mount objects that show the task's files read-only; `directory` is the node's for all tasks."""
+    """Docker's Mount objects for the task's files, read-only. `directory` contains the node's task directories."""
     return [
         {"Type": "bind", "Source": f"{directory}/{task.id}/{file.name}", "Target": file.target, "ReadOnly": True}
         for file in files_of(task)

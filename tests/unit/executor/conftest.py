@@ -9,8 +9,8 @@ from tests.unit.executor.local_engine import imported_image, is_engine_reachable
 
 @pytest.fixture(scope="session")
 def local_image() -> Iterator[str]:
-    """Name of an image with a shell; skips where no engine answers."""
+    """The name of an image with a shell. Skips the test if no engine responds."""
     if not is_engine_reachable():
-        pytest.skip("no Docker Engine answers on /var/run/docker.sock")
+        pytest.skip("no Docker Engine responds on /var/run/docker.sock")
     with imported_image() as image:
         yield image

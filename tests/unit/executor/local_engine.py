@@ -1,4 +1,4 @@
-"""The engine of this machine as a test bed: an image made on the spot, containers by label, all removed afterwards."""
+"""A test bed on the local engine: a generated image and labelled containers, all removed afterwards."""
 
 import contextlib
 import io
@@ -19,16 +19,16 @@ from tests.fakes.conformance_engine import EXIT_CODE, LOG, Behaviour
 
 SOCKET = Path("/var/run/docker.sock")
 IMAGE = f"swarm-unit-test:{os.getpid()}"
-"""Of this process alone: another run on the machine must not lose its image to this one's end."""
+"""Unique to this process, so that its cleanup cannot remove the image of a concurrent run."""
 LABEL = "swarm-unit-test"
 _PROGRAMS = ("/bin/sh", "/bin/cat", "/bin/sleep")
 
-_TALK = "; ".join(f"echo '{text.strip()}' >&{stream}" for stream, text in LOG)
+_WRITE_LOG = "; ".join(f"echo '{text.strip()}' >&{stream}" for stream, text in LOG)
 _RUN = "trap 'exit 0' TERM; while :; do sleep 0.05; done"
 _SCRIPTS = {
     Behaviour.ENDS_WELL: "exit 0",
     Behaviour.ENDS_BADLY: f"exit {EXIT_CODE}",
-    Behaviour.TALKS: _TALK,
+    Behaviour.TALKS: _WRITE_LOG,
 }
 _HEALTH = {
     Behaviour.BECOMES_HEALTHY: HealthConfig(("CMD-SHELL", "exit 0"), interval=0.1, retries=1),
@@ -58,7 +58,7 @@ def is_engine_reachable() -> bool:
 
 @contextlib.contextmanager
 def imported_image(name: str = IMAGE) -> Iterator[str]:
-    """The test image, imported and in the end removed."""
+    """Import the test image, and remove it on exit."""
     subprocess.run(
         ["docker", "import", "-c", 'CMD ["sh"]', "-c", 'ENV PATH="/bin"', "-c", f"LABEL {LABEL}=", "-", name],
         input=image_tar(),
@@ -82,11 +82,11 @@ class LocalBed:
         self._tasks: list[Task] = []
 
     def restarted(self) -> DockerEngine:
-        """An engine object without memory."""
+        """Return an engine object without cached state, as after a restart."""
         return DockerEngine(self.client, network_name=self.networks.name_of)
 
     def task(self, behaviour: Behaviour = Behaviour.RUNS, **spec: object) -> Task:
-        """A task; further keywords go to its `ContainerSpec`."""
+        """Create a task; further keywords go to its `ContainerSpec`."""
         container = {
             "image": "swarm-unit-test-nowhere:1" if behaviour is Behaviour.HAS_NO_IMAGE else IMAGE,
             "labels": ((LABEL, ""),),
@@ -95,10 +95,10 @@ class LocalBed:
             "healthcheck": _HEALTH.get(behaviour),
             "stop_grace_period": 1.0,
         } | spec
-        return self.made(TaskSpec(ContainerSpec(**container)))  # type: ignore[arg-type]
+        return self.task_from_spec(TaskSpec(ContainerSpec(**container)))  # type: ignore[arg-type]
 
-    def made(self, spec: TaskSpec, **fields: object) -> Task:
-        """A task of the spec; it is removed with the bed."""
+    def task_from_spec(self, spec: TaskSpec, **fields: object) -> Task:
+        """Create a task from the spec. `close` removes its container."""
         task = Task(new_id(), "service-id", "unit", 1, spec, 1, node_id="node-id", **fields)  # type: ignore[arg-type]
         self._tasks.append(task)
         return task
@@ -112,7 +112,7 @@ class LocalBed:
 
 @contextlib.asynccontextmanager
 async def local_bed() -> AsyncIterator[LocalBed]:
-    """A bed that cleans up after itself."""
+    """Yield a test bed, and clean it up on exit."""
     client = EngineClient(str(SOCKET))
     bed = LocalBed(client)
     try:

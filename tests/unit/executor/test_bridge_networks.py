@@ -1,4 +1,4 @@
-"""Twins of our networks in an engine, where the engine does not do as it is told."""
+"""The engine's bridge networks when they differ from the cluster's networks."""
 
 import asyncio
 from typing import Any
@@ -29,7 +29,7 @@ def a_network(gateway: str) -> AttachedNetwork:
     return AttachedNetwork("n1", "webnet", "10.0.1.0/24", 4097, gateway)
 
 
-def test_a_network_whose_gateway_changed_under_a_container_is_refused_and_holds_up_no_other() -> None:
+def test_changed_gateway_with_an_attached_container_raises_network_refused() -> None:
     engine = Engine(network_body(a_network("10.0.1.2"), "sw-n1"))
     networks = DockerBridgeNetworks(engine)  # type: ignore[arg-type]
     with pytest.raises(NetworkRefused, match="has active endpoints"):
@@ -37,18 +37,20 @@ def test_a_network_whose_gateway_changed_under_a_container_is_refused_and_holds_
 
 
 def test_containers_see_the_network_by_its_own_name() -> None:
-    """`docker ps --filter network=webnet` finds them by it."""
+    """`docker ps --filter network=webnet` relies on this name."""
     assert network_body(a_network("10.0.1.2"), "sw-n1")["Name"] == "webnet"
 
 
-@pytest.mark.parametrize(("asked", "mtu"), [((), "1450"), (("1400",), "1400"), (("9000",), "1450"), (("0",), "1450")])
-def test_containers_get_the_mtu_that_was_asked_for_if_the_tunnels_carry_it(asked: tuple[str, ...], mtu: str) -> None:
-    options = tuple((OPTION_MTU, value) for value in asked)
+@pytest.mark.parametrize(
+    ("requested", "mtu"), [((), "1450"), (("1400",), "1400"), (("9000",), "1450"), (("0",), "1450")]
+)
+def test_requested_mtu_is_capped_at_the_tunnel_mtu(requested: tuple[str, ...], mtu: str) -> None:
+    options = tuple((OPTION_MTU, value) for value in requested)
     assert network_body(replace(a_network("10.0.1.2"), options=options), "sw-n1")["Options"][OPTION_MTU] == mtu
 
 
-def test_a_network_that_containers_know_by_another_name_is_kept_as_it_is() -> None:
-    """One that an earlier version made, or that found its own name taken."""
+def test_network_in_use_under_another_name_is_kept() -> None:
+    """An earlier version created the network, or its name was in use at the time."""
     engine = Engine(network_body(a_network("10.0.1.2"), "sw-n1") | {"Name": "swarm-n1"})
     networks = DockerBridgeNetworks(engine)  # type: ignore[arg-type]
     assert asyncio.run(networks.ensure(a_network("10.0.1.2"), "sw-n1"))
@@ -74,7 +76,7 @@ def ensure_with(reported: dict[str, Any]) -> bool:
     ],
     ids=["Docker 29.0", "empty fields", "IPv6 by default", "default-network-opts"],
 )
-def test_what_the_engine_adds_to_a_network_is_no_difference(reported: dict[str, Any]) -> None:
+def test_defaults_added_by_the_engine_are_ignored(reported: dict[str, Any]) -> None:
     assert ensure_with(reported)
 
 
@@ -88,6 +90,6 @@ def test_what_the_engine_adds_to_a_network_is_no_difference(reported: dict[str, 
         {"Internal": True},
     ],
 )
-def test_a_network_that_lacks_what_was_requested_is_not_used(reported: dict[str, Any]) -> None:
+def test_network_without_the_requested_settings_is_not_used(reported: dict[str, Any]) -> None:
     with pytest.raises(NetworkRefused):
         ensure_with(reported)

@@ -1,4 +1,4 @@
-"""From a task to the engine's create call."""
+"""Converting a task to the body of the engine's create call."""
 
 import base64
 import json
@@ -32,12 +32,12 @@ def with_container(**fields: object) -> Task:
 
 
 def host_config(task: Task) -> dict[str, object]:
-    """The part of the body that says how it is run."""
+    """The `HostConfig` of the task's create body."""
     config: dict[str, object] = create_body(task, NODE)["HostConfig"]
     return config
 
 
-def test_labels_say_whose_container_it_is() -> None:
+def test_system_labels_identify_the_task() -> None:
     task = with_container(labels=(("own", "yes"), ("com.docker.swarm.task.id", "forged")))
     assert create_body(task, NODE)["Labels"] == {
         "own": "yes",
@@ -50,21 +50,19 @@ def test_labels_say_whose_container_it_is() -> None:
     }
 
 
-def test_what_the_image_says_holds_where_the_user_said_nothing() -> None:
+def test_unset_fields_keep_the_image_defaults() -> None:
     assert not {"Cmd", "Entrypoint", "StopSignal", "Healthcheck"} & create_body(TASK, NODE).keys()
     assert not {"Init", "Memory", "LogConfig"} & host_config(TASK).keys()
 
 
-def test_a_hostname_that_only_the_nodes_name_makes_too_long_is_refused_in_one_sentence() -> None:
+def test_hostname_that_is_too_long_after_expansion_is_rejected() -> None:
     task = with_container(hostname="{{.Node.Hostname}}")
     with pytest.raises(InvalidArgument, match=r"^hostname n{65} is too long: Linux allows at most 64 characters$"):
         create_body(task, NodeDescription("n" * 65))
 
 
 @pytest.mark.parametrize(("grace_s", "timeout"), [(None, None), (40.0, 40), (1.5, 2), (0.0, 0)])
-def test_who_stops_a_container_by_hand_gives_it_the_services_grace_period(
-    grace_s: float | None, timeout: int | None
-) -> None:
+def test_stop_timeout_is_the_grace_period_rounded_up(grace_s: float | None, timeout: int | None) -> None:
     assert create_body(with_container(stop_grace_period=grace_s), NODE).get("StopTimeout") == timeout
 
 
@@ -94,12 +92,12 @@ def test_mounts_with_their_options() -> None:
     ]
 
 
-def test_templates_in_what_a_volume_is_made_from() -> None:
-    asked = {
+def test_templates_in_volume_options_are_expanded() -> None:
+    options = {
         "Labels": {"of": "{{.Service.Name}}"},
         "DriverConfig": {"Name": "local", "Options": {"device": "/x/{{.Task.Slot}}"}},
     }
-    mount = Mount("volume", "/v", "data", options=json.dumps(asked))
+    mount = Mount("volume", "/v", "data", options=json.dumps(options))
     expected = {"Labels": {"of": "web"}, "DriverConfig": {"Name": "local", "Options": {"device": "/x/2"}}}
     assert host_config(with_container(mounts=(mount,)))["Mounts"] == [
         {"Type": "volume", "Source": "data", "Target": "/v", "ReadOnly": False, "VolumeOptions": expected}
@@ -128,11 +126,11 @@ def test_the_first_network_at_creation() -> None:
     assert body["NetworkingConfig"] == {"EndpointsConfig": {"swarm-net-a": {"IPAMConfig": {"IPv4Address": "10.0.0.7"}}}}
 
 
-def test_no_alias_that_only_this_node_would_answer() -> None:
+def test_endpoint_settings_have_no_aliases() -> None:
     assert "Aliases" not in endpoint_settings(NetworkAttachment("net-a", "10.0.0.7", ("web",)))
 
 
-def test_driver_options_of_an_attachment_are_the_engines_to_read() -> None:
+def test_attachment_driver_options_are_passed_to_the_engine() -> None:
     references = (NetworkReference("net-a"), NetworkReference("net-b", driver_options=(("k", "v"),)))
     attachments = (NetworkAttachment("net-b", "10.0.0.7"), NetworkAttachment("net-a", "10.0.1.7"))
     task = replace(TASK, spec=replace(TASK.spec, networks=references), attachments=attachments)
@@ -142,7 +140,7 @@ def test_driver_options_of_an_attachment_are_the_engines_to_read() -> None:
 
 
 @pytest.mark.parametrize("pids", [0, -1])
-def test_no_limit_of_processes(pids: int) -> None:
+def test_non_positive_pids_limit_means_unlimited(pids: int) -> None:
     assert host_config(replace(TASK, spec=replace(TASK.spec, limits=Resources(pids=pids))))["PidsLimit"] == 0
 
 
@@ -150,7 +148,7 @@ def test_no_network_is_the_default_bridge() -> None:
     assert host_config(TASK)["NetworkMode"] == "default"
 
 
-def test_limits_and_the_rest() -> None:
+def test_limits_and_other_host_config_fields() -> None:
     container = ContainerSpec(
         "web:1",
         hosts=("10.0.0.1 db db.local", ""),
@@ -188,22 +186,22 @@ def test_limits_and_the_rest() -> None:
     assert "MemoryReservation" not in config
 
 
-def test_the_engines_own_resolver_asks_ours_for_names_without_a_dot() -> None:
-    """It does not if `ndots` is set, and takes the node's options if the container has none."""
-    asked = create_body(TASK, NODE, ("10.0.0.3",))["HostConfig"]
-    assert (asked["Dns"], asked["DnsOptions"]) == (["10.0.0.3"], ["attempts:2"])
+def test_embedded_resolver_forwards_single_label_names() -> None:
+    """The resolver does not forward them if `ndots` is set, and uses the node's options if the container has none."""
+    options = create_body(TASK, NODE, ("10.0.0.3",))["HostConfig"]
+    assert (options["Dns"], options["DnsOptions"]) == (["10.0.0.3"], ["attempts:2"])
     without_cluster_names = with_container(dns=DNSConfig(options=("ndots:1",)))
     assert host_config(without_cluster_names)["DnsOptions"] == ["ndots:1"]
 
 
 def test_privileges() -> None:
-    asked = {
+    options = {
         "Seccomp": {"Mode": "custom", "Profile": base64.b64encode(b'{"x": 1}').decode()},
         "AppArmor": {"Mode": "disabled"},
         "SELinuxContext": {"User": "u", "Level": "s0"},
         "NoNewPrivileges": True,
     }
-    assert host_config(with_container(privileges=json.dumps(asked)))["SecurityOpt"] == [
+    assert host_config(with_container(privileges=json.dumps(options)))["SecurityOpt"] == [
         "label=user:u",
         "label=level:s0",
         'seccomp={"x": 1}',
@@ -222,7 +220,7 @@ def test_privileges() -> None:
         {"secrets": (FileReference("id", "name", "target", uid="root"),)},
     ],
 )
-def test_what_cannot_be_expressed_is_refused(fields: dict[str, object]) -> None:
+def test_invalid_spec_fields_are_rejected(fields: dict[str, object]) -> None:
     with pytest.raises(InvalidArgument):
         create_body(with_container(**fields), NODE)
 
@@ -232,6 +230,6 @@ def test_grace_period() -> None:
     assert with_container(stop_grace_period=0.0).spec.container.stop_grace_period_in_force == 0.0
 
 
-def test_claimed_resources_are_named_to_the_container() -> None:
+def test_generic_resources_are_passed_as_environment_variables() -> None:
     task = replace(TASK, claims=(("gpu", "uuid-1"), ("gpu", "uuid-2"), ("SSD", "3")))
     assert create_body(task, NODE)["Env"] == ["DOCKER_RESOURCE_GPU=uuid-1,uuid-2", "DOCKER_RESOURCE_SSD=3"]

@@ -1,4 +1,4 @@
-"""A node's description while its engine is configured anew and started again."""
+"""A node's description while its engine is reconfigured and restarted."""
 
 import asyncio
 import json
@@ -17,14 +17,14 @@ DEADLINE_S = 10.0
 
 
 class Engine:
-    """An engine that is described by its labels, and tells that it was told of new ones."""
+    """A fake engine with configurable labels, which emits an event when it is reloaded."""
 
     def __init__(self) -> None:
         self.labels = ["disk=old"]
         self.reloaded = asyncio.Event()
         self.watched: list[str] = []
 
-    async def answer(self, request: web.Request) -> web.StreamResponse:
+    async def handle(self, request: web.Request) -> web.StreamResponse:
         if request.path.endswith("/events"):
             self.watched.append(request.query["filters"])
             response = web.StreamResponse()
@@ -43,7 +43,7 @@ class Engine:
 async def served(socket: Path) -> AsyncIterator[Engine]:
     engine = Engine()
     app = web.Application()
-    app.router.add_route("*", "/{path:.*}", engine.answer)
+    app.router.add_route("*", "/{path:.*}", engine.handle)
     runner = web.AppRunner(app, shutdown_timeout=0.1)
     await runner.setup()
     await web.UnixSite(runner, str(socket)).start()
@@ -73,7 +73,7 @@ def test_the_description_follows_the_engine(tmp_path: Path) -> None:
     asyncio.run(asyncio.wait_for(scenario(), DEADLINE_S))
 
 
-def test_what_the_engine_does_not_tell_of_is_noticed_in_time(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_change_without_an_event_is_detected_by_polling(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(docker_engine, "DESCRIBE_PERIOD_S", 0.01)
 
     async def scenario() -> None:

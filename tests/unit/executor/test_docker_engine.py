@@ -1,4 +1,4 @@
-"""The real engine: the shared conformance suite, and what only a real one can show."""
+"""The real engine: the shared conformance suite, and behaviour that fakes cannot show."""
 
 import asyncio
 import contextlib
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.usefixtures("local_image")
 
 
 def on_bed(scenario: Callable[[LocalBed], Awaitable[None]]) -> None:
-    """Run a scenario on a bed of its own, within the deadline."""
+    """Run a scenario on a new test bed, with a timeout."""
 
     async def run() -> None:
         async with local_bed() as bed, asyncio.timeout(DEADLINE_S):
@@ -109,9 +109,11 @@ def test_the_log_of_a_terminal_is_one_stream() -> None:
     on_bed(scenario)
 
 
-def test_a_log_that_its_driver_does_not_give_back_ends_with_the_reason() -> None:
+def test_unreadable_log_driver_ends_the_log_with_an_error() -> None:
     async def scenario(bed: LocalBed) -> None:
-        task = bed.made(TaskSpec(ContainerSpec(IMAGE, command=("sleep", "100")), log_driver=LogDriver("none")))
+        task = bed.task_from_spec(
+            TaskSpec(ContainerSpec(IMAGE, command=("sleep", "100")), log_driver=LogDriver("none"))
+        )
         await _start(bed, task)
         (last,) = [frame async for frame in bed.engine.logs(LogRequest(1, task.id))]
         assert last.end
@@ -120,7 +122,7 @@ def test_a_log_that_its_driver_does_not_give_back_ends_with_the_reason() -> None
     on_bed(scenario)
 
 
-def test_an_attachable_network_bears_its_own_name_as_soon_as_that_is_free() -> None:
+def test_attachable_network_gets_its_name_once_it_is_free() -> None:
     async def scenario(bed: LocalBed) -> None:
         networks = DockerBridgeNetworks(bed.client)
         old, new = (
@@ -157,12 +159,12 @@ def test_an_attachable_network_bears_its_own_name_as_soon_as_that_is_free() -> N
 def test_two_networks_with_fixed_addresses_and_a_host_port() -> None:
     async def scenario(bed: LocalBed) -> None:
         networks = bed.networks
-        carried = [
+        attached = [
             AttachedNetwork(f"unit{n}", f"swunit-net{n}", f"10.231.{n}.0/24", 5000 + n, f"10.231.{n}.3", internal=True)
             for n in (1, 2)
         ]
         try:
-            for number, network in enumerate(carried):
+            for number, network in enumerate(attached):
                 await networks.ensure(network, f"swunit{number}")
                 await networks.ensure(network, f"swunit{number}")
             assert {"unit1": "swunit-net1", "unit2": "swunit-net2"}.items() <= (await networks.names()).items()
@@ -173,14 +175,14 @@ def test_two_networks_with_fixed_addresses_and_a_host_port() -> None:
             )
         finally:
             await bed.close()
-            for network in carried:
+            for network in attached:
                 await networks.remove(network.network_id)
                 await networks.remove(network.network_id)
 
     on_bed(scenario)
 
 
-def test_what_was_attached_by_hand_is_told_from_tasks() -> None:
+def test_attached_lists_standalone_containers_but_not_tasks() -> None:
     async def scenario(bed: LocalBed) -> None:
         networks = bed.networks
         network = AttachedNetwork("unit5", "swunit-net5", "10.231.5.0/24", 5005, "10.231.5.3", internal=True)
@@ -190,7 +192,7 @@ def test_what_was_attached_by_hand_is_told_from_tasks() -> None:
         try:
             await networks.ensure(network, "swunit5")
             spec = TaskSpec(ContainerSpec(IMAGE, command=("sleep", "100")))
-            await _start(bed, bed.made(spec, attachments=(NetworkAttachment("unit5", "10.231.5.9"),)))
+            await _start(bed, bed.task_from_spec(spec, attachments=(NetworkAttachment("unit5", "10.231.5.9"),)))
             assert "unit5" not in await bed.engine.attached()
             created = await bed.client.call("POST", "containers/create", {"name": name}, body)
             await bed.client.call("POST", f"containers/{created['Id']}/start")
@@ -204,7 +206,7 @@ def test_what_was_attached_by_hand_is_told_from_tasks() -> None:
     on_bed(scenario)
 
 
-def test_an_absent_engine_is_a_failure_of_the_call() -> None:
+def test_missing_engine_raises_engine_error() -> None:
     async def scenario() -> None:
         client = EngineClient(str(SOCKET.parent / "nowhere.sock"))
         try:
@@ -224,7 +226,7 @@ def test_start_of_an_unprepared_task_fails() -> None:
     on_bed(scenario)
 
 
-def test_a_healthcheck_that_never_comes_out_fails_the_task(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_healthcheck_without_a_result_fails_the_task(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(status_rules, "health_seconds", lambda _: 0.2)
 
     async def scenario(bed: LocalBed) -> None:
@@ -245,11 +247,11 @@ async def _runs_on_both(bed: LocalBed) -> None:
     spec = TaskSpec(ContainerSpec(IMAGE, command=("sleep", "100")))
     attachments = (NetworkAttachment("unit1", "10.231.1.77"), NetworkAttachment("unit2", "10.231.2.78"))
     port = PortConfig(8080, 0, "tcp", PublishMode.HOST)
-    task = bed.made(spec, attachments=attachments, ports=(port,))
+    task = bed.task_from_spec(spec, attachments=attachments, ports=(port,))
     container_id = await bed.engine.prepare(task)
     assert await bed.restarted().prepare(task) == container_id
     status = await bed.engine.start(task)
     assert status.state is TaskState.RUNNING
     container = await bed.client.call("GET", f"containers/{container_id}/json")
-    addresses = {name: place["IPAddress"] for name, place in container["NetworkSettings"]["Networks"].items()}
+    addresses = {name: endpoint["IPAddress"] for name, endpoint in container["NetworkSettings"]["Networks"].items()}
     assert addresses == {"swunit-net1": "10.231.1.77", "swunit-net2": "10.231.2.78"}

@@ -1,4 +1,4 @@
-"""When an image is asked for, and what work the engine may take its time for; the engine is a stand-in on a socket."""
+"""When images are pulled, and which engine calls may be slow, against a fake engine on a socket."""
 
 import asyncio
 import json
@@ -16,32 +16,32 @@ from orchestrator.executor.engine_client import EngineClient, EngineError
 from orchestrator.executor.image_puller import ImagePuller
 
 DIGEST = "shop@sha256:" + "0" * 64
-SILENCE_S = 0.8
-"""Of the engine: long enough that a busy machine does not count as silent."""
+UNRESPONSIVE_AFTER_S = 0.8
+"""Long enough that the engine on a busy machine does not count as unresponsive."""
 CREATE_S = 1.0
 
 
 class Registry(Enum):
-    """What the engine finds where the image is to come from."""
+    """How the image's registry behaves."""
 
-    ANSWERS = auto()
-    SILENT = auto()
+    RESPONDS = auto()
+    HANGS = auto()
     REFUSES = auto()
 
 
 class Engine:
-    """Has images, and a registry behind it; knows which images it was asked to pull."""
+    """A fake engine with local images and a registry. It records its pulls."""
 
     def __init__(self, *images: str) -> None:
         self.images = set(images)
         self.pulled: list[str] = []
-        self.registry = Registry.ANSWERS
+        self.registry = Registry.RESPONDS
         self.is_alive = True
 
     @asynccontextmanager
     async def client(self, directory: Path) -> AsyncIterator[EngineClient]:
         app = web.Application()
-        # With the API's version in front or without.
+        # The API version prefix is optional.
         app.router.add_get("/{version:(v[^/]+/)?}images/{name:.+}/json", self._inspect)
         app.router.add_post("/{version:(v[^/]+/)?}images/create", self._pull)
         app.router.add_post("/{version:(v[^/]+/)?}containers/create", self._create)
@@ -58,12 +58,12 @@ class Engine:
             await runner.cleanup()
 
     async def _inspect(self, request: web.Request) -> web.Response:
-        is_here = request.match_info["name"] in self.images
-        return web.json_response({"message": "No such image"}, status=200 if is_here else 404)
+        is_local = request.match_info["name"] in self.images
+        return web.json_response({"message": "No such image"}, status=200 if is_local else 404)
 
     async def _pull(self, request: web.Request) -> web.Response:
         self.pulled.append(request.query["fromImage"])
-        if self.registry is Registry.SILENT:
+        if self.registry is Registry.HANGS:
             await asyncio.Event().wait()
         if self.registry is Registry.REFUSES:
             return web.json_response({"message": "dial tcp: connection refused"}, status=500)
@@ -88,7 +88,7 @@ class Engine:
 
 
 @pytest.mark.parametrize(
-    ("image", "is_here", "prefers_offline", "is_pulled"),
+    ("image", "is_local", "prefers_offline", "is_pulled"),
     [
         ("shop:latest", True, False, True),
         ("shop:latest", True, True, False),
@@ -97,11 +97,11 @@ class Engine:
         (DIGEST, False, False, True),
     ],
 )
-def test_a_tag_may_have_moved(
-    tmp_path: Path, image: str, is_here: bool, prefers_offline: bool, is_pulled: bool
+def test_image_is_pulled_if_missing_or_its_tag_may_have_moved(
+    tmp_path: Path, image: str, is_local: bool, prefers_offline: bool, is_pulled: bool
 ) -> None:
     async def scenario() -> None:
-        engine = Engine(*([image] if is_here else []))
+        engine = Engine(*([image] if is_local else []))
         async with engine.client(tmp_path) as client:
             await ImagePuller(client, prefers_offline=prefers_offline).pull(image)
         assert engine.pulled == [image] * is_pulled
@@ -109,11 +109,11 @@ def test_a_tag_may_have_moved(
     asyncio.run(scenario())
 
 
-@pytest.mark.parametrize("registry", [Registry.SILENT, Registry.REFUSES])
-def test_a_registry_out_of_reach_holds_up_one_task_and_not_the_next(
+@pytest.mark.parametrize("registry", [Registry.HANGS, Registry.REFUSES])
+def test_unreachable_registry_delays_only_one_task(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, registry: Registry
 ) -> None:
-    monkeypatch.setattr(image_puller, "REFRESH_ANSWER_S", 0.05)
+    monkeypatch.setattr(image_puller, "REFRESH_RESPONSE_TIMEOUT_S", 0.05)
 
     async def scenario() -> None:
         engine = Engine("shop:1", "shop:2", "registry.example/shop:1")
@@ -127,23 +127,23 @@ def test_a_registry_out_of_reach_holds_up_one_task_and_not_the_next(
     asyncio.run(scenario())
 
 
-def test_a_container_may_take_longer_than_the_engines_silence(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(engine_client, "SILENCE_S", SILENCE_S)
-    monkeypatch.setattr(engine_client, "SILENCE_CHECK_S", SILENCE_S / 4)
+def test_slow_create_succeeds_while_the_engine_is_responsive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(engine_client, "UNRESPONSIVE_AFTER_S", UNRESPONSIVE_AFTER_S)
+    monkeypatch.setattr(engine_client, "LIVENESS_CHECK_INTERVAL_S", UNRESPONSIVE_AFTER_S / 4)
 
     async def scenario() -> None:
         engine = Engine()
         async with engine.client(tmp_path) as client:
-            assert await client.call_patiently("POST", "containers/create") == {"Id": "made"}
+            assert await client.call_while_responsive("POST", "containers/create") == {"Id": "made"}
             engine.is_alive = False
             with pytest.raises(EngineError, match=r"any request for 0\.8 s, including POST containers/create"):
-                await client.call_patiently("POST", "containers/create")
+                await client.call_while_responsive("POST", "containers/create")
 
     asyncio.run(scenario())
 
 
-def test_an_engine_that_hangs_is_described_as_it_was(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(docker_engine, "DESCRIBE_AGAIN_S", 0.05)
+def test_hung_engine_returns_the_cached_description(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(docker_engine, "DESCRIBE_TIMEOUT_S", 0.05)
 
     async def scenario() -> None:
         engine = Engine()

@@ -1,4 +1,4 @@
-"""What the node says of its memory, read from the kernel's own files."""
+"""The node's memory report, read from `/proc`."""
 
 import asyncio
 import os
@@ -11,8 +11,8 @@ from orchestrator.executor.node_memory import NodeMemory
 MIB = 1 << 20
 
 
-def test_a_task_takes_what_its_processes_take_together() -> None:
-    """The child takes 60 MiB, in a process of its own."""
+def test_task_memory_is_the_sum_of_its_process_tree() -> None:
+    """The child process allocates 60 MiB."""
     child = "import sys; taken = b'x' * (60 << 20); print('ready', flush=True); sys.stdin.read()"
     parent = f"import subprocess, sys; subprocess.run([sys.executable, '-c', {child!r}])"
     with subprocess.Popen([sys.executable, "-c", parent], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
@@ -20,13 +20,13 @@ def test_a_task_takes_what_its_processes_take_together() -> None:
         assert process.stdout.readline() == b"ready\n"
         use = asyncio.run(NodeMemory().look({"t1": process.pid}))
         process.communicate()
-    ((task_id, taken),) = use.used
+    ((task_id, used),) = use.used
     assert task_id == "t1"
-    assert 60 * MIB < taken < 200 * MIB
+    assert 60 * MIB < used < 200 * MIB
     assert 0 < use.free < os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
 
-def test_a_task_that_has_ended_is_left_out(tmp_path: Path) -> None:
+def test_exited_task_is_omitted(tmp_path: Path) -> None:
     (tmp_path / "meminfo").write_text("MemTotal: 4 kB\nMemAvailable:   2 kB\n")
     use = asyncio.run(NodeMemory(tmp_path).look({"t1": 77}))
     assert (use.free, use.used) == (2048, ())

@@ -1,4 +1,4 @@
-"""What a task finds as its resolv.conf."""
+"""A task's resolv.conf."""
 
 import asyncio
 from pathlib import Path
@@ -23,11 +23,11 @@ def with_container(**fields: object) -> Task:
     return replace(TASK, spec=replace(TASK.spec, container=container))
 
 
-def test_it_names_our_servers_alone() -> None:
+def test_only_the_cluster_dns_servers_are_listed() -> None:
     assert resolver_settings(TASK, SERVERS) == ResolverSettings(SERVERS)
 
 
-def test_the_services_own_servers_are_for_ours_to_ask() -> None:
+def test_service_nameservers_are_left_to_the_forwarder() -> None:
     task = with_container(dns=DNSConfig(("9.9.9.9",), ("corp.example",), ("ndots:2", "rotate")))
     assert resolver_settings(task, SERVERS) == ResolverSettings(SERVERS, ("corp.example",), ("ndots:2", "rotate"))
 
@@ -45,12 +45,12 @@ def test_a_file_is_written_once_and_erased(tmp_path: Path) -> None:
     assert not path.exists()
 
 
-def test_a_task_without_names_needs_none(tmp_path: Path) -> None:
+def test_task_without_dns_gets_no_file(tmp_path: Path) -> None:
     assert asyncio.run(ResolverFiles(tmp_path, ResolverSettings).write(TASK, ())) == ""
     assert list(tmp_path.iterdir()) == []
 
 
-def test_the_same_text_is_the_same_file(tmp_path: Path) -> None:
+def test_equal_settings_share_a_file(tmp_path: Path) -> None:
     async def body() -> None:
         files = ResolverFiles(tmp_path, ResolverSettings)
         one, other = ResolverSettings(("10.0.1.2",)), ResolverSettings(("10.0.2.2",))
@@ -60,7 +60,7 @@ def test_the_same_text_is_the_same_file(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("target", "ours"), [("/data", True), ("/etc/resolv.conf", False)])
-def test_it_is_mounted_unless_the_service_mounts_its_own(target: str, ours: bool) -> None:
+def test_file_is_mounted_unless_the_service_mounts_its_own(target: str, ours: bool) -> None:
     task = with_container(mounts=(Mount("bind", target, "/mine"),))
     body = create_body(task, NodeDescription(hostname="n"), SERVERS, resolver_file="/node/file")
     mounts = [(mount["Source"], mount["Target"]) for mount in body["HostConfig"]["Mounts"]]

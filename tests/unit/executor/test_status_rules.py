@@ -54,7 +54,7 @@ def test_healthcheck(test: list[str] | None, expected: bool) -> None:
         ({"Interval": 180 * 10**9, "Timeout": 10**9, "Retries": 1, "StartPeriod": 300 * 10**9}, 843.0),
     ],
 )
-def test_a_healthcheck_says_how_long_it_may_take(check: dict[str, int], seconds: float) -> None:
+def test_health_timeout_follows_the_healthcheck_settings(check: dict[str, int], seconds: float) -> None:
     assert status_rules.health_seconds({"Config": {"Healthcheck": {"Test": ["CMD", "true"], **check}}}) == seconds
 
 

@@ -39,7 +39,7 @@ def payloads(**contents: bytes) -> dict[str, FilePayload]:
     return {object_id: FilePayload(object_id, data) for object_id, data in contents.items()}
 
 
-def test_files_have_the_content_owner_and_mode_asked_for(directory: Path) -> None:
+def test_files_have_the_requested_content_owner_and_mode(directory: Path) -> None:
     mine = os.getuid(), os.getgid()
     task = a_task(
         FileReference("s1", "key", "key", uid=str(mine[0]), gid=str(mine[1]), mode=0o400),
@@ -58,7 +58,7 @@ def test_files_have_the_content_owner_and_mode_asked_for(directory: Path) -> Non
     assert not secret.parent.exists()
 
 
-def test_they_are_mounted_where_docker_puts_them() -> None:
+def test_files_are_mounted_at_the_paths_that_docker_uses() -> None:
     task = a_task(
         FileReference("s1", "key", "key"),
         FileReference("s1", "key", "/etc/key"),
@@ -73,12 +73,12 @@ def test_they_are_mounted_where_docker_puts_them() -> None:
     assert all(mount["ReadOnly"] and mount["Type"] == "bind" for mount in mounts)
 
 
-def test_a_task_whose_secret_is_not_here_is_rejected(directory: Path) -> None:
+def test_task_with_a_missing_secret_is_rejected(directory: Path) -> None:
     with pytest.raises(TaskRejected, match="not available on this node: secret key"):
         MemoryTaskFiles(directory, lambda: NODE).write(a_task(FileReference("s1", "key", "key")), {})
 
 
-def test_a_template_is_filled_in_for_the_task(directory: Path) -> None:
+def test_template_is_expanded_for_the_task(directory: Path) -> None:
     task = a_task(FileReference("s1", "key", "key"), configs=(FileReference("c1", "conf", "conf"),))
     template = FilePayload("c1", b'{{.Task.Name}} on {{.Node.Hostname}}: {{secret "key"}}', "golang")
     MemoryTaskFiles(directory, lambda: NODE).write(task, {**payloads(s1=b"{{.Raw}}"), "c1": template})
@@ -86,14 +86,14 @@ def test_a_template_is_filled_in_for_the_task(directory: Path) -> None:
     assert (directory / "t1" / "secret-0").read_bytes() == b"{{.Raw}}"
 
 
-def test_a_template_that_means_nothing_rejects_the_task(directory: Path) -> None:
+def test_invalid_template_rejects_the_task(directory: Path) -> None:
     task = a_task(FileReference("s1", "key", "key"))
     with pytest.raises(TaskRejected, match="unknown placeholder"):
         MemoryTaskFiles(directory, lambda: NODE).write(task, {"s1": FilePayload("s1", b"{{.Nothing}}", "golang")})
     assert not (directory / "t1").exists()
 
 
-def test_an_owner_without_a_number_is_rejected(directory: Path) -> None:
+def test_non_numeric_owner_is_rejected(directory: Path) -> None:
     with pytest.raises(TaskRejected, match="uid 'root' is not a numeric user or group id"):
         MemoryTaskFiles(directory, lambda: NODE).write(
             a_task(FileReference("s1", "key", "key", uid="root")), payloads(s1=b"x")
@@ -115,7 +115,7 @@ def test_a_task_without_files_leaves_no_directory(directory: Path) -> None:
 
 @pytest.fixture
 def restricted(tmp_path: Path) -> Iterator[Path]:
-    """A place in memory with the options that /run has on most systems."""
+    """A tmpfs with the mount options that /run has on most systems."""
     mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", "noexec,nosuid,nodev", "tmpfs", tmp_path], check=False)
     if mounted.returncode:
         pytest.skip("this user may not mount")
@@ -128,7 +128,7 @@ def test_a_config_can_be_run_as_a_script(restricted: Path) -> None:
     files = MemoryTaskFiles(restricted / "files", lambda: NODE)
     for _ in range(2):
         files.write(task, payloads(c1=b"#!/bin/sh\necho ran\n"))
-    # As the engine mounts it into a container.
+    # The engine bind-mounts the file into a container in the same way.
     target = restricted / "container"
     target.touch()
     subprocess.run(["mount", "--bind", restricted / "files" / "t1" / "config-0", target], check=True)
@@ -136,7 +136,7 @@ def test_a_config_can_be_run_as_a_script(restricted: Path) -> None:
     assert Path("/proc/self/mountinfo").read_text().count(f" {restricted / 'files'} ") == 1
 
 
-def test_files_from_before_are_kept_when_the_options_are_lifted(restricted: Path) -> None:
+def test_remount_keeps_existing_files(restricted: Path) -> None:
     earlier = restricted / "files" / "earlier"
     earlier.mkdir(parents=True)
     files = MemoryTaskFiles(restricted / "files", lambda: NODE)
