@@ -1,17 +1,17 @@
-"""Runs the system's network commands, without a shell and with a deadline. Errors include the command's output."""
+"""Runs the system's network commands, without a shell and with a timeout. Errors include the command's output."""
 
 import asyncio
 import errno
 
-_DEADLINE_S = 10.0
+_TIMEOUT_S = 10.0
 
 
 _PACKAGES = {"nft": "nftables", "iptables": "iptables", "haproxy": "haproxy (3.0 or later)"}
-"""The packages to install for missing commands, as Debian calls them."""
+"""The Debian package that provides each command."""
 
 
 class CommandFailed(OSError):
-    """A command ended with a status other than zero."""
+    """A command exited with a non-zero status."""
 
     def __init__(self, command: tuple[str, ...], status: int, output: str) -> None:
         lines = output.strip().splitlines()
@@ -20,9 +20,9 @@ class CommandFailed(OSError):
         self.output = output
 
 
-async def run(*command: str, stdin: str = "", deadline: float = _DEADLINE_S) -> str:
-    """The standard output of the command. Raises `CommandFailed`, `TimeoutError`, or `OSError` if it is missing."""
-    # A command without input may end before the empty input is written.
+async def run(*command: str, stdin: str = "", timeout: float = _TIMEOUT_S) -> str:
+    """Return the command's standard output. Raises `CommandFailed`, `TimeoutError`, or `OSError` if it is missing."""
+    # A command that reads no input may exit before the empty input is written.
     source = asyncio.subprocess.PIPE if stdin else asyncio.subprocess.DEVNULL
     try:
         process = await asyncio.create_subprocess_exec(
@@ -34,7 +34,7 @@ async def run(*command: str, stdin: str = "", deadline: float = _DEADLINE_S) -> 
             errno.ENOENT, f"the command {command[0]} is missing: install the package {package}"
         ) from error
     try:
-        async with asyncio.timeout(deadline):
+        async with asyncio.timeout(timeout):
             output, errors = await process.communicate(stdin.encode() or None)
     finally:
         if process.returncode is None:

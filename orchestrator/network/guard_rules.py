@@ -1,12 +1,12 @@
 """Two nftables tables that restrict access to this node's tunnels and DNS server. Pure: text in, text out.
 
 **Tunnels.** VXLAN has no authentication: any host that reaches the port could send packets into every overlay network.
-So only the cluster's nodes may. Only packets to this node with the VXLAN id of one of our networks are checked, so
+So only the cluster's nodes may. Only packets to this node with the VNI of one of our networks are checked, so
 other tunnels of the machine, and those of its guests, are not affected.
 
-The nodes are a named set, which stays when the script is loaded again. So no packet of a node that was in it before
-finds it empty. Packets from elsewhere are dropped, and their senders remembered for a while: a node may send from
-another address than the one that it advertises.
+The nodes are a named set, which stays when the script is loaded again. A packet from a known node therefore never
+sees an empty set. Other packets are dropped, and their source addresses are recorded for a minute: a node may send from
+an address other than its advertised one.
 
 **The DNS server.**
 
@@ -22,12 +22,12 @@ from orchestrator.network.overlay.overlay_rules import bridge_name
 
 TUNNELS = "swarm_tunnels"
 NAMES = "swarm_names"
-STRANGERS = "strangers"
+UNKNOWN_SOURCES = "strangers"
 
 _TUNNELS_TEMPLATE = f"""\
 add table ip {TUNNELS}
 add set ip {TUNNELS} nodes {{ type ipv4_addr; }}
-add set ip {TUNNELS} {STRANGERS} {{ type ipv4_addr; flags dynamic,timeout; timeout 1m; size 64; }}
+add set ip {TUNNELS} {UNKNOWN_SOURCES} {{ type ipv4_addr; flags dynamic,timeout; timeout 1m; size 64; }}
 flush table ip {TUNNELS}
 flush set ip {TUNNELS} nodes
 %(nodes)s
@@ -37,13 +37,13 @@ table ip {TUNNELS} {{
 %(guards)s  }}
   chain guard {{
     ip saddr @nodes accept
-    update @{STRANGERS} {{ ip saddr }}
+    update @{UNKNOWN_SOURCES} {{ ip saddr }}
     drop
   }}
 }}
 """
-_NUMBER = "@th,96,24"
-"""Where a VXLAN packet has the number of its network, in bits from the beginning of the UDP header."""
+_VNI = "@th,96,24"
+"""The VNI's offset and length, in bits from the start of the UDP header."""
 _PORTS = "meta l4proto { tcp, udp } th"
 _NAMES_TEMPLATE = """\
 add table ip swarm_names
@@ -63,12 +63,12 @@ table ip swarm_names {
 
 
 def tunnels_script(configuration: NetworkConfiguration) -> str:
-    """The input of `nft -f` that guards the tunnels of the configuration's networks."""
+    """The `nft -f` script that guards the VXLAN tunnels of the configuration's networks."""
     nodes = sorted({address for peer in configuration.peers for address in (peer.address, peer.data_path) if address})
     port = configuration.data_path_port
     guards = [
-        f'    iifname != "lo" udp dport {port} {_NUMBER} {number} fib daddr type local jump guard\n'
-        for number in sorted(network.vni for network in configuration.networks)
+        f'    iifname != "lo" udp dport {port} {_VNI} {vni} fib daddr type local jump guard\n'
+        for vni in sorted(network.vni for network in configuration.networks)
     ]
     return _TUNNELS_TEMPLATE % {
         "nodes": f"add element ip {TUNNELS} nodes {{ {', '.join(nodes)} }}" if nodes else "",
@@ -77,9 +77,9 @@ def tunnels_script(configuration: NetworkConfiguration) -> str:
 
 
 def names_script(configuration: NetworkConfiguration) -> str:
-    """The input of `nft -f` that guards port 53 at the gateways of the networks that have names."""
-    named = {names.network_id for names in configuration.names}
-    networks = [network for network in configuration.networks if network.network_id in named and network.gateway]
+    """The `nft -f` script that guards port 53 at the gateways of networks with DNS."""
+    with_dns = {names.network_id for names in configuration.names}
+    networks = [network for network in configuration.networks if network.network_id in with_dns and network.gateway]
     untracked = [
         f"ip {end} {network.gateway} {_PORTS} {port} 53 notrack"
         for network in networks

@@ -1,8 +1,9 @@
 """Loads our nftables tables, and detects when other programs change them.
 
-That happens, for example, with `nft flush ruleset` or a restart of a firewall. The kernel counts the changes of all
-tables. A check therefore costs one netlink request while nothing changes, and our rules are compared only after a
-change.
+That happens, for example, with `nft flush ruleset` or a firewall restart. The kernel increments a generation id with
+every ruleset change. A check therefore costs one netlink request while nothing changes, and our rules are compared only
+after a change.
+
 Layouts: include/uapi/linux/netfilter/nf_tables.h.
 """
 
@@ -13,12 +14,12 @@ from hashlib import blake2b
 from ipaddress import IPv4Address
 
 from orchestrator.network.commands import run
-from orchestrator.network.netlink import NETFILTER, ask_once, attribute, attributes, dump_request, whole_list
+from orchestrator.network.netlink import NETFILTER, attribute, attributes, consistent_dump, dump_request, transact_once
 
 _SUBSYSTEM = 10 << 8
 _GET_RULE, _GET_ELEMENTS, _GET_GENERATION = _SUBSYSTEM | 7, _SUBSYSTEM | 13, _SUBSYSTEM | 16
 _HEADER = struct.Struct("=BBH")
-"""Address family, version, and the number of the latest change."""
+"""`nfgenmsg`: address family, version, and resource id, which holds the generation in responses."""
 _FAMILIES = {"ip": 2, "bridge": 7}
 _RULE_TABLE, _GENERATION_ID = 1, 1
 _SET_TABLE, _SET_NAME, _SET_ELEMENTS = 1, 2, 3
@@ -26,7 +27,7 @@ _ELEMENT = _ELEMENT_KEY = _VALUE = 1
 
 
 class RuleTable:
-    """A table of this network namespace, in one family or several. Methods raise `OSError`; then the old rules stay."""
+    """An nftables table in one or more families. Methods raise `OSError`, which leaves the old rules in place."""
 
     def __init__(self, name: str, families: Sequence[str] = ("ip",)) -> None:
         self._name = name
@@ -34,27 +35,27 @@ class RuleTable:
         self._loaded: str | None = None
         """The active script; None after a start, because another version of `swarmd` may have loaded its own."""
         self._digest: bytes | None = None
-        """Of the rules that we have loaded."""
+        """Digest of the rules as loaded."""
 
     async def load(self, script: str) -> bool:
-        """Replace all rules by those of the script. Returns whether that took new rules."""
+        """Replace all rules with the script's, and return whether they changed."""
         if script == self._loaded:
             return False
         await run("nft", "--file", "-", stdin=script)
         await self._settle()
-        self._digest = await asyncio.to_thread(self._digest_now)
+        self._digest = await asyncio.to_thread(self._compute_digest)
         self._loaded = script
         return True
 
     async def _settle(self) -> None:
-        """Wait until the new rules are in force for all."""
+        """Wait until the new rules apply to every packet."""
 
     async def is_intact(self) -> bool:
-        """Whether our rules are as we left them."""
-        return self._digest is None or self._digest == await asyncio.to_thread(self._digest_now)
+        """Whether the rules are unchanged since they were loaded."""
+        return self._digest is None or self._digest == await asyncio.to_thread(self._compute_digest)
 
-    def forget(self) -> None:
-        """Take the next script for a new one: others have changed the rules."""
+    def invalidate(self) -> None:
+        """Make the next `load` reload its script, because another program has changed the rules."""
         self._loaded = None
 
     async def remove(self) -> None:
@@ -63,26 +64,26 @@ class RuleTable:
         tables = [f"{family} {self._name}" for family in self._families]
         await run("nft", "--file", "-", stdin="".join(f"add table {each}\ndelete table {each}\n" for each in tables))
 
-    def _digest_now(self) -> bytes:
+    def _compute_digest(self) -> bytes:
         digest = blake2b(digest_size=16)
         for family in self._families:
             request = _HEADER.pack(_FAMILIES[family], 0, 0) + attribute(_RULE_TABLE, self._name.encode() + b"\0")
-            for rule in whole_list(NETFILTER, dump_request(_GET_RULE, request)):
+            for rule in consistent_dump(NETFILTER, dump_request(_GET_RULE, request)):
                 digest.update(rule[_HEADER.size :])
         return digest.digest()
 
 
-def latest_change() -> bytes:
-    """The kernel's number for the latest change of any nftables rule. It answers at once. Raises `OSError`."""
-    _, body = ask_once(NETFILTER, _GET_GENERATION, _HEADER.pack(0, 0, 0))
+def ruleset_generation() -> bytes:
+    """Return the nftables ruleset's generation id. The kernel responds immediately. Raises `OSError`."""
+    _, body = transact_once(NETFILTER, _GET_GENERATION, _HEADER.pack(0, 0, 0))
     return attributes(body[_HEADER.size :])[_GENERATION_ID]
 
 
-def an_address_in(table: str, name: str) -> str:
-    """One of the IPv4 addresses in the set; empty if it has none. Blocking. Raises `OSError`."""
+def any_set_element(table: str, name: str) -> str:
+    """Return any IPv4 address in the set, or "" if it is empty. Blocking. Raises `OSError`."""
     request = attribute(_SET_TABLE, table.encode() + b"\0") + attribute(_SET_NAME, name.encode() + b"\0")
     body = _HEADER.pack(_FAMILIES["ip"], 0, 0) + request
-    for part in whole_list(NETFILTER, dump_request(_GET_ELEMENTS, body)):
+    for part in consistent_dump(NETFILTER, dump_request(_GET_ELEMENTS, body)):
         found = attributes(part[_HEADER.size :]).get(_SET_ELEMENTS, b"")
         for kind in (_ELEMENT, _ELEMENT_KEY, _VALUE):
             found = attributes(found).get(kind, b"")

@@ -11,18 +11,18 @@ _LOOPBACK = "lo"
 
 
 def own_subnets() -> dict[str, str]:
-    """Subnet -> the interface that is on it. Raises `OSError`."""
+    """Map each subnet to its interface. Raises `OSError`."""
     names = {link.index: link.name for link in links()}
     return {
         str(IPv4Interface(f"{each.address}/{each.prefix_length}").network): names[each.index]
         for each in addresses()
-        # An interface that appeared between the two lists has no name yet.
+        # An interface that appeared between the two dumps has no name yet.
         if each.index in names and names[each.index] != _LOOPBACK and not names[each.index].startswith(BRIDGE_PREFIX)
     }
 
 
 def explain_overlaps(networks: Iterable[AttachedNetwork], subnets: dict[str, str]) -> list[str]:
-    """One line for each network of the cluster that hides machines from this node."""
+    """Return one warning for each cluster network that overlaps a local subnet."""
     return [
         f"network {network.name} uses the subnet {network.subnet}, but {interface} is on {subnet}: this node may not "
         "reach machines there. Recreate the network with another --subnet"

@@ -16,9 +16,9 @@ from orchestrator.network.balancing.connections_rules import (
     TcpSocket,
     accepting_ports,
     accepts_on,
+    block_requests_script,
     count_under_way,
-    hold_script,
-    kept_by_clients,
+    keep_alive_connections,
     listening_ports,
     parse_sockets,
 )
@@ -28,21 +28,22 @@ from orchestrator.network.sock_diag import read_listeners, read_sockets
 logger = logging.getLogger(__name__)
 
 _TABLES = ("tcp", "tcp6")
-_PROCESS_ENDED = (errno.ENOENT, errno.ESRCH, errno.EINVAL)
-"""The errors of reading the table of an ended process; EINVAL while its parent has not waited for it."""
-_MAX_REMEMBERED = 4096
-"""For how many processes ports are remembered: far more than a node runs. The oldest are dropped."""
+_PROCESS_EXITED = (errno.ENOENT, errno.ESRCH, errno.EINVAL)
+"""Errors from reading the table of an exited process; EINVAL while it is a zombie."""
+_MAX_CACHED = 4096
+"""The number of processes whose ports are cached: far more than a node runs. The oldest are evicted."""
 
 
 class NamespaceConnections(Connections):
-    """The connections of the machine's own processes. A process that has ended has no connections."""
+    """Inspects the connections of local processes. An exited process has no connections."""
 
     def __init__(self, proc: Path = Path("/proc")) -> None:
         self._proc = proc
-        self._is_blind = False
-        """Whether the kernel has refused to say what went over connections."""
-        self._served: dict[int, frozenset[int]] = {}
-        """By process id, ports that had a listener. A server that has stopped listening may still be answering."""
+        self._has_diag_failed = False
+        """Whether sock_diag has failed, so that connection activity is unavailable."""
+        self._server_ports: dict[int, frozenset[int]] = {}
+        """Ports that have had a listener, by process id. A server that has stopped listening may still be responding.
+        """
 
     async def accepts(self, process_id: int, port: int | None = None) -> bool:
         return accepts_on(await self._listeners(process_id), port)
@@ -57,42 +58,42 @@ class NamespaceConnections(Connections):
         known: Set[tuple[str, int]] = frozenset(),
         in_hand_for: float = 0.0,
     ) -> int:
-        read = self._read if idle_after == inf else self._read_exchanges
+        read = self._read if idle_after == inf else self._read_with_activity
         sockets = await self._sockets(process_id, read)
-        return count_under_way(sockets, self._served.get(process_id, ()), idle_after, known, in_hand_for)
+        return count_under_way(sockets, self._server_ports.get(process_id, ()), idle_after, known, in_hand_for)
 
     async def hold_back(self, process_id: int) -> None:
-        ports = self._served.get(process_id)
+        ports = self._server_ports.get(process_id)
         if not ports:
             return
         namespace = self._proc / str(process_id) / "ns" / "net"
         try:
-            await run("nsenter", f"--net={namespace}", "nft", "--file", "-", stdin=hold_script(ports))
+            await run("nsenter", f"--net={namespace}", "nft", "--file", "-", stdin=block_requests_script(ports))
         except OSError as error:
-            # It then takes longer until no request is in hand.
+            # Without the block, it takes longer until no request is in flight.
             logger.warning("could not block new requests on open connections: %s", error)
 
     async def kept(self, process_id: int) -> frozenset[tuple[str, str]]:
-        return kept_by_clients(await self._sockets(process_id, self._read_exchanges))
+        return keep_alive_connections(await self._sockets(process_id, self._read_with_activity))
 
     async def _listeners(self, process_id: int) -> list[TcpSocket]:
         sockets = await asyncio.to_thread(self._read_listeners, process_id)
         if sockets:  # without a listener, the process may still have connections
-            self._remember(process_id, sockets)
+            self._cache_ports(process_id, sockets)
         return sockets
 
     async def _sockets(self, process_id: int, read: Callable[[int], list[TcpSocket]]) -> list[TcpSocket]:
         sockets = await asyncio.to_thread(read, process_id)
-        self._remember(process_id, sockets)
+        self._cache_ports(process_id, sockets)
         return sockets
 
-    def _remember(self, process_id: int, sockets: list[TcpSocket]) -> None:
-        before = self._served.pop(process_id, frozenset())
+    def _cache_ports(self, process_id: int, sockets: list[TcpSocket]) -> None:
+        before = self._server_ports.pop(process_id, frozenset())
         if not sockets:
             return
-        self._served[process_id] = before.union(listening_ports(sockets))
-        if len(self._served) > _MAX_REMEMBERED:
-            del self._served[next(iter(self._served))]
+        self._server_ports[process_id] = before.union(listening_ports(sockets))
+        if len(self._server_ports) > _MAX_CACHED:
+            del self._server_ports[next(iter(self._server_ports))]
 
     def _read(self, process_id: int) -> list[TcpSocket]:
         tables = (self._read_table(self._proc / str(process_id) / "net" / name) for name in _TABLES)
@@ -104,22 +105,22 @@ class NamespaceConnections(Connections):
         except OSError:
             return self._read(process_id)
 
-    def _read_exchanges(self, process_id: int) -> list[TcpSocket]:
+    def _read_with_activity(self, process_id: int) -> list[TcpSocket]:
         try:
             return read_sockets(self._proc / str(process_id) / "ns" / "net")
         except OSError as error:
-            if error.errno in _PROCESS_ENDED:
+            if error.errno in _PROCESS_EXITED:
                 return []
-            # Without this knowledge every open connection counts.
-            if not self._is_blind:
+            # Without activity data, every open connection counts as busy.
+            if not self._has_diag_failed:
                 logger.warning("cannot detect idle connections: %s", error.strerror or error)
-            self._is_blind = True
+            self._has_diag_failed = True
             return self._read(process_id)
 
     def _read_table(self, path: Path) -> str:
         try:
             return path.read_text("ascii")
         except OSError as error:
-            if error.errno not in _PROCESS_ENDED:
+            if error.errno not in _PROCESS_EXITED:
                 raise
             return ""

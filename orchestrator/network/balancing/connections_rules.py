@@ -9,16 +9,15 @@ was last received and sent (`tcp_info`):
 
 * Received after sent: a request is being processed, however long that takes.
 * Sent after received: the response was sent. It may be only a part, after which the server pauses. A connection is
-  therefore idle only when it has been silent for a while, and for longer than the response has taken so far: one that
+  therefore idle only when it has been inactive for a while, and for longer than the response has taken so far: one that
   has sent intermittently for a minute is a stream.
 * Both at the same time, because the kernel counts in steps of some milliseconds: a quick response, or a quick client
   whose next request followed immediately. ACKs distinguish the two. If the client sent a bare ACK soon after the
   response, it had no further request. If the server never sent a bare ACK, it has no in-flight request, because it
-  would have acknowledged one by now. Otherwise the silence must last longer.
+  would have acknowledged one by now. Otherwise the inactivity must last longer.
 
 Two cases are wrongly considered idle: a response whose first part is followed by a longer pause, and a slow request
-that shares its connection with others (HTTP/2) when these have ended. `swarm.drain-idle` sets how long the silence must
-last.
+that shares its connection with others (HTTP/2) when these have ended. `swarm.drain-idle` sets the required inactivity.
 
 Pure.
 """
@@ -32,14 +31,14 @@ from msgspec import Struct
 
 Address = IPv4Address | IPv6Address
 
-KEPT_S = 0.02
-"""After an answer: a connection that is not kept is closed by then."""
+KEEP_ALIVE_AFTER_S = 0.02
+"""A connection that is not keep-alive is closed within this time after a response."""
 ACKNOWLEDGED_WITHIN_S = 0.25
-"""Both sides acknowledge data by then. What a client sends later may only ask whether the server still lives."""
+"""Both sides acknowledge data within this time. A later packet from a client may be only a keepalive probe."""
 FIRST_REQUEST_S = 0.5
-"""A client that has just connected sends its request by then. Only browsers and pools connect ahead."""
-UNCLEAR_FACTOR = 4
-"""How many times as long the silence must last when the order of request and answer is not known."""
+"""A client sends its first request within this time after connecting. Only browsers and pools preconnect."""
+AMBIGUOUS_IDLE_FACTOR = 4
+"""Multiplies the idle timeout when the order of request and response is unknown."""
 _IP_HEADER_BYTES = 20
 _TCP_HEADER_WORDS = range(5, 16)
 
@@ -61,36 +60,36 @@ class SocketState(IntEnum):
     NEW_SYN_RECV = 12
 
 
-UNDER_WAY = frozenset(
+IN_FLIGHT_STATES = frozenset(
     {
         SocketState.SYN_RECV,
         SocketState.NEW_SYN_RECV,
         SocketState.ESTABLISHED,
-        # The client has sent everything, and may still be waiting for the answer.
+        # The client has finished sending, and may still be waiting for the response.
         SocketState.CLOSE_WAIT,
-        # The server has closed, but its peer has not yet acknowledged the last byte of the answer.
+        # The server has closed, but its peer has not yet acknowledged the last byte of the response.
         SocketState.FIN_WAIT1,
         SocketState.CLOSING,
         SocketState.LAST_ACK,
     }
 )
-"""States in which a client could lose its answer if the server stopped."""
+"""States in which a client could lose its response if the server stopped."""
 
 
-class Exchange(Struct, frozen=True):
-    """What went over a connection, as one side sees it. Times are seconds ago."""
+class Activity(Struct, frozen=True):
+    """A connection's activity as seen from one side. Times are seconds since the event."""
 
     sent: float
     received: float
     acknowledged: float
-    """When the other side's latest packet came, with data or without."""
+    """Time since the peer's latest packet, with or without data."""
     bare_acknowledgements: int = 1
-    """Packets without data that this side has sent. The first belongs to the beginning of the connection."""
+    """The number of packets without data that this side has sent. The first belongs to the handshake."""
     has_received: bool = True
     has_sent: bool = True
-    """Any data."""
-    is_under_way: bool = False
-    """This side has yet to read something, or the other to acknowledge it."""
+    """`has_received` and `has_sent` refer to data, not to bare ACKs."""
+    has_pending_data: bool = False
+    """Whether the socket has unread or unacknowledged data."""
 
 
 class TcpSocket(Struct, frozen=True):
@@ -98,8 +97,8 @@ class TcpSocket(Struct, frozen=True):
     local_port: int
     remote_address: Address
     state: SocketState
-    exchange: Exchange | None = None
-    """What went over it. `/proc` does not say."""
+    activity: Activity | None = None
+    """The connection's activity; None if the socket was read from `/proc`."""
 
 
 def parse_sockets(table: str) -> list[TcpSocket]:
@@ -114,7 +113,7 @@ def accepts_on(sockets: Iterable[TcpSocket], port: int | None) -> bool:
 
 
 def accepting_ports(sockets: Iterable[TcpSocket]) -> tuple[int, ...]:
-    """The ports with a socket that listens, and not only on the loopback, sorted."""
+    """The sorted ports with a listener that is not restricted to the loopback."""
     found = {
         socket.local_port
         for socket in sockets
@@ -132,52 +131,55 @@ def count_under_way(
     known: Set[tuple[str, int]] = frozenset(),
     in_hand_for: float = 0.0,
 ) -> int:
-    """The number of connections from other hosts whose answers may still be under way.
+    """Count the connections from other hosts that may have an in-flight request.
 
-    Servers are identified by port: those with a listener now, and `ports`, which had one before. Connections within the
-    namespace do not count: they end with the task in any case. Nor do those that are idle for `idle_after` seconds, or
-    at a `known` (address, port) since the latest answer; nor a request that has not been in hand for `in_hand_for`.
+    Servers are identified by port: those with a listener now, and `ports`, which had one before. These do not count:
+
+    * connections within the namespace, which end with the task in any case;
+    * connections that have been idle for `idle_after` seconds;
+    * connections at a `known` (address, port) whose latest request has a response;
+    * requests that have been in flight for less than `in_hand_for` seconds.
     """
     return sum(
         not _is_idle(
             socket, 0.0 if (str(socket.local_address), socket.local_port) in known else idle_after, in_hand_for
         )
-        for socket in _under_way(sockets, ports)
+        for socket in _active_connections(sockets, ports)
     )
 
 
-def kept_by_clients(sockets: Sequence[TcpSocket]) -> frozenset[tuple[str, str]]:
-    """(own address, server's address) of IPv4 connections that clients here keep for later requests."""
-    served = frozenset(listening_ports(sockets))
+def keep_alive_connections(sockets: Sequence[TcpSocket]) -> frozenset[tuple[str, str]]:
+    """(local address, server address) of the idle IPv4 keep-alive connections of clients in the namespace."""
+    server_ports = frozenset(listening_ports(sockets))
     return frozenset(
         (str(socket.local_address), str(socket.remote_address))
         for socket in sockets
         if socket.state is SocketState.ESTABLISHED
-        and socket.local_port not in served
+        and socket.local_port not in server_ports
         and socket.remote_address.version == 4
         and not socket.remote_address.is_loopback
-        and socket.exchange is not None
-        and is_kept(socket.exchange)
+        and socket.activity is not None
+        and is_keep_alive(socket.activity)
     )
 
 
-def _under_way(sockets: Sequence[TcpSocket], ports: Iterable[int]) -> Iterator[TcpSocket]:
-    served = frozenset(listening_ports(sockets)).union(ports)
+def _active_connections(sockets: Sequence[TcpSocket], ports: Iterable[int]) -> Iterator[TcpSocket]:
+    server_ports = frozenset(listening_ports(sockets)).union(ports)
     return (
         socket
         for socket in sockets
-        if socket.state in UNDER_WAY
-        and socket.local_port in served
+        if socket.state in IN_FLIGHT_STATES
+        and socket.local_port in server_ports
         and not socket.remote_address.is_loopback
         and socket.remote_address != socket.local_address
     )
 
 
 def _is_idle(socket: TcpSocket, idle_after: float, in_hand_for: float) -> bool:
-    # A client that has closed its half waits for the answer. It keeps no connection for later.
-    if socket.state is not SocketState.ESTABLISHED or socket.exchange is None:
+    # A client that has half-closed is waiting for the response, not keeping the connection alive.
+    if socket.state is not SocketState.ESTABLISHED or socket.activity is None:
         return False
-    return is_idle(socket.exchange, idle_after, in_hand_for)
+    return is_idle(socket.activity, idle_after, in_hand_for)
 
 
 def listening_ports(sockets: Iterable[TcpSocket]) -> list[int]:
@@ -195,7 +197,7 @@ def _parse_line(line: str) -> TcpSocket:
 
 
 def _parse_address(text: str) -> Address:
-    """An address of the table: 32-bit words, each in the byte order of the machine (here always little-endian)."""
+    """Parse an address in the table: 32-bit words, each in host byte order (here always little-endian)."""
     return plain_address(b"".join(bytes.fromhex(text[start : start + 8])[::-1] for start in range(0, len(text), 8)))
 
 
@@ -212,53 +214,59 @@ def plain_address(packed: bytes) -> Address:
     return IPv4Address(0) if address.is_unspecified else address
 
 
-def is_answered(exchange: Exchange) -> bool | None:
-    """Whether the answer to the latest request is out, or at least its beginning. None: that is unclear."""
-    if exchange.is_under_way or not exchange.has_sent:
-        return not exchange.has_received and not exchange.is_under_way
-    if exchange.sent != exchange.received:
-        return exchange.sent < exchange.received
-    if 0 < exchange.sent - exchange.acknowledged <= ACKNOWLEDGED_WITHIN_S:
+def has_responded(activity: Activity) -> bool | None:
+    """Whether the response to the latest request has at least begun; None if that is ambiguous."""
+    if activity.has_pending_data or not activity.has_sent:
+        return not activity.has_received and not activity.has_pending_data
+    if activity.sent != activity.received:
+        return activity.sent < activity.received
+    if 0 < activity.sent - activity.acknowledged <= ACKNOWLEDGED_WITHIN_S:
         return True
-    is_settled = exchange.sent > ACKNOWLEDGED_WITHIN_S
-    return True if is_settled and exchange.bare_acknowledgements <= 1 else None
+    is_ack_overdue = activity.sent > ACKNOWLEDGED_WITHIN_S
+    return True if is_ack_overdue and activity.bare_acknowledgements <= 1 else None
 
 
-def is_idle(exchange: Exchange, idle_after: float, in_hand_for: float = 0.0) -> bool:
-    """Whether nobody loses anything if the connection ends. `idle_after` is the shortest silence, in seconds.
+def is_idle(activity: Activity, idle_after: float, in_hand_for: float = 0.0) -> bool:
+    """Whether the connection can be closed without loss. `idle_after` is the minimum inactivity, in seconds.
 
-    A request that came less than `in_hand_for` seconds ago does not count.
+    A request that arrived less than `in_hand_for` seconds ago does not count.
     """
-    answered = is_answered(exchange)
-    if not exchange.has_received and exchange.received < FIRST_REQUEST_S:
-        answered = False
-    if not answered and exchange.received < in_hand_for:
+    responded = has_responded(activity)
+    if not activity.has_received and activity.received < FIRST_REQUEST_S:
+        responded = False
+    if not responded and activity.received < in_hand_for:
         return True
-    if answered is False:
+    if responded is False:
         return False
     if not idle_after:
-        return answered or exchange.sent > ACKNOWLEDGED_WITHIN_S
-    answer_took = exchange.received - exchange.sent
-    return exchange.sent >= idle_after * (1 if answered else UNCLEAR_FACTOR) and exchange.sent > answer_took
+        return responded or activity.sent > ACKNOWLEDGED_WITHIN_S
+    response_duration = activity.received - activity.sent
+    return (
+        activity.sent >= idle_after * (1 if responded else AMBIGUOUS_IDLE_FACTOR) and activity.sent > response_duration
+    )
 
 
-def is_kept(exchange: Exchange) -> bool:
-    """Whether a client, whose side this is, keeps the connection for later requests."""
-    return exchange.has_received and not exchange.is_under_way and KEPT_S <= exchange.received <= exchange.sent
+def is_keep_alive(activity: Activity) -> bool:
+    """Whether the client side of a connection is an idle keep-alive connection."""
+    return (
+        activity.has_received
+        and not activity.has_pending_data
+        and KEEP_ALIVE_AFTER_S <= activity.received <= activity.sent
+    )
 
 
-def hold_script(ports: Iterable[int]) -> str:
-    """The nftables script that holds back what clients ask after the last answers of a task that is about to stop.
+def block_requests_script(ports: Iterable[int]) -> str:
+    """The nftables script that blocks further requests on the connections of a task that is about to stop.
 
-    A client that sends its next request right after each answer never leaves a moment without any. These rules make
-    one: once the task has answered on a connection, what the client sends there is dropped, and its kernel sends it
-    again and again. Requests in hand arrive whole, and so do their answers. When the container ends, each client sees
-    its connection closed, as an idle one, and knows that it has to repeat what it had sent. The task never got it.
+    A client that sends its next request right after each response is never idle. These rules force an idle state: once
+    the task has responded on a connection, further data from the client is dropped, and the client's kernel keeps
+    retransmitting it. In-flight requests and their responses pass completely. When the container exits, each client
+    sees its connection closed like an idle one, and retries its request, which the task never received.
 
-    The rules are in the container's own network namespace, whose servers have these ports, and end with it.
+    `ports` are the task's server ports. The rules live in the container's network namespace, and disappear with it.
     """
-    served = ", ".join(map(str, sorted(ports)))
-    # Acknowledgements, and the beginning and the end of a connection, always pass.
+    server_ports = ", ".join(map(str, sorted(ports)))
+    # Packets without data (ACK, SYN, FIN, RST) always pass.
     without_data = ", ".join(f"{_IP_HEADER_BYTES + 4 * words} . {words}" for words in _TCP_HEADER_WORDS)
     return f"""\
 table ip swarmd_hold
@@ -268,12 +276,12 @@ table ip swarmd_hold {{
   chain answers {{
     type filter hook output priority filter
     ip length . tcp doff {{ {without_data} }} accept
-    oifname != "lo" tcp sport {{ {served} }} add @answered {{ ip daddr . tcp dport }}
+    oifname != "lo" tcp sport {{ {server_ports} }} add @answered {{ ip daddr . tcp dport }}
   }}
   chain requests {{
     type filter hook input priority filter
     ip length . tcp doff {{ {without_data} }} accept
-    iifname != "lo" tcp dport {{ {served} }} ip saddr . tcp sport @answered drop
+    iifname != "lo" tcp dport {{ {server_ports} }} ip saddr . tcp sport @answered drop
   }}
 }}
 """

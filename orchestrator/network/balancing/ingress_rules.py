@@ -1,6 +1,6 @@
 """The routing mesh and the virtual addresses as one nftables script: which connections go to which task.
 
-Why the rules look as they do (kernel sources: net/netfilter/nf_tables_api.c, nf_tables_core.c):
+Design of the rules (kernel sources: net/netfilter/nf_tables_api.c, nf_tables_core.c):
 
 * One transaction replaces all rules, and the base chains stay. A packet reads the generation once per base chain and
   then sees all of the old rules or all of the new. If the chains themselves were deleted and recreated, as `delete
@@ -17,8 +17,8 @@ Why the rules look as they do (kernel sources: net/netfilter/nf_tables_api.c, nf
 * Each connection goes to the target port that its task was created with. After an update of the target port, old tasks
   do not listen on the new one.
 * A service without an endpoint refuses: a reset or "port unreachable" at once, as in swarm mode. It refuses before the
-  connection is tracked, so no entry is left that could lead the client's next attempt from the same port nowhere.
-* As in IPVS, only the first packet of a TCP connection is balanced. A later packet of a connection whose task has ended
+  connection is tracked, so no entry is left that could blackhole the client's next attempt from the same port.
+* As in IPVS, only the first packet of a TCP connection is balanced. A later packet of a connection whose task exited
   gets a reset from this node. If another task got it, that might have an older connection with the same addresses and
   ports in TIME_WAIT, which acknowledges and never resets: the client would wait forever.
 * Connections to a port of the HTTP ingress go to the node's haproxy, even without an endpoint: there, requests wait.
@@ -30,9 +30,9 @@ requests of its own tasks, and only those:
 * It is an address of the node, but ports that other services publish, in the mesh or on the node, must not be reachable
   at it. So its rules come first. Connections that they do not balance are translated to the address itself, and no
   later rule changes that.
-* Neighbour requests for it, or from it, do not pass the tunnels, because the bridges of all nodes have it.
+* ARP requests for it, or from it, do not pass the tunnels, because the bridges of all nodes have it.
 
-The bridge also has the addresses of tasks that have just ended (`released_addresses_rules`), by the same rules.
+The bridge also has the addresses of tasks that have just exited (`released_addresses_rules`), by the same rules.
 
 Networks are isolated: traffic from one is forwarded to another only if it was balanced there, for a published port.
 
@@ -46,7 +46,7 @@ from orchestrator.model.network import BalancedService, NetworkConfiguration
 from orchestrator.model.service import PortConfig, PublishMode
 from orchestrator.network.http.settings_rules import PORT as HTTP_PORT
 from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX, TUNNEL_PREFIX, bridge_name
-from orchestrator.network.overlay.released_addresses_rules import ReleasedAddress, places_of
+from orchestrator.network.overlay.released_addresses_rules import ReleasedAddress, bridge_addresses_of
 from orchestrator.network.overlay.switching_rules import mark_frames_for_node, untrack_switched
 
 MARK = 0x53000000
@@ -56,14 +56,14 @@ ENDPOINT_MASK = 0x00FFFFFF
 """The rest of the mark: the low three bytes of the endpoint's address, which are unique within a /8."""
 
 _BEFORE_DOCKER = 5
-"""Before the engine's own address translation, because the first chain that translates a connection decides."""
+"""Priority offset that puts our chains before the engine's NAT, because the first chain to translate wins."""
 _DNAT_PRIORITY = -100 - _BEFORE_DOCKER
 _SNAT_PRIORITY = 100 - _BEFORE_DOCKER
 _FILTER_BEFORE_DOCKER = -_BEFORE_DOCKER
 _PROTOCOLS = ("tcp", "udp")
 """The protocols that virtual addresses are balanced for, on all ports."""
-_BEGINS = {"tcp": " tcp flags & (fin | syn | rst | ack) == syn", "udp": ""}
-"""How to recognise the first packet of a connection, for each protocol."""
+_FIRST_PACKET = {"tcp": " tcp flags & (fin | syn | rst | ack) == syn", "udp": ""}
+"""The match for a connection's first packet, by protocol."""
 _IS_OURS = f"ct mark & {MARK_MASK:#010x} == {MARK:#010x}"
 
 _TEMPLATE = f"""\
@@ -134,7 +134,7 @@ table bridge swarm {{
 }}
 """
 
-Share = tuple[str, str]
+Backend = tuple[str, str]
 """(address of an endpoint, the destination to translate to)."""
 
 
@@ -150,12 +150,12 @@ def ingress_script(
     released: Sequence[ReleasedAddress] = (),
     stopping: Sequence[str] = (),
 ) -> str:
-    """The input of `nft -f` for the balancing and the isolation in the configuration.
+    """The `nft -f` script for the configuration's load balancing and network isolation.
 
-    `http_ports` are the published TCP ports that haproxy takes. It listens at `http_at`. `stopping` are addresses that
+    `http_ports` are the published TCP ports that haproxy serves, listening at `http_at`. `stopping` are addresses that
     get no new connection until they are among the `released`.
     """
-    # Its own port cannot be redirected to it: the two could not be told apart.
+    # haproxy's own port cannot be redirected to it: direct and redirected connections would be indistinguishable.
     http_ports = http_ports - {HTTP_PORT}
     balanced: list[str] = []
     # Only redirected connections reach haproxy.
@@ -166,74 +166,74 @@ def ingress_script(
             if port.publish_mode is not PublishMode.INGRESS or not port.published_port:
                 continue
             if port.protocol == "tcp" and port.published_port in http_ports:
-                balanced.append(f"tcp dport {port.published_port}{_BEGINS['tcp']} dnat to {http_at}")
-                refused.append(_refuse(port))
+                balanced.append(f"tcp dport {port.published_port}{_FIRST_PACKET['tcp']} dnat to {http_at}")
+                refused.append(_reject(port))
                 continue
             targets = [(e.address, e.target_of(port)) for e in service.endpoints if e.address]
-            shares = [(address, f"{address}:{target}") for address, target in targets if target is not None]
-            if shares:
-                balanced += _balance(f"{port.protocol} dport {port.published_port}", port.protocol, shares)
-            if not shares or port.protocol == "tcp":
-                refused.append(_refuse(port))
-    addresses = (*virtual_addresses(configuration), *places_of(released))
-    arriving = (*_drop_neighbour_requests("iifname", addresses), *_put_off(stopping))
+            backends = [(address, f"{address}:{target}") for address, target in targets if target is not None]
+            if backends:
+                balanced += _balance(f"{port.protocol} dport {port.published_port}", port.protocol, backends)
+            if not backends or port.protocol == "tcp":
+                refused.append(_reject(port))
+    addresses = (*virtual_addresses(configuration), *bridge_addresses_of(released))
+    arriving = (*_drop_arp("iifname", addresses), *_drop_syns(stopping))
     return _TEMPLATE % {
         "balanced": _indented(balanced),
-        "refused": _indented([*refused, *_refuse_virtual(addresses)]),
-        "virtual": _indented([*_balance_virtual(configuration), *_succeed(configuration, released)]),
+        "refused": _indented([*refused, *_reject_virtual(addresses)]),
+        "virtual": _indented([*_balance_virtual(configuration), *_redirect_released(configuration, released)]),
         "members": _indented(_members(configuration, released)),
         "not_balanced": _indented(f"ip daddr {address} dnat to {address}" for _, address in addresses),
         "foreign": _indented(_drop_foreign(configuration)),
         "switched": _indented(untrack_switched(configuration.networks)),
-        "apart": _indented(_keep_apart(configuration)),
+        "apart": _indented(_isolate_networks(configuration)),
         "arriving": _indented([*arriving, *mark_frames_for_node(configuration.networks)]),
-        "leaving": _indented(_drop_neighbour_requests("oifname", addresses)),
+        "leaving": _indented(_drop_arp("oifname", addresses)),
     }
 
 
 def virtual_addresses(configuration: NetworkConfiguration) -> tuple[tuple[str, str], ...]:
-    """(bridge, address) of every virtual address that this node's bridges are to have, sorted."""
-    carried = {network.network_id for network in configuration.networks}
+    """The sorted (bridge, address) pairs of all virtual addresses that this node's bridges must have."""
+    local_networks = {network.network_id for network in configuration.networks}
     return tuple(
         sorted(
             {
                 (bridge_name(network_id), address)
                 for service in configuration.services
                 for network_id, address in service.virtual_addresses
-                if network_id in carried
+                if network_id in local_networks
             }
         )
     )
 
 
-def _balance(match: str, protocol: str, shares: list[Share]) -> list[str]:
-    remaining = range(len(shares), 0, -1)
+def _balance(match: str, protocol: str, backends: list[Backend]) -> list[str]:
+    remaining = range(len(backends), 0, -1)
     return [
-        f"{match}{_BEGINS[protocol]} jump {{",
-        *(_share(share, protocol, one_in) for share, one_in in zip(shares, remaining, strict=True)),
+        f"{match}{_FIRST_PACKET[protocol]} jump {{",
+        *(_backend_rule(backend, protocol, one_in) for backend, one_in in zip(backends, remaining, strict=True)),
         "}",
     ]
 
 
-def _share(share: Share, protocol: str, one_in: int) -> str:
-    address, target = share
+def _backend_rule(backend: Backend, protocol: str, one_in: int) -> str:
+    address, target = backend
     choice = f"numgen inc mod {one_in} == 0 " if one_in > 1 else ""
     return f"  meta l4proto {protocol} {choice}ct mark set {endpoint_mark(address):#010x} dnat to {target}"
 
 
-def _refuse(port: PortConfig) -> str:
-    answer = "reject with tcp reset" if port.protocol == "tcp" else "reject"
-    return f"{port.protocol} dport {port.published_port} {answer}"
+def _reject(port: PortConfig) -> str:
+    verdict = "reject with tcp reset" if port.protocol == "tcp" else "reject"
+    return f"{port.protocol} dport {port.published_port} {verdict}"
 
 
 def _balance_virtual(configuration: NetworkConfiguration) -> Iterator[str]:
     for network in configuration.networks:
         for service in configuration.services:
-            shares = _shares_on(service, network.network_id)
-            for carried, virtual in service.virtual_addresses if shares else ():
-                if carried == network.network_id:
+            backends = _backends_on(service, network.network_id)
+            for network_id, virtual in service.virtual_addresses if backends else ():
+                if network_id == network.network_id:
                     for protocol in _PROTOCOLS:
-                        yield from _balance(f"ip daddr {virtual} meta l4proto {protocol}", protocol, shares)
+                        yield from _balance(f"ip daddr {virtual} meta l4proto {protocol}", protocol, backends)
 
 
 def _members(configuration: NetworkConfiguration, released: Sequence[ReleasedAddress]) -> Iterator[str]:
@@ -245,24 +245,24 @@ def _members(configuration: NetworkConfiguration, released: Sequence[ReleasedAdd
             yield f'iifname "{bridge_name(network.network_id)}" ip daddr {network.subnet} jump virtual'
 
 
-def _shares_on(service: BalancedService, network_id: str) -> list[Share]:
+def _backends_on(service: BalancedService, network_id: str) -> list[Backend]:
     found = (endpoint.address_on(network_id) for endpoint in service.endpoints)
     return [(address, address) for address in found if address is not None]
 
 
-def _succeed(configuration: NetworkConfiguration, released: Sequence[ReleasedAddress]) -> Iterator[str]:
-    """Clients of an ended task get another one, if the service's virtual address says that any will do."""
+def _redirect_released(configuration: NetworkConfiguration, released: Sequence[ReleasedAddress]) -> Iterator[str]:
+    """Redirect clients of an exited task to another task, if a virtual address shows that tasks are interchangeable."""
     services = {service.service_id: service for service in configuration.services}
     for old in released:
         service = services.get(old.service_id)
         if service is None or not old.clients or old.network_id not in dict(service.virtual_addresses):
             continue
-        if shares := _shares_on(service, old.network_id):
+        if backends := _backends_on(service, old.network_id):
             match = f"ip saddr {{ {', '.join(old.clients)} }} ip daddr {old.address} meta l4proto tcp"
-            yield from _balance(match, "tcp", shares)
+            yield from _balance(match, "tcp", backends)
 
 
-def _refuse_virtual(addresses: tuple[tuple[str, str], ...]) -> Iterator[str]:
+def _reject_virtual(addresses: tuple[tuple[str, str], ...]) -> Iterator[str]:
     """Traffic that was not balanced must not reach the node's own servers, which may listen on all addresses."""
     for _, address in addresses:
         yield f"ip daddr {address} meta l4proto tcp reject with tcp reset"
@@ -276,7 +276,7 @@ def _drop_foreign(configuration: NetworkConfiguration) -> Iterator[str]:
         yield f'iifname "{BRIDGE_PREFIX}*" iifname != "{bridge}" ip daddr {network.subnet} drop'
 
 
-def _keep_apart(configuration: NetworkConfiguration) -> Iterator[str]:
+def _isolate_networks(configuration: NetworkConfiguration) -> Iterator[str]:
     for network in configuration.networks:
         bridge = bridge_name(network.network_id)
         yield f'iifname "{bridge}" oifname != "{bridge}" oifname "{BRIDGE_PREFIX}*" drop'
@@ -285,15 +285,15 @@ def _keep_apart(configuration: NetworkConfiguration) -> Iterator[str]:
             yield f'oifname "{bridge}" iifname != "{bridge}" drop'
 
 
-def _drop_neighbour_requests(direction: str, addresses: tuple[tuple[str, str], ...]) -> Iterator[str]:
+def _drop_arp(direction: str, addresses: tuple[tuple[str, str], ...]) -> Iterator[str]:
     for _, address in addresses:
         for role in ("daddr", "saddr"):
             yield f'{direction} "{TUNNEL_PREFIX}*" arp {role} ip {address} drop'
 
 
-def _put_off(addresses: Iterable[str]) -> Iterator[str]:
+def _drop_syns(addresses: Iterable[str]) -> Iterator[str]:
     for address in addresses:
-        yield f"ip daddr {address}{_BEGINS['tcp']} drop"
+        yield f"ip daddr {address}{_FIRST_PACKET['tcp']} drop"
 
 
 def _indented(lines: Iterable[str]) -> str:

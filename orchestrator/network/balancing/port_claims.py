@@ -5,15 +5,22 @@ import logging
 from collections.abc import Awaitable, Callable, Set
 
 from orchestrator.model.network import NetworkConfiguration
-from orchestrator.network.balancing.port_rules import Listener, Port, balanced_in, published, taken, without_ports
+from orchestrator.network.balancing.port_rules import (
+    Listener,
+    Port,
+    balanced_in,
+    ports_in_use,
+    published,
+    without_ports,
+)
 from orchestrator.network.commands import CommandFailed, run
-from orchestrator.network.netlink import KernelLacks
+from orchestrator.network.netlink import MissingKernelOption
 from orchestrator.network.sock_diag import PROTOCOLS, listeners
 
 logger = logging.getLogger(__name__)
 
-ENGINE_DEADLINE_S = 1.0
-"""Balancers wait for the engine's answer. Without it, a port stays with who has it."""
+ENGINE_TIMEOUT_S = 1.0
+"""Timeout for the engine's response, which delays the load balancers. On timeout, a port stays with its owner."""
 
 
 async def _no_ports() -> frozenset[Port]:
@@ -21,51 +28,51 @@ async def _no_ports() -> frozenset[Port]:
 
 
 class PortClaims:
-    """The published ports that this node has taken, and those that it may not take.
+    """Tracks the published ports that this node has claimed, and those that it must not claim.
 
-    `task_ports` returns the ports that the node's tasks have in host mode. These may change to the mesh.
+    `task_ports` returns the host-mode ports of the node's tasks. Those ports may move to the mesh.
     """
 
     def __init__(self, task_ports: Callable[[], Awaitable[Set[Port]]] = _no_ports) -> None:
         self._task_ports = task_ports
-        self._held: frozenset[Port] | None = None
-        """None after a start: the kernel knows what an earlier `swarmd` has taken."""
+        self._claimed: frozenset[Port] | None = None
+        """The claimed ports; None after a start, when the kernel's rules show what an earlier `swarmd` claimed."""
         self.refused: dict[Port, str] = {}
-        """The ports that others have, each with the name of the service that publishes it."""
-        self._unseen: dict[str, str] = {}
-        """The protocols whose servers the kernel does not list, each with the reason."""
+        """The ports that other programs use, each with the name of the service that publishes it."""
+        self._unsupported: dict[str, str] = {}
+        """A warning for each protocol whose listeners the kernel cannot list."""
 
     async def permitted(self, configuration: NetworkConfiguration) -> NetworkConfiguration:
-        """The configuration without the published ports that others have on this node. Raises `OSError`."""
-        wanted = published(configuration)
-        if self._held is None:
-            self._held = await _balanced_so_far()
+        """Return the configuration without the published ports that other programs use. Raises `OSError`."""
+        desired = published(configuration)
+        if self._claimed is None:
+            self._claimed = await _read_balanced_ports()
         refused = frozenset[Port]()
-        if new := wanted.keys() - self._held:
-            refused = taken(configuration, await self._listeners()) & new
-            if doubtful := refused - self.refused.keys():
-                refused -= doubtful & await self._ports_of_tasks()
+        if new := desired.keys() - self._claimed:
+            refused = ports_in_use(configuration, await self._listeners()) & new
+            if new_conflicts := refused - self.refused.keys():
+                refused -= new_conflicts & await self._ports_of_tasks()
         for port in sorted(refused - self.refused.keys()):
-            logger.warning("%s", _explain(port, wanted[port]))
-        self.refused = {port: wanted[port] for port in sorted(refused)}
-        self._held = frozenset(wanted.keys() - refused)
+            logger.warning("%s", _conflict_warning(port, desired[port]))
+        self.refused = {port: desired[port] for port in sorted(refused)}
+        self._claimed = frozenset(desired.keys() - refused)
         return without_ports(configuration, refused)
 
     async def _listeners(self) -> frozenset[Listener]:
-        """The servers that are known: a kernel without a list of them must not keep the node from serving."""
+        """List the node's listeners. A kernel that cannot list them must not keep the node from serving."""
         found = frozenset[Listener]()
         for protocol in PROTOCOLS:
             try:
                 found |= await asyncio.to_thread(listeners, protocol)
-            except KernelLacks as error:
-                if protocol not in self._unseen:
-                    self._unseen[protocol] = _explain_unseen(protocol, error)
-                    logger.warning("%s", self._unseen[protocol])
+            except MissingKernelOption as error:
+                if protocol not in self._unsupported:
+                    self._unsupported[protocol] = _unsupported_warning(protocol, error)
+                    logger.warning("%s", self._unsupported[protocol])
         return found
 
     async def _ports_of_tasks(self) -> Set[Port]:
         try:
-            async with asyncio.timeout(ENGINE_DEADLINE_S):
+            async with asyncio.timeout(ENGINE_TIMEOUT_S):
                 return await self._task_ports()
         except OSError as error:
             logger.warning("the ports of the node's tasks are unknown: %s", error or "the engine is not responding")
@@ -73,11 +80,14 @@ class PortClaims:
 
     @property
     def warnings(self) -> list[str]:
-        """One line for each port that others have, and for each protocol where nobody can tell."""
-        return [*(_explain(port, service) for port, service in self.refused.items()), *self._unseen.values()]
+        """One line for each port conflict, and for each protocol whose conflicts cannot be detected."""
+        return [
+            *(_conflict_warning(port, service) for port, service in self.refused.items()),
+            *self._unsupported.values(),
+        ]
 
 
-def _explain(port: Port, service: str) -> str:
+def _conflict_warning(port: Port, service: str) -> str:
     protocol, number = port
     return (
         f"port {number}/{protocol} of service {service} is not served on this node: another program or container is "
@@ -85,16 +95,16 @@ def _explain(port: Port, service: str) -> str:
     )
 
 
-def _explain_unseen(protocol: str, error: KernelLacks) -> str:
+def _unsupported_warning(protocol: str, error: MissingKernelOption) -> str:
     return (
         f"{error.strerror}, so services take their published {protocol} ports even if another program is using them: "
         "boot a kernel with this option, or keep those ports free"
     )
 
 
-async def _balanced_so_far() -> frozenset[Port]:
+async def _read_balanced_ports() -> frozenset[Port]:
     try:
         return balanced_in(await run("nft", "list", "chain", "ip", "swarm", "services"))
     except CommandFailed:
-        # There is no such chain yet.
+        # The chain does not exist yet.
         return frozenset()

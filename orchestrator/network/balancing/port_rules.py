@@ -18,31 +18,31 @@ Port = tuple[str, int]
 """(protocol, number)."""
 
 _FIRST_EPHEMERAL = 32768
-"""From here on, sockets of clients have ports, too. Over UDP they look like servers."""
+"""Start of the ephemeral port range. UDP client sockets in this range look like servers."""
 _BALANCED = re.compile(r"(tcp|udp) dport (\d+)")
 
 
 class Listener(Struct, frozen=True, order=True):
-    """A socket that takes connections or datagrams."""
+    """A socket that accepts connections or datagrams."""
 
     protocol: str
     port: int
     address: str
-    """ "0.0.0.0" for all addresses."""
+    """The bound address; "0.0.0.0" for all addresses."""
 
 
 def published(configuration: NetworkConfiguration) -> dict[Port, str]:
-    """The ports that the mesh is to take, each with the name of its service."""
+    """Map the ports that the mesh must claim to the names of their services."""
     return {_key(port): service.service_name for service in configuration.services for port in service.ports}
 
 
 def balanced_in(rules: str) -> frozenset[Port]:
-    """The ports that these rules balance, in the words of `nft list`."""
+    """The ports that are balanced in this output of `nft list`."""
     return frozenset((protocol, int(number)) for protocol, number in _BALANCED.findall(rules))
 
 
-def taken(configuration: NetworkConfiguration, listeners: Iterable[Listener]) -> frozenset[Port]:
-    """The ports with a server that others can reach. Those on our bridges are our own name servers."""
+def ports_in_use(configuration: NetworkConfiguration, listeners: Iterable[Listener]) -> frozenset[Port]:
+    """The ports with an externally reachable listener. Listeners on cluster bridges are the node's DNS server."""
     subnets = [subnet_of(network.subnet) for network in configuration.networks]
     return frozenset(
         (each.protocol, each.port)

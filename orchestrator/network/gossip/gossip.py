@@ -1,4 +1,4 @@
-"""This node's part in the gossip: a UDP socket, a timer and the keys for `gossip_rules`."""
+"""Runs `gossip_rules` on this node, with a UDP socket, a timer and the keyring."""
 
 import asyncio
 import logging
@@ -15,9 +15,9 @@ from orchestrator.network.gossip.messages import NONCE_BYTES, Refused, Sealer
 logger = logging.getLogger(__name__)
 
 RETRY_INTERVAL_S = 1.0
-"""The pause before another attempt to open the socket. Another process may use the port for now."""
+"""Delay before another attempt to open the socket. Another process may be using the port."""
 SESSION_BYTES = 7
-"""Random bytes of a session's number. The numbers of sessions and pings then stay below 2**62."""
+"""Random bytes in a session id. Session ids and ping sequence numbers then stay below 2**62."""
 
 
 class GossipNode(FailureDetector):
@@ -37,7 +37,7 @@ class GossipNode(FailureDetector):
 
     @property
     def heard(self) -> frozenset[str]:
-        """Ids of the nodes that have answered since `run` began. Only their silence counts."""
+        """Ids of the nodes that have responded since `run` began. Only those can be suspected."""
         return self._socket.gossip.heard if self._socket and self._socket.gossip else frozenset()
 
     @property
@@ -59,7 +59,7 @@ class GossipNode(FailureDetector):
 
     async def run(self) -> None:
         if self._configuration is not None:
-            # The session has failed. `follow` will not be called again with the same configuration.
+            # `run` is restarting after a failure. `follow` will not be called again with the same configuration.
             self._configured.set()
         try:
             while True:
@@ -113,13 +113,13 @@ class _Socket(asyncio.DatagramProtocol):
         self._transport: asyncio.DatagramTransport | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._wake_at = 0.0
-        """What the timer is set to."""
+        """The time for which the timer is set."""
         self._node_id = ""
         self.gossip: Gossip | None = None
         self._configuration: GossipConfiguration | None = None
         self._sealer: Sealer | None = None
         self._addresses: dict[str, str] = {}
-        """By node id."""
+        """Member addresses by node id."""
         self._sources: frozenset[str] = frozenset()
 
     def follow(self, configuration: GossipConfiguration) -> None:
@@ -152,7 +152,7 @@ class _Socket(asyncio.DatagramProtocol):
         if self.gossip is None or self._sealer is None:
             return
         if addr[0] not in self._sources:
-            # Checked first, before it costs any work.
+            # The source is checked first, because that is cheaper than decryption.
             self._refused["stranger"] += 1
             return
         try:
@@ -160,24 +160,24 @@ class _Socket(asyncio.DatagramProtocol):
         except Refused as reason:
             self._refused[str(reason)] += 1
             return
-        self._do(self.gossip.receive(clock.monotonic(), message))
+        self._handle_outcome(self.gossip.receive(clock.monotonic(), message))
 
     def error_received(self, exc: Exception) -> None:
-        """A datagram could not be sent. The probes notice what is missing."""
+        """Log a send error. The probes detect any resulting loss."""
         logger.debug("gossip: %s", exc)
 
     def _tick(self) -> None:
         self._timer = None
         if self.gossip is not None:
-            self._do(self.gossip.tick(clock.monotonic()))
+            self._handle_outcome(self.gossip.tick(clock.monotonic()))
 
-    def _do(self, outcome: Outcome) -> None:
+    def _handle_outcome(self, outcome: Outcome) -> None:
         if outcome.dropped:
             self._refused[outcome.dropped] += 1
         for change in outcome.changes:
-            is_verdict = Standing.DEAD in (change.standing, change.before)
+            is_significant = Standing.DEAD in (change.standing, change.before)
             logger.log(
-                logging.INFO if is_verdict else logging.DEBUG,
+                logging.INFO if is_significant else logging.DEBUG,
                 "gossip: node=%s is considered %s",
                 change.member,
                 change.standing.name.lower(),

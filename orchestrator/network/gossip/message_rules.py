@@ -1,8 +1,8 @@
 """Gossip messages as plain data, before encryption, and replay detection. Pure.
 
-Within a session each number counts once, in a window as in IPsec's anti-replay service (RFC 4303, section 3.4.3). A
-session counts only after the member has acknowledged a ping in it: the ack contains a fresh random number, so it cannot
-be a replay.
+Within a session each message number is accepted once, in a sliding window as in IPsec's anti-replay service (RFC 4303,
+section 3.4.3). A session is trusted only after the member has acknowledged a ping in it: the ack contains a fresh
+random number, so it cannot be a replay.
 """
 
 from enum import Enum, IntEnum, auto
@@ -10,13 +10,13 @@ from enum import Enum, IntEnum, auto
 from msgspec import Struct
 
 MAX_UPDATES = 12
-"""Per message. With node ids of 25 characters a sealed datagram stays below 1,350 bytes: never fragmented."""
+"""Updates per message. With 25-character node ids a sealed datagram stays below 1,350 bytes, and is not fragmented."""
 WINDOW = 1024
-"""How many numbers late a message may arrive, because datagrams can overtake one another."""
+"""Size of the anti-replay window, which tolerates reordered datagrams."""
 
 
 class Standing(IntEnum):
-    """The believed state of a member. For the same incarnation, the later one in this list wins."""
+    """A member's SWIM state. For the same incarnation, the higher value wins."""
 
     ALIVE = 0
     SUSPECT = 1
@@ -25,23 +25,23 @@ class Standing(IntEnum):
 
 class Kind(IntEnum):
     PING = 0
-    """Answer with an `ACK` of the same sequence number."""
+    """Requests an `ACK` with the same sequence number."""
     ACK = 1
     PING_REQUEST = 2
-    """Ping `target` for the sender. Answer with an `ACK` if it answered, else with a `NACK`."""
+    """Requests an indirect probe of `target`. The response is an `ACK` if the target responded, else a `NACK`."""
     NACK = 3
-    """The helper is alive and has pinged the target, which did not answer in time."""
-    WORD = 4
-    """Only news."""
+    """The relay is alive and has pinged the target, which did not respond in time."""
+    GOSSIP = 4
+    """Carries only piggybacked updates."""
 
 
 class Update(Struct, frozen=True):
     member: str
     standing: Standing
     incarnation: int
-    """Raised only by the member itself, when it hears that it is suspected or considered dead."""
+    """Incremented only by the member itself, when it learns that it is suspected or considered dead."""
     by: str = ""
-    """The member that accuses it, after its own probe."""
+    """The member whose own failed probe caused the suspicion."""
 
 
 class Message(Struct, frozen=True):
@@ -49,18 +49,18 @@ class Message(Struct, frozen=True):
 
     sender: str
     session: int
-    """A random number that the sender chose at its start. With it, `number` begins again."""
+    """A random number that the sender chose at startup. `number` restarts with each session."""
     number: int
-    """The number of the message among all that the sender has sent in the session."""
+    """The message's position among all that the sender has sent in the session."""
     kind: Kind
     incarnation: int
-    """The sender's own."""
+    """The sender's incarnation."""
     sequence: int = 0
-    """The ping that this asks for or answers; meaningless in a `WORD`."""
+    """The sequence number of the ping that this message is or responds to; unused in `GOSSIP`."""
     target: str = ""
     updates: tuple[Update, ...] = ()
     in_use: bool = True
-    """Whether the sender knows of any task. Versions that do not say so probe quickly anyway."""
+    """Whether the sender runs or routes to any task. Versions without this field always probe at the fast rate."""
 
 
 class Freshness(Enum):
@@ -68,21 +68,21 @@ class Freshness(Enum):
 
     FRESH = auto()
     REPLAYED = auto()
-    """It was received before, or is too old to tell."""
+    """The message is a duplicate, or older than the window."""
     UNPROVEN = auto()
-    """Its session has not answered a ping of ours yet."""
+    """The message's session has not acknowledged a ping from this node yet."""
 
 
 class ReplayGuard(Struct):
-    """The messages received in one member's session."""
+    """The anti-replay window of one member's session."""
 
     session: int | None = None
     highest: int = -1
     seen: int = 0
     """If bit n is set, number `highest - n` was received."""
 
-    def look(self, session: int, number: int) -> Freshness:
-        """Check a message without noting it."""
+    def check(self, session: int, number: int) -> Freshness:
+        """Check a message without recording it."""
         if session != self.session:
             return Freshness.UNPROVEN
         age = self.highest - number
@@ -90,8 +90,8 @@ class ReplayGuard(Struct):
             return Freshness.FRESH
         return Freshness.REPLAYED if age >= WINDOW or self.seen >> age & 1 else Freshness.FRESH
 
-    def note(self, session: int, number: int) -> None:
-        """Note a fresh message's number, or begin the session that it proved."""
+    def record(self, session: int, number: int) -> None:
+        """Record a fresh message's number, or start the session that the message proved."""
         if session != self.session:
             self.session, self.highest, self.seen = session, number, 1
             return

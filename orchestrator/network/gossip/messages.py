@@ -19,19 +19,19 @@ from orchestrator.model.gossip import Keyring
 from orchestrator.network.gossip.message_rules import MAX_UPDATES, Message
 
 MAX_DATAGRAM_BYTES = 1400
-"""Fits into a usual frame of 1500 bytes. A message with the most updates is smaller."""
+"""Fits into a standard MTU of 1500 bytes. A message with `MAX_UPDATES` updates is smaller."""
 NONCE_BYTES = 12
 _VERSION = b"\x01"
 _TAG_BYTES = 4
 _KEY_BYTES = 32
-_HEAD_BYTES = len(_VERSION) + 2 * _TAG_BYTES
-_LEAST_BYTES = _HEAD_BYTES + NONCE_BYTES + 16
+_HEADER_BYTES = len(_VERSION) + 2 * _TAG_BYTES
+_MIN_DATAGRAM_BYTES = _HEADER_BYTES + NONCE_BYTES + 16
 
 _decoder = msgspec.msgpack.Decoder(Message)
 
 
 class Refused(Exception):
-    """The datagram is not from a member of this cluster to this node. `str(error)` is one of a few reasons."""
+    """The datagram is not from a member of this cluster to this node. `str(error)` is one of a few fixed reasons."""
 
 
 class _Key(Struct, frozen=True):
@@ -47,29 +47,29 @@ class Sealer:
         self._keys = [_key(secret) for secret in keyring.secrets]
 
     def seal(self, message: Message, to: str, nonce: bytes) -> bytes:
-        """The datagram that carries the message to that node. `nonce` is random."""
+        """Encrypt the message for the node `to`. `nonce` must be random."""
         key = self._keys[0]
-        head = _VERSION + self._cluster_tag + key.tag
-        return head + nonce + key.cipher.encrypt(nonce, msgspec.msgpack.encode(message), head + to.encode())
+        header = _VERSION + self._cluster_tag + key.tag
+        return header + nonce + key.cipher.encrypt(nonce, msgspec.msgpack.encode(message), header + to.encode())
 
     def open(self, datagram: bytes, to: str) -> Message:
-        """The message that was sealed for that node. Raises `Refused`."""
+        """Decrypt a datagram that was sealed for the node `to`. Raises `Refused`."""
         if len(datagram) > MAX_DATAGRAM_BYTES:
             raise Refused("oversize")
-        if len(datagram) < _LEAST_BYTES or not datagram.startswith(_VERSION):
+        if len(datagram) < _MIN_DATAGRAM_BYTES or not datagram.startswith(_VERSION):
             raise Refused("garbage")
-        head, rest = datagram[:_HEAD_BYTES], datagram[_HEAD_BYTES:]
-        if head[1 : 1 + _TAG_BYTES] != self._cluster_tag:
+        header, rest = datagram[:_HEADER_BYTES], datagram[_HEADER_BYTES:]
+        if header[1 : 1 + _TAG_BYTES] != self._cluster_tag:
             raise Refused("foreign cluster")
         for key in self._keys:
-            if head.endswith(key.tag):
-                return _open(key, head, rest, to)
+            if header.endswith(key.tag):
+                return _open(key, header, rest, to)
         raise Refused("unknown key")
 
 
-def _open(key: _Key, head: bytes, rest: bytes, to: str) -> Message:
+def _open(key: _Key, header: bytes, rest: bytes, to: str) -> Message:
     try:
-        plain = key.cipher.decrypt(rest[:NONCE_BYTES], rest[NONCE_BYTES:], head + to.encode())
+        plain = key.cipher.decrypt(rest[:NONCE_BYTES], rest[NONCE_BYTES:], header + to.encode())
     except InvalidTag:
         raise Refused("forged") from None
     try:

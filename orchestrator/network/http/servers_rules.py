@@ -2,10 +2,10 @@
 
 haproxy itself holds all state, so a restarted `swarmd` resumes where it stopped. A server is a task: `TASK-PORT`. One
 that is no longer needed is disabled, and then deleted. haproxy refuses to delete it while it has a request. So as long
-as a withdrawn task still is a server, something is in flight to it.
+as a withdrawn task still is a server, it has an in-flight request.
 
-Requests to a task that has exited are aborted: its node may be silent. But one that the task did not accept stays with
-its server for up to two seconds, until haproxy tries another.
+Requests to a task that has exited are aborted: its node may be unreachable. But a request that the task did not accept
+stays with its server for up to two seconds, until haproxy tries another.
 
 A port that leaves the ingress keeps its backend as long as the service publishes it: clients may have connections.
 
@@ -22,52 +22,52 @@ from orchestrator.model.service import PortConfig
 from orchestrator.network.http.settings_rules import (
     FIXED_SERVERS,
     PORTS_MAP,
-    REPEATING_PORTS,
+    RETRYING_PORTS,
     REUSED,
     REUSING_PORTS,
     TASK_SETTINGS,
     backends_for,
 )
 
-OBSERVE = f"show map {PORTS_MAP}; show map {REUSING_PORTS}; show acl {REPEATING_PORTS}; show servers state"
-"""The command whose answer `parse` reads."""
+OBSERVE = f"show map {PORTS_MAP}; show map {REUSING_PORTS}; show acl {RETRYING_PORTS}; show servers state"
+"""The command whose output `parse` reads."""
 
 
 _LEAVING_S = 3
-"""Seconds after which a disabled server has only requests that its task took."""
+"""Seconds after which a disabled server has only requests that its task accepted."""
 
 
 class Observed(Struct, frozen=True):
-    """What haproxy has."""
+    """haproxy's current state."""
 
     backends: Mapping[int, str]
     """Backend by published port."""
     servers: Mapping[tuple[str, str], int | None]
-    """For how many seconds it has been disabled, None if it is not, by backend and name."""
-    repeating: frozenset[int] = frozenset()
-    """Published ports whose safe requests are repeated if their task dies. A haproxy that an earlier `swarmd` started
-    knows none."""
+    """Seconds since each server was disabled, or None if it is enabled, by (backend, name)."""
+    retrying: frozenset[int] = frozenset()
+    """Published ports whose safe requests are retried if their task dies. A haproxy that an earlier version of `swarmd`
+    started has none."""
     reusing: frozenset[int] = frozenset()
-    """Published ports whose safe requests share connections to the tasks. The same holds for them."""
+    """Published ports whose safe requests reuse connections to the tasks. An earlier version's haproxy has none."""
 
 
-class Wanted(Struct, frozen=True):
-    """What it should have, in the same form. A port that found no free backend is missing."""
+class Desired(Struct, frozen=True):
+    """haproxy's desired state. A port for which no backend is free is omitted."""
 
     backends: Mapping[int, str]
     servers: Mapping[tuple[str, str], str]
     """Address and port, by backend and name."""
     remaining: frozenset[str]
-    """Ids of tasks that get no new requests but may still answer."""
-    repeating: frozenset[int] = frozenset()
+    """Ids of the tasks that get no new requests but may still respond."""
+    retrying: frozenset[int] = frozenset()
     reusing: frozenset[int] = frozenset()
 
 
-def parse(answer: str) -> Observed:
-    """What haproxy answered to `OBSERVE`. Raises `ValueError` for anything else."""
-    listed, found, table = answer.partition("# be_id")
+def parse(response: str) -> Observed:
+    """Parse haproxy's response to `OBSERVE`. Raises `ValueError` for any other text."""
+    listed, found, table = response.partition("# be_id")
     if not found:
-        raise ValueError(f"haproxy's response has no server list: {answer[:200]}")
+        raise ValueError(f"haproxy's response has no server list: {response[:200]}")
     entries = [line.split() for line in listed.splitlines() if line.startswith("0x")]
     header, *rows = ("be_id" + table).splitlines()
     columns = header.split()
@@ -86,56 +86,57 @@ def parse(answer: str) -> Observed:
     )
 
 
-def wanted(configuration: NetworkConfiguration, observed: Observed) -> Wanted:
-    """What haproxy should have for this configuration."""
+def desired_state(configuration: NetworkConfiguration, observed: Observed) -> Desired:
+    """Compute haproxy's desired state for this configuration."""
     backends: dict[int, str] = {}
     servers: dict[tuple[str, str], str] = {}
-    taken = {*observed.backends.values(), *(backend for backend, _ in observed.servers)}
+    used = {*observed.backends.values(), *(backend for backend, _ in observed.servers)}
     for service in configuration.services:
-        asked = {port.published_port: port for port in service.http_ports}
+        requested = {port.published_port: port for port in service.http_ports}
         for port in service.ports:
             if port.protocol != "tcp":
                 continue
-            backend = _backend(port.published_port, asked.get(port.published_port), observed, taken)
+            backend = _backend(port.published_port, requested.get(port.published_port), observed, used)
             if backend is None:
                 continue
-            taken.add(backend)
+            used.add(backend)
             backends[port.published_port] = backend
             servers.update({(backend, name): address for name, address in _servers(service, port)})
-    left = (endpoint for each in configuration.services for endpoint in (*each.draining, *each.lingering))
+    leaving = (endpoint for each in configuration.services for endpoint in (*each.draining, *each.lingering))
     http_ports = [port for service in configuration.services for port in service.http_ports]
-    repeating = frozenset(port.published_port for port in http_ports if port.retries_safe)
+    retrying = frozenset(port.published_port for port in http_ports if port.retries_safe)
     reusing = frozenset(port.published_port for port in http_ports if port.reuses_safe)
-    remaining = frozenset(endpoint.task_id for endpoint in left)
-    return Wanted(backends, servers, remaining, repeating & backends.keys(), reusing & backends.keys())
+    remaining = frozenset(endpoint.task_id for endpoint in leaving)
+    return Desired(backends, servers, remaining, retrying & backends.keys(), reusing & backends.keys())
 
 
-def commands(wanted: Wanted, observed: Observed) -> tuple[str, ...]:
-    """What leads from one to the other; new servers come first."""
-    return (*_additions(wanted, observed), *_removals(wanted, observed))
+def commands(desired: Desired, observed: Observed) -> tuple[str, ...]:
+    """The commands that take haproxy from the observed to the desired state. New servers are added first."""
+    return (*_additions(desired, observed), *_removals(desired, observed))
 
 
-def is_reached(wanted: Wanted, observed: Observed) -> bool:
-    """Whether every new request goes where it should."""
+def is_converged(desired: Desired, observed: Observed) -> bool:
+    """Whether haproxy routes every new request as desired."""
     serving = sorted(server for server, disabled_for in observed.servers.items() if disabled_for is None)
-    return dict(observed.backends) == dict(wanted.backends) and serving == sorted(wanted.servers)
+    return dict(observed.backends) == dict(desired.backends) and serving == sorted(desired.servers)
 
 
-def busy_tasks(wanted: Wanted, observed: Observed) -> frozenset[str]:
-    """Ids of the tasks that get no new requests, and have not answered all they got."""
-    return frozenset(_task_of(name) for backend, name in observed.servers if (backend, name) not in wanted.servers)
+def busy_tasks(desired: Desired, observed: Observed) -> frozenset[str]:
+    """Ids of the tasks that get no new requests but still have in-flight requests."""
+    return frozenset(_task_of(name) for backend, name in observed.servers if (backend, name) not in desired.servers)
 
 
-def _backend(port: int, asked: HttpPort | None, observed: Observed, taken: set[str]) -> str | None:
-    present = observed.backends.get(port)
-    if asked is None:
-        return present
-    fitting = backends_for(asked.hold)
-    if present in fitting:
-        return present
-    # A request may still wait in a backend whose port is gone. It would go to the next port there, so ports are spread.
-    first = port % len(fitting)
-    return next((name for name in (*fitting[first:], *fitting[:first]) if name not in taken), None)
+def _backend(port: int, requested: HttpPort | None, observed: Observed, used: set[str]) -> str | None:
+    current = observed.backends.get(port)
+    if requested is None:
+        return current
+    candidates = backends_for(requested.hold)
+    if current in candidates:
+        return current
+    # A request may still be queued in a backend whose port was removed, and would reach the next port that uses the
+    # backend. So ports are spread over the backends.
+    first = port % len(candidates)
+    return next((name for name in (*candidates[first:], *candidates[:first]) if name not in used), None)
 
 
 def _servers(service: BalancedService, port: PortConfig) -> Iterator[tuple[str, str]]:
@@ -145,34 +146,34 @@ def _servers(service: BalancedService, port: PortConfig) -> Iterator[tuple[str, 
             yield f"{endpoint.task_id}-{target}", f"{endpoint.address}:{target}"
 
 
-def _additions(wanted: Wanted, observed: Observed) -> Iterator[str]:
-    for (backend, name), address in wanted.servers.items():
+def _additions(desired: Desired, observed: Observed) -> Iterator[str]:
+    for (backend, name), address in desired.servers.items():
         if (backend, name) not in observed.servers:
             yield f"add server {backend}/{name} {address} {TASK_SETTINGS}"
         if observed.servers.get((backend, name), 0) is not None:
             yield f"enable server {backend}/{name}"
-    for port, backend in wanted.backends.items():
+    for port, backend in desired.backends.items():
         if port not in observed.backends:
             yield f"add map {PORTS_MAP} {port} {backend}"
         elif observed.backends[port] != backend:
             yield f"set map {PORTS_MAP} {port} {backend}"
-    for port in sorted(wanted.repeating - observed.repeating):
-        yield f"add acl {REPEATING_PORTS} {port}"
-    for port in sorted(wanted.reusing - observed.reusing):
+    for port in sorted(desired.retrying - observed.retrying):
+        yield f"add acl {RETRYING_PORTS} {port}"
+    for port in sorted(desired.reusing - observed.reusing):
         yield f"add map {REUSING_PORTS} {port} {REUSED}"
 
 
-def _removals(wanted: Wanted, observed: Observed) -> Iterator[str]:
-    for port in sorted(observed.repeating - wanted.repeating):
-        yield f"del acl {REPEATING_PORTS} {port}"
-    for port in sorted(observed.reusing - wanted.reusing):
+def _removals(desired: Desired, observed: Observed) -> Iterator[str]:
+    for port in sorted(observed.retrying - desired.retrying):
+        yield f"del acl {RETRYING_PORTS} {port}"
+    for port in sorted(observed.reusing - desired.reusing):
         yield f"del map {REUSING_PORTS} {port}"
     for port in observed.backends:
-        if port not in wanted.backends:
+        if port not in desired.backends:
             yield f"del map {PORTS_MAP} {port}"
-    running = wanted.remaining.union(_task_of(name) for _, name in wanted.servers)
+    running = desired.remaining.union(_task_of(name) for _, name in desired.servers)
     for (backend, name), disabled_for in observed.servers.items():
-        if (backend, name) in wanted.servers:
+        if (backend, name) in desired.servers:
             continue
         if disabled_for is None:
             yield f"disable server {backend}/{name}"

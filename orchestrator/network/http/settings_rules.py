@@ -18,44 +18,44 @@ Pure.
 from orchestrator.model.http_ingress import DEFAULT_HOLD_S
 
 PORT = 7947
-"""Where haproxy listens, on all addresses. The kernel redirects connections to published ports there. Only the port is
-translated: a redirection to the loopback would need `route_localnet`, which opens the loopback to the neighbours."""
+"""haproxy's port, on all addresses. The kernel redirects connections to published ports there. Only the port is
+translated: a redirect to the loopback would need `route_localnet`, which exposes the loopback to neighbouring hosts."""
 _EARLIER_ADDRESS = "127.0.0.1"
-"""Where a haproxy listens that a `swarmd` of another version may have started."""
+"""The bind address of a haproxy that an earlier version of `swarmd` may have started."""
 
 PORTS_MAP = "virt@ports"
-REPEATING_PORTS = "virt@repeating"
-"""The published ports whose requests are repeated if their method is safe."""
+RETRYING_PORTS = "virt@repeating"
+"""The ACL of published ports whose safe requests are retried."""
 REUSING_PORTS = "virt@reusing"
-"""The published ports whose requests share connections to the tasks if their method is safe."""
+"""The map of published ports whose safe requests reuse connections to the tasks."""
 REUSED = "safe"
-"""The value of these ports."""
+"""The value of each entry in `REUSING_PORTS`."""
 HOLD_SERVER = "hold"
 FIXED_SERVERS = (HOLD_SERVER, "first", "again")
 """The servers that are not tasks."""
 
 MAX_CONNECTIONS = 8000
-"""Of clients on one node, idle ones included. Further ones wait in the kernel's queue."""
+"""Client connections per node, including idle ones. Further connections wait in the kernel's backlog."""
 MAX_REQUESTS = 1000
-"""Of one published port on one node at a time, waiting ones included. Further ones get a 503."""
+"""Concurrent requests per published port and node, including queued ones. Further requests get a 503."""
 
 MAX_HEADERS = 1000
-"""Of a request or an answer."""
+"""Headers per request or response."""
 
 _SPECIAL_HEADERS = "[^a-z0-9,-]|(^|,)(content-length|transfer-encoding|upgrade)(,|$)"
-"""In the list of a request's headers. The task may see a body where haproxy sees none, or another protocol follows."""
+"""Matches request header names with which a task may see a body that haproxy does not, or the protocol may change."""
 _REUSED_FOR_MS = 250
 TASK_SETTINGS = (
     f"pool-conn-name date(0,ms),div({_REUSED_FOR_MS}),concat(-,txn.reuses) "
     f"pool-purge-delay {_REUSED_FOR_MS}ms pool-low-conn {MAX_REQUESTS}"
 )
-"""Of every server that is a task. A connection is reused only in the quarter of a second in which it was opened: that
-moment is a part of its name in the pool. So none is used after it was idle for longer, and servers close none so soon.
-The last setting lets new connections into the pool before the old ones are closed."""
+"""Settings of every task's server. A connection is reused only within the 250 ms window in which it was opened, because
+the window is part of its pool name. So no connection is reused after a longer idle time, and no server closes one that
+early. `pool-low-conn` admits new connections to the pool before the old ones are closed."""
 
 _INNER = "abns@swarm-ingress"
 _BACKENDS = {5: 20, 10: 20, int(DEFAULT_HOLD_S): 200, 60: 20}
-"""Number of backends by the longest wait, in seconds."""
+"""The number of backends for each hold time, in seconds."""
 
 _TEMPLATE = f"""\
 global
@@ -71,34 +71,34 @@ global
 defaults common
     mode http
     timeout connect 1s
-    # A client may pause a download or an upload, and a task may take long for its answer, as in the mesh. If its node
-    # dies, swarmd ends its requests.
+    # A client may pause a download or an upload, and a task may take long to respond, as in the mesh. If its node
+    # dies, swarmd aborts its requests.
     timeout client 1h
     timeout server 1h
     timeout queue 30s
     # Idle connections stay open for longer than most clients keep them. Otherwise haproxy might close one just when the
-    # next request comes. That includes connections without a request so far: browsers and pools open some ahead.
-    # haproxy cannot tell them from clients that send their headers slowly, so both have the same limit.
+    # next request comes. That includes connections without a request so far: browsers and pools preconnect.
+    # haproxy cannot distinguish them from clients that send headers slowly, so both have the same timeout.
     timeout http-request 10m
     timeout http-keep-alive 10m
-    # A websocket may be silent, as in the mesh.
+    # A WebSocket may be idle, as in the mesh.
     timeout tunnel 5d
-    # Only what no task has received is sent again. More would let one poisonous request kill task after task: haproxy
+    # Only requests that no task received are retried. Otherwise a poison request could kill every task: haproxy
     # has one number of retries for all causes.
     retry-on conn-failure
     option redispatch 1
     option abortonclose
-    # Connections to tasks are closed after each answer. A task may close an idle connection just when a request comes,
-    # and nothing tells whether it has read the request. This closes only what has no "Connection: keep-alive", and
+    # Connections to tasks are closed after each response. A task may close an idle connection just as a request comes,
+    # and haproxy cannot know whether it was read. This closes only connections without "Connection: keep-alive", and
     # clients cannot send that through haproxy.
     option http-server-close
-    # These probes notice a client that has gone without a word.
+    # TCP keepalive detects clients that vanished without closing the connection.
     option clitcpka
     clitcpka-idle 60s
     clitcpka-intvl 15s
     clitcpka-cnt 8
-    # Malformed requests are passed on, because the mesh does that, too: raw UTF-8 in a path, for example. Nobody can
-    # hide a request of somebody else behind one: only those with ordinary headers and no body share connections.
+    # Malformed requests are passed on, because the mesh does that, too: raw UTF-8 in a path, for example. They cannot
+    # be used for request smuggling: only requests with ordinary headers and no body share connections.
 .if version_atleast(3.1)
     option accept-unsafe-violations-in-http-request
 .else
@@ -111,19 +111,19 @@ defaults by-port from common
     acl is_special req.hdr_names -m reg '{_SPECIAL_HEADERS}'
     http-request set-var(txn.is_plain) bool(true) if is_safe !is_special
     # "http-reuse safe", the default, gives an open connection only to a client's second and later requests: those are
-    # the ones that clients themselves repeat.
+    # the ones that clients themselves retry.
     http-request set-var(txn.reuses) dst_port,map_int({REUSING_PORTS}) if {{ var(txn.is_plain) -m found }}
     http-request add-header Connection keep-alive if {{ var(txn.reuses) -m found }}
 frontend published from by-port
     bind :{PORT}
     maxconn {MAX_CONNECTIONS}
     http-request set-header X-Forwarded-For %[src]
-    use_backend outer if {{ method GET HEAD OPTIONS }} {{ dst_port -f {REPEATING_PORTS} }}
+    use_backend outer if {{ method GET HEAD OPTIONS }} {{ dst_port -f {RETRYING_PORTS} }}
     use_backend %[var(txn.backend)]
 backend outer from common
     http-request set-header Connection keep-alive if {{ var(txn.is_plain) -m found }}
     # Between the two passes, each client has a connection of its own, which ends with the client's. In a pool, it would
-    # outlive its client, whom nobody else can follow.
+    # outlive its client, and no other client could reuse it.
     http-reuse never
     balance first
     retries 1
@@ -137,26 +137,26 @@ frontend inner from by-port
     bind {_INNER}-again accept-proxy name again
     # The inner side never ends a connection first, so no request meets a closed one.
     timeout http-keep-alive 11m
-    # It believes what it is told of the client's address, so it takes only what has haproxy's own secret. That is
-    # compared as a variable: haproxy 3.0 never ends comparing fc_pp_tlv itself with another text.
+    # This frontend trusts the PROXY header's client address, so it requires haproxy's own secret. The secret is
+    # compared as a variable: haproxy 3.0 loops forever when it compares fc_pp_tlv itself with another string.
     tcp-request session set-var(sess.key) fc_pp_tlv(0xE0)
     tcp-request session reject unless {{ var(sess.key) -m str KEY }}
     tcp-request inspect-delay 500ms
     tcp-request content accept if !{{ so_name again }} or WAIT_END
-    # A request that is repeated has a connection of its own. It may have met one that its task had closed.
+    # A retried request gets a new connection. Its first attempt may have used one that the task had closed.
     http-request del-header Connection if {{ so_name again }} {{ var(txn.reuses) -m found }}
     http-request unset-var(txn.reuses) if {{ so_name again }}
     errorfile 502 /dev/null
     use_backend %[var(txn.backend)]
 # A backend's number of retries is the longest wait in seconds. Nothing listens at the address of the server "hold". It
-# is used while a backend has no other. A refused attempt is repeated after a second, on whatever server there is then;
-# so requests wait for a task. The answer to one that waited says for how long: every wait begins with an attempt that
-# failed.
+# is used while a backend has no other. A refused attempt is retried after a second, on whatever server there is then;
+# so requests wait for a task. The response to a held request reports the wait, which always begins with a failed
+# attempt.
 """
 
 
 def settings(control_socket: str, key: str) -> str:
-    """The configuration file for a haproxy that is controlled at that socket. Only haproxy itself knows the key."""
+    """Render the configuration file for a haproxy with this control socket. Only haproxy itself knows the key."""
     return _TEMPLATE.replace("SOCKET", control_socket).replace("KEY", key) + "".join(
         f"backend {name} from common\n"
         f"    balance leastconn\n"
@@ -170,12 +170,12 @@ def settings(control_socket: str, key: str) -> str:
 
 
 def redirected_to(settings: str) -> str:
-    """Where the kernel sends connections for a haproxy with these settings, as nftables writes it."""
+    """The nftables DNAT target for a haproxy with this configuration file."""
     return f"{_EARLIER_ADDRESS if f'bind {_EARLIER_ADDRESS}:' in settings else ''}:{PORT}"
 
 
 def backends_for(hold: float) -> tuple[str, ...]:
-    """The names of the backends where a request waits that many seconds, or a little longer."""
+    """The names of the backends whose hold time is `hold` seconds, or the next longer one."""
     return _names(min(offered for offered in _BACKENDS if offered >= hold))
 
 

@@ -28,7 +28,7 @@ from orchestrator.model.network import NetworkConfiguration
 
 _REVERSE_SUFFIX = ".in-addr.arpa"
 _TASK_ID = re.compile(r"[0-9a-z]{25}")
-"""As `identity.new_id` makes them. No top-level domain looks like this."""
+"""Matches the ids from `identity.new_id`. No top-level domain looks like this."""
 
 
 class RecordType(Enum):
@@ -38,21 +38,21 @@ class RecordType(Enum):
     """A, or ANY."""
     POINTER = auto()
     OTHER = auto()
-    """Also AAAA: the cluster's networks are IPv4, so for an existing name the answer is empty."""
+    """This includes AAAA: the cluster's networks are IPv4, so an existing name gets an empty response (NODATA)."""
 
 
 class Outcome(Enum):
     FOUND = auto()
     """The name exists, though perhaps without a record of the requested type."""
     NO_SUCH_NAME = auto()
-    OUTSIDE = auto()
-    """The name is outside the cluster: ask other resolvers."""
-    NO_WAY_OUT = auto()
-    """The name is outside, and the asker is only on internal networks. Not even queries may leave those."""
+    EXTERNAL = auto()
+    """The name is external: forward the query."""
+    EXTERNAL_BLOCKED = auto()
+    """The name is external, and the client is only on internal networks, which not even queries may leave."""
 
 
 class Answer(Struct, frozen=True):
-    """An answer before it is put into a message."""
+    """The result of a lookup, before it is encoded as a DNS message."""
 
     outcome: Outcome
     addresses: tuple[str, ...] = ()
@@ -61,15 +61,15 @@ class Answer(Struct, frozen=True):
 
 class Asker(Struct, frozen=True):
     network_ids: tuple[str, ...]
-    """The networks that it is on, in the order of the search."""
+    """The client's networks, in search order."""
     nameservers: tuple[str, ...] = ()
-    """Its own resolvers for outside names; empty = the node's."""
+    """The client's own resolvers for external names; empty = the node's."""
     is_confined: bool = False
-    """Whether it is only on internal networks."""
+    """Whether the client is only on internal networks."""
 
 
-_OUTSIDE = Answer(Outcome.OUTSIDE)
-_NO_WAY_OUT = Answer(Outcome.NO_WAY_OUT)
+_EXTERNAL = Answer(Outcome.EXTERNAL)
+_EXTERNAL_BLOCKED = Answer(Outcome.EXTERNAL_BLOCKED)
 _NO_SUCH_NAME = Answer(Outcome.NO_SUCH_NAME)
 
 
@@ -81,31 +81,31 @@ class _Zone:
         self.addresses: dict[str, tuple[str, ...]] = {}
         self.pointers: dict[str, str] = {}
         for service in names.services:
-            self._claim(service.name, _meaning(service))
-            self._claim(f"tasks.{service.name}", service.addresses)
+            self._add(service.name, _service_addresses(service))
+            self._add(f"tasks.{service.name}", service.addresses)
         for task in names.tasks:
             self.pointers[task.address] = f"{task.name}.{names.network_name}"
-        self._share(
-            (f"{prefix}{alias}", meaning)
+        self._add_shared(
+            (f"{prefix}{alias}", resolved)
             for service in names.services
             for alias in service.aliases
-            for prefix, meaning in (("", _meaning(service)), ("tasks.", service.addresses))
+            for prefix, resolved in (("", _service_addresses(service)), ("tasks.", service.addresses))
         )
-        self._share((task.name, (task.address,)) for task in names.tasks if not task.is_leaving)
-        self._share((alias, (task.address,)) for task in names.tasks for alias in task.aliases)
-        self._share(
+        self._add_shared((task.name, (task.address,)) for task in names.tasks if not task.is_leaving)
+        self._add_shared((alias, (task.address,)) for task in names.tasks for alias in task.aliases)
+        self._add_shared(
             (hostname, (task.address,)) for task in names.tasks if not task.is_leaving for hostname in task.hostnames
         )
 
-    def _claim(self, name: str, addresses: tuple[str, ...]) -> None:
+    def _add(self, name: str, addresses: tuple[str, ...]) -> None:
         self.addresses[name.lower()] = addresses
 
-    def _share(self, named: Iterable[tuple[str, tuple[str, ...]]]) -> None:
-        """Add names that several tasks may share, unless a name with precedence exists."""
-        gathered: dict[str, dict[str, None]] = {}
-        for name, addresses in named:
-            gathered.setdefault(name.lower(), {}).update(dict.fromkeys(addresses))
-        for name, found in gathered.items():
+    def _add_shared(self, records: Iterable[tuple[str, tuple[str, ...]]]) -> None:
+        """Add names that several tasks may share. Existing names take precedence."""
+        merged: dict[str, dict[str, None]] = {}
+        for name, addresses in records:
+            merged.setdefault(name.lower(), {}).update(dict.fromkeys(addresses))
+        for name, found in merged.items():
             self.addresses.setdefault(name, tuple(found))
 
 
@@ -124,72 +124,72 @@ class NameTable:
         }
         """The addresses at which this node's server listens, by network id."""
 
-    def asker(self, source: str, network_id: str) -> Asker:
-        """The asker with that address at the gateway of that network."""
+    def client(self, source: str, network_id: str) -> Asker:
+        """Identify the client with this source address that queried this network's gateway."""
         return self._clients.get(source) or Asker((network_id,), is_confined=network_id in self._internal)
 
-    def answer(self, asker: Asker, name: str, record_type: RecordType) -> Answer:
-        """The answer for the asker. `name` has no final dot. The order of addresses has no meaning."""
-        answer = self._answer(asker, name.lower(), record_type)
-        return _NO_WAY_OUT if answer.outcome is Outcome.OUTSIDE and asker.is_confined else answer
+    def resolve(self, client: Asker, name: str, record_type: RecordType) -> Answer:
+        """Resolve the name for the client. `name` has no trailing dot. The order of addresses is not significant."""
+        answer = self._resolve(client, name.lower(), record_type)
+        return _EXTERNAL_BLOCKED if answer.outcome is Outcome.EXTERNAL and client.is_confined else answer
 
-    def _answer(self, asker: Asker, sought: str, record_type: RecordType) -> Answer:
-        zones = [self._zones[network_id] for network_id in asker.network_ids if network_id in self._zones]
-        if sought.endswith(_REVERSE_SUFFIX):
-            return self._reverse(zones, sought, record_type)
-        addresses = _look_up(zones, sought)
+    def _resolve(self, client: Asker, name: str, record_type: RecordType) -> Answer:
+        zones = [self._zones[network_id] for network_id in client.network_ids if network_id in self._zones]
+        if name.endswith(_REVERSE_SUFFIX):
+            return self._reverse(zones, name, record_type)
+        addresses = _look_up(zones, name)
         if addresses is not None:
             return Answer(Outcome.FOUND, addresses if record_type is RecordType.ADDRESS else ())
-        return _NO_SUCH_NAME if _is_ours(zones, sought) else _OUTSIDE
+        return _NO_SUCH_NAME if _is_cluster_name(zones, name) else _EXTERNAL
 
-    def _reverse(self, zones: Sequence[_Zone], sought: str, record_type: RecordType) -> Answer:
-        address = _reversed_address(sought)
+    def _reverse(self, zones: Sequence[_Zone], name: str, record_type: RecordType) -> Answer:
+        address = _reversed_address(name)
         if address is None or not any(address in subnet for subnet in self._subnets):
-            return _OUTSIDE
+            return _EXTERNAL
         pointers = tuple(zone.pointers[str(address)] for zone in zones if str(address) in zone.pointers)
         if not pointers:
             return _NO_SUCH_NAME
         return Answer(Outcome.FOUND, pointers=pointers if record_type is RecordType.POINTER else ())
 
 
-class RecentAnswers:
-    """Whether a client may still have the address of a withdrawn task from this node's name server.
+class RecentResponses:
+    """Tracks whether a client may still hold a withdrawn task's address from this node's DNS server.
 
-    Such a task must stay for a moment: the client may be about to connect. Most tasks are reached at a virtual address
-    or a published port. Nobody has asked for their own addresses, and they need not wait. After a start, any address
-    may have been in an answer until then. All times are seconds of one clock that never goes back.
+    Such a task must keep running briefly, because the client may be about to connect. Most tasks are reached at a
+    virtual address or a published port; no client has resolved their own addresses, so they need not wait. After a
+    start, any address may have been returned before. All times are seconds on one monotonic clock.
     """
 
     def __init__(self, started: float) -> None:
         self._started = started
-        self._answered: dict[str, float] = {}
+        self._returned_at: dict[str, float] = {}
         self._used_until: dict[str, float] = {}
-        """By the address of each withdrawn task."""
+        """When each withdrawn task's address stops being in use."""
 
-    def note(self, addresses: tuple[str, ...], now: float) -> None:
-        """A client is given these addresses."""
-        self._answered.update(dict.fromkeys(addresses, now))
+    def record(self, addresses: tuple[str, ...], now: float) -> None:
+        """Record that a response contained these addresses."""
+        self._returned_at.update(dict.fromkeys(addresses, now))
 
     def follow(self, all_names: tuple[NetworkNames, ...], now: float) -> None:
-        """These names are in force. No answer has the address of a withdrawn task from now on."""
+        """Record the active names. From now on no response contains a withdrawn task's address."""
         withdrawn = {task.address for names in all_names for task in names.tasks if task.is_leaving}
         self._used_until = {
-            address: self._used_until.get(address) or self._answered.get(address, self._started) + NAMES_REST_S
+            address: self._used_until.get(address) or self._returned_at.get(address, self._started) + NAMES_REST_S
             for address in withdrawn
         }
-        self._answered = {address: at for address, at in self._answered.items() if now < at + NAMES_REST_S}
+        self._returned_at = {address: at for address, at in self._returned_at.items() if now < at + NAMES_REST_S}
 
     def may_be_in_use(self, address: str, now: float) -> bool:
-        """Whether a client may still use an answer with this address of a withdrawn task."""
+        """Whether a client may still use a response with this address of a withdrawn task."""
         return now < self._used_until.get(address, 0.0)
 
 
-def _meaning(service: NamedService) -> tuple[str, ...]:
+def _service_addresses(service: NamedService) -> tuple[str, ...]:
     return (service.virtual_address,) if service.virtual_address else service.addresses
 
 
 def _clients(all_names: Sequence[NetworkNames]) -> dict[str, Asker]:
-    """Askers by address. A task on several networks sees all of them; the one that it asked on comes first."""
+    """Map addresses to clients. A task on several networks sees all of them, starting with the one that it queried."""
     networks: dict[str, list[str]] = {}
     for names in all_names:
         for client in names.clients:
@@ -208,25 +208,25 @@ def _first(items: Sequence[str], first: str) -> Iterator[str]:
     yield from (item for item in items if item != first)
 
 
-def _look_up(zones: Sequence[_Zone], sought: str) -> tuple[str, ...] | None:
+def _look_up(zones: Sequence[_Zone], name: str) -> tuple[str, ...] | None:
     for zone in zones:
-        if sought in zone.addresses:
-            return zone.addresses[sought]
+        if name in zone.addresses:
+            return zone.addresses[name]
     for zone in zones:
-        local = sought.removesuffix(f".{zone.name}")
-        if local != sought and local in zone.addresses:
+        local = name.removesuffix(f".{zone.name}")
+        if local != name and local in zone.addresses:
             return zone.addresses[local]
     return None
 
 
-def _is_ours(zones: Sequence[_Zone], sought: str) -> bool:
-    if not sought:
-        # The root zone. Some resolvers ask for it to check whether a server is alive.
+def _is_cluster_name(zones: Sequence[_Zone], name: str) -> bool:
+    if not name:
+        # This is the root zone, which some resolvers query as a liveness check.
         return False
-    head, dot, last = sought.rpartition(".")
+    head, dot, last = name.rpartition(".")
     if not dot or head == "tasks" or _TASK_ID.fullmatch(last):
         return True
-    return any(sought.endswith(f".{zone.name}") for zone in zones)
+    return any(name.endswith(f".{zone.name}") for zone in zones)
 
 
 def _reversed_address(name: str) -> ipaddress.IPv4Address | None:

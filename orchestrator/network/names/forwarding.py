@@ -1,7 +1,7 @@
 """Forwards queries for external names to other resolvers, and returns their responses, both unchanged.
 
 Each query has its own socket, connected to one resolver: the kernel chooses the port, and drops packets from others.
-Every wait has a deadline, and the number of pending queries is limited per client and in total, so a dead resolver
+Every wait has a timeout, and the number of pending queries is limited per client and in total, so a dead resolver
 delays only its own clients.
 """
 
@@ -14,32 +14,32 @@ from orchestrator.network.names.messages import MAX_STREAM_BYTES, Question, is_a
 
 logger = logging.getLogger(__name__)
 
-RESOLVER_DEADLINE_S = 2.0
-"""For one resolver. Two of them take less than the 5 s after which clients ask again."""
+RESOLVER_TIMEOUT_S = 2.0
+"""Timeout per resolver. Two timeouts take less than the 5 s after which clients retry."""
 MAX_RESOLVERS = 2
 """How many resolvers are tried for a query."""
-MAX_UNDER_WAY = 256
-MAX_UNDER_WAY_OF_ONE = 32
-"""For one asker. Its unanswered queries must not use up all slots."""
+MAX_PENDING = 256
+MAX_PENDING_PER_CLIENT = 32
+"""Pending queries per client, so that one client cannot use up all slots."""
 DNS_PORT = 53
 
 
 class Slots:
-    """At most `limit` slots in total, and `limit_of_one` for each holder, so that no client can use up everything."""
+    """At most `limit` slots in total, and `limit_per_holder` for each holder, so that no client can use up all."""
 
-    def __init__(self, limit: int, limit_of_one: int) -> None:
+    def __init__(self, limit: int, limit_per_holder: int) -> None:
         self._limit = limit
-        self._limit_of_one = limit_of_one
+        self._limit_per_holder = limit_per_holder
         self._taken: Counter[str] = Counter()
 
     def take(self, holder: str) -> bool:
         """Take a slot. Returns False if there is none for this holder now."""
-        if self._taken[holder] >= self._limit_of_one or self._taken.total() >= self._limit:
+        if self._taken[holder] >= self._limit_per_holder or self._taken.total() >= self._limit:
             return False
         self._taken[holder] += 1
         return True
 
-    def give_back(self, holder: str) -> None:
+    def release(self, holder: str) -> None:
         self._taken[holder] -= 1
         if not self._taken[holder]:
             del self._taken[holder]
@@ -49,47 +49,49 @@ class Slots:
 
 
 class Forwarder:
-    """Asks other resolvers. `resolvers` returns the node's own, for askers that have none."""
+    """Forwards queries to upstream resolvers. `resolvers` returns the node's own, for clients that have none."""
 
     def __init__(self, resolvers: Callable[[], Sequence[str]]) -> None:
         self._resolvers = resolvers
-        self._under_way = Slots(MAX_UNDER_WAY, MAX_UNDER_WAY_OF_ONE)
-        self._refused: set[str] = set()
-        """Askers whose refusal is in the log already. One line for each query would be too many."""
+        self._pending = Slots(MAX_PENDING, MAX_PENDING_PER_CLIENT)
+        self._logged: set[str] = set()
+        """Clients whose rejection has been logged. One line per query would flood the log."""
 
-    async def ask(
-        self, question: Question, asker: str, nameservers: Sequence[str], avoid: Sequence[str], *, stream: bool
+    async def forward(
+        self, question: Question, client: str, nameservers: Sequence[str], avoid: Sequence[str], *, stream: bool
     ) -> bytes | None:
-        """The first useful answer from the asker's nameservers, or the node's if it has none; None without an answer.
+        """Return the first useful response from the client's nameservers, or else the node's; None without a response.
 
-        `asker` is its address. `avoid` are our own servers, which must not be asked. `stream` uses TCP, as the client
-        did.
+        `client` is the client's address. `avoid` has the node's own DNS addresses, which must not be queried. `stream`
+        selects TCP, if the client used it.
         """
-        if not self._under_way.take(asker):
-            self._note_refused(asker)
+        if not self._pending.take(client):
+            self._log_rejection(client)
             return None
         usable = [resolver for resolver in nameservers or self._resolvers() if resolver not in avoid]
         try:
             return await self._first_useful(question, usable[:MAX_RESOLVERS], stream=stream)
         finally:
-            self._under_way.give_back(asker)
-            if not self._under_way.held_by(asker):
-                self._refused.discard(asker)
+            self._pending.release(client)
+            if not self._pending.held_by(client):
+                self._logged.discard(client)
 
-    def _note_refused(self, asker: str) -> None:
-        own = self._under_way.held_by(asker)
-        if own and asker not in self._refused:
-            self._refused.add(asker)
-            logger.warning("too many pending DNS queries for external names", extra={"asker": asker, "own": own})
+    def _log_rejection(self, client: str) -> None:
+        pending = self._pending.held_by(client)
+        if pending and client not in self._logged:
+            self._logged.add(client)
+            logger.warning(
+                "too many pending DNS queries for external names", extra={"client": client, "pending": pending}
+            )
 
     async def _first_useful(self, question: Question, resolvers: Sequence[str], *, stream: bool) -> bytes | None:
         failure: bytes | None = None
         exchange = _exchange_stream if stream else _exchange_datagrams
         for resolver in resolvers:
             try:
-                async with asyncio.timeout(RESOLVER_DEADLINE_S):
+                async with asyncio.timeout(RESOLVER_TIMEOUT_S):
                     reply = await exchange(question, resolver)
-            # ValueError: the node's resolver file contains something that is no address.
+            # ValueError: the node's resolv.conf contains an invalid address.
             except (TimeoutError, OSError, ValueError, asyncio.IncompleteReadError) as error:
                 logger.info("resolver %s did not respond: %r", resolver, error)
                 continue
@@ -100,7 +102,7 @@ class Forwarder:
 
 
 class _Datagrams(asyncio.DatagramProtocol):
-    """Waits for the answer to one question."""
+    """Waits for the response to one query."""
 
     def __init__(self, question: Question) -> None:
         self._question = question

@@ -23,14 +23,14 @@ from orchestrator.network.names.dns_rules import Answer, Outcome, RecordType
 MAX_QUERY_BYTES = 4096
 """A query with all known options has a few hundred bytes."""
 MAX_DATAGRAM_BYTES = 1232
-"""This size passes every network unfragmented (DNS flag day 2020). Longer answers are truncated, and clients use
-TCP."""
+"""This size passes every network unfragmented (DNS flag day 2020). Longer responses are truncated, and clients use TCP.
+"""
 _MIN_DATAGRAM_BYTES = 512
 """The limit for clients that do not announce a larger one (RFC 1035, section 4.2.1)."""
 MAX_STREAM_BYTES = 65535
 _HEADER_BYTES = 12
 _ADDRESS_RECORD_BYTES = 16
-"""The record's name is a pointer to the one in the question."""
+"""The size of an A record whose name is a compression pointer to the question."""
 _IS_RESPONSE = 0x8000
 _RECORD_TYPES = {
     dns.rdatatype.A: RecordType.ADDRESS,
@@ -40,7 +40,7 @@ _RECORD_TYPES = {
 
 
 class Malformed(Exception):
-    """The message is no readable query. `reply` is the refusal to send, or None if there must be no answer."""
+    """The message is not a valid query. `reply` is the error response to send, or None to send nothing."""
 
     def __init__(self, reason: str, reply: bytes | None = None) -> None:
         super().__init__(reason)
@@ -51,89 +51,88 @@ class Question(Struct, frozen=True):
     """One question, with the message it came in."""
 
     name: str
-    """Without the final dot."""
+    """The queried name, without the trailing dot."""
     record_type: RecordType
     message: dns.message.Message
     data: bytes
 
     @property
     def max_datagram_bytes(self) -> int:
-        """The longest answer to give in one datagram."""
+        """The maximum size of a UDP response."""
         offered = self.message.payload if self.message.edns >= 0 else 0
         return max(_MIN_DATAGRAM_BYTES, min(offered, MAX_DATAGRAM_BYTES))
 
 
 def read_question(data: bytes) -> Question:
-    """The question in a message. Raises `Malformed` with the refusal for the asker."""
+    """Parse the question in a message. Raises `Malformed` with the error response for the client."""
     if len(data) < _HEADER_BYTES:
         raise Malformed("shorter than a header")
     if unpack_from("!H", data, 2)[0] & _IS_RESPONSE:
-        # If answers were answered, two servers could go on for ever.
+        # Responding to responses could make two servers loop forever.
         raise Malformed("not a query")
     try:
         message = dns.message.from_wire(data, ignore_trailing=True)
     except (dns.exception.DNSException, ValueError) as error:
-        raise Malformed(f"unreadable: {error}", _bare_refusal(data, dns.rcode.FORMERR)) from error
-    refusal = _refusal_of(message)
-    if refusal is not None:
-        raise Malformed(dns.rcode.to_text(refusal), _bare_refusal(data, refusal))
+        raise Malformed(f"unreadable: {error}", _bare_error(data, dns.rcode.FORMERR)) from error
+    error_code = _error_code_of(message)
+    if error_code is not None:
+        raise Malformed(dns.rcode.to_text(error_code), _bare_error(data, error_code))
     if message.edns > 0:
         raise Malformed("unknown EDNS version", _reply_to(message, dns.rcode.BADVERS).to_wire())
-    asked = message.question[0]
-    record_type = _RECORD_TYPES.get(asked.rdtype, RecordType.OTHER)
-    return Question(asked.name.to_text(omit_final_dot=True), record_type, message, data)
+    queried = message.question[0]
+    record_type = _RECORD_TYPES.get(queried.rdtype, RecordType.OTHER)
+    return Question(queried.name.to_text(omit_final_dot=True), record_type, message, data)
 
 
 def write_answer(question: Question, answer: Answer, *, max_bytes: int) -> bytes:
-    """The answer as a message of at most `max_bytes`. If records do not fit, they are left out and the message is
-    marked.
+    """Encode the answer in at most `max_bytes`. Records that do not fit are omitted, and the TC flag is set.
 
-    Not all clients then ask again over TCP: older C libraries use what they got (musl before 1.2.4). So the answer has
-    as many addresses as fit. The library shuffles them, so each is first, or left out, equally often.
+    Not all clients then retry over TCP: older C libraries use the truncated response (musl before 1.2.4). So the
+    response has as many addresses as fit. dnspython shuffles them, so each is first, or omitted, equally often.
     """
     if answer.outcome is Outcome.NO_SUCH_NAME:
         reply = _reply_to(question.message, dns.rcode.NXDOMAIN)
     else:
         reply = _reply_to(question.message, dns.rcode.NOERROR)
-        asked = question.message.question[0].name
+        queried = question.message.question[0].name
         if answer.addresses:
-            records = dns.rrset.from_text_list(asked, TTL_S, "IN", "A", list(answer.addresses))
+            records = dns.rrset.from_text_list(queried, TTL_S, "IN", "A", list(answer.addresses))
             fitting = (max_bytes - len(reply.to_wire())) // _ADDRESS_RECORD_BYTES
             if fitting < len(records):
-                records = dns.rrset.from_rdata_list(asked, TTL_S, records.processing_order()[:fitting])
+                records = dns.rrset.from_rdata_list(queried, TTL_S, records.processing_order()[:fitting])
                 reply.flags |= dns.flags.TC
             reply.answer.append(records)
         if answer.pointers:
             pointers = [f"{pointer}." for pointer in answer.pointers]
-            reply.answer.append(dns.rrset.from_text_list(asked, TTL_S, "IN", "PTR", pointers))
+            reply.answer.append(dns.rrset.from_text_list(queried, TTL_S, "IN", "PTR", pointers))
     return reply.to_wire(max_size=max_bytes, prefer_truncation=True)
 
 
 def write_failure(question: Question) -> bytes:
-    """SERVFAIL: no server that could know the answer gave one in time."""
+    """Encode SERVFAIL: no upstream resolver responded in time."""
     return _reply_to(question.message, dns.rcode.SERVFAIL).to_wire()
 
 
 def is_answer_to(question: Question, reply: bytes) -> bool:
-    """Whether the message is an answer with the question's id."""
+    """Whether the message is a response with the query's id."""
     if len(reply) < _HEADER_BYTES or reply[:2] != question.data[:2]:
         return False
     return bool(unpack_from("!H", reply, 2)[0] & _IS_RESPONSE)
 
 
 def is_failure(reply: bytes) -> bool:
-    """Whether the server reports a failure. Another server may know the answer."""
+    """Whether the response reports a server failure, so that another server is worth trying."""
     return reply[3] & 0x0F in (dns.rcode.SERVFAIL, dns.rcode.REFUSED, dns.rcode.NOTIMP)
 
 
 def truncated(question: Question) -> bytes:
-    """An empty answer that tells the client to ask again over TCP."""
+    """Encode an empty response with the TC flag, which makes the client retry over TCP."""
     reply = _reply_to(question.message, dns.rcode.NOERROR)
     reply.flags |= dns.flags.TC
     return reply.to_wire()
 
 
-def _refusal_of(message: dns.message.Message) -> dns.rcode.Rcode | None:
+def _error_code_of(message: dns.message.Message) -> dns.rcode.Rcode | None:
     if message.opcode() != dns.opcode.QUERY:
         return dns.rcode.NOTIMP
     if len(message.question) != 1:
@@ -148,8 +147,8 @@ def _reply_to(message: dns.message.Message, code: dns.rcode.Rcode) -> dns.messag
     return reply
 
 
-def _bare_refusal(data: bytes, code: int) -> bytes:
-    """A header without the question, which may be the unreadable part."""
+def _bare_error(data: bytes, code: int) -> bytes:
+    """Encode a header-only error response, because the question may be the malformed part."""
     identifier, flags = unpack_from("!HH", data)
-    kept = flags & 0x7900
-    return pack("!HHHHHH", identifier, _IS_RESPONSE | kept | code, 0, 0, 0, 0)
+    copied_flags = flags & 0x7900
+    return pack("!HHHHHH", identifier, _IS_RESPONSE | copied_flags | code, 0, 0, 0, 0)

@@ -16,70 +16,69 @@ from orchestrator import clock
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.task import Task
 from orchestrator.network.names import messages
-from orchestrator.network.names.dns_rules import NameTable, Outcome, RecentAnswers
+from orchestrator.network.names.dns_rules import NameTable, Outcome, RecentResponses
 from orchestrator.network.names.forwarding import DNS_PORT, Forwarder, Slots
 
 logger = logging.getLogger(__name__)
 
 MAX_CONNECTIONS = 128
-MAX_CONNECTIONS_OF_ONE = 16
-"""For one client. It may keep its connections, but others need some for long answers."""
-IDLE_DEADLINE_S = 10.0
-"""For a connection: the time limit for the next complete query, and for the client to read an answer."""
+MAX_CONNECTIONS_PER_CLIENT = 16
+"""TCP connections per client. A client may keep its connections open, but others need some for long responses."""
+IDLE_TIMEOUT_S = 10.0
+"""Timeout on a TCP connection for the next complete query, and for the client to read a response."""
 RETRY_INTERVAL_S = 5.0
-"""The pause before another attempt to listen. Another server on the node may have used the port."""
+"""Delay before another attempt to listen. Another server on the node may be using the port."""
 
 Exchange = Callable[[bytes, str], Awaitable[bytes | None]]
-"""(message, address of the asker) -> the reply, or None for no reply."""
+"""(message, client address) -> the reply, or None for no reply."""
 
 
 class NameServer:
-    """Answers by the latest applied configuration.
+    """Serves DNS from the latest applied configuration.
 
-    `forwarder` asks for outside names. If the server cannot listen, it logs that and keeps trying. The node still
-    acknowledges the cluster's changes: a server that does not run gives no stale answers.
+    `forwarder` resolves external names. If the server cannot listen, it logs the error and keeps trying. The node still
+    acknowledges the cluster's changes: a server that is not running returns no stale records.
     """
 
     def __init__(self, forwarder: Forwarder) -> None:
         self._forwarder = forwarder
         self._connections = _Connections()
         self._table = NameTable(NetworkConfiguration())
-        self._recent_answers = RecentAnswers(clock.monotonic())
+        self._recent_responses = RecentResponses(clock.monotonic())
         self._gateways: dict[str, str] = {}
         """The addresses to listen at, by network id."""
         self._listeners: dict[str, _Listener] = {}
-        """By network id."""
-        self._turn = asyncio.Lock()
-        """Allows one change of the listeners at a time."""
+        """Listeners by network id."""
+        self._lock = asyncio.Lock()
+        """Serializes changes to the listeners."""
         self._retry: asyncio.Task[None] | None = None
         self._forwarding: set[asyncio.Task[None]] = set()
 
-    async def apply(self, configuration: NetworkConfiguration, *, not_carried: Collection[str] = ()) -> None:
-        """Use this configuration from now on, and listen at its gateways, except on networks that are not carried."""
+    async def apply(self, configuration: NetworkConfiguration, *, unavailable: Collection[str] = ()) -> None:
+        """Switch to this configuration, and listen at its gateways, except on the networks in `unavailable`."""
         self._table = NameTable(configuration)
-        self._recent_answers.follow(configuration.names, clock.monotonic())
+        self._recent_responses.follow(configuration.names, clock.monotonic())
         self._gateways = {
-            network_id: gateway for network_id, gateway in self._table.gateways.items() if network_id not in not_carried
+            network_id: gateway for network_id, gateway in self._table.gateways.items() if network_id not in unavailable
         }
-        await self._listen_where_wanted()
-        if self._is_wanting and self._retry is None:
-            self._retry = asyncio.get_running_loop().create_task(self._try_again())
+        await self._reconcile_listeners()
+        if self._is_listener_missing and self._retry is None:
+            self._retry = asyncio.get_running_loop().create_task(self._retry_listeners())
 
     @property
-    def _is_wanting(self) -> bool:
-        """Whether a listener is missing."""
+    def _is_listener_missing(self) -> bool:
         return not self._gateways.keys() <= self._listeners.keys()
 
-    async def _try_again(self) -> None:
+    async def _retry_listeners(self) -> None:
         try:
-            while self._is_wanting:
+            while self._is_listener_missing:
                 await asyncio.sleep(RETRY_INTERVAL_S)
-                await self._listen_where_wanted()
+                await self._reconcile_listeners()
         finally:
             self._retry = None
 
-    async def _listen_where_wanted(self) -> None:
-        async with self._turn:
+    async def _reconcile_listeners(self) -> None:
+        async with self._lock:
             for network_id, listener in list(self._listeners.items()):
                 if self._gateways.get(network_id) != listener.gateway:
                     del self._listeners[network_id]
@@ -94,18 +93,18 @@ class NameServer:
         for listener in self._listeners.values():
             listener.close()
         self._listeners.clear()
-        under_way = [*self._forwarding, *self._connections.tasks, *([self._retry] if self._retry else [])]
-        for task in under_way:
+        pending = [*self._forwarding, *self._connections.tasks, *([self._retry] if self._retry else [])]
+        for task in pending:
             task.cancel()
-        await asyncio.gather(*under_way, return_exceptions=True)
+        await asyncio.gather(*pending, return_exceptions=True)
 
     def is_recently_resolved(self, addresses: Collection[str]) -> bool:
-        """Whether a client may still use an answer with one of these addresses of a withdrawn task."""
+        """Whether a client may still use a response with one of these addresses of a withdrawn task."""
         now = clock.monotonic()
-        return any(self._recent_answers.may_be_in_use(address, now) for address in addresses)
+        return any(self._recent_responses.may_be_in_use(address, now) for address in addresses)
 
     def nameservers_of(self, task: Task) -> tuple[str, ...]:
-        """The name servers for the task's container: this node's gateways on its networks, in their order."""
+        """The nameservers for the task's container: this node's gateways on the task's networks, in their order."""
         gateways = self._table.gateways
         return tuple(gateways[a.network_id] for a in task.attachments if a.network_id in gateways)
 
@@ -131,10 +130,10 @@ class NameServer:
             return
         self._listeners[network_id] = _Listener(gateway, datagrams, server)
 
-    def answer_datagram(
+    def handle_datagram(
         self, network_id: str, data: bytes, source: tuple[str, int], send: Callable[[bytes], None]
     ) -> None:
-        """Answer at once for the cluster's names; for others when another resolver has answered."""
+        """Respond immediately for cluster names, and for external names once an upstream resolver has responded."""
         try:
             question = messages.read_question(data)
         except messages.Malformed as malformed:
@@ -142,15 +141,15 @@ class NameServer:
             if malformed.reply is not None:
                 send(malformed.reply)
             return
-        reply = self._own_reply(network_id, question, source[0], question.max_datagram_bytes)
+        reply = self._local_reply(network_id, question, source[0], question.max_datagram_bytes)
         if reply is not None:
             send(reply)
             return
 
         async def forward() -> None:
-            answered = await self._forwarded(network_id, question, source[0], stream=False)
-            # The other resolver follows the client's limit, but our datagrams are never longer than this.
-            send(answered if len(answered) <= question.max_datagram_bytes else messages.truncated(question))
+            response = await self._forward(network_id, question, source[0], stream=False)
+            # The upstream resolver follows the client's size limit, which may exceed this server's.
+            send(response if len(response) <= question.max_datagram_bytes else messages.truncated(question))
 
         task = asyncio.get_running_loop().create_task(forward())
         self._forwarding.add(task)
@@ -161,23 +160,23 @@ class NameServer:
             question = messages.read_question(data)
         except messages.Malformed as malformed:
             return malformed.reply
-        reply = self._own_reply(network_id, question, source, messages.MAX_STREAM_BYTES)
-        return reply or await self._forwarded(network_id, question, source, stream=True)
+        reply = self._local_reply(network_id, question, source, messages.MAX_STREAM_BYTES)
+        return reply or await self._forward(network_id, question, source, stream=True)
 
-    def _own_reply(self, network_id: str, question: messages.Question, source: str, max_bytes: int) -> bytes | None:
-        asker = self._table.asker(source, network_id)
-        answer = self._table.answer(asker, question.name, question.record_type)
-        if answer.outcome is Outcome.OUTSIDE:
+    def _local_reply(self, network_id: str, question: messages.Question, source: str, max_bytes: int) -> bytes | None:
+        client = self._table.client(source, network_id)
+        answer = self._table.resolve(client, question.name, question.record_type)
+        if answer.outcome is Outcome.EXTERNAL:
             return None
-        if answer.outcome is Outcome.NO_WAY_OUT:
+        if answer.outcome is Outcome.EXTERNAL_BLOCKED:
             return messages.write_failure(question)
-        self._recent_answers.note(answer.addresses, clock.monotonic())
+        self._recent_responses.record(answer.addresses, clock.monotonic())
         return messages.write_answer(question, answer, max_bytes=max_bytes)
 
-    async def _forwarded(self, network_id: str, question: messages.Question, source: str, *, stream: bool) -> bytes:
-        nameservers = self._table.asker(source, network_id).nameservers
+    async def _forward(self, network_id: str, question: messages.Question, source: str, *, stream: bool) -> bytes:
+        nameservers = self._table.client(source, network_id).nameservers
         avoid: Sequence[str] = tuple(self._table.gateways.values())
-        reply = await self._forwarder.ask(question, source, nameservers, avoid, stream=stream)
+        reply = await self._forwarder.forward(question, source, nameservers, avoid, stream=stream)
         return messages.write_failure(question) if reply is None else reply
 
 
@@ -201,10 +200,10 @@ class _Datagrams(asyncio.DatagramProtocol):
         self._transport = transport
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        self._server.answer_datagram(self._network_id, data, addr, lambda reply: self._send(reply, addr))
+        self._server.handle_datagram(self._network_id, data, addr, lambda reply: self._send(reply, addr))
 
     def error_received(self, exc: Exception) -> None:
-        # The asker has gone: the kernel reports that at our next datagram.
+        # The client has closed its socket. The kernel reports that at the next datagram.
         logger.debug("could not deliver a DNS response: %s", exc)
 
     def _send(self, reply: bytes, addr: tuple[str, int]) -> None:
@@ -213,15 +212,15 @@ class _Datagrams(asyncio.DatagramProtocol):
 
 
 class _Connections:
-    """Clients that ask over TCP (RFC 7766), one query after another."""
+    """Serves TCP clients (RFC 7766), one query at a time per connection."""
 
     def __init__(self) -> None:
-        self._slots = Slots(MAX_CONNECTIONS, MAX_CONNECTIONS_OF_ONE)
-        """The holders are clients' addresses."""
+        self._slots = Slots(MAX_CONNECTIONS, MAX_CONNECTIONS_PER_CLIENT)
+        """The slot holders are client addresses."""
         self.tasks: set[asyncio.Task[None]] = set()
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, exchange: Exchange) -> None:
-        """Answer a client until it disconnects, is silent for too long, or sends something that is no query."""
+        """Serve a client until it disconnects, is idle for too long, or sends an invalid query."""
         task = asyncio.current_task()
         assert task is not None
         client = str(writer.get_extra_info("peername")[0])
@@ -230,22 +229,22 @@ class _Connections:
             return
         self.tasks.add(task)
         try:
-            await self._converse(reader, writer, exchange, client)
+            await self._serve_queries(reader, writer, exchange, client)
         except (OSError, asyncio.IncompleteReadError, TimeoutError) as error:
             logger.debug("a client's connection ended: %r", error)
         except asyncio.CancelledError:
-            # The server closes. Python 3.11 would report that as an error of this task.
+            # The server is closing. Python 3.11 would report the cancellation as an error of this task.
             logger.debug("closing a DNS client's connection")
         finally:
             self.tasks.discard(task)
-            self._slots.give_back(client)
+            self._slots.release(client)
             writer.close()
 
-    async def _converse(
+    async def _serve_queries(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, exchange: Exchange, source: str
     ) -> None:
         while True:
-            async with asyncio.timeout(IDLE_DEADLINE_S):
+            async with asyncio.timeout(IDLE_TIMEOUT_S):
                 length = int.from_bytes(await reader.readexactly(2), "big")
                 if length > messages.MAX_QUERY_BYTES:
                     return
@@ -254,5 +253,5 @@ class _Connections:
             if reply is None:
                 return
             writer.write(len(reply).to_bytes(2, "big") + reply)
-            async with asyncio.timeout(IDLE_DEADLINE_S):
+            async with asyncio.timeout(IDLE_TIMEOUT_S):
                 await writer.drain()

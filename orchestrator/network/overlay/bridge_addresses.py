@@ -21,9 +21,9 @@ from orchestrator.network.rtnetlink import BRIDGE, indexes
 
 BridgeAddress = tuple[str, str]
 """(bridge, IPv4 address)."""
-ANSWER_S = 0.3
-"""How long a container may take to say its hardware address."""
-_EVERYBODY, _NOBODY = b"\xff" * 6, bytes(6)
+ARP_TIMEOUT_S = 0.3
+"""Timeout for a container's ARP reply."""
+_BROADCAST_MAC, _ZERO_MAC = b"\xff" * 6, bytes(6)
 _ARP = 0x0806
 _FRAME = struct.Struct(">6s6sH HHBBH 6s4s6s4s")
 _ETHERNET, _IPV4 = 1, 0x0800
@@ -33,37 +33,37 @@ _REQUEST, _REPLY = 1, 2
 class BridgeAddresses:
     """The virtual addresses in the network namespace of the calling thread. Methods raise `OSError`."""
 
-    def remove_others(self, wanted: Collection[BridgeAddress]) -> None:
-        """Remove every virtual address that is not wanted from its bridge."""
+    def remove_others(self, desired: Collection[BridgeAddress]) -> None:
+        """Remove every virtual address that is not in `desired` from its bridge."""
         bridges = indexes(BRIDGE, BRIDGE_PREFIX)
-        for bridge, address in sorted(_present(bridges).difference(wanted)):
+        for bridge, address in sorted(_present(bridges).difference(desired)):
             rtnetlink.remove_address(bridges[bridge], address)
 
-    def has(self, wanted: Collection[BridgeAddress]) -> bool:
-        """Whether none is missing, except those without a bridge."""
+    def has(self, desired: Collection[BridgeAddress]) -> bool:
+        """Whether all addresses are present, ignoring those without a bridge."""
         bridges = indexes(BRIDGE, BRIDGE_PREFIX)
-        return {each for each in wanted if each[0] in bridges} <= _present(bridges)
+        return {each for each in desired if each[0] in bridges} <= _present(bridges)
 
-    def add(self, wanted: Collection[BridgeAddress]) -> None:
+    def add(self, desired: Collection[BridgeAddress]) -> None:
         """Add missing addresses to their bridges. Addresses without a bridge are skipped."""
-        for index, (_, address) in _missing(wanted):
+        for index, (_, address) in _missing(desired):
             rtnetlink.add_address(index, address)
 
     def take_over(self, released: Mapping[BridgeAddress, float]) -> None:
-        """Add the addresses of tasks that have ended, each for so many seconds: the kernel removes it after that.
+        """Add the addresses of exited tasks, each with its lifetime in seconds, after which the kernel removes it.
 
-        This node's tasks still know the hardware address of the container, so they are told.
+        This node's tasks still cache the old container's MAC address, so each address is announced.
         """
-        for index, place in _missing(released):
-            rtnetlink.add_address(index, place[1], lasts_s=max(int(released[place]), 1))
-            announce(*place)
+        for index, pair in _missing(released):
+            rtnetlink.add_address(index, pair[1], lifetime_s=max(int(released[pair]), 1))
+            announce(*pair)
 
 
-def _missing(wanted: Collection[BridgeAddress]) -> list[tuple[int, BridgeAddress]]:
-    """Those that are not on their bridge, each with the bridge's index, sorted."""
+def _missing(desired: Collection[BridgeAddress]) -> list[tuple[int, BridgeAddress]]:
+    """The sorted addresses that are missing from their bridge, each with the bridge's index."""
     bridges = indexes(BRIDGE, BRIDGE_PREFIX)
-    missing = set(wanted).difference(_present(bridges))
-    return [(bridges[place[0]], place) for place in sorted(missing) if place[0] in bridges]
+    missing = set(desired).difference(_present(bridges))
+    return [(bridges[pair[0]], pair) for pair in sorted(missing) if pair[0] in bridges]
 
 
 def _present(bridges: dict[str, int]) -> set[BridgeAddress]:
@@ -71,50 +71,51 @@ def _present(bridges: dict[str, int]) -> set[BridgeAddress]:
     return {
         (names[each.index], each.address)
         for each in rtnetlink.addresses()
-        if each.index in names and (each.prefix_length, each.scope) == (rtnetlink.WHOLE_ADDRESS, rtnetlink.SCOPE_HOST)
+        if each.index in names
+        and (each.prefix_length, each.scope) == (rtnetlink.HOST_PREFIX_LENGTH, rtnetlink.SCOPE_HOST)
     }
 
 
 def announce(bridge: str, address: str) -> None:
-    """The bridge has the address. Raises `OSError`."""
-    with _open(bridge) as link:
-        own: bytes = link.getsockname()[4]
-        link.send(_request(own, own, IPv4Address(address).packed, address))
+    """Send a gratuitous ARP that maps the address to the bridge. Raises `OSError`."""
+    with _open(bridge) as sock:
+        bridge_mac: bytes = sock.getsockname()[4]
+        sock.send(_request(bridge_mac, bridge_mac, IPv4Address(address).packed, address))
 
 
-def introduce(bridge: str, address: str) -> None:
-    """Another container has the address: ask for it, and tell the others. Raises `OSError`."""
-    with _open(bridge) as link:
-        own: bytes = link.getsockname()[4]
-        link.send(_request(own, own, bytes(4), address))
-        deadline = time.monotonic() + ANSWER_S
-        while (left := deadline - time.monotonic()) > 0:
-            link.settimeout(left)
+def announce_new_owner(bridge: str, address: str) -> None:
+    """Probe for the container that now has the address, and announce its MAC address. Raises `OSError`."""
+    with _open(bridge) as sock:
+        bridge_mac: bytes = sock.getsockname()[4]
+        sock.send(_request(bridge_mac, bridge_mac, bytes(4), address))
+        deadline = time.monotonic() + ARP_TIMEOUT_S
+        while (remaining := deadline - time.monotonic()) > 0:
+            sock.settimeout(remaining)
             try:
-                received = link.recv(_FRAME.size)
+                received = sock.recv(_FRAME.size)
             except TimeoutError:
                 return
-            hardware = owner_in(received, address)
-            if hardware:
-                link.send(_request(own, hardware, IPv4Address(address).packed, address))
+            mac = parse_arp_reply(received, address)
+            if mac:
+                sock.send(_request(bridge_mac, mac, IPv4Address(address).packed, address))
                 return
 
 
-def owner_in(frame: bytes, address: str) -> bytes:
-    """The hardware address that the frame gives for the address; empty if it is no answer to that."""
+def parse_arp_reply(frame: bytes, address: str) -> bytes:
+    """The MAC address in an ARP reply for the address; empty for any other frame."""
     if len(frame) < _FRAME.size:
         return b""
-    *_, operation, hardware, sender, _, _ = _FRAME.unpack_from(frame)
-    found: bytes = hardware if (operation, sender) == (_REPLY, IPv4Address(address).packed) else b""
+    *_, operation, mac, sender, _, _ = _FRAME.unpack_from(frame)
+    found: bytes = mac if (operation, sender) == (_REPLY, IPv4Address(address).packed) else b""
     return found
 
 
 def _open(bridge: str) -> socket:
-    link = socket(AF_PACKET, SOCK_RAW)
-    link.bind((bridge, _ARP))
-    return link
+    sock = socket(AF_PACKET, SOCK_RAW)
+    sock.bind((bridge, _ARP))
+    return sock
 
 
-def _request(source: bytes, hardware: bytes, sender: bytes, wanted: str) -> bytes:
-    head = (_EVERYBODY, source, _ARP, _ETHERNET, _IPV4, 6, 4, _REQUEST)
-    return _FRAME.pack(*head, hardware, sender, _NOBODY, IPv4Address(wanted).packed)
+def _request(source: bytes, mac: bytes, sender: bytes, target: str) -> bytes:
+    head = (_BROADCAST_MAC, source, _ARP, _ETHERNET, _IPV4, 6, 4, _REQUEST)
+    return _FRAME.pack(*head, mac, sender, _ZERO_MAC, IPv4Address(target).packed)

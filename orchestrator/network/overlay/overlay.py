@@ -22,24 +22,24 @@ from orchestrator.network.overlay import overlay_rules
 from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX, Tunnel, TunnelChanges, bridge_name, plan_tunnels
 from orchestrator.network.rtnetlink import BRIDGE, VETH, VXLAN, indexes
 
-Answer = TypeVar("Answer")
+Result = TypeVar("Result")
 
 logger = logging.getLogger(__name__)
 
-ENGINE_DEADLINE_S = 10.0
-"""For one change of the engine's networks. Balancers and managers wait for it."""
+ENGINE_TIMEOUT_S = 10.0
+"""Timeout for one change of the engine's networks, which delays the load balancers and the managers."""
 
 
 class Devices(Struct, frozen=True):
-    """What the kernel has of ours."""
+    """The cluster's bridges and tunnels that exist in the kernel."""
 
     bridges: frozenset[str]
     tunnels: tuple[Tunnel, ...]
-    """Ordered by name."""
+    """The tunnels, sorted by name."""
 
 
 class Tunnels:
-    """VXLAN devices of ours in the network namespace of the calling thread. Methods block, and raise `OSError`."""
+    """The cluster's VXLAN devices in the calling thread's network namespace. Methods block, and raise `OSError`."""
 
     def observe(self) -> Devices:
         bridges = {index: name for name, index in indexes(BRIDGE, BRIDGE_PREFIX).items()}
@@ -61,7 +61,7 @@ class Tunnels:
         )
 
     def change(self, changes: TunnelChanges) -> None:
-        """Make the changes in their order. Stops at the first that the kernel refuses."""
+        """Apply the changes in order. Stops at the first that the kernel rejects."""
         tunnels = indexes(VXLAN, overlay_rules.TUNNEL_PREFIX)
         for name in changes.delete:
             rtnetlink.delete_link(tunnels.pop(name))
@@ -78,12 +78,12 @@ class Tunnels:
                 raise OSError(errno.ENODEV, f"overlay: the engine has no bridge {bridge}")
             rtnetlink.attach_link(tunnels[name], bridges[bridge])
 
-    def forget_neighbours(self, addresses: Collection[str]) -> None:
-        """Make the kernel look up these addresses again at the next packet to them."""
+    def flush_neighbours(self, addresses: Collection[str]) -> None:
+        """Delete the neighbour entries of these addresses, so that the kernel resolves them again."""
         bridges = indexes(BRIDGE, BRIDGE_PREFIX).values()
-        for index, address in rtnetlink.looked_up_neighbours():
+        for index, address in rtnetlink.dynamic_neighbours():
             if index in bridges and address in addresses:
-                rtnetlink.forget_neighbour(index, address)
+                rtnetlink.delete_neighbour(index, address)
 
 
 def _enable_hairpin() -> None:
@@ -99,24 +99,24 @@ class Overlay:
         self._bridge_networks = bridge_networks
         self._tunnels = Tunnels()
         self._ensured: dict[str, AttachedNetwork] = {}
-        self._refusals: dict[str, str] = {}
+        self._errors: dict[str, str] = {}
         """Network id -> the engine's latest reason for refusing it."""
-        self._held: set[str] | None = None
+        self._existing: set[str] | None = None
         """Ids of the cluster networks that the engine has; None if unknown."""
-        self._is_engine_silent = False
-        """Whether the engine did not answer during the present `apply`. Then it is not asked again."""
+        self._has_engine_timed_out = False
+        """Whether the engine timed out during the current `apply`, which then makes no further engine calls."""
 
     async def apply(self, configuration: NetworkConfiguration) -> frozenset[str]:
-        """Carry exactly the configuration's networks. Returns the ids of those that the engine refuses.
+        """Set up exactly the configuration's networks, and return the ids of those that the engine rejects.
 
-        The engine is asked only for changes, so that balancers can change even if it hangs. A network that is no longer
-        wanted but still in use stays until a later call. Raises `OSError` when the kernel refuses.
+        The engine is called only for changes, so that load balancers can change even while it hangs. A network that is
+        no longer needed but still in use stays until a later call. Raises `OSError` on a kernel error.
         """
         # Removals come first: another network may have the subnet by now.
-        self._is_engine_silent = False
-        wanted = {network.network_id for network in configuration.networks}
-        await self._remove_others(wanted)
-        self._refusals = {network_id: reason for network_id, reason in self._refusals.items() if network_id in wanted}
+        self._has_engine_timed_out = False
+        configured = {network.network_id for network in configuration.networks}
+        await self._remove_others(configured)
+        self._errors = {network_id: reason for network_id, reason in self._errors.items() if network_id in configured}
         present = await asyncio.to_thread(self._tunnels.observe)
         if await self._ensure_bridges(configuration.networks, present.bridges):
             present = await asyncio.to_thread(self._tunnels.observe)
@@ -127,101 +127,101 @@ class Overlay:
             logger.info("overlay changed", extra={"revision": configuration.revision, "tunnels": len(desired)})
         # A task's container exists before the configuration that makes it an endpoint.
         await asyncio.to_thread(_enable_hairpin)
-        return frozenset(self._refusals)
+        return frozenset(self._errors)
 
-    async def is_whole(self, configuration: NetworkConfiguration) -> bool:
+    async def is_intact(self, configuration: NetworkConfiguration) -> bool:
         """Whether the bridges and tunnels are as `apply` left them. Raises `OSError`."""
         present = await asyncio.to_thread(self._tunnels.observe)
-        carried = {network.network_id for network in configuration.networks}.difference(self._refusals)
-        if not present.bridges.issuperset(map(bridge_name, carried)):
+        expected = {network.network_id for network in configuration.networks}.difference(self._errors)
+        if not present.bridges.issuperset(map(bridge_name, expected)):
             return False
         return plan_tunnels(_desired(configuration, present), present.tunnels) == TunnelChanges()
 
-    async def forget_neighbours(self, addresses: Collection[str]) -> None:
-        """Let the kernel look up these addresses again: other containers may have them now."""
+    async def flush_neighbours(self, addresses: Collection[str]) -> None:
+        """Delete the neighbour entries of these addresses, which may belong to other containers by now."""
         if addresses:
-            await asyncio.to_thread(lambda: self._tunnels.forget_neighbours(addresses))
+            await asyncio.to_thread(lambda: self._tunnels.flush_neighbours(addresses))
 
     async def remove(self) -> None:
-        """Remove all tunnels and networks of the cluster. Raises `OSError` if one is still in use, after the others."""
+        """Remove all of the cluster's tunnels and networks. If one is in use, raises `OSError` at the end."""
         present = await asyncio.to_thread(self._tunnels.observe)
         names = tuple(tunnel.name for tunnel in present.tunnels)
         await asyncio.to_thread(lambda: self._tunnels.change(TunnelChanges(delete=names)))
         self._ensured.clear()
-        self._held = None
-        refusals = []
+        self._existing = None
+        errors = []
         for network_id in await self._bridge_networks.names():
             try:
                 await self._bridge_networks.remove(network_id)
-            except OSError as refusal:
-                refusals.append(refusal)
-        if refusals:
-            raise refusals[0]
+            except OSError as error:
+                errors.append(error)
+        if errors:
+            raise errors[0]
 
     async def _ensure_bridges(self, networks: Sequence[AttachedNetwork], present: Collection[str]) -> bool:
-        """Create missing networks in the engine. Returns whether it was asked, and so may have created bridges."""
-        asked = False
+        """Create missing networks. Returns whether the engine was called, and so may have created bridges."""
+        called = False
         for network in networks:
             name = bridge_name(network.network_id)
             if self._ensured.get(network.network_id) != network or name not in present:
-                asked = True
+                called = True
                 if not await self._ensure(network, name):
                     continue
                 if name not in present and name not in (await asyncio.to_thread(self._tunnels.observe)).bridges:
-                    # Somebody has deleted the device. The engine does not notice, and still has the network.
+                    # Another program has deleted the bridge. The engine does not notice, and still lists the network.
                     self._ensured.pop(network.network_id, None)
-                    if not await self._ensure(network, name, anew=True):
+                    if not await self._ensure(network, name, recreate=True):
                         continue
             await asyncio.to_thread(set_bridge_settings, name)
-        return asked
+        return called
 
-    async def _ensure(self, network: AttachedNetwork, name: str, *, anew: bool = False) -> bool:
-        """Create the network if it is missing. Returns whether the engine has it; a refusal affects no other one."""
+    async def _ensure(self, network: AttachedNetwork, name: str, *, recreate: bool = False) -> bool:
+        """Create the network if it is missing, and return whether it exists. An error affects no other network."""
         try:
-            if anew:
-                await self._ask(lambda: self._bridge_networks.remove(network.network_id))
-            is_settled = await self._ask(lambda: self._bridge_networks.ensure(network, name))
-        except OSError as refusal:
-            if self._refusals.get(network.network_id) != str(refusal):
-                logger.error("could not set up network: %s", refusal, extra={"network_id": network.network_id})
-            self._refusals[network.network_id] = str(refusal)
+            if recreate:
+                await self._call_engine(lambda: self._bridge_networks.remove(network.network_id))
+            is_settled = await self._call_engine(lambda: self._bridge_networks.ensure(network, name))
+        except OSError as error:
+            if self._errors.get(network.network_id) != str(error):
+                logger.error("could not set up network: %s", error, extra={"network_id": network.network_id})
+            self._errors[network.network_id] = str(error)
             self._ensured.pop(network.network_id, None)
-            self._held = None
+            self._existing = None
             return False
-        self._refusals.pop(network.network_id, None)
+        self._errors.pop(network.network_id, None)
         if is_settled:
             self._ensured[network.network_id] = network
-        if self._held is not None:
-            self._held.add(network.network_id)
+        if self._existing is not None:
+            self._existing.add(network.network_id)
         return True
 
     async def _remove_others(self, network_ids: Collection[str]) -> None:
-        if self._held is None:
+        if self._existing is None:
             try:
-                self._held = set(await self._ask(self._bridge_networks.names))
+                self._existing = set(await self._call_engine(self._bridge_networks.names))
             except OSError as error:
                 logger.error("networks cannot be removed yet: %s", error)
                 return
-        for network_id in sorted(self._held.difference(network_ids)):
+        for network_id in sorted(self._existing.difference(network_ids)):
             self._ensured.pop(network_id, None)
             try:
-                await self._ask(partial(self._bridge_networks.remove, network_id))
+                await self._call_engine(partial(self._bridge_networks.remove, network_id))
             except OSError as error:
                 logger.warning("network is kept for now: %s", error, extra={"network_id": network_id})
             else:
-                self._held.discard(network_id)
+                self._existing.discard(network_id)
 
-    async def _ask(self, question: Callable[[], Awaitable[Answer]]) -> Answer:
-        """The engine's answer. Raises `OSError` when it refuses or does not answer."""
-        if not self._is_engine_silent:
+    async def _call_engine(self, call: Callable[[], Awaitable[Result]]) -> Result:
+        """Call the engine. Raises `OSError` if it returns an error or times out."""
+        if not self._has_engine_timed_out:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(ENGINE_DEADLINE_S):
-                    return await question()
-        self._is_engine_silent = True
-        raise TimeoutError(f"the node's engine did not respond within {ENGINE_DEADLINE_S:g} s")
+                async with asyncio.timeout(ENGINE_TIMEOUT_S):
+                    return await call()
+        self._has_engine_timed_out = True
+        raise TimeoutError(f"the node's engine did not respond within {ENGINE_TIMEOUT_S:g} s")
 
 
 def _desired(configuration: NetworkConfiguration, present: Devices) -> list[Tunnel]:
-    """The tunnels of all networks whose bridge is there."""
-    wanted = overlay_rules.desired_tunnels(configuration)
-    return [tunnel for tunnel in wanted if tunnel.bridge in present.bridges]
+    """The desired tunnels of all networks whose bridge exists."""
+    configured = overlay_rules.desired_tunnels(configuration)
+    return [tunnel for tunnel in configured if tunnel.bridge in present.bridges]

@@ -16,11 +16,11 @@ from orchestrator.model.network import NetworkConfiguration
 BRIDGE_PREFIX = "sw-"
 TUNNEL_PREFIX = "vx-"
 _ID_CHARACTERS = 12
-"""How much of a network's id is in the name. With the prefix it has 15 characters, the limit for interfaces."""
+"""Characters of the network id in a device name. With the prefix that makes 15, the limit for interface names."""
 
 
 class Tunnel(Struct, frozen=True):
-    """A VXLAN device, as wanted or as found in the kernel."""
+    """A desired or observed VXLAN device."""
 
     name: str
     vni: int
@@ -65,12 +65,12 @@ def desired_tunnels(configuration: NetworkConfiguration) -> tuple[Tunnel, ...]:
 
 def plan_tunnels(desired: Sequence[Tunnel], observed: Sequence[Tunnel]) -> TunnelChanges:
     """The changes that turn the observed tunnels into the desired ones; empty when they are equal."""
-    wanted = {tunnel.name: tunnel for tunnel in desired}
-    # The identifier and the port of an existing VXLAN device cannot be changed.
+    by_name = {tunnel.name: tunnel for tunnel in desired}
+    # The VNI and the port of an existing VXLAN device cannot be changed.
     kept = {
         tunnel.name: tunnel
         for tunnel in observed
-        if tunnel.name in wanted and (tunnel.vni, tunnel.port) == (wanted[tunnel.name].vni, wanted[tunnel.name].port)
+        if tunnel.name in by_name and (tunnel.vni, tunnel.port) == (by_name[tunnel.name].vni, by_name[tunnel.name].port)
     }
     add_peers: list[tuple[str, str]] = []
     remove_peers: list[tuple[str, str]] = []

@@ -20,7 +20,7 @@ from orchestrator.model.network import AttachedNetwork
 from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX, bridge_name
 
 _FOR_NODE = 0x00000800
-"""The bit of the packet mark. It is cleared again before routing."""
+"""The packet mark bit for frames addressed to this node. It is cleared before routing."""
 _OTHER_BITS = 0xFFFFFFFF ^ _FOR_NODE
 
 

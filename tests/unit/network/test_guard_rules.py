@@ -1,4 +1,4 @@
-"""Who may ask at a gateway, as rules."""
+"""The nftables rules that restrict DNS queries at a gateway."""
 
 from orchestrator.model.names import NetworkNames
 from orchestrator.model.network import AttachedNetwork, NetworkConfiguration
@@ -9,7 +9,7 @@ MESH = AttachedNetwork("mesh", "ingress", "10.0.0.0/24", 4096, "10.0.0.2")
 NET = AttachedNetwork("net1", "webnet", "10.0.1.0/24", 4097, "10.0.1.2")
 
 
-def test_a_gateway_with_names_is_guarded_and_untracked() -> None:
+def test_gateway_with_dns_is_guarded_and_untracked() -> None:
     script = names_script(NetworkConfiguration(1, networks=(MESH, NET), names=(NetworkNames("net1", "webnet"),)))
     ports = "meta l4proto { tcp, udp } th"
     guard = f'ip daddr 10.0.1.2 {ports} dport 53 iifname != {{ "lo", "{bridge_name("net1")}" }} drop'
@@ -19,5 +19,5 @@ def test_a_gateway_with_names_is_guarded_and_untracked() -> None:
     assert "10.0.0.2" not in script
 
 
-def test_without_names_there_are_no_rules() -> None:
+def test_without_dns_there_are_no_rules() -> None:
     assert "53" not in names_script(NetworkConfiguration(1, networks=(MESH,)))

@@ -1,4 +1,4 @@
-"""The kernel settings that a node changes, on files in place of /proc/sys/net."""
+"""The sysctls that a node changes, with temporary files in place of /proc/sys/net."""
 
 import json
 from collections.abc import Callable
@@ -15,14 +15,14 @@ from orchestrator.network.kernel_settings import (
 )
 
 FILTERING = "bridge/bridge-nf-call-iptables"
-OWN = {
+ORIGINAL = {
     "ipv4/ip_forward": "1",
     "ipv4/conf/all/send_redirects": "1",
     "netfilter/nf_conntrack_tcp_be_liberal": "0",
     "netfilter/nf_conntrack_tcp_timeout_time_wait": "90",
     FILTERING: "1",
 }
-"""The machine's own. An administrator has chosen the 90 s."""
+"""The machine's original values. An administrator has set the 90 s."""
 
 
 @pytest.fixture
@@ -34,59 +34,59 @@ def net(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def boot(net: Path) -> None:
-    for name, value in OWN.items():
+    for name, value in ORIGINAL.items():
         (net / name).parent.mkdir(parents=True, exist_ok=True)
         (net / name).write_text(f"{value}\n")
 
 
 def settings(net: Path) -> dict[str, str]:
-    return {name: (net / name).read_text().strip() for name in OWN}
+    return {name: (net / name).read_text().strip() for name in ORIGINAL}
 
 
-def test_the_machine_gets_back_what_it_had(net: Path) -> None:
+def test_original_values_are_restored(net: Path) -> None:
     set_node_settings()
     assert has_node_settings()
     assert settings(net)["netfilter/nf_conntrack_tcp_timeout_time_wait"] == "60"
-    # A new start finds what `swarmd` itself has set.
+    # A restart finds the values that `swarmd` itself has set.
     set_node_settings()
     restore_node_settings()
-    assert settings(net) == OWN
+    assert settings(net) == ORIGINAL
     assert list((net.parent / "run").iterdir()) == []
 
 
-def test_forwarding_stays_on_for_the_engine_s_own_containers(net: Path) -> None:
+def test_forwarding_stays_enabled_for_standalone_containers(net: Path) -> None:
     (net / "ipv4/ip_forward").write_text("0")
     set_node_settings()
     restore_node_settings()
-    assert settings(net) == OWN
+    assert settings(net) == ORIGINAL
 
 
-def test_a_value_that_was_set_meanwhile_is_the_machines_own(net: Path) -> None:
+def test_externally_changed_value_is_preserved(net: Path) -> None:
     name = "netfilter/nf_conntrack_tcp_timeout_time_wait"
     set_node_settings()
     (net / name).write_text("30")
     set_node_settings()
     (net / "ipv4/conf/all/send_redirects").write_text("2")
     restore_node_settings()
-    assert settings(net) == OWN | {name: "30", "ipv4/conf/all/send_redirects": "2"}
+    assert settings(net) == ORIGINAL | {name: "30", "ipv4/conf/all/send_redirects": "2"}
 
 
-def test_a_reboot_forgets_what_was_found_before(net: Path) -> None:
-    """/run is empty then, and the kernel has the machine's values."""
+def test_reboot_discards_the_saved_values(net: Path) -> None:
+    """After a reboot /run is empty, and the kernel has the original values."""
     set_node_settings()
     (net.parent / "run" / "found.json").unlink()
     boot(net)
     restore_node_settings()
-    assert settings(net) == OWN
+    assert settings(net) == ORIGINAL
 
 
-@pytest.mark.parametrize("own", ["0", "1"])
-def test_filtering_of_bridges_stays_as_the_machine_has_it(net: Path, own: str) -> None:
-    (net / FILTERING).write_text(own)
+@pytest.mark.parametrize("original", ["0", "1"])
+def test_bridge_filtering_is_left_unchanged(net: Path, original: str) -> None:
+    (net / FILTERING).write_text(original)
     set_node_settings()
     restore_retired_settings()
     assert has_node_settings()
-    assert settings(net)[FILTERING] == own
+    assert settings(net)[FILTERING] == original
 
 
 def run_earlier_version(net: Path) -> None:
@@ -103,10 +103,10 @@ def test_filtering_that_an_earlier_version_disabled_is_restored_once(net: Path, 
     assert settings(net)[FILTERING] == "1"
     (net / FILTERING).write_text("0")
     restore_node_settings()
-    assert settings(net) == OWN | {FILTERING: "0"}
+    assert settings(net) == ORIGINAL | {FILTERING: "0"}
 
 
-def test_a_setting_whose_module_is_gone_is_passed_over(net: Path) -> None:
+def test_sysctl_of_an_unloaded_module_is_skipped(net: Path) -> None:
     run_earlier_version(net)
     (net / "bridge/bridge-nf-call-iptables").unlink()
     restore_node_settings()

@@ -1,4 +1,4 @@
-"""Messages of the kernel, and its lists: one that a change interrupts is requested again, though not for ever."""
+"""Netlink messages and dumps. An interrupted dump is retried a limited number of times."""
 
 import errno
 import struct
@@ -6,33 +6,33 @@ import struct
 import pytest
 
 from orchestrator.network import netlink
-from orchestrator.network.netlink import DONE, ERROR, INTERRUPTED, ROUTE, error_number, split_messages, whole_list
+from orchestrator.network.netlink import DONE, ERROR, INTERRUPTED, ROUTE, consistent_dump, error_number, split_messages
 
-PART = 2
-"""The flag of each message of a list."""
+MULTI = 2
+"""NLM_F_MULTI, which every message of a dump has."""
 
 
-def sent(kind: int, flags: int, body: bytes) -> bytes:
-    return struct.pack("=IHHII", 16 + len(body), kind, PART | flags, 1, 0) + body
+def encode(kind: int, flags: int, body: bytes) -> bytes:
+    return struct.pack("=IHHII", 16 + len(body), kind, MULTI | flags, 1, 0) + body
 
 
 def entry(flags: int = 0) -> bytes:
-    return sent(20, flags, b"some")
+    return encode(20, flags, b"some")
 
 
 def end(flags: int = 0, number: int = 0) -> bytes:
-    return sent(DONE, flags, struct.pack("=i", -number))
+    return encode(DONE, flags, struct.pack("=i", -number))
 
 
 class Kernel:
-    """Answers each request with the next of the lists; the last one stays. A list is what each `recv` returns."""
+    """Responds to each request with the next dump, and repeats the last. A dump is a list of `recv` results."""
 
-    def __init__(self, monkeypatch: pytest.MonkeyPatch, *lists: list[bytes]) -> None:
-        self.lists = lists
-        self.asked = 0
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, *dumps: list[bytes]) -> None:
+        self.dumps = dumps
+        self.requests = 0
         self.parts: list[bytes] = []
         monkeypatch.setattr(netlink, "open_socket", lambda protocol: self)
-        monkeypatch.setattr(netlink, "LONGEST_PAUSE_S", 0.0)
+        monkeypatch.setattr(netlink, "MAX_BACKOFF_S", 0.0)
 
     def __enter__(self) -> "Kernel":
         return self
@@ -41,8 +41,8 @@ class Kernel:
         pass
 
     def send(self, request: bytes) -> None:
-        self.parts = list(self.lists[min(self.asked, len(self.lists) - 1)])
-        self.asked += 1
+        self.parts = list(self.dumps[min(self.requests, len(self.dumps) - 1)])
+        self.requests += 1
 
     def recvmsg(self, size: int) -> tuple[bytes, list[object], int, None]:
         return self.parts.pop(0), [], 0, None
@@ -53,28 +53,28 @@ class Kernel:
     [[entry() + entry(INTERRUPTED), end()], [entry(), end(INTERRUPTED)]],
     ids=["an entry is marked", "only the end is"],
 )
-def test_an_interrupted_list_is_requested_again(monkeypatch: pytest.MonkeyPatch, first: list[bytes]) -> None:
+def test_interrupted_dump_is_retried(monkeypatch: pytest.MonkeyPatch, first: list[bytes]) -> None:
     kernel = Kernel(monkeypatch, first, [entry() + entry(), entry() + end()])
 
-    assert whole_list(ROUTE, b"") == [b"some"] * 3
-    assert kernel.asked == 2
+    assert consistent_dump(ROUTE, b"") == [b"some"] * 3
+    assert kernel.requests == 2
 
 
-def test_a_list_that_never_stands_still_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dump_that_is_always_interrupted_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     kernel = Kernel(monkeypatch, [end(INTERRUPTED)])
 
     with pytest.raises(OSError, match="changed during each of 30 listings"):
-        whole_list(ROUTE, b"")
-    assert kernel.asked == netlink.ATTEMPTS
+        consistent_dump(ROUTE, b"")
+    assert kernel.requests == netlink.ATTEMPTS
 
 
-@pytest.mark.parametrize("answer", [sent(ERROR, 0, struct.pack("=i", -errno.EPERM)), end(number=errno.EPERM)])
-def test_a_refusal_is_not_repeated(monkeypatch: pytest.MonkeyPatch, answer: bytes) -> None:
-    kernel = Kernel(monkeypatch, [answer])
+@pytest.mark.parametrize("response", [encode(ERROR, 0, struct.pack("=i", -errno.EPERM)), end(number=errno.EPERM)])
+def test_kernel_error_is_not_retried(monkeypatch: pytest.MonkeyPatch, response: bytes) -> None:
+    kernel = Kernel(monkeypatch, [response])
 
     with pytest.raises(PermissionError, match="netlink: Operation not permitted"):
-        whole_list(ROUTE, b"")
-    assert kernel.asked == 1
+        consistent_dump(ROUTE, b"")
+    assert kernel.requests == 1
 
 
 def test_one_receive_may_hold_several_messages() -> None:

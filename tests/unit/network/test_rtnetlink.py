@@ -1,9 +1,9 @@
-"""The kernel's lists, entry by entry (captured on Linux 6.18; of interfaces only what is read)."""
+"""Parsing rtnetlink dumps (captured on Linux 6.18; link messages keep only the attributes that are read)."""
 
 import pytest
 
 from orchestrator.network import rtnetlink
-from orchestrator.network.rtnetlink import Address, Link, links, looked_up_neighbours, parse_address, tunnel_peers
+from orchestrator.network.rtnetlink import Address, Link, dynamic_neighbours, links, parse_address, tunnel_peers
 
 TUNNEL = bytes.fromhex(
     "000001000300000043100100000000001400030076782d3031323334353637383961620008000a0002000000240012000a000100"
@@ -16,11 +16,11 @@ VIRTUAL_ADDRESS = bytes.fromhex(
     "022080fe02000000080001000a000102080002000a0001021400030073772d303132333435363738396162000800080080000000"
     "14000600ffffffffffffffff60c8050060c80500"
 )
-SET_FOR_GOOD = bytes.fromhex(
+PERMANENT_NEIGHBOUR = bytes.fromhex(
     "020000000200000080000001080001000a0001090a00020002420a00010900000800040000000000140003001200000012000000"
     "1200000000000000"
 )
-LOOKED_UP = bytes.fromhex(
+DYNAMIC_NEIGHBOUR = bytes.fromhex(
     "02000000020000004000000508000100e00000160a00020001005e00001600000800040000000000140003008117000011000000"
     "1100000000000000"
 )
@@ -32,13 +32,13 @@ TUNNEL_PEER = bytes.fromhex(
 
 @pytest.fixture
 def kernel(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
-    """What the kernel lists next."""
+    """The entries of the kernel's next dump."""
     entries: list[bytes] = []
-    monkeypatch.setattr(rtnetlink, "whole_list", lambda protocol, request: entries)
+    monkeypatch.setattr(rtnetlink, "consistent_dump", lambda protocol, request: entries)
     return entries
 
 
-def test_a_tunnel_is_read_with_its_bridge_and_its_number(kernel: list[bytes]) -> None:
+def test_tunnel_is_parsed_with_its_bridge_and_vni(kernel: list[bytes]) -> None:
     kernel += [TUNNEL, BRIDGE]
 
     assert links() == [
@@ -47,7 +47,7 @@ def test_a_tunnel_is_read_with_its_bridge_and_its_number(kernel: list[bytes]) ->
     ]
 
 
-def test_a_kernel_that_lists_other_kinds_too_changes_nothing(kernel: list[bytes]) -> None:
+def test_links_are_filtered_even_if_the_kernel_ignores_the_kind(kernel: list[bytes]) -> None:
     kernel += [TUNNEL, BRIDGE]
 
     assert [link.index for link in links("bridge", "sw-")] == [2]
@@ -58,13 +58,13 @@ def test_an_address_is_read_with_its_scope() -> None:
     assert parse_address(VIRTUAL_ADDRESS) == Address(index=2, address="10.0.1.2", prefix_length=32, scope=254)
 
 
-def test_only_what_was_looked_up_can_be_forgotten(kernel: list[bytes]) -> None:
-    kernel += [SET_FOR_GOOD, LOOKED_UP]
+def test_permanent_neighbours_are_not_dynamic(kernel: list[bytes]) -> None:
+    kernel += [PERMANENT_NEIGHBOUR, DYNAMIC_NEIGHBOUR]
 
-    assert looked_up_neighbours() == [(2, "224.0.0.22")]
+    assert dynamic_neighbours() == [(2, "224.0.0.22")]
 
 
-def test_the_peers_of_a_tunnel_are_where_it_sends_everything(kernel: list[bytes]) -> None:
+def test_tunnel_peers_are_the_default_fdb_entries(kernel: list[bytes]) -> None:
     kernel += [MULTICAST, TUNNEL_PEER]
 
     assert tunnel_peers() == {3: ["10.9.0.2"]}

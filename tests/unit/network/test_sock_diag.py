@@ -1,4 +1,4 @@
-"""What the kernel tells of connections, asked for real."""
+"""Connection activity, read from the real kernel."""
 
 import asyncio
 import os
@@ -10,11 +10,11 @@ import pytest
 
 from orchestrator.network import sock_diag
 from orchestrator.network.balancing.connections import NamespaceConnections
-from orchestrator.network.balancing.connections_rules import SocketState, TcpSocket, is_answered, is_idle
+from orchestrator.network.balancing.connections_rules import SocketState, TcpSocket, has_responded, is_idle
 from orchestrator.network.sock_diag import read_sockets
 
 TICK_S = 0.02
-"""Longer than any kernel's."""
+"""Longer than any kernel's timer tick."""
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root may enter a network namespace")
 
 
@@ -25,56 +25,56 @@ def seen_by_server(port: int) -> TcpSocket:
 
 
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])
-def test_a_request_is_in_hand_until_it_is_answered(family: socket.AddressFamily) -> None:
+def test_request_is_in_flight_until_the_response_is_sent(family: socket.AddressFamily) -> None:
     with socket.create_server(("", 0), family=family, dualstack_ipv6=family is socket.AF_INET6) as listener:
         port = listener.getsockname()[1]
         with socket.create_connection(("127.0.0.1", port)) as client, listener.accept()[0] as server:
             client.sendall(b"request")
-            exchange = seen_by_server(port).exchange
-            assert exchange is not None
-            assert exchange.is_under_way
+            activity = seen_by_server(port).activity
+            assert activity is not None
+            assert activity.has_pending_data
             server.recv(10)
             time.sleep(TICK_S)
-            exchange = seen_by_server(port).exchange
-            assert exchange is not None
-            assert not exchange.is_under_way
-            assert is_answered(exchange) is False
+            activity = seen_by_server(port).activity
+            assert activity is not None
+            assert not activity.has_pending_data
+            assert has_responded(activity) is False
             server.sendall(b"answer")
             client.recv(10)
-            exchange = seen_by_server(port).exchange
-            assert exchange is not None
-            assert is_answered(exchange)
-            assert is_idle(exchange, 0.0)
-            assert not is_idle(exchange, 60.0)
+            activity = seen_by_server(port).activity
+            assert activity is not None
+            assert has_responded(activity)
+            assert is_idle(activity, 0.0)
+            assert not is_idle(activity, 60.0)
 
 
-def test_the_thread_that_asks_stays_where_it_is() -> None:
+def test_calling_thread_stays_in_its_namespace() -> None:
     before = os.readlink("/proc/thread-self/ns/net")
     read_sockets(Path("/proc/self/ns/net"))
     assert os.readlink("/proc/thread-self/ns/net") == before
 
 
-def test_a_process_that_ended_has_none() -> None:
+def test_exited_process_has_no_sockets() -> None:
     with pytest.raises(FileNotFoundError):
         read_sockets(Path("/proc/0/ns/net"))
     assert asyncio.run(NamespaceConnections(Path("/nowhere")).open_count(7, 1.0)) == 0
 
 
-def test_without_the_kernel_s_list_every_open_connection_counts(
+def test_without_sock_diag_every_open_connection_counts(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The kernel then answers as it does for a protocol that it never lists."""
+    """A kernel without the module responds as it does for an unsupported protocol."""
     monkeypatch.setattr(sock_diag, "IPPROTO_TCP", 253)
     with socket.create_server(("", 0)) as listener:
         port = listener.getsockname()[1]
         with socket.create_connection(("127.0.0.1", port)), listener.accept()[0]:
-            sockets = NamespaceConnections()._read_exchanges(os.getpid())
+            sockets = NamespaceConnections()._read_with_activity(os.getpid())
     assert {each.state for each in sockets if each.local_port == port} == {SocketState.LISTEN, SocketState.ESTABLISHED}
     assert "this kernel lacks CONFIG_INET_TCP_DIAG" in caplog.text
 
 
 def test_a_quick_client_with_a_slow_request_is_not_idle() -> None:
-    """As `ab -k`: the next request comes within a tick after the answer, which has two packets here."""
+    """As with `ab -k`, the next request arrives within a tick of the response, which has two packets here."""
     with socket.create_server(("", 0)) as listener:
         port = listener.getsockname()[1]
         with socket.create_connection(("127.0.0.1", port)) as client, listener.accept()[0] as server:
@@ -88,9 +88,9 @@ def test_a_quick_client_with_a_slow_request_is_not_idle() -> None:
             client.sendall(b"request")
             server.recv(10)
             time.sleep(5 * TICK_S)
-            exchange = seen_by_server(port).exchange
-            assert exchange is not None
-            assert not is_idle(exchange, exchange.sent / 2)
+            activity = seen_by_server(port).activity
+            assert activity is not None
+            assert not is_idle(activity, activity.sent / 2)
 
 
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])

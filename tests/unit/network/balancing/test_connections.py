@@ -1,4 +1,4 @@
-"""The shell around the socket tables: files, and processes that end."""
+"""Reading the socket tables from files, including those of exited processes."""
 
 import asyncio
 import os
@@ -28,18 +28,18 @@ def test_own_process_is_read_from_the_kernel() -> None:
     assert not asyncio.run(connections.accepts(os.getpid(), port))
 
 
-def test_a_process_that_ended_has_no_connections(tmp_path: Path) -> None:
+def test_exited_process_has_no_connections(tmp_path: Path) -> None:
     connections = NamespaceConnections(tmp_path)
     assert not asyncio.run(connections.accepts(7, 80))
     assert asyncio.run(connections.open_count(7)) == 0
 
 
-def test_a_machine_without_ipv6_is_read_all_the_same(tmp_path: Path) -> None:
+def test_missing_ipv6_table_is_tolerated(tmp_path: Path) -> None:
     write(tmp_path, LISTEN_80)
     assert asyncio.run(NamespaceConnections(tmp_path).accepts(7, 80))
 
 
-def test_connections_of_a_closed_door_are_counted_on(tmp_path: Path) -> None:
+def test_connections_count_after_the_listener_closes(tmp_path: Path) -> None:
     connections = NamespaceConnections(tmp_path)
     write(tmp_path, LISTEN_80 + ESTABLISHED_80)
     assert asyncio.run(connections.open_count(7)) == 1

@@ -6,12 +6,12 @@ import pytest
 
 from orchestrator.model.replacing import replace
 from orchestrator.network.balancing.connections_rules import (
-    Exchange,
+    Activity,
     SocketState,
     TcpSocket,
     accepts_on,
     count_under_way,
-    kept_by_clients,
+    keep_alive_connections,
     listening_ports,
     parse_sockets,
 )
@@ -40,7 +40,7 @@ def test_ipv4_in_an_ipv6_table_is_ipv4() -> None:
     assert table(mapped) == table(f"{TASK}:0050 {CLIENT}:C9F8 01")
 
 
-def test_other_ipv6_addresses_stay_what_they_are() -> None:
+def test_other_ipv6_addresses_are_unchanged() -> None:
     assert table(f"B80D0120000000000000000001000000:0050 {'0' * 32}:0000 0A")[0].local_address == IPv6Address(
         "2001:db8::1"
     )
@@ -66,7 +66,7 @@ def test_a_port_accepts_when_other_hosts_reach_a_listener(line: str, accepts: bo
     ("line", "accepts"),
     [(LISTEN_80, True), (f"0100007F:0050 {ANY} 0A", False), (f"{TASK}:0050 {CLIENT}:C9F8 01", False)],
 )
-def test_any_port_will_do_when_none_is_named(line: str, accepts: bool) -> None:
+def test_without_a_port_any_listener_counts(line: str, accepts: bool) -> None:
     assert accepts_on(table(line), None) is accepts
 
 
@@ -84,11 +84,11 @@ def test_any_port_will_do_when_none_is_named(line: str, accepts: bool) -> None:
         (SocketState.SYN_SENT, 0),
     ],
 )
-def test_a_connection_counts_while_its_answer_may_be_under_way(state: SocketState, count: int) -> None:
+def test_connection_counts_while_its_response_may_be_in_flight(state: SocketState, count: int) -> None:
     assert count_under_way(table(LISTEN_80, f"{TASK}:0050 {CLIENT}:C9F8 {state:02X}")) == count
 
 
-def test_calls_that_the_task_makes_itself_do_not_count() -> None:
+def test_outgoing_connections_do_not_count() -> None:
     assert count_under_way(table(LISTEN_80, f"{TASK}:C9F8 {CLIENT}:0050 01")) == 0
 
 
@@ -97,37 +97,39 @@ def test_connections_within_the_namespace_do_not_count(line: str) -> None:
     assert count_under_way(table(LISTEN_80, line)) == 0
 
 
-def test_a_server_that_closed_its_door_is_remembered_by_its_port() -> None:
+def test_port_of_a_closed_listener_still_counts() -> None:
     sockets = table(f"{TASK}:0050 {CLIENT}:C9F8 01")
     assert count_under_way(sockets) == 0
     assert count_under_way(sockets, [80]) == 1
 
 
-def test_listening_ports_are_sorted_and_single() -> None:
+def test_listening_ports_are_sorted_and_unique() -> None:
     assert listening_ports(table(f"00000000:0051 {ANY} 0A", LISTEN_80, WILDCARD_6)) == [80, 81]
 
 
-def kept(address: str, port: int, silent_for: float) -> TcpSocket:
-    """An answered connection, as the server sees it."""
-    exchange = Exchange(silent_for, silent_for + 0.05, silent_for)
-    return TcpSocket(IPv4Address(address), port, IPv4Address("10.0.1.9"), SocketState.ESTABLISHED, exchange)
+def idle_socket(address: str, port: int, idle_s: float) -> TcpSocket:
+    """The server side of a connection whose request has a response."""
+    activity = Activity(idle_s, idle_s + 0.05, idle_s)
+    return TcpSocket(IPv4Address(address), port, IPv4Address("10.0.1.9"), SocketState.ESTABLISHED, activity)
 
 
-def test_idle_connections_are_not_under_way() -> None:
-    sockets = [kept("10.0.1.11", 80, 1.0), kept("10.0.1.11", 80, 9.0)]
+def test_idle_connections_are_not_in_flight() -> None:
+    sockets = [idle_socket("10.0.1.11", 80, 1.0), idle_socket("10.0.1.11", 80, 9.0)]
     assert count_under_way(sockets, [80]) == 2
     assert count_under_way(sockets, [80], idle_after=5.0) == 1
     assert count_under_way(sockets, [80], idle_after=5.0, known={("10.0.1.11", 80)}) == 0
 
 
-def test_a_client_that_has_closed_its_half_waits_for_the_answer() -> None:
-    assert count_under_way([replace(kept("10.0.1.11", 80, 9.0), state=SocketState.CLOSE_WAIT)], [80], 5.0) == 1
+def test_half_closed_client_counts_as_in_flight() -> None:
+    assert count_under_way([replace(idle_socket("10.0.1.11", 80, 9.0), state=SocketState.CLOSE_WAIT)], [80], 5.0) == 1
 
 
-def test_what_clients_keep() -> None:
+def test_keep_alive_connections_of_clients() -> None:
     def of_client(received: float, sent: float) -> TcpSocket:
-        exchange = Exchange(sent, received, received)
-        return TcpSocket(IPv4Address("10.0.1.9"), 40000, IPv4Address("10.0.1.11"), SocketState.ESTABLISHED, exchange)
+        activity = Activity(sent, received, received)
+        return TcpSocket(IPv4Address("10.0.1.9"), 40000, IPv4Address("10.0.1.11"), SocketState.ESTABLISHED, activity)
 
-    assert kept_by_clients([of_client(received=1.0, sent=1.05)]) == {("10.0.1.9", "10.0.1.11")}
-    assert kept_by_clients([of_client(received=1.0, sent=0.5), of_client(received=0.0, sent=0.05)]) == frozenset()
+    assert keep_alive_connections([of_client(received=1.0, sent=1.05)]) == {("10.0.1.9", "10.0.1.11")}
+    assert (
+        keep_alive_connections([of_client(received=1.0, sent=0.5), of_client(received=0.0, sent=0.05)]) == frozenset()
+    )

@@ -1,4 +1,4 @@
-"""Messages of the kernel, byte by byte (captured on Linux 6.18)."""
+"""Conntrack netlink messages, byte by byte (captured on Linux 6.18)."""
 
 import struct
 
@@ -39,20 +39,20 @@ def test_an_entry_without_protocol_information_is_read() -> None:
     assert parse_flow(without).state == 0
 
 
-def test_an_entry_is_named_by_its_tuple_and_its_id() -> None:
+def test_delete_request_has_the_tuple_and_the_id() -> None:
     message = delete_request(FLOW)
     assert len(message) == struct.unpack_from("=I", message)[0]
     assert struct.unpack_from("=H", message, 4)[0] == 0x102
     assert message[20:] == struct.pack("=HH", 52, 2) + TUPLE + struct.pack("=HH", 8, 12) + b"\x31\xd2\xc5\x8d"
 
 
-def test_a_look_up_names_the_tuple_alone() -> None:
+def test_get_request_has_only_the_tuple() -> None:
     message = get_request(FLOW)
     assert struct.unpack_from("=HH", message, 4) == (0x101, 0x001)
     assert message[20:] == struct.pack("=HH", 52, 2) + TUPLE
 
 
-def test_a_list_is_narrowed_by_mark() -> None:
+def test_dump_request_filters_by_mark() -> None:
     message = list_request(0x53000000, 0xFF000000)
     assert struct.unpack_from("=HH", message, 4) == (0x101, 0x301)
     assert message[20:] == struct.pack("=HH", 8, 8) + b"S\0\0\0" + struct.pack("=HH", 8, 21) + b"\xff\0\0\0"

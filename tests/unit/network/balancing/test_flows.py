@@ -1,4 +1,4 @@
-"""Flows to withdrawn endpoints, over a tracking table in memory."""
+"""Flows to withdrawn endpoints, with an in-memory conntrack table."""
 
 import asyncio
 from collections.abc import Sequence
@@ -9,14 +9,14 @@ from orchestrator.model.network import BalancedService, Endpoint, NetworkConfigu
 from orchestrator.model.replacing import replace
 from orchestrator.network.balancing import conntrack
 from orchestrator.network.balancing.conntrack import FlowTable
-from orchestrator.network.balancing.flow_rules import PROTOCOL_TCP, SILENCE_S, UDP_ANSWER_WAIT_S, Flow, TcpState
+from orchestrator.network.balancing.flow_rules import IDLE_AFTER_S, PROTOCOL_TCP, UDP_REPLY_TIMEOUT_S, Flow, TcpState
 from orchestrator.network.balancing.ingress_rules import endpoint_mark
 
 OLD, NEW, LOST = "10.0.1.11", "10.0.1.12", "10.0.1.13"
 
 
-class FakeTracking:
-    """A tracking table that the test fills."""
+class FakeConntrack:
+    """A conntrack table that the test fills."""
 
     def __init__(self) -> None:
         self.entries: dict[bytes, Flow] = {}
@@ -24,21 +24,21 @@ class FakeTracking:
         self.looked_up: list[bytes] = []
 
     def add(self, name: bytes, endpoint: str, state: TcpState, protocol: int = PROTOCOL_TCP) -> None:
-        """An entry; the kernel's id is its number."""
-        answered = state not in (TcpState.NONE, TcpState.SYN_SENT)
-        self.entries[name] = Flow(protocol, endpoint, state, answered, False, name, len(self.entries))
+        """Add an entry, whose id is its position."""
+        has_reply = state not in (TcpState.NONE, TcpState.SYN_SENT)
+        self.entries[name] = Flow(protocol, endpoint, state, has_reply, False, name, len(self.entries))
 
     def move(self, name: bytes, state: TcpState) -> None:
-        """The connection goes on."""
+        """Change an entry's TCP state."""
         self.entries[name] = replace(self.entries[name], state=state)
 
     def flows(self, mark: int, mask: int) -> list[Flow]:
-        """Entries under the mask."""
+        """Return the entries that match the masked mark."""
         self.dumps += 1
         return [flow for flow in self.entries.values() if endpoint_mark(flow.endpoint) & mask == mark]
 
     def refresh(self, flows: Sequence[Flow]) -> list[Flow]:
-        """Those that are still the same."""
+        """Return the entries that have not been replaced."""
         self.looked_up += [flow.reply_tuple for flow in flows]
         return self._same(flows)
 
@@ -51,7 +51,7 @@ class FakeTracking:
         ]
 
     def forget(self, flows: Sequence[Flow]) -> None:
-        """Delete those that are still the same."""
+        """Delete the entries that have not been replaced."""
         for flow in self._same(flows):
             del self.entries[flow.reply_tuple]
 
@@ -71,20 +71,20 @@ WITHDRAWN = configuration([NEW, LOST], [OLD])
 
 
 class Fixture:
-    """A flow table that has followed `SERVING`, its tracking table and its clock."""
+    """A `FlowTable` that has applied `SERVING`, with its conntrack table and clock."""
 
     def __init__(self) -> None:
         self.now = 100.0
-        self.tracking = FakeTracking()
+        self.tracking = FakeConntrack()
         self.table = FlowTable(self.tracking, lambda: self.now)
         self.follow(SERVING)
         self.tracking.dumps = 0
 
-    def follow(self, wanted: NetworkConfiguration) -> None:
-        asyncio.run(self.table.follow(wanted))
+    def follow(self, desired: NetworkConfiguration) -> None:
+        asyncio.run(self.table.follow(desired))
 
-    def open(self, wanted: NetworkConfiguration = WITHDRAWN) -> dict[str, int]:
-        return dict(asyncio.run(self.table.open(wanted)))
+    def open(self, desired: NetworkConfiguration = WITHDRAWN) -> dict[str, int]:
+        return dict(asyncio.run(self.table.open(desired)))
 
 
 def test_open_connections_are_counted_by_task_until_they_end() -> None:
@@ -100,7 +100,7 @@ def test_open_connections_are_counted_by_task_until_they_end() -> None:
     assert sorted(fixture.tracking.entries) == [b"a", b"c"]
 
 
-def test_the_table_is_walked_once_per_withdrawal() -> None:
+def test_table_is_dumped_once_per_withdrawal() -> None:
     fixture = Fixture()
     fixture.tracking.add(b"a", OLD, TcpState.ESTABLISHED)
     fixture.follow(WITHDRAWN)
@@ -125,7 +125,7 @@ def test_a_flow_that_is_reset_during_the_drain_is_deleted_when_its_task_stops() 
 def test_old_flows_of_a_withdrawn_task_on_another_node_end_with_it() -> None:
     fixture, peers = Fixture(), (Peer("n1", "192.168.0.1"),)
     fixture.tracking.add(b"long ago", OLD, TcpState.TIME_WAIT)
-    fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], silent_for=SILENCE_S)
+    fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], idle_s=IDLE_AFTER_S)
     fixture.follow(replace(WITHDRAWN, peers=peers))
     fixture.follow(replace(configuration([NEW, LOST], lingering=[OLD]), peers=peers))
     assert (fixture.tracking.looked_up, sorted(fixture.tracking.entries)) == ([], [b"long ago"])
@@ -133,7 +133,7 @@ def test_old_flows_of_a_withdrawn_task_on_another_node_end_with_it() -> None:
     assert fixture.tracking.entries == {}
 
 
-def test_an_address_that_serves_again_is_listed_again() -> None:
+def test_reused_address_is_dumped_again() -> None:
     fixture = Fixture()
     fixture.follow(WITHDRAWN)
     fixture.follow(SERVING)
@@ -142,35 +142,35 @@ def test_an_address_that_serves_again_is_listed_again() -> None:
     assert fixture.open() == {f"task-{OLD}": 1}
 
 
-def test_what_has_long_ended_is_deleted_without_another_look() -> None:
+def test_long_closed_flow_is_deleted_without_another_lookup() -> None:
     """A busy client leaves thousands in a minute, and the withdrawal is acknowledged only after this."""
     fixture = Fixture()
     fixture.tracking.add(b"open", OLD, TcpState.ESTABLISHED)
     fixture.tracking.add(b"long ago", OLD, TcpState.TIME_WAIT)
-    fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], silent_for=SILENCE_S)
+    fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], idle_s=IDLE_AFTER_S)
     fixture.follow(WITHDRAWN)
     assert fixture.tracking.looked_up == [b"open"]
     assert sorted(fixture.tracking.entries) == [b"open"]
 
 
-@pytest.mark.parametrize("wanted", [configuration([NEW], [LOST]), configuration([NEW], lingering=[LOST])])
-def test_what_has_long_ended_stays_when_its_task_is_on_another_node(wanted: NetworkConfiguration) -> None:
-    """No engine would delete it there. So neither a withdrawal nor a client that is connecting waits for that."""
+@pytest.mark.parametrize("desired", [configuration([NEW], [LOST]), configuration([NEW], lingering=[LOST])])
+def test_long_closed_flow_stays_if_its_task_is_on_another_node(desired: NetworkConfiguration) -> None:
+    """No engine would delete the entry here, so neither a withdrawal nor a connecting client waits for a deletion."""
     fixture = Fixture()
     fixture.tracking.add(b"long ago", LOST, TcpState.TIME_WAIT)
-    fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], silent_for=SILENCE_S)
-    fixture.follow(replace(wanted, peers=(Peer("n1", "192.168.0.1"),)))
+    fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], idle_s=IDLE_AFTER_S)
+    fixture.follow(replace(desired, peers=(Peer("n1", "192.168.0.1"),)))
     assert fixture.tracking.looked_up == []
     assert sorted(fixture.tracking.entries) == [b"long ago"]
 
 
-def test_nothing_is_walked_when_nothing_was_withdrawn() -> None:
+def test_no_dump_without_a_withdrawal() -> None:
     fixture = Fixture()
     fixture.follow(configuration([OLD, NEW, LOST]))
     assert fixture.tracking.dumps == 0
 
 
-def test_an_entry_reborn_for_another_endpoint_is_not_counted_and_not_deleted() -> None:
+def test_entry_replaced_for_another_endpoint_is_neither_counted_nor_deleted() -> None:
     fixture = Fixture()
     fixture.tracking.add(b"a", OLD, TcpState.ESTABLISHED)
     fixture.follow(WITHDRAWN)
@@ -179,7 +179,7 @@ def test_an_entry_reborn_for_another_endpoint_is_not_counted_and_not_deleted() -
     assert fixture.tracking.entries[b"a"].endpoint == NEW
 
 
-def test_clients_still_connecting_to_a_task_not_heard_of_are_balanced_afresh() -> None:
+def test_pending_handshakes_to_an_unreachable_task_are_rebalanced() -> None:
     fixture = Fixture()
     fixture.tracking.add(b"connecting", LOST, TcpState.SYN_SENT)
     fixture.tracking.add(b"connected", LOST, TcpState.ESTABLISHED)
@@ -187,7 +187,7 @@ def test_clients_still_connecting_to_a_task_not_heard_of_are_balanced_afresh() -
     assert sorted(fixture.tracking.entries) == [b"connected"]
 
 
-def test_a_client_that_is_answered_at_that_moment_stays_connected() -> None:
+def test_handshake_that_completes_during_the_wait_is_kept() -> None:
     fixture = Fixture()
     fixture.tracking.add(b"connecting", LOST, TcpState.SYN_SENT)
 
@@ -200,8 +200,8 @@ def test_a_client_that_is_answered_at_that_moment_stays_connected() -> None:
 
 
 def test_only_a_client_that_is_connecting_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A withdrawal is acknowledged only after this."""
-    monkeypatch.setattr(conntrack, "ANSWER_S", 60.0)
+    """A withdrawal is acknowledged only after this wait."""
+    monkeypatch.setattr(conntrack, "SYN_ACK_TIMEOUT_S", 60.0)
     fixture = Fixture()
     fixture.tracking.add(b"reset", LOST, TcpState.CLOSE)
     fixture.tracking.add(b"datagram", LOST, TcpState.NONE, protocol=17)
@@ -228,8 +228,8 @@ def test_no_flow_outlives_its_task() -> None:
     assert sorted(fixture.tracking.entries) == [b"serving"]
 
 
-def test_after_a_start_flows_to_unknown_addresses_are_looked_for_once() -> None:
-    tracking = FakeTracking()
+def test_flows_to_unknown_addresses_are_dumped_once_at_startup() -> None:
+    tracking = FakeConntrack()
     table = FlowTable(tracking, lambda: 0.0)
     tracking.add(b"lost", LOST, TcpState.SYN_SENT)
     tracking.add(b"ended", LOST, TcpState.ESTABLISHED)
@@ -241,11 +241,11 @@ def test_after_a_start_flows_to_unknown_addresses_are_looked_for_once() -> None:
     assert tracking.dumps == 1
 
 
-def test_an_unanswered_datagram_holds_its_task_for_a_while() -> None:
+def test_unreplied_datagram_delays_its_task_temporarily() -> None:
     fixture = Fixture()
     fixture.tracking.add(b"u", OLD, TcpState.NONE, protocol=17)
     fixture.follow(WITHDRAWN)
     assert fixture.open() == {f"task-{OLD}": 1}
-    fixture.now += UDP_ANSWER_WAIT_S
+    fixture.now += UDP_REPLY_TIMEOUT_S
     assert fixture.open() == {}
     assert fixture.tracking.entries == {}

@@ -1,77 +1,85 @@
-"""Which connections of a withdrawn task somebody still waits for."""
+"""Which connections of a withdrawn task have an in-flight request."""
 
 import pytest
 
 from orchestrator.model.replacing import replace
-from orchestrator.network.balancing.connections_rules import UNCLEAR_FACTOR, Exchange, is_answered, is_idle, is_kept
+from orchestrator.network.balancing.connections_rules import (
+    AMBIGUOUS_IDLE_FACTOR,
+    Activity,
+    has_responded,
+    is_idle,
+    is_keep_alive,
+)
 
-ANSWERED = Exchange(sent=10.0, received=10.1, acknowledged=9.96)
-
-
-def test_an_answer_and_silence_make_it_idle() -> None:
-    assert is_idle(ANSWERED, 5.0)
-    assert not is_idle(ANSWERED, 10.5)
-
-
-def test_a_request_is_in_hand_however_long_it_takes() -> None:
-    asked = replace(ANSWERED, sent=40.0, received=30.0, acknowledged=30.0)
-    assert is_answered(asked) is False
-    assert not is_idle(asked, 0.0)
+RESPONDED = Activity(sent=10.0, received=10.1, acknowledged=9.96)
 
 
-def test_the_first_request_of_a_client_that_has_just_connected_is_on_its_way() -> None:
-    connected = Exchange(sent=0.1, received=0.1, acknowledged=0.1, has_received=False, has_sent=False)
+def test_connection_is_idle_after_a_response_and_inactivity() -> None:
+    assert is_idle(RESPONDED, 5.0)
+    assert not is_idle(RESPONDED, 10.5)
+
+
+def test_request_is_in_flight_however_long_it_takes() -> None:
+    in_flight = replace(RESPONDED, sent=40.0, received=30.0, acknowledged=30.0)
+    assert has_responded(in_flight) is False
+    assert not is_idle(in_flight, 0.0)
+
+
+def test_new_connection_is_expected_to_send_a_request() -> None:
+    connected = Activity(sent=0.1, received=0.1, acknowledged=0.1, has_received=False, has_sent=False)
     assert not is_idle(connected, 0.0)
     assert is_idle(replace(connected, sent=1.0, received=1.0), 0.0)
 
 
-def test_a_request_that_came_just_now_may_be_left_out() -> None:
-    asked = replace(ANSWERED, sent=40.0, received=0.5, acknowledged=0.5)
-    assert is_idle(asked, 0.0, in_hand_for=1.0)
-    assert not is_idle(replace(asked, received=1.5), 0.0, in_hand_for=1.0)
+def test_recent_request_can_be_ignored() -> None:
+    in_flight = replace(RESPONDED, sent=40.0, received=0.5, acknowledged=0.5)
+    assert is_idle(in_flight, 0.0, in_hand_for=1.0)
+    assert not is_idle(replace(in_flight, received=1.5), 0.0, in_hand_for=1.0)
 
 
-def test_data_that_somebody_has_yet_to_read_is_in_hand() -> None:
-    assert is_answered(replace(ANSWERED, is_under_way=True)) is False
+def test_pending_data_counts_as_in_flight() -> None:
+    assert has_responded(replace(RESPONDED, has_pending_data=True)) is False
 
 
-def test_a_connection_that_was_never_used_has_nothing_in_hand() -> None:
-    """Browsers connect ahead."""
-    unused = Exchange(sent=6.0, received=6.0, acknowledged=6.0, has_received=False, has_sent=False)
+def test_unused_connection_has_nothing_in_flight() -> None:
+    """Browsers preconnect."""
+    unused = Activity(sent=6.0, received=6.0, acknowledged=6.0, has_received=False, has_sent=False)
     assert is_idle(unused, 5.0)
     assert not is_idle(replace(unused, has_received=True), 0.0)
 
 
 @pytest.mark.parametrize(
-    ("acknowledged", "bare_acknowledgements", "answered"),
+    ("acknowledged", "bare_acknowledgements", "responded"),
     [
         pytest.param(10.0, 1, True, id="a request would have been acknowledged by now"),
-        pytest.param(9.96, 9, True, id="the client acknowledged the answer, and asked nothing"),
+        pytest.param(9.96, 9, True, id="the client acknowledged the response, and sent no request"),
         pytest.param(10.0, 2, None, id="an acknowledgement, or the next request"),
-        pytest.param(3.0, 2, None, id="the client has asked whether the server still lives"),
+        pytest.param(3.0, 2, None, id="the client sent a keepalive probe"),
     ],
 )
-def test_what_happened_within_one_tick(acknowledged: float, bare_acknowledgements: int, answered: bool | None) -> None:
-    """The kernel counts these times in ticks, and quick servers answer within one."""
-    exchange = Exchange(10.0, 10.0, acknowledged, bare_acknowledgements)
-    assert is_answered(exchange) is answered
-    assert is_idle(exchange, 5.0) is bool(answered)
-    assert is_idle(exchange, 10.0 / UNCLEAR_FACTOR)
+def test_request_and_response_within_one_tick(
+    acknowledged: float, bare_acknowledgements: int, responded: bool | None
+) -> None:
+    """The kernel counts these times in ticks, and fast servers respond within one."""
+    activity = Activity(10.0, 10.0, acknowledged, bare_acknowledgements)
+    assert has_responded(activity) is responded
+    assert is_idle(activity, 5.0) is bool(responded)
+    assert is_idle(activity, 10.0 / AMBIGUOUS_IDLE_FACTOR)
 
 
 def test_a_stream_is_not_idle_while_it_pauses() -> None:
-    """Asked for half a minute ago, it has sent something every ten seconds."""
-    stream = Exchange(sent=9.0, received=30.0, acknowledged=9.0)
+    """The request arrived half a minute ago, and the server has sent data every ten seconds."""
+    stream = Activity(sent=9.0, received=30.0, acknowledged=9.0)
     assert not is_idle(stream, 5.0)
     assert is_idle(replace(stream, sent=25.0, received=46.0), 5.0)
 
 
-def test_without_a_silence_an_answer_is_enough() -> None:
-    assert is_idle(replace(ANSWERED, sent=0.0, received=3.0), 0.0)
+def test_with_zero_idle_timeout_a_response_is_enough() -> None:
+    assert is_idle(replace(RESPONDED, sent=0.0, received=3.0), 0.0)
 
 
-def test_a_client_keeps_a_connection_only_once_it_had_an_answer() -> None:
-    """One that waits for its first answer has sent and connected at the same time, as the kernel counts."""
-    answered = Exchange(sent=3.0, received=2.9, acknowledged=2.9)
-    assert is_kept(answered)
-    assert not is_kept(replace(answered, sent=0.05, received=0.05, has_received=False))
+def test_connection_is_keep_alive_only_after_a_response() -> None:
+    """For a client that awaits its first response, the kernel reports equal send and receive times."""
+    responded = Activity(sent=3.0, received=2.9, acknowledged=2.9)
+    assert is_keep_alive(responded)
+    assert not is_keep_alive(replace(responded, sent=0.05, received=0.05, has_received=False))

@@ -1,4 +1,4 @@
-"""The nftables script as text; that the kernel takes and obeys it is shown in tests/cluster/network."""
+"""The text of the nftables script. tests/cluster/network checks that the kernel accepts and enforces it."""
 
 import collections
 import re
@@ -16,7 +16,7 @@ from orchestrator.network.balancing.ingress_rules import (
     virtual_addresses,
 )
 
-BEGINS = "tcp flags & (fin | syn | rst | ack) == syn"
+IS_SYN = "tcp flags & (fin | syn | rst | ack) == syn"
 
 
 def endpoints(count: int, network: str = "10.0.1") -> tuple[Endpoint, ...]:
@@ -35,9 +35,9 @@ def chain(text: str, name: str) -> list[str]:
     return [line.strip() for line in body[1].splitlines()]
 
 
-def test_each_endpoint_takes_its_share_of_what_the_ones_before_left() -> None:
+def test_each_endpoint_takes_its_share_of_the_remaining_connections() -> None:
     assert chain(script(PortConfig(80, 8080)), "services") == [
-        f"tcp dport 8080 {BEGINS} jump {{",
+        f"tcp dport 8080 {IS_SYN} jump {{",
         "meta l4proto tcp numgen inc mod 3 == 0 ct mark set 0x5300010b dnat to 10.0.1.11:80",
         "meta l4proto tcp numgen inc mod 2 == 0 ct mark set 0x5300010c dnat to 10.0.1.12:80",
         "meta l4proto tcp ct mark set 0x5300010d dnat to 10.0.1.13:80",
@@ -71,22 +71,22 @@ def test_without_endpoints_the_port_refuses() -> None:
     assert chain(text, "refused") == ["tcp dport 8080 reject with tcp reset", "udp dport 53 reject"]
 
 
-def test_what_does_not_begin_a_connection_is_reset_and_not_balanced() -> None:
+def test_non_syn_packets_are_reset_and_not_balanced() -> None:
     text = script(PortConfig(80, 8080), PortConfig(53, 53, "udp"))
     assert chain(text, "refused") == ["tcp dport 8080 reject with tcp reset"]
 
 
-def test_an_endpoint_gets_what_comes_on_its_own_port_or_nothing() -> None:
+def test_each_endpoint_is_balanced_to_its_own_target_port() -> None:
     old = Endpoint("t1", "web.1", "n1", "10.0.1.11", deviating_ports=(("tcp", 80, 8080), ("tcp", 81, 0)))
     new = Endpoint("t2", "web.2", "n1", "10.0.1.12")
     ports = (PortConfig(9090, 80), PortConfig(9091, 81))
     service = BalancedService("s", "web", ports, (old, new))
     assert chain(ingress_script(NetworkConfiguration(services=(service,))), "services") == [
-        f"tcp dport 80 {BEGINS} jump {{",
+        f"tcp dport 80 {IS_SYN} jump {{",
         "meta l4proto tcp numgen inc mod 2 == 0 ct mark set 0x5300010b dnat to 10.0.1.11:8080",
         "meta l4proto tcp ct mark set 0x5300010c dnat to 10.0.1.12:9090",
         "}",
-        f"tcp dport 81 {BEGINS} jump {{",
+        f"tcp dport 81 {IS_SYN} jump {{",
         "meta l4proto tcp ct mark set 0x5300010c dnat to 10.0.1.12:9091",
         "}",
     ]
@@ -103,7 +103,7 @@ def test_only_ingress_ports_with_a_number_are_balanced() -> None:
 
 def test_each_protocol_has_its_own_rules() -> None:
     lines = chain(script(PortConfig(80, 8080), PortConfig(80, 8080, "udp"), serving=1), "services")
-    assert lines[0] == f"tcp dport 8080 {BEGINS} jump {{"
+    assert lines[0] == f"tcp dport 8080 {IS_SYN} jump {{"
     assert lines[3] == "udp dport 8080 jump {"
     assert "l4proto udp" in lines[4]
 
@@ -118,7 +118,7 @@ def test_no_rule_of_a_request_depends_on_a_set_or_a_map() -> None:
     assert not re.search(r"\bmap\b|\bset @|[^p] \{ [^t]", "\n".join(chain(script(PortConfig(80, 8080)), "services")))
 
 
-def test_a_mark_says_ours_and_which_endpoint() -> None:
+def test_mark_identifies_the_mesh_and_the_endpoint() -> None:
     assert endpoint_mark("10.0.1.11") == 0x5300010B
     assert endpoint_mark("10.0.1.11") & MARK_MASK == MARK
     assert endpoint_mark("10.255.255.255") == 0x53FFFFFF
@@ -138,7 +138,7 @@ def networks_script(*, serving: int = 2, internal: bool = False) -> str:
 
 def test_a_virtual_address_is_balanced_for_both_protocols_and_any_port() -> None:
     assert chain(networks_script(), "virtual") == [
-        f"ip daddr 10.1.1.5 meta l4proto tcp {BEGINS} jump {{",
+        f"ip daddr 10.1.1.5 meta l4proto tcp {IS_SYN} jump {{",
         "meta l4proto tcp numgen inc mod 2 == 0 ct mark set 0x5301010b dnat to 10.1.1.11",
         "meta l4proto tcp ct mark set 0x5301010c dnat to 10.1.1.12",
         "}",
@@ -156,14 +156,14 @@ def test_only_members_of_its_network_reach_a_virtual_address() -> None:
 
 
 @pytest.mark.parametrize("serving", [0, 2])
-def test_what_is_not_balanced_never_reaches_the_nodes_own_servers(serving: int) -> None:
+def test_unbalanced_traffic_never_reaches_local_servers(serving: int) -> None:
     assert chain(networks_script(serving=serving), "refused") == [
         "ip daddr 10.1.1.5 meta l4proto tcp reject with tcp reset",
         "ip daddr 10.1.1.5 meta l4proto udp reject",
     ]
 
 
-def test_neighbour_requests_for_a_virtual_address_pass_no_tunnel() -> None:
+def test_arp_for_a_virtual_address_passes_no_tunnel() -> None:
     text = networks_script()
     for direction in ("iifname", "oifname"):
         for role in ("daddr", "saddr"):
@@ -171,7 +171,7 @@ def test_neighbour_requests_for_a_virtual_address_pass_no_tunnel() -> None:
     assert "10.1.9.5" not in text
 
 
-def test_networks_are_kept_apart() -> None:
+def test_networks_are_isolated() -> None:
     text = networks_script(internal=True)
     assert chain(text, "apart") == [
         'iifname "sw-frontfrontfr" oifname != "sw-frontfrontfr" oifname "sw-*" drop',
@@ -182,7 +182,7 @@ def test_networks_are_kept_apart() -> None:
     assert 'iifname "sw-*" iifname != "sw-backbackback" ip daddr 10.1.2.0/24 drop' in text
 
 
-def test_the_bridges_addresses_are_those_of_networks_that_are_carried() -> None:
+def test_virtual_addresses_are_limited_to_local_networks() -> None:
     front = AttachedNetwork("frontfrontfront", "front", "10.1.1.0/24", 4100, "10.1.1.2")
     service = BalancedService("s", "web", (), (), (), (("elsewhere", "10.1.9.5"), ("frontfrontfront", "10.1.1.5")))
     configuration = NetworkConfiguration(networks=(front,), services=(service,))
@@ -196,12 +196,12 @@ def test_a_port_of_the_http_ingress_goes_to_haproxy_with_or_without_a_task() -> 
     for serving in (0, 3):
         service = BalancedService("s", "web", (PortConfig(80, 8080),), endpoints(serving))
         text = ingress_script(NetworkConfiguration(services=(service,)), {8080}, ":7947")
-        assert chain(text, "services") == [f"tcp dport 8080 {BEGINS} dnat to :7947"]
+        assert chain(text, "services") == [f"tcp dport 8080 {IS_SYN} dnat to :7947"]
         assert chain(text, "refused") == [*ONLY_REDIRECTED, "tcp dport 8080 reject with tcp reset"]
 
 
-def test_the_mesh_carries_the_port_where_haproxy_listens() -> None:
+def test_haproxy_port_is_served_by_the_mesh() -> None:
     service = BalancedService("s", "web", (PortConfig(80, 7947),), endpoints(1))
     text = ingress_script(NetworkConfiguration(services=(service,)), {7947}, ":7947")
     assert "dnat to :7947" not in text
-    assert chain(text, "services")[0] == f"tcp dport 7947 {BEGINS} jump {{"
+    assert chain(text, "services")[0] == f"tcp dport 7947 {IS_SYN} jump {{"

@@ -1,4 +1,4 @@
-"""A node takes no published port from a program or container that had it first."""
+"""A node does not claim a published port that a program or container already uses."""
 
 import asyncio
 import socket
@@ -12,10 +12,10 @@ from orchestrator.network import sock_diag
 from orchestrator.network.balancing import port_claims
 from orchestrator.network.balancing.connections_rules import SocketState
 from orchestrator.network.balancing.port_claims import PortClaims
-from orchestrator.network.balancing.port_rules import Listener, Port, balanced_in, taken, without_ports
+from orchestrator.network.balancing.port_rules import Listener, Port, balanced_in, ports_in_use, without_ports
 
-NOBODY_LISTS = 253
-"""A protocol's number that is kept free for experiments."""
+UNSUPPORTED_PROTOCOL = 253
+"""An IP protocol number that is reserved for experiments."""
 WEB = BalancedService("s", "web", (PortConfig(80, 8080), PortConfig(53, 53, "udp")), (), http_ports=(HttpPort(8080),))
 MESH = AttachedNetwork("mesh", "ingress", "10.0.0.0/24", 4096, "10.0.0.2")
 CONFIGURATION = NetworkConfiguration(networks=(MESH,), services=(WEB,))
@@ -33,62 +33,64 @@ CONFIGURATION = NetworkConfiguration(networks=(MESH,), services=(WEB,))
     ],
     ids=["a server", "at one address", "on the loopback", "our name server", "a client's socket", "our haproxy"],
 )
-def test_a_port_is_taken_by_servers_that_others_reach(listener: Listener, is_taken: bool) -> None:
-    assert taken(CONFIGURATION, [listener]) == ({(listener.protocol, listener.port)} if is_taken else frozenset())
+def test_port_is_in_use_by_externally_reachable_listeners(listener: Listener, is_taken: bool) -> None:
+    assert ports_in_use(CONFIGURATION, [listener]) == (
+        {(listener.protocol, listener.port)} if is_taken else frozenset()
+    )
 
 
-def test_a_port_that_is_left_out_is_left_out_of_the_http_ingress_too() -> None:
+def test_omitted_port_is_also_omitted_from_the_http_ingress() -> None:
     [service] = without_ports(CONFIGURATION, {("tcp", 8080)}).services
     assert (service.ports, service.http_ports) == ((PortConfig(53, 53, "udp"),), ())
 
 
-def test_what_an_earlier_daemon_balances_is_read_from_its_rules() -> None:
+def test_ports_of_an_earlier_daemon_are_read_from_its_rules() -> None:
     rules = "chain services {\n\ttcp dport 8080 tcp flags & syn == syn jump {\n\t}\n\tudp dport 53 jump {\n}"
     assert balanced_in(rules) == {("tcp", 8080), ("udp", 53)}
 
 
-def test_an_engine_that_hangs_holds_nothing_up(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hung_engine_does_not_block_port_claims(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(port_claims, "listeners", lambda protocol: {Listener(protocol, 8080, "0.0.0.0")})
-    monkeypatch.setattr(port_claims, "ENGINE_DEADLINE_S", 0.01)
-    asked = []
+    monkeypatch.setattr(port_claims, "ENGINE_TIMEOUT_S", 0.01)
+    calls = []
 
     async def hang() -> frozenset[Port]:
-        asked.append(1)
+        calls.append(1)
         await asyncio.Event().wait()
         return frozenset()
 
     async def scenario() -> None:
         claims = PortClaims(hang)
-        claims._held = frozenset()
+        claims._claimed = frozenset()
         for _ in range(2):
             await claims.permitted(CONFIGURATION)
-        assert (claims.refused, asked) == ({("tcp", 8080): "web"}, [1])
+        assert (claims.refused, calls) == ({("tcp", 8080): "web"}, [1])
 
     asyncio.run(scenario())
 
 
-def test_a_kernel_that_does_not_list_udp_servers_is_named_once(
+def test_kernel_without_udp_diag_is_reported_once(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Asked for the servers of a protocol that no kernel lists, it answers as one that was built without the option."""
-    waiting = {"tcp": sock_diag._WAITING["tcp"], "udp": (NOBODY_LISTS, SocketState.CLOSE)}
-    monkeypatch.setattr(sock_diag, "_WAITING", waiting)
+    """For an unsupported protocol the kernel responds as if it were built without the option."""
+    states = {"tcp": sock_diag._LISTENER_STATES["tcp"], "udp": (UNSUPPORTED_PROTOCOL, SocketState.CLOSE)}
+    monkeypatch.setattr(sock_diag, "_LISTENER_STATES", states)
 
     async def scenario() -> None:
         with socket.create_server(("0.0.0.0", 0)) as server:
             port = server.getsockname()[1]
             web = BalancedService("s", "web", (PortConfig(80, port), PortConfig(53, 53, "udp")), ())
             claims = PortClaims()
-            claims._held = frozenset()
+            claims._claimed = frozenset()
             for _ in range(2):
                 (served,) = (await claims.permitted(NetworkConfiguration(networks=(MESH,), services=(web,)))).services
                 assert served.ports == (PortConfig(53, 53, "udp"),)
-                claims._held = frozenset()
-        (of_port, of_kernel) = claims.warnings
-        assert f"port {port}/tcp" in of_port
-        assert of_kernel.startswith(
+                claims._claimed = frozenset()
+        (port_warning, kernel_warning) = claims.warnings
+        assert f"port {port}/tcp" in port_warning
+        assert kernel_warning.startswith(
             "this kernel lacks CONFIG_INET_UDP_DIAG, so services take their published udp ports"
         )
-        assert caplog.messages.count(of_kernel) == 1
+        assert caplog.messages.count(kernel_warning) == 1
 
     asyncio.run(scenario())

@@ -20,10 +20,10 @@ from tests.until import until
 DEADLINE_S = 20.0
 KEYRING = Keyring("cluster", ("first",))
 NEXT = Keyring("cluster", ("first", "second"))
-TURNED = Keyring("cluster", ("second", "first"))
+ROTATED = Keyring("cluster", ("second", "first"))
 NAMES = ("a", "b", "c")
 ADDRESSES = {name: f"127.7.46.{number}" for number, name in enumerate(NAMES, start=11)}
-STRANGER = "127.7.46.99"
+NON_MEMBER = "127.7.46.99"
 
 
 def configuration(name: str, keyring: Keyring = KEYRING) -> GossipConfiguration:
@@ -44,13 +44,13 @@ class Nodes:
         self.nodes[name].follow(configuration(name, keyring))
         self.running[name] = asyncio.create_task(self.nodes[name].run())
 
-    async def end(self, name: str) -> None:
+    async def stop(self, name: str) -> None:
         task = self.running.pop(name)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
 
     async def until(self, name: str, condition: Callable[[], bool]) -> float:
-        """Wait for what shows in the node's verdicts; returns the seconds it took."""
+        """Wait for a condition on the node's set of dead members, and return the elapsed seconds."""
         began = asyncio.get_running_loop().time()
         async with asyncio.timeout(DEADLINE_S):
             while not condition():
@@ -58,12 +58,12 @@ class Nodes:
                 self.dead_ever[name] |= self.nodes[name].dead
         return asyncio.get_running_loop().time() - began
 
-    async def met(self) -> None:
-        """Wait until each has heard each: before that, silence means nothing."""
+    async def wait_handshakes(self) -> None:
+        """Wait until all nodes have responded to one another. Until then no member can be suspected."""
         await until(lambda: all(len(self.nodes[name].heard) == len(self.running) - 1 for name in self.running))
 
     async def refused(self, name: str, reason: str) -> None:
-        """Wait until the node has dropped something for that reason."""
+        """Wait until the node has dropped a datagram for this reason."""
         await until(lambda: self.nodes[name].refused.get(reason))
 
     def send(self, datagram: bytes, source: str, to: str = "a") -> None:
@@ -73,31 +73,31 @@ class Nodes:
 
 
 @contextlib.asynccontextmanager
-async def at_rest() -> AsyncIterator[Nodes]:
-    """None of them runs yet, and in the end none runs any more."""
+async def stopped_nodes() -> AsyncIterator[Nodes]:
+    """Yield nodes that are not running yet, and stop any running ones on exit."""
     with held_port() as port:
         nodes = Nodes(port)
         try:
             yield nodes
         finally:
             for name in list(nodes.running):
-                await nodes.end(name)
+                await nodes.stop(name)
 
 
 @contextlib.asynccontextmanager
 async def running() -> AsyncIterator[Nodes]:
-    async with at_rest() as nodes:
+    async with stopped_nodes() as nodes:
         for name in NAMES:
             nodes.start(name)
-        await nodes.met()
+        await nodes.wait_handshakes()
         yield nodes
 
 
-def test_one_that_ends_is_held_dead_and_taken_back_when_it_returns() -> None:
+def test_stopped_node_is_declared_dead_and_alive_again_after_restart() -> None:
     async def scenario() -> None:
         async with running() as nodes:
             assert all(node.dead == frozenset() for node in nodes.nodes.values())
-            await nodes.end("c")
+            await nodes.stop("c")
             await nodes.until("a", lambda: nodes.nodes["a"].dead == {"c"})
             await nodes.until("b", lambda: nodes.nodes["b"].dead == {"c"})
             nodes.start("c")
@@ -107,46 +107,46 @@ def test_one_that_ends_is_held_dead_and_taken_back_when_it_returns() -> None:
     asyncio.run(scenario())
 
 
-def test_a_rotation_of_the_keys_is_not_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_key_rotation_causes_no_false_positives(monkeypatch: pytest.MonkeyPatch) -> None:
     opened: set[tuple[str, str]] = set()
-    """Whose messages were read, and by whom."""
+    """The (sender, receiver) pairs of decrypted messages."""
     read = Sealer.open
 
-    def note(sealer: Sealer, datagram: bytes, reader: str) -> Message:
+    def record(sealer: Sealer, datagram: bytes, reader: str) -> Message:
         message = read(sealer, datagram, reader)
         opened.add((message.sender, reader))
         return message
 
-    monkeypatch.setattr(Sealer, "open", note)
+    monkeypatch.setattr(Sealer, "open", record)
 
     async def scenario() -> None:
         async with running() as nodes:
-            for keyring in (NEXT, TURNED, Keyring("cluster", ("second", "third"))):
+            for keyring in (NEXT, ROTATED, Keyring("cluster", ("second", "third"))):
                 for name in NAMES:
                     nodes.nodes[name].follow(configuration(name, keyring))
                     opened.clear()
                     await until(lambda: len(opened) == len(NAMES) * (len(NAMES) - 1))
             assert all(node.dead == frozenset() for node in nodes.nodes.values())
             assert all(not node.refused.get("unknown key") for node in nodes.nodes.values())
-            await nodes.end("c")
+            await nodes.stop("c")
             await nodes.until("a", lambda: nodes.nodes["a"].dead == {"c"})
 
     asyncio.run(scenario())
 
 
-def test_what_is_not_from_a_member_is_dropped_and_counted() -> None:
+def test_datagrams_from_non_members_are_dropped_and_counted() -> None:
     async def scenario() -> None:
         async with running() as nodes:
-            accusation = Message("b", 1, 1, Kind.WORD, 0, updates=(Update("c", Standing.DEAD, 2**30, "b"),))
+            declaration = Message("b", 1, 1, Kind.GOSSIP, 0, updates=(Update("c", Standing.DEAD, 2**30, "b"),))
             nonce = os.urandom(NONCE_BYTES)
             for datagram, source, reason in (
-                (b"hello", STRANGER, "stranger"),
+                (b"hello", NON_MEMBER, "stranger"),
                 (b"\xff" * 500, ADDRESSES["b"], "garbage"),
                 (bytes(MAX_DATAGRAM_BYTES + 100), ADDRESSES["b"], "oversize"),
-                (Sealer(Keyring("cluster", ("other",))).seal(accusation, "a", nonce), ADDRESSES["b"], "unknown key"),
-                (Sealer(Keyring("other", ("first",))).seal(accusation, "a", nonce), ADDRESSES["b"], "foreign cluster"),
-                (Sealer(KEYRING).seal(accusation, "c", nonce), ADDRESSES["b"], "forged"),
-                (Sealer(KEYRING).seal(accusation, "a", nonce), ADDRESSES["b"], "unproven"),
+                (Sealer(Keyring("cluster", ("other",))).seal(declaration, "a", nonce), ADDRESSES["b"], "unknown key"),
+                (Sealer(Keyring("other", ("first",))).seal(declaration, "a", nonce), ADDRESSES["b"], "foreign cluster"),
+                (Sealer(KEYRING).seal(declaration, "c", nonce), ADDRESSES["b"], "forged"),
+                (Sealer(KEYRING).seal(declaration, "a", nonce), ADDRESSES["b"], "unproven"),
             ):
                 nodes.send(datagram, source)
                 await nodes.refused("a", reason)
@@ -155,9 +155,9 @@ def test_what_is_not_from_a_member_is_dropped_and_counted() -> None:
     asyncio.run(scenario())
 
 
-def test_without_keys_it_does_not_listen() -> None:
+def test_node_without_keys_does_not_listen() -> None:
     async def scenario() -> None:
-        async with at_rest() as nodes:
+        async with stopped_nodes() as nodes:
             nodes.start("a", Keyring())
             await until(lambda: not nodes.nodes["a"]._configured.is_set())
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
@@ -166,26 +166,26 @@ def test_without_keys_it_does_not_listen() -> None:
     asyncio.run(scenario())
 
 
-def test_a_taken_port_is_tried_again(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_port_in_use_is_retried(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(gossip, "RETRY_INTERVAL_S", 0.05)
 
     async def scenario() -> None:
-        async with at_rest() as nodes:
+        async with stopped_nodes() as nodes:
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as holder:
                 holder.bind((ADDRESSES["a"], nodes.port))
                 for name in NAMES:
                     nodes.start(name)
                 await until(lambda: f"gossip cannot use {ADDRESSES['a']}" in caplog.text)
-            await nodes.met()
-            await nodes.end("b")
+            await nodes.wait_handshakes()
+            await nodes.stop("b")
             await nodes.until("a", lambda: nodes.nodes["a"].dead == {"b"})
 
     asyncio.run(scenario())
 
 
-def test_one_that_failed_begins_again_with_what_it_was_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_run_restarts_with_the_last_configuration(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
-        async with at_rest() as nodes:
+        async with stopped_nodes() as nodes:
             nodes.start("a")
             with monkeypatch.context() as broken:
                 broken.setattr(asyncio.get_running_loop(), "create_datagram_endpoint", None)
@@ -193,6 +193,6 @@ def test_one_that_failed_begins_again_with_what_it_was_told(monkeypatch: pytest.
                 with pytest.raises(TypeError):
                     await nodes.nodes["b"].run()
             nodes.running["b"] = asyncio.create_task(nodes.nodes["b"].run())
-            await nodes.met()
+            await nodes.wait_handshakes()
 
     asyncio.run(scenario())

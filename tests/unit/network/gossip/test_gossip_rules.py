@@ -1,9 +1,9 @@
-"""One gossiping node, and a few together, by the letter of SWIM. Many, with loss and faults: tests/simulation."""
+"""SWIM on one node and on a few. tests/simulation covers many nodes, with packet loss and faults."""
 
 import random
 import statistics
 
-from orchestrator.network.gossip.gossip_rules import WORST_HEALTH, Gossip, Outcome
+from orchestrator.network.gossip.gossip_rules import MAX_HEALTH_SCORE, Gossip, Outcome
 from orchestrator.network.gossip.message_rules import Kind, Message, Standing, Update
 from tests.fakes.simulated_gossip import SimulatedGossip
 
@@ -20,44 +20,44 @@ def kinds(outcome: Outcome) -> list[tuple[str, Kind]]:
     return [(to, message.kind) for to, message in outcome.sends]
 
 
-def answer(message: Message, sender: str, number: int = 1, *updates: Update) -> Message:
+def ack_for(message: Message, sender: str, number: int = 1, *updates: Update) -> Message:
     return Message(sender, 99, number, Kind.ACK, 0, message.sequence, updates=updates)
 
 
-def pinged(node: Gossip) -> tuple[str, Message]:
-    """Let the node come to its next ping."""
+def next_ping(node: Gossip) -> tuple[str, Message]:
+    """Advance the node to its next ping."""
     for _ in range(100):
         for to, message in node.tick(node.wake_at).sends:
             if message.kind is Kind.PING:
                 return to, message
-    raise AssertionError("it pings nobody")
+    raise AssertionError("the node sent no ping")
 
 
-def met(node: Gossip, *others: str) -> None:
-    """Have the node know the others' sessions."""
+def handshake(node: Gossip, *others: str) -> None:
+    """Prove the other members' sessions to the node."""
     waiting = set(others)
     while waiting:
-        to, ping = pinged(node)
-        node.receive(node.wake_at, answer(ping, to, 1 if to in waiting else 1000))
+        to, ping = next_ping(node)
+        node.receive(node.wake_at, ack_for(ping, to, 1 if to in waiting else 1000))
         waiting.discard(to)
 
 
-def test_alone_it_does_nothing() -> None:
+def test_single_node_has_no_timers() -> None:
     assert a_node().wake_at == float("inf")
 
 
-def test_a_ping_is_answered_with_its_number() -> None:
+def test_ping_is_acknowledged_with_its_sequence_number() -> None:
     node = a_node("a")
-    met(node, "a")
+    handshake(node, "a")
     outcome = node.receive(node.wake_at, Message("a", 99, 2, Kind.PING, 0, 1234))
     assert [(to, message.kind, message.sequence) for to, message in outcome.sends] == [("a", Kind.ACK, 1234)]
 
 
-def test_without_an_answer_others_are_asked_and_then_it_is_suspected() -> None:
+def test_unresponsive_member_is_probed_indirectly_and_then_suspected() -> None:
     node = a_node("a", "b", "c")
-    met(node, "a", "b", "c")
-    silent, ping = pinged(node)
-    asked: list[tuple[str, str]] = []
+    handshake(node, "a", "b", "c")
+    unresponsive, ping = next_ping(node)
+    requests: list[tuple[str, str]] = []
     suspected: list[str] = []
     number = 5000
     while not suspected:
@@ -66,62 +66,62 @@ def test_without_an_answer_others_are_asked_and_then_it_is_suspected() -> None:
         for to, message in outcome.sends:
             number += 1
             if message.kind is Kind.PING_REQUEST and message.sequence == ping.sequence:
-                asked.append((to, message.target))
-            elif message.kind is Kind.PING and to != silent:
-                node.receive(node.wake_at, answer(message, to, number))
-    assert suspected == [silent]
-    assert sorted(asked) == [(helper, silent) for helper in sorted({"a", "b", "c"} - {silent})]
+                requests.append((to, message.target))
+            elif message.kind is Kind.PING and to != unresponsive:
+                node.receive(node.wake_at, ack_for(message, to, number))
+    assert suspected == [unresponsive]
+    assert sorted(requests) == [(relay, unresponsive) for relay in sorted({"a", "b", "c"} - {unresponsive})]
 
 
-def test_a_helper_passes_the_answer_on_or_says_that_there_is_none() -> None:
+def test_relay_forwards_the_ack_or_sends_a_nack() -> None:
     node = a_node("a", "b")
-    met(node, "a", "b")
+    handshake(node, "a", "b")
     now = node.wake_at
     outcome = node.receive(now, Message("a", 99, 2000, Kind.PING_REQUEST, 0, 77, "b"))
     ((to, ping),) = outcome.sends
     assert (to, ping.kind) == ("b", Kind.PING)
-    passed_on = node.receive(now, answer(ping, "b", 2000)).sends
-    assert [(to, message.kind, message.sequence) for to, message in passed_on] == [("a", Kind.ACK, 77)]
+    relayed = node.receive(now, ack_for(ping, "b", 2000)).sends
+    assert [(to, message.kind, message.sequence) for to, message in relayed] == [("a", Kind.ACK, 77)]
 
     node.receive(now, Message("a", 99, 2001, Kind.PING_REQUEST, 0, 78, "b"))
-    said: list[tuple[str, int]] = []
-    while not said:
+    nacks: list[tuple[str, int]] = []
+    while not nacks:
         sends = node.tick(node.wake_at).sends
-        said = [(to, message.sequence) for to, message in sends if message.kind is Kind.NACK]
-    assert said == [("a", 78)]
+        nacks = [(to, message.sequence) for to, message in sends if message.kind is Kind.NACK]
+    assert nacks == [("a", 78)]
 
 
-def test_who_hears_that_it_is_suspected_refutes_with_a_higher_incarnation() -> None:
+def test_suspected_node_refutes_with_a_higher_incarnation() -> None:
     node = a_node("a")
-    met(node, "a")
-    accusation = Update("me", Standing.SUSPECT, 0, "a")
-    outcome = node.receive(node.wake_at, Message("a", 99, 2, Kind.PING, 0, 5, updates=(accusation,)))
+    handshake(node, "a")
+    suspicion = Update("me", Standing.SUSPECT, 0, "a")
+    outcome = node.receive(node.wake_at, Message("a", 99, 2, Kind.PING, 0, 5, updates=(suspicion,)))
     ((_, ack),) = outcome.sends
     assert ack.incarnation == 1
     assert Update("me", Standing.ALIVE, 1) in ack.updates
 
 
-def test_a_higher_incarnation_clears_and_an_old_accusation_does_nothing() -> None:
+def test_higher_incarnation_overrides_and_stale_update_is_ignored() -> None:
     node = a_node("a", "b")
-    met(node, "a", "b")
-    node.receive(node.wake_at, Message("b", 99, 2000, Kind.WORD, 0, updates=(Update("a", Standing.DEAD, 0, "b"),)))
+    handshake(node, "a", "b")
+    node.receive(node.wake_at, Message("b", 99, 2000, Kind.GOSSIP, 0, updates=(Update("a", Standing.DEAD, 0, "b"),)))
     assert node.dead == {"a"}
-    refuted = Message("b", 99, 2001, Kind.WORD, 0, updates=(Update("a", Standing.ALIVE, 1),))
+    refuted = Message("b", 99, 2001, Kind.GOSSIP, 0, updates=(Update("a", Standing.ALIVE, 1),))
     assert [(c.member, c.standing) for c in node.receive(node.wake_at, refuted).changes] == [("a", Standing.ALIVE)]
-    node.receive(node.wake_at, Message("b", 99, 2002, Kind.WORD, 0, updates=(Update("a", Standing.DEAD, 0, "b"),)))
+    node.receive(node.wake_at, Message("b", 99, 2002, Kind.GOSSIP, 0, updates=(Update("a", Standing.DEAD, 0, "b"),)))
     assert node.dead == frozenset()
 
 
-def test_who_is_held_dead_hears_so_in_every_message_to_it() -> None:
+def test_every_message_to_a_dead_member_includes_its_state() -> None:
     node = a_node("a", "b")
-    met(node, "a", "b")
-    node.receive(node.wake_at, Message("b", 99, 2000, Kind.WORD, 0, updates=(Update("a", Standing.DEAD, 3, "b"),)))
+    handshake(node, "a", "b")
+    node.receive(node.wake_at, Message("b", 99, 2000, Kind.GOSSIP, 0, updates=(Update("a", Standing.DEAD, 3, "b"),)))
     for number in range(2001, 2020):
         ((_, ack),) = node.receive(node.wake_at, Message("a", 99, number, Kind.PING, 3, 5)).sends
         assert ack.updates[0] == Update("a", Standing.DEAD, 3, "me")
 
 
-def test_silence_of_one_that_never_answered_means_nothing() -> None:
+def test_member_that_never_responded_is_not_suspected() -> None:
     world = SimulatedGossip(4, seed=1)
     for name in world.names[1:]:
         world.start(name)
@@ -130,61 +130,61 @@ def test_silence_of_one_that_never_answered_means_nothing() -> None:
     assert world.verdicts == []
 
 
-def test_a_recorded_message_is_dropped() -> None:
+def test_replayed_message_is_dropped() -> None:
     node = a_node("a", "b")
-    met(node, "a", "b")
-    word = Message("b", 99, 3000, Kind.WORD, 0, updates=(Update("a", Standing.SUSPECT, 0, "b"),))
-    assert node.receive(node.wake_at, word).changes
-    cleared = Message("b", 99, 3001, Kind.WORD, 0, updates=(Update("a", Standing.ALIVE, 1),))
+    handshake(node, "a", "b")
+    gossip = Message("b", 99, 3000, Kind.GOSSIP, 0, updates=(Update("a", Standing.SUSPECT, 0, "b"),))
+    assert node.receive(node.wake_at, gossip).changes
+    cleared = Message("b", 99, 3001, Kind.GOSSIP, 0, updates=(Update("a", Standing.ALIVE, 1),))
     node.receive(node.wake_at, cleared)
-    again = node.receive(node.wake_at, word)
+    again = node.receive(node.wake_at, gossip)
     assert (again.dropped, again.changes, again.sends) == ("replayed", (), ())
 
 
-def test_a_session_counts_only_when_it_has_answered_a_ping() -> None:
+def test_session_is_trusted_only_after_it_acknowledges_a_ping() -> None:
     node = a_node("a", "b")
-    met(node, "a", "b")
-    recorded = Message("b", 55, 9, Kind.WORD, 0, updates=(Update("a", Standing.DEAD, 0, "b"),))
+    handshake(node, "a", "b")
+    recorded = Message("b", 55, 9, Kind.GOSSIP, 0, updates=(Update("a", Standing.DEAD, 0, "b"),))
     outcome = node.receive(node.wake_at, recorded)
     assert outcome.dropped == "unproven"
     assert outcome.changes == ()
-    ((to, greeting),) = outcome.sends
-    assert (to, greeting.kind) == ("b", Kind.PING)
-    proof = Message("b", 55, 10, Kind.ACK, 0, greeting.sequence)
+    ((to, handshake_ping),) = outcome.sends
+    assert (to, handshake_ping.kind) == ("b", Kind.PING)
+    proof = Message("b", 55, 10, Kind.ACK, 0, handshake_ping.sequence)
     assert node.receive(node.wake_at, proof).dropped == ""
-    later = Message("b", 55, 11, Kind.WORD, 0, updates=(Update("a", Standing.DEAD, 0, "b"),))
+    later = Message("b", 55, 11, Kind.GOSSIP, 0, updates=(Update("a", Standing.DEAD, 0, "b"),))
     assert node.receive(node.wake_at, later).changes
 
 
-def test_recordings_do_not_make_a_node_ping_ever_more() -> None:
+def test_replayed_messages_do_not_amplify_pings() -> None:
     node = a_node("a")
     now = node.wake_at
-    sent = [node.receive(now, Message("a", 55, number, Kind.WORD, 0)).sends for number in range(100)]
+    sent = [node.receive(now, Message("a", 55, number, Kind.GOSSIP, 0)).sends for number in range(100)]
     assert sum(map(len, sent)) == 1
 
 
-def test_strangers_are_dropped() -> None:
+def test_non_members_are_dropped() -> None:
     assert a_node("a").receive(0.0, Message("x", 1, 1, Kind.PING, 0, 5)) == Outcome(dropped="not a member")
 
 
-def test_one_that_is_no_member_any_more_is_not_dead_either() -> None:
+def test_removed_member_is_not_reported_as_dead() -> None:
     node = a_node("a", "b")
-    met(node, "a", "b")
-    node.receive(node.wake_at, Message("b", 99, 2000, Kind.WORD, 0, updates=(Update("a", Standing.DEAD, 0, "b"),)))
+    handshake(node, "a", "b")
+    node.receive(node.wake_at, Message("b", 99, 2000, Kind.GOSSIP, 0, updates=(Update("a", Standing.DEAD, 0, "b"),)))
     node.follow(node.wake_at, ["b"])
     assert node.dead == frozenset()
 
 
-def test_a_node_that_comes_late_holds_itself_for_slow_and_gives_others_the_time_it_lost() -> None:
+def test_stalled_node_lowers_its_health_and_extends_its_deadlines() -> None:
     node = a_node("a")
-    met(node, "a")
+    handshake(node, "a")
     while node.health:
-        met(node, "a")
-    _, ping = pinged(node)
+        handshake(node, "a")
+    _, ping = next_ping(node)
     woken = node.wake_at + 30.0
     outcome = node.tick(woken)
     assert (node.health, outcome.changes) == (1, ())
-    assert node.receive(woken, answer(ping, "a", 4000)).changes == ()
+    assert node.receive(woken, ack_for(ping, "a", 4000)).changes == ()
     assert node.dead == frozenset()
 
 
@@ -192,10 +192,10 @@ def test_health_is_bounded() -> None:
     node = a_node("a")
     for _ in range(50):
         node.tick(node.wake_at + 10.0)
-    assert node.health == WORST_HEALTH
+    assert node.health == MAX_HEALTH_SCORE
 
 
-def test_a_death_is_known_everywhere_in_about_a_second() -> None:
+def test_failure_is_detected_everywhere_in_about_a_second() -> None:
     for size in (2, 3, 4):
         seconds = []
         for seed in range(15):
@@ -207,7 +207,7 @@ def test_a_death_is_known_everywhere_in_about_a_second() -> None:
         assert max(seconds) < 2.0, (size, seconds)
 
 
-def test_a_restarted_node_is_taken_back_though_it_remembers_nothing() -> None:
+def test_restarted_node_rejoins_without_any_state() -> None:
     world = SimulatedGossip(4, seed=2)
     world.run(3.0)
     world.kill("n0")
@@ -217,7 +217,7 @@ def test_a_restarted_node_is_taken_back_though_it_remembers_nothing() -> None:
     assert world.nodes["n0"].dead == frozenset()
 
 
-def test_idle_nodes_say_little() -> None:
+def test_steady_state_message_rate_is_low() -> None:
     world = SimulatedGossip(8, seed=3)
     world.run(3.0)
     before = world.sent
@@ -226,13 +226,13 @@ def test_idle_nodes_say_little() -> None:
 
 
 def sent_by_each(world: SimulatedGossip) -> float:
-    """Messages a second."""
+    """Messages per node and second."""
     before = world.sent
     world.run(10.0)
     return (world.sent - before) / 10.0 / len(world.nodes)
 
 
-def test_without_any_task_nodes_say_hardly_anything() -> None:
+def test_cluster_without_tasks_probes_slowly() -> None:
     world = SimulatedGossip(4, seed=3)
     world.run(3.0)
     world.use()
@@ -240,7 +240,7 @@ def test_without_any_task_nodes_say_hardly_anything() -> None:
     assert sent_by_each(world) < 2.5
 
 
-def test_one_task_in_the_cluster_makes_all_nodes_quick() -> None:
+def test_one_task_makes_all_nodes_probe_quickly() -> None:
     seconds = []
     for seed in range(15):
         world = SimulatedGossip(4, seed)
@@ -254,7 +254,7 @@ def test_one_task_in_the_cluster_makes_all_nodes_quick() -> None:
     assert max(seconds) < 2.0, seconds
 
 
-def test_a_death_in_a_cluster_without_any_task_is_known_a_second_later() -> None:
+def test_detection_takes_a_second_longer_without_tasks() -> None:
     seconds = []
     for seed in range(15):
         world = SimulatedGossip(4, seed)
@@ -268,24 +268,26 @@ def test_a_death_in_a_cluster_without_any_task_is_known_a_second_later() -> None
     assert max(seconds) < 4.0, seconds
 
 
-def test_a_member_that_does_not_say_whether_it_has_tasks_may_have_some() -> None:
+def test_member_without_the_in_use_field_is_assumed_to_have_tasks() -> None:
     node = a_node("a")
-    met(node, "a")
+    handshake(node, "a")
     node.follow(node.wake_at, ["me", "a"], in_use=False)
     number = 100
     for in_use in (True, False):
         pings: list[float] = []
         for _ in range(10):
-            _, ping = pinged(node)
+            _, ping = next_ping(node)
             pings.append(now := node.wake_at)
             number += 1
             node.receive(now, Message("a", 99, number, Kind.ACK, 0, ping.sequence, in_use=in_use))
         assert (pings[-1] - pings[1] < 4.0) == in_use
 
 
-def test_the_last_one_left_falls_silent() -> None:
+def test_last_remaining_member_has_no_timers() -> None:
     node = a_node("a")
-    met(node, "a")
-    node.receive(node.wake_at, Message("a", 99, 2000, Kind.WORD, 0, updates=(Update("me", Standing.SUSPECT, 0, "a"),)))
+    handshake(node, "a")
+    node.receive(
+        node.wake_at, Message("a", 99, 2000, Kind.GOSSIP, 0, updates=(Update("me", Standing.SUSPECT, 0, "a"),))
+    )
     node.follow(node.wake_at, ["me"])
     assert node.wake_at == float("inf")

@@ -1,42 +1,42 @@
-"""Which messages of a session are taken."""
+"""The anti-replay window of a session."""
 
 import random
 
 from orchestrator.network.gossip.message_rules import WINDOW, Freshness, ReplayGuard
 
 
-def test_each_number_counts_once_in_whatever_order() -> None:
+def test_each_number_is_accepted_once_in_any_order() -> None:
     guard = ReplayGuard()
-    guard.note(1, 0)
+    guard.record(1, 0)
     numbers = list(range(1, WINDOW))
     random.Random(1).shuffle(numbers)
     for number in numbers:
-        assert guard.look(1, number) is Freshness.FRESH
-        guard.note(1, number)
-    assert all(guard.look(1, number) is Freshness.REPLAYED for number in range(WINDOW))
+        assert guard.check(1, number) is Freshness.FRESH
+        guard.record(1, number)
+    assert all(guard.check(1, number) is Freshness.REPLAYED for number in range(WINDOW))
 
 
-def test_what_is_older_than_the_window_is_not_taken() -> None:
+def test_number_older_than_the_window_is_rejected() -> None:
     guard = ReplayGuard()
-    guard.note(1, 5)
-    guard.note(1, 5 + WINDOW)
-    assert guard.look(1, 5) is Freshness.REPLAYED
-    assert guard.look(1, 6) is Freshness.FRESH
+    guard.record(1, 5)
+    guard.record(1, 5 + WINDOW)
+    assert guard.check(1, 5) is Freshness.REPLAYED
+    assert guard.check(1, 6) is Freshness.FRESH
 
 
-def test_a_great_leap_forgets_all_before() -> None:
+def test_large_jump_clears_the_window() -> None:
     guard = ReplayGuard()
-    guard.note(1, 1)
-    guard.note(1, 10**12)
-    assert guard.look(1, 10**12) is Freshness.REPLAYED
-    assert guard.look(1, 10**12 - 1) is Freshness.FRESH
+    guard.record(1, 1)
+    guard.record(1, 10**12)
+    assert guard.check(1, 10**12) is Freshness.REPLAYED
+    assert guard.check(1, 10**12 - 1) is Freshness.FRESH
     assert guard.seen.bit_length() <= WINDOW
 
 
-def test_another_session_is_unproven_until_noted() -> None:
+def test_new_session_is_unproven_until_recorded() -> None:
     guard = ReplayGuard()
-    guard.note(1, 1)
-    assert guard.look(2, 2) is Freshness.UNPROVEN
-    guard.note(2, 2)
-    assert guard.look(2, 2) is Freshness.REPLAYED
-    assert guard.look(1, 3) is Freshness.UNPROVEN
+    guard.record(1, 1)
+    assert guard.check(2, 2) is Freshness.UNPROVEN
+    guard.record(2, 2)
+    assert guard.check(2, 2) is Freshness.REPLAYED
+    assert guard.check(1, 3) is Freshness.UNPROVEN

@@ -1,54 +1,54 @@
-"""A haproxy that obeys the commands of its control socket, and has no traffic."""
+"""A fake haproxy that executes control socket commands, and has no traffic."""
 
 import re
 
 import pytest
 
 from orchestrator.model.network import BalancedService, NetworkConfiguration
-from orchestrator.network.http.servers_rules import Observed, busy_tasks, commands, is_reached, wanted
+from orchestrator.network.http.servers_rules import Observed, busy_tasks, commands, desired_state, is_converged
 
 
 class Haproxy:
-    """Obeys the commands, and deletes no server that has a request."""
+    """Executes commands, and refuses to delete a server with an in-flight request."""
 
     def __init__(self) -> None:
         self.backends: dict[int, str] = {}
         self.servers: dict[tuple[str, str], bool] = {}
-        self.repeating: set[int] = set()
+        self.retrying: set[int] = set()
         self.reusing: set[int] = set()
         self.in_flight: set[str] = set()
-        """Names of servers."""
-        self.cut_off: list[str] = []
+        """Names of the servers with an in-flight request."""
+        self.aborted: list[str] = []
         self.disabled_for = 0
-        """Seconds, of all disabled servers."""
+        """Seconds since the change, for all disabled servers."""
 
     @property
     def observed(self) -> Observed:
         servers = {server: None if is_on else self.disabled_for for server, is_on in self.servers.items()}
-        return Observed(dict(self.backends), servers, frozenset(self.repeating), frozenset(self.reusing))
+        return Observed(dict(self.backends), servers, frozenset(self.retrying), frozenset(self.reusing))
 
-    def follow(self, *services: BalancedService) -> frozenset[str]:
-        """Bring it to this configuration; returns the busy tasks."""
+    def reconcile(self, *services: BalancedService) -> frozenset[str]:
+        """Reconcile with these services, and return the busy tasks."""
         configuration = NetworkConfiguration(services=services)
-        goal = wanted(configuration, self.observed)
-        for command in commands(goal, self.observed):
-            self.obey(command)
-        assert is_reached(goal, self.observed)
-        return busy_tasks(goal, self.observed)
+        desired = desired_state(configuration, self.observed)
+        for command in commands(desired, self.observed):
+            self.execute(command)
+        assert is_converged(desired, self.observed)
+        return busy_tasks(desired, self.observed)
 
     def serving(self) -> list[str]:
         return sorted(name for (_, name), is_enabled in self.servers.items() if is_enabled)
 
-    def obey(self, command: str) -> None:
-        """Carry out one command."""
+    def execute(self, command: str) -> None:
+        """Execute one command."""
         if found := re.fullmatch(r"(add|set) map virt@ports (\d+) (\S+)", command):
             assert (int(found[2]) in self.backends) == (found[1] == "set")
             self.backends[int(found[2])] = found[3]
         elif found := re.fullmatch(r"del map virt@ports (\d+)", command):
             del self.backends[int(found[1])]
         elif found := re.fullmatch(r"(add|del) acl virt@repeating (\d+)", command):
-            assert (int(found[2]) in self.repeating) == (found[1] == "del")
-            self.repeating ^= {int(found[2])}
+            assert (int(found[2]) in self.retrying) == (found[1] == "del")
+            self.retrying ^= {int(found[2])}
         elif found := re.fullmatch(r"(add|del) map virt@reusing (\d+)(?: safe)?", command):
             assert (int(found[2]) in self.reusing) == (found[1] == "del")
             self.reusing ^= {int(found[2])}
@@ -65,16 +65,16 @@ class Haproxy:
             self.servers[server] = verb == "enable"
         elif verb == "shutdown sessions":
             self.in_flight.discard(server[1])
-            self.cut_off.append(server[1])
+            self.aborted.append(server[1])
         elif server[1] not in self.in_flight:
             assert verb == "del"
             assert not self.servers.pop(server)
 
     def describe(self) -> str:
-        """The answer to `servers_rules.OBSERVE`."""
+        """The response to `servers_rules.OBSERVE`."""
         ports = "".join(f"0x1 {port} {backend}\n" for port, backend in self.backends.items())
         ports += "".join(f"0x1 {port} safe\n" for port in self.reusing)
-        ports += "".join(f"0x1 {port}\n" for port in self.repeating)
+        ports += "".join(f"0x1 {port}\n" for port in self.retrying)
         columns = "be_name srv_name srv_admin_state srv_time_since_last_change"
         servers = "".join(
             f"1 {backend} {name} {0 if is_on else 1} {self.disabled_for}\n"

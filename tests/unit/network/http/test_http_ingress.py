@@ -1,4 +1,4 @@
-"""How `swarmd` keeps haproxy going, with an imitation of it behind a real socket."""
+"""How `swarmd` supervises haproxy, with a fake haproxy behind a real socket."""
 
 import asyncio
 import functools
@@ -12,7 +12,7 @@ from orchestrator.model.network import BalancedService, Endpoint, NetworkConfigu
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig
 from orchestrator.network.http.http_ingress import HaproxyProcess, HttpIngress
-from tests.unit.network.http.haproxy_imitation import Haproxy
+from tests.unit.network.http.fake_haproxy import Haproxy
 
 ENDPOINTS = tuple(Endpoint(f"t{number}", f"web.{number}", "n1", f"10.0.0.{number}") for number in (1, 2))
 WEB = BalancedService("s", "web", (PortConfig(80, 8080),), ENDPOINTS, http_ports=(HttpPort(8080),))
@@ -29,8 +29,8 @@ def in_loop(test: Callable[[Path], Coroutine[Any, Any, None]]) -> Callable[[Path
     return run
 
 
-class ImitatedProcess(HaproxyProcess):
-    """Starts the imitation in place of haproxy."""
+class FakeProcess(HaproxyProcess):
+    """Starts the fake in place of haproxy."""
 
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
@@ -48,26 +48,26 @@ class ImitatedProcess(HaproxyProcess):
             raise FileNotFoundError("haproxy")
         self.starts += 1
         self.haproxy = Haproxy()
-        self._server = await asyncio.start_unix_server(self._answer, self.control_socket)
+        self._server = await asyncio.start_unix_server(self._handle, self.control_socket)
 
-    async def end(self) -> None:
+    async def kill(self) -> None:
         if self._server is not None:
             self._server.close()
             self._server = None
             self.control_socket.unlink(missing_ok=True)
 
-    async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         for command in (await reader.readline()).decode().strip().split("; "):
             if command == "show servers state":
                 writer.write(self.haproxy.describe().encode())
             elif not command.startswith("show"):
-                self.haproxy.obey(command)
+                self.haproxy.execute(command)
         writer.close()
 
 
 @in_loop
-async def test_haproxy_starts_when_the_first_service_asks_for_it(tmp_path: Path) -> None:
-    process = ImitatedProcess(tmp_path)
+async def test_haproxy_starts_when_the_first_service_enables_it(tmp_path: Path) -> None:
+    process = FakeProcess(tmp_path)
     ingress = HttpIngress(process)
     assert await ingress.apply(PLAIN) == frozenset()
     assert process.starts == 0
@@ -79,8 +79,8 @@ async def test_haproxy_starts_when_the_first_service_asks_for_it(tmp_path: Path)
 
 
 @in_loop
-async def test_a_withdrawn_task_is_busy_until_its_requests_are_answered(tmp_path: Path) -> None:
-    process = ImitatedProcess(tmp_path)
+async def test_withdrawn_task_is_busy_while_it_has_in_flight_requests(tmp_path: Path) -> None:
+    process = FakeProcess(tmp_path)
     ingress = HttpIngress(process)
     await ingress.apply(HTTP)
     process.haproxy.in_flight = {"t1-80"}
@@ -93,10 +93,10 @@ async def test_a_withdrawn_task_is_busy_until_its_requests_are_answered(tmp_path
 
 @in_loop
 async def test_a_haproxy_that_crashed_is_started_again_with_its_servers(tmp_path: Path) -> None:
-    process = ImitatedProcess(tmp_path)
+    process = FakeProcess(tmp_path)
     ingress = HttpIngress(process)
     await ingress.apply(HTTP)
-    await process.end()
+    await process.kill()
     async with asyncio.timeout(5):
         while process.haproxy.serving() != ["t1-80", "t2-80"] or process.starts < 2:
             await asyncio.sleep(0.01)
@@ -104,8 +104,8 @@ async def test_a_haproxy_that_crashed_is_started_again_with_its_servers(tmp_path
 
 
 @in_loop
-async def test_a_restarted_swarmd_finds_haproxy_as_it_was(tmp_path: Path) -> None:
-    process = ImitatedProcess(tmp_path)
+async def test_restarted_swarmd_adopts_the_running_haproxy(tmp_path: Path) -> None:
+    process = FakeProcess(tmp_path)
     before = HttpIngress(process)
     await before.apply(HTTP)
     await before.close()
@@ -116,10 +116,10 @@ async def test_a_restarted_swarmd_finds_haproxy_as_it_was(tmp_path: Path) -> Non
 
 
 @in_loop
-async def test_without_haproxy_the_mesh_carries_the_port(tmp_path: Path) -> None:
+async def test_without_haproxy_the_mesh_serves_the_port(tmp_path: Path) -> None:
     failures: list[Any] = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: failures.append(context[FAILING]))
-    process = ImitatedProcess(tmp_path)
+    process = FakeProcess(tmp_path)
     process.is_missing = True
     ingress = HttpIngress(process)
     assert await ingress.apply(HTTP) == frozenset()

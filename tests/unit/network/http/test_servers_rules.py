@@ -1,4 +1,4 @@
-"""The commands for haproxy, on a small imitation of it; that the real one obeys is shown in tests/cluster."""
+"""The commands for haproxy, run against a fake. tests/cluster checks them against the real haproxy."""
 
 import pytest
 
@@ -10,11 +10,11 @@ from orchestrator.network.http.servers_rules import (
     Observed,
     chunks,
     commands,
+    desired_state,
     parse,
-    wanted,
 )
 from orchestrator.network.http.settings_rules import TASK_SETTINGS, backends_for, settings
-from tests.unit.network.http.haproxy_imitation import Haproxy
+from tests.unit.network.http.fake_haproxy import Haproxy
 
 WEB = BalancedService("s", "web", (PortConfig(80, 8080),), (), http_ports=(HttpPort(8080),))
 
@@ -24,78 +24,78 @@ def endpoint(number: int) -> Endpoint:
 
 
 def test_a_task_that_becomes_ready_is_added_and_enabled_before_its_port() -> None:
-    goal = wanted(NetworkConfiguration(services=(replace(WEB, endpoints=(endpoint(1),)),)), Observed({}, {}))
-    backend = goal.backends[8080]
-    assert commands(goal, Observed({}, {})) == (
+    desired = desired_state(NetworkConfiguration(services=(replace(WEB, endpoints=(endpoint(1),)),)), Observed({}, {}))
+    backend = desired.backends[8080]
+    assert commands(desired, Observed({}, {})) == (
         f"add server {backend}/t1-80 10.0.0.1:80 {TASK_SETTINGS}",
         f"enable server {backend}/t1-80",
         f"add map virt@ports 8080 {backend}",
     )
 
 
-def test_a_withdrawn_task_is_busy_until_its_requests_are_answered() -> None:
+def test_withdrawn_task_is_busy_while_it_has_in_flight_requests() -> None:
     haproxy = Haproxy()
-    haproxy.follow(replace(WEB, endpoints=(endpoint(1), endpoint(2))))
+    haproxy.reconcile(replace(WEB, endpoints=(endpoint(1), endpoint(2))))
     haproxy.in_flight = {"t1-80"}
     update = replace(WEB, endpoints=(endpoint(2),), draining=(endpoint(1),))
-    assert haproxy.follow(update) == {"t1"}
+    assert haproxy.reconcile(update) == {"t1"}
     assert haproxy.serving() == ["t2-80"]
     haproxy.in_flight.clear()
-    assert haproxy.follow(update) == frozenset()
-    assert haproxy.cut_off == []
+    assert haproxy.reconcile(update) == frozenset()
+    assert haproxy.aborted == []
 
 
 def test_a_service_without_a_task_keeps_its_backend_where_requests_wait() -> None:
     haproxy = Haproxy()
-    haproxy.follow(replace(WEB, endpoints=(endpoint(1),)))
+    haproxy.reconcile(replace(WEB, endpoints=(endpoint(1),)))
     before = dict(haproxy.backends)
-    haproxy.follow(replace(WEB, lingering=(endpoint(1),)))
+    haproxy.reconcile(replace(WEB, lingering=(endpoint(1),)))
     assert (haproxy.backends, haproxy.servers) == (before, {})
 
 
-def test_requests_to_a_task_that_has_ended_are_ended() -> None:
+def test_requests_to_an_exited_task_are_aborted() -> None:
     haproxy = Haproxy()
-    haproxy.follow(replace(WEB, endpoints=(endpoint(1),)))
+    haproxy.reconcile(replace(WEB, endpoints=(endpoint(1),)))
     haproxy.in_flight = {"t1-80"}
-    assert haproxy.follow(WEB) == {"t1"}
-    assert haproxy.cut_off == []
+    assert haproxy.reconcile(WEB) == {"t1"}
+    assert haproxy.aborted == []
     haproxy.disabled_for = 3
-    assert haproxy.follow(WEB) == frozenset()
-    assert haproxy.cut_off == ["t1-80"]
+    assert haproxy.reconcile(WEB) == frozenset()
+    assert haproxy.aborted == ["t1-80"]
 
 
 def test_a_port_that_returns_to_the_mesh_still_serves_open_connections() -> None:
     haproxy = Haproxy()
-    haproxy.follow(replace(WEB, endpoints=(endpoint(1),)))
-    haproxy.follow(replace(WEB, endpoints=(endpoint(2),), http_ports=()))
+    haproxy.reconcile(replace(WEB, endpoints=(endpoint(1),)))
+    haproxy.reconcile(replace(WEB, endpoints=(endpoint(2),), http_ports=()))
     assert haproxy.serving() == ["t2-80"]
-    haproxy.follow()
+    haproxy.reconcile()
     assert (haproxy.backends, haproxy.servers) == ({}, {})
 
 
-def test_another_hold_moves_the_port_and_cuts_nothing_off() -> None:
+def test_changed_hold_time_moves_the_port_without_aborting_requests() -> None:
     haproxy = Haproxy()
     web = replace(WEB, endpoints=(endpoint(1),))
-    haproxy.follow(web)
+    haproxy.reconcile(web)
     haproxy.in_flight = {"t1-80"}
-    haproxy.follow(replace(web, http_ports=(HttpPort(8080, 4.0),)))
+    haproxy.reconcile(replace(web, http_ports=(HttpPort(8080, 4.0),)))
     assert haproxy.backends[8080] in backends_for(4.0)
-    assert haproxy.cut_off == []
+    assert haproxy.aborted == []
 
 
-def test_safe_requests_are_repeated_only_while_the_service_asks_for_it() -> None:
+def test_safe_requests_are_retried_only_while_enabled() -> None:
     haproxy = Haproxy()
-    haproxy.follow(replace(WEB, http_ports=(HttpPort(8080, retries_safe=True),)))
-    assert haproxy.repeating == {8080}
-    haproxy.follow(WEB)
-    assert haproxy.repeating == set()
+    haproxy.reconcile(replace(WEB, http_ports=(HttpPort(8080, retries_safe=True),)))
+    assert haproxy.retrying == {8080}
+    haproxy.reconcile(WEB)
+    assert haproxy.retrying == set()
 
 
-def test_safe_requests_share_connections_only_while_the_service_asks_for_it() -> None:
+def test_safe_requests_reuse_connections_only_while_enabled() -> None:
     haproxy = Haproxy()
-    haproxy.follow(replace(WEB, http_ports=(HttpPort(8080, reuses_safe=True),)))
+    haproxy.reconcile(replace(WEB, http_ports=(HttpPort(8080, reuses_safe=True),)))
     assert haproxy.reusing == {8080}
-    haproxy.follow(WEB)
+    haproxy.reconcile(WEB)
     assert haproxy.reusing == set()
 
 
@@ -103,24 +103,24 @@ def test_ports_beyond_the_last_backend_are_left_to_the_mesh() -> None:
     ports = [PortConfig(80, 8000 + number) for number in range(len(backends_for(30.0)) + 5)]
     web = replace(WEB, ports=tuple(ports), http_ports=tuple(HttpPort(port.published_port) for port in ports))
     haproxy = Haproxy()
-    haproxy.follow(web)
+    haproxy.reconcile(web)
     assert len(haproxy.backends) == len(set(haproxy.backends.values())) == len(backends_for(30.0))
 
 
-def test_what_haproxy_says_is_read() -> None:
-    answer = (
+def test_haproxy_state_is_parsed() -> None:
+    response = (
         "0x55d0c8 8080 hold30-80\n\n0x55d0c8 8081 safe\n\n0x55d0c8 8080\n\n"
         "1\n# be_id be_name srv_id srv_name srv_addr srv_op_state srv_admin_state srv_time_since_last_change\n"
         "2 outer 1 first - 2 0 1\n3 hold30-80 1 hold 127.0.0.1 2 0 1\n"
         "3 hold30-80 2 t1-80 10.0.0.1 2 0 1\n3 hold30-80 3 t2-80 10.0.0.2 0 1 1\n\n"
     )
     servers = {("hold30-80", "t1-80"): None, ("hold30-80", "t2-80"): 1}
-    assert parse(answer) == Observed({8080: "hold30-80"}, servers, frozenset({8080}), frozenset({8081}))
+    assert parse(response) == Observed({8080: "hold30-80"}, servers, frozenset({8080}), frozenset({8081}))
     with pytest.raises(ValueError, match="Permission denied"):
         parse("Permission denied")
 
 
-def test_the_longest_wait_is_in_the_settings() -> None:
+def test_hold_time_is_in_the_settings() -> None:
     text = settings("/run/x.sock", "key")
     assert "stats socket /run/x.sock " in text
     assert f"backend {backends_for(5.0)[0]} from common\n    balance leastconn\n    retries 5\n" in text

@@ -1,4 +1,4 @@
-"""The name server on the loopback, asked by dnspython; the outside is a resolver of our own."""
+"""The DNS server on the loopback, queried with dnspython, and a local fake upstream resolver."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -23,7 +23,7 @@ GATEWAY = "127.0.0.8"
 INNER_GATEWAY = "127.0.0.3"
 CONFINED = "127.0.0.4"
 RESOLVER = "127.0.0.9"
-SILENT = "127.0.0.10"
+UNRESPONSIVE = "127.0.0.10"
 DEADLINE_S = 20.0
 MANY = tuple(f"10.0.1.{number}" for number in range(1, 121))
 
@@ -49,12 +49,12 @@ def configuration(revision: int = 1, *, web: tuple[str, ...] = ("10.0.1.5", "10.
     return NetworkConfiguration(revision, networks=networks, names=(names, inner))
 
 
-class Outside(asyncio.DatagramProtocol):
-    """A resolver that answers what the test says, or nothing."""
+class Upstream(asyncio.DatagramProtocol):
+    """An upstream resolver that responds with the given rcode, or not at all."""
 
     def __init__(self, code: dns.rcode.Rcode | None = dns.rcode.NOERROR) -> None:
         self.code = code
-        self.asked: list[str] = []
+        self.queries: list[str] = []
 
     def connection_made(self, transport: asyncio.DatagramTransport) -> None:  # type: ignore[override]
         self.transport = transport
@@ -62,12 +62,12 @@ class Outside(asyncio.DatagramProtocol):
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
         reply = self.reply(data)
         if reply:
-            self.transport.sendto(b"not what was asked for", addr)
+            self.transport.sendto(b"not a DNS response", addr)
             self.transport.sendto(reply, addr)
 
     def reply(self, data: bytes) -> bytes:
         query = dns.message.from_wire(data)
-        self.asked.append(query.question[0].name.to_text())
+        self.queries.append(query.question[0].name.to_text())
         if self.code is None:
             return b""
         reply = dns.message.make_response(query)
@@ -85,10 +85,10 @@ class Outside(asyncio.DatagramProtocol):
 
 
 class Rig:
-    """A server under test, its port and the outside."""
+    """A server under test, its port and its upstream resolver."""
 
-    def __init__(self, server: NameServer, port: int, outside: Outside) -> None:
-        self.server, self.port, self.outside = server, port, outside
+    def __init__(self, server: NameServer, port: int, upstream: Upstream) -> None:
+        self.server, self.port, self.upstream = server, port, upstream
 
     async def udp(
         self, name: str, kind: str = "A", *, source: str = "", at: str = GATEWAY, **options: Any
@@ -101,35 +101,35 @@ class Rig:
 
 
 @asynccontextmanager
-async def serving(outside: Outside | None = None, **limits: float) -> AsyncIterator[Rig]:
-    """A server that has applied `configuration()`, and the outside on another address and the same port.
+async def serving(upstream: Upstream | None = None, **limits: float) -> AsyncIterator[Rig]:
+    """Run a server that has applied `configuration()`, and an upstream resolver on another address and the same port.
 
-    `limits` take the place of constants in the server's modules.
+    `limits` override constants in the server's modules.
     """
-    outside = outside or Outside()
+    upstream = upstream or Upstream()
     loop = asyncio.get_running_loop()
     with ExitStack() as stack:
         port = stack.enter_context(held_port())
-        transport, _ = await loop.create_datagram_endpoint(lambda: outside, local_addr=(RESOLVER, port))
-        streams = await asyncio.start_server(outside.serve, RESOLVER, port)
-        usual = {"RESOLVER_DEADLINE_S": 0.2, "MAX_UNDER_WAY": 8, "MAX_UNDER_WAY_OF_ONE": 2, "RETRY_INTERVAL_S": 0.01}
-        constants = {"DNS_PORT": port, **usual, **limits}
+        transport, _ = await loop.create_datagram_endpoint(lambda: upstream, local_addr=(RESOLVER, port))
+        streams = await asyncio.start_server(upstream.serve, RESOLVER, port)
+        defaults = {"RESOLVER_TIMEOUT_S": 0.2, "MAX_PENDING": 8, "MAX_PENDING_PER_CLIENT": 2, "RETRY_INTERVAL_S": 0.01}
+        constants = {"DNS_PORT": port, **defaults, **limits}
         for module in (names_server, forwarding):
             own = {name: value for name, value in constants.items() if hasattr(module, name)}
             stack.enter_context(mock.patch.multiple(module, **own))
         server = NameServer(Forwarder(lambda: (GATEWAY, RESOLVER)))
         await server.apply(configuration())
         try:
-            yield Rig(server, port, outside)
+            yield Rig(server, port, upstream)
         finally:
             await server.close()
             transport.close()
             streams.close()
 
 
-def run(test: Callable[[Rig], Awaitable[None]], outside: Outside | None = None, **limits: int) -> None:
+def run(test: Callable[[Rig], Awaitable[None]], upstream: Upstream | None = None, **limits: int) -> None:
     async def body() -> None:
-        async with asyncio.timeout(2 * DEADLINE_S), serving(outside, **limits) as rig:
+        async with asyncio.timeout(2 * DEADLINE_S), serving(upstream, **limits) as rig:
             await test(rig)
 
     asyncio.run(body())

@@ -1,4 +1,4 @@
-"""What is answered to whom, without a wire."""
+"""Name resolution for each kind of client, without the wire format."""
 
 import pytest
 
@@ -45,16 +45,16 @@ TABLE = NameTable(
     )
 )
 ON_WEBNET = Asker(("net1",))
-NOBODY = Answer(Outcome.NO_SUCH_NAME)
-OUTSIDE = Answer(Outcome.OUTSIDE)
+NXDOMAIN = Answer(Outcome.NO_SUCH_NAME)
+EXTERNAL = Answer(Outcome.EXTERNAL)
 
 
-def ask(name: str, asker: Asker = ON_WEBNET, kind: RecordType = RecordType.ADDRESS) -> Answer:
-    return TABLE.answer(asker, name, kind)
+def resolve(name: str, client: Asker = ON_WEBNET, kind: RecordType = RecordType.ADDRESS) -> Answer:
+    return TABLE.resolve(client, name, kind)
 
 
-def addresses(name: str, asker: Asker = ON_WEBNET) -> tuple[str, ...]:
-    answer = ask(name, asker)
+def addresses(name: str, client: Asker = ON_WEBNET) -> tuple[str, ...]:
+    answer = resolve(name, client)
     assert answer.outcome is Outcome.FOUND
     return answer.addresses
 
@@ -85,7 +85,7 @@ def addresses(name: str, asker: Asker = ON_WEBNET) -> tuple[str, ...]:
         ("web2", ("10.0.1.101",)),
     ],
 )
-def test_a_name_means_its_addresses(name: str, expected: tuple[str, ...]) -> None:
+def test_name_resolves_to_its_addresses(name: str, expected: tuple[str, ...]) -> None:
     assert addresses(name) == expected
 
 
@@ -93,7 +93,7 @@ def test_an_alias_never_takes_another_services_own_name() -> None:
     assert addresses("web") == ("10.0.1.100",)
 
 
-def test_an_alias_of_two_services_means_both() -> None:
+def test_alias_of_two_services_resolves_to_both() -> None:
     assert addresses("shared") == ("10.0.1.100", "10.0.1.101")
 
 
@@ -112,18 +112,18 @@ def test_an_alias_of_two_services_means_both() -> None:
         "tasks.hidden",
     ],
 )
-def test_what_is_not_there_does_not_exist(name: str) -> None:
-    assert ask(name) == NOBODY
+def test_unknown_cluster_name_is_nxdomain(name: str) -> None:
+    assert resolve(name) == NXDOMAIN
 
 
 @pytest.mark.parametrize("name", ["example.com", "www.tasks.web.org", "web.othernet", "web.1.short", "hidden.back", ""])
-def test_the_outside_is_asked_for_all_else(name: str) -> None:
-    assert ask(name) == OUTSIDE
+def test_other_names_are_external(name: str) -> None:
+    assert resolve(name) == EXTERNAL
 
 
 @pytest.mark.parametrize("name", ["web", "tasks.web", TASK_1])
-def test_another_type_of_a_name_that_exists_is_an_empty_answer(name: str) -> None:
-    assert ask(name, kind=RecordType.OTHER) == Answer(Outcome.FOUND)
+def test_other_record_type_of_an_existing_name_is_nodata(name: str) -> None:
+    assert resolve(name, kind=RecordType.OTHER) == Answer(Outcome.FOUND)
 
 
 @pytest.mark.parametrize(
@@ -133,13 +133,13 @@ def test_another_type_of_a_name_that_exists_is_an_empty_answer(name: str) -> Non
         ("10.0.1.7", f"{GONE}.webnet"),
     ],
 )
-def test_an_address_says_whose_it_is(address: str, expected: str) -> None:
-    assert ask(reverse(address), kind=RecordType.POINTER) == Answer(Outcome.FOUND, pointers=(expected,))
+def test_task_address_has_a_reverse_name(address: str, expected: str) -> None:
+    assert resolve(reverse(address), kind=RecordType.POINTER) == Answer(Outcome.FOUND, pointers=(expected,))
 
 
 def test_a_virtual_address_has_no_reverse_name() -> None:
-    """As in Docker's swarm mode: it is several tasks' address, and no task's."""
-    assert ask(reverse("10.0.1.100"), kind=RecordType.POINTER) == NOBODY
+    """As in Docker's swarm mode, the address is shared by several tasks and belongs to none."""
+    assert resolve(reverse("10.0.1.100"), kind=RecordType.POINTER) == NXDOMAIN
 
 
 def reverse(address: str) -> str:
@@ -147,42 +147,42 @@ def reverse(address: str) -> str:
 
 
 @pytest.mark.parametrize("address", ["10.0.1.77", "10.0.2.5", "10.0.0.9"])
-def test_an_address_of_the_cluster_that_is_not_the_askers_to_see_does_not_exist(address: str) -> None:
-    assert ask(reverse(address), kind=RecordType.POINTER) == NOBODY
+def test_cluster_address_invisible_to_the_client_is_nxdomain(address: str) -> None:
+    assert resolve(reverse(address), kind=RecordType.POINTER) == NXDOMAIN
 
 
 @pytest.mark.parametrize("name", ["8.8.8.8.in-addr.arpa", "5.1.0.10.x.in-addr.arpa", "1.0.10.in-addr.arpa"])
-def test_other_reverse_names_are_outside(name: str) -> None:
-    assert ask(name, kind=RecordType.POINTER) == OUTSIDE
+def test_other_reverse_names_are_external(name: str) -> None:
+    assert resolve(name, kind=RecordType.POINTER) == EXTERNAL
 
 
-def test_a_task_sees_all_its_networks_that_of_its_question_first() -> None:
-    first, second = TABLE.asker("10.0.1.5", "net1"), TABLE.asker("10.0.2.5", "net2")
+def test_task_sees_all_its_networks_with_the_queried_one_first() -> None:
+    first, second = TABLE.client("10.0.1.5", "net1"), TABLE.client("10.0.2.5", "net2")
     assert first == Asker(("net1", "net2"), ("9.9.9.9",))
     assert addresses("web", first) == ("10.0.1.100",)
     assert addresses("web", second) == ("10.0.2.100",)
     assert addresses("web.back", first) == ("10.0.2.100",)
     assert addresses("hidden", first) == ("10.0.2.101",)
-    assert ask(reverse("10.0.2.5"), first, RecordType.POINTER).pointers == (f"{TASK_1}.Back",)
+    assert resolve(reverse("10.0.2.5"), first, RecordType.POINTER).pointers == (f"{TASK_1}.Back",)
 
 
-def test_another_container_sees_the_network_it_asks_on() -> None:
-    assert TABLE.asker("10.0.2.77", "net2") == Asker(("net2",))
-    assert addresses("web", TABLE.asker("10.0.2.77", "net2")) == ("10.0.2.100",)
+def test_standalone_container_sees_the_queried_network() -> None:
+    assert TABLE.client("10.0.2.77", "net2") == Asker(("net2",))
+    assert addresses("web", TABLE.client("10.0.2.77", "net2")) == ("10.0.2.100",)
 
 
-def test_the_outside_is_no_business_of_what_is_on_internal_networks_alone() -> None:
+def test_external_names_are_blocked_on_internal_networks() -> None:
     confined = Asker(("net1",), is_confined=True)
     assert addresses("web", confined) == ("10.0.1.100",)
-    assert ask("nobody", confined) == NOBODY
+    assert resolve("nobody", confined) == NXDOMAIN
     for name in ("example.com", "8.8.8.8.in-addr.arpa", ""):
-        assert ask(name, confined).outcome is Outcome.NO_WAY_OUT
+        assert resolve(name, confined).outcome is Outcome.EXTERNAL_BLOCKED
 
 
-def test_there_is_a_server_on_named_networks_only() -> None:
+def test_server_listens_only_on_networks_with_dns() -> None:
     assert TABLE.gateways == {"net1": "10.0.1.2", "net2": "10.0.2.2"}
 
 
 def test_an_empty_table_knows_no_names() -> None:
     empty = NameTable(NetworkConfiguration())
-    assert empty.answer(empty.asker("10.0.1.5", "net1"), "web", RecordType.ADDRESS) == NOBODY
+    assert empty.resolve(empty.client("10.0.1.5", "net1"), "web", RecordType.ADDRESS) == NXDOMAIN

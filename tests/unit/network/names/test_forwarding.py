@@ -1,4 +1,4 @@
-"""What the name server asks others."""
+"""Queries that the DNS server forwards to upstream resolvers."""
 
 import asyncio
 import socket
@@ -6,19 +6,28 @@ import socket
 import dns.rcode
 import pytest
 
-from tests.unit.network.names.name_server import CONFINED, INNER_GATEWAY, RESOLVER, SILENT, Outside, Rig, addresses, run
+from tests.unit.network.names.name_server import (
+    CONFINED,
+    INNER_GATEWAY,
+    RESOLVER,
+    UNRESPONSIVE,
+    Rig,
+    Upstream,
+    addresses,
+    run,
+)
 
 
-def test_the_outside_is_asked_over_the_same_transport() -> None:
+def test_query_is_forwarded_over_the_same_transport() -> None:
     async def test(rig: Rig) -> None:
         assert addresses(await rig.udp("example.com")) == ["192.0.2.1"]
         assert addresses(await rig.tcp("example.org")) == ["192.0.2.1"]
-        assert rig.outside.asked == ["example.com.", "example.org."]
+        assert rig.upstream.queries == ["example.com.", "example.org."]
 
     run(test)
 
 
-def test_a_task_with_nameservers_of_its_own_has_them_asked() -> None:
+def test_task_nameservers_are_used_for_forwarding() -> None:
     async def test(rig: Rig) -> None:
         rig.server._forwarder._resolvers = tuple
         assert (await rig.udp("example.com")).rcode() == dns.rcode.SERVFAIL
@@ -27,10 +36,10 @@ def test_a_task_with_nameservers_of_its_own_has_them_asked() -> None:
     run(test)
 
 
-@pytest.mark.parametrize("nonsense", ["a..b", "x" * 64, "nul\0"])
-def test_a_resolver_that_is_no_address_is_passed_over(nonsense: str) -> None:
+@pytest.mark.parametrize("invalid", ["a..b", "x" * 64, "nul\0"])
+def test_invalid_resolver_address_is_skipped(invalid: str) -> None:
     async def test(rig: Rig) -> None:
-        rig.server._forwarder._resolvers = lambda: (nonsense, RESOLVER)
+        rig.server._forwarder._resolvers = lambda: (invalid, RESOLVER)
         assert addresses(await rig.udp("example.com")) == ["192.0.2.1"]
         assert addresses(await rig.tcp("example.com")) == ["192.0.2.1"]
 
@@ -38,55 +47,55 @@ def test_a_resolver_that_is_no_address_is_passed_over(nonsense: str) -> None:
 
 
 @pytest.mark.parametrize("code", [None, dns.rcode.SERVFAIL, dns.rcode.REFUSED])
-def test_an_outside_that_does_not_know_is_a_failure_in_time(code: dns.rcode.Rcode | None) -> None:
+def test_upstream_failure_is_returned_in_time(code: dns.rcode.Rcode | None) -> None:
     async def test(rig: Rig) -> None:
         reply = await rig.udp("example.com")
         assert reply.rcode() == (dns.rcode.SERVFAIL if code is None else code)
 
-    run(test, Outside(code))
+    run(test, Upstream(code))
 
 
-def test_a_name_the_outside_denies_does_not_exist() -> None:
+def test_upstream_nxdomain_is_returned() -> None:
     async def test(rig: Rig) -> None:
         assert (await rig.udp("example.com")).rcode() == dns.rcode.NXDOMAIN
 
-    run(test, Outside(dns.rcode.NXDOMAIN))
+    run(test, Upstream(dns.rcode.NXDOMAIN))
 
 
-def test_a_dead_outside_delays_nobody_else() -> None:
+def test_dead_upstream_does_not_delay_cluster_names() -> None:
     async def test(rig: Rig) -> None:
-        outside = [asyncio.create_task(rig.udp(f"{number}.example.com")) for number in range(4)]
+        upstream = [asyncio.create_task(rig.udp(f"{number}.example.com")) for number in range(4)]
         await asyncio.sleep(0)
         assert addresses(await rig.udp("web")) == ["10.0.1.100"]
-        replies = await asyncio.gather(*outside)
+        replies = await asyncio.gather(*upstream)
         assert {reply.rcode() for reply in replies} == {dns.rcode.SERVFAIL}
-        # No more than the limit went out; the others were refused at once.
-        assert len(rig.outside.asked) <= 2
+        # No more than the limit were forwarded; the others failed immediately.
+        assert len(rig.upstream.queries) <= 2
 
-    run(test, Outside(None), MAX_UNDER_WAY=2)
+    run(test, Upstream(None), MAX_PENDING=2)
 
 
-def test_what_one_asks_in_vain_takes_no_room_of_anothers() -> None:
+def test_pending_queries_of_one_client_do_not_starve_another() -> None:
     async def test(rig: Rig) -> None:
-        rig.server._forwarder._resolvers = lambda: (SILENT,)
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as silent:
-            silent.bind((SILENT, rig.port))
-            in_vain = [asyncio.create_task(rig.udp(f"{number}.example.com")) for number in range(8)]
+        rig.server._forwarder._resolvers = lambda: (UNRESPONSIVE,)
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as unresponsive:
+            unresponsive.bind((UNRESPONSIVE, rig.port))
+            pending = [asyncio.create_task(rig.udp(f"{number}.example.com")) for number in range(8)]
             await asyncio.sleep(0)
-            # Its own nameserver answers.
+            # This client's own nameserver responds.
             assert addresses(await rig.udp("example.com", source="127.0.0.2")) == ["192.0.2.1"]
-            assert {reply.rcode() for reply in await asyncio.gather(*in_vain)} == {dns.rcode.SERVFAIL}
+            assert {reply.rcode() for reply in await asyncio.gather(*pending)} == {dns.rcode.SERVFAIL}
 
-    run(test, MAX_UNDER_WAY=4)
+    run(test, MAX_PENDING=4)
 
 
-def test_what_is_confined_to_internal_networks_learns_nothing_of_the_outside() -> None:
+def test_queries_from_internal_networks_are_not_forwarded() -> None:
     async def test(rig: Rig) -> None:
         for source in (CONFINED, ""):
             assert addresses(await rig.udp("vault", source=source, at=INNER_GATEWAY)) == ["10.0.2.100"]
             reply = await rig.udp("secret.example.com", source=source, at=INNER_GATEWAY)
             assert (reply.rcode(), reply.answer) == (dns.rcode.SERVFAIL, [])
         assert (await rig.tcp("secret.example.com", at=INNER_GATEWAY)).rcode() == dns.rcode.SERVFAIL
-        assert rig.outside.asked == []
+        assert rig.upstream.queries == []
 
     run(test)

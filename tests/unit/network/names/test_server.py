@@ -1,4 +1,4 @@
-"""What the name server answers by itself, and to whom it listens."""
+"""What the DNS server resolves itself, and where it listens."""
 
 import asyncio
 import socket
@@ -22,7 +22,7 @@ from tests.unit.network.names.name_server import GATEWAY, MANY, Rig, addresses, 
 from tests.until import until
 
 
-def test_answers_over_udp_and_tcp() -> None:
+def test_responds_over_udp_and_tcp() -> None:
     async def test(rig: Rig) -> None:
         for reply in (await rig.udp("web"), await rig.tcp("web")):
             assert addresses(reply) == ["10.0.1.100"]
@@ -38,12 +38,12 @@ def test_an_unknown_name_and_an_unknown_type() -> None:
         assert (await rig.udp("nobody")).rcode() == dns.rcode.NXDOMAIN
         reply = await rig.udp("web", "AAAA")
         assert (reply.rcode(), reply.answer) == (dns.rcode.NOERROR, [])
-        assert rig.outside.asked == []
+        assert rig.upstream.queries == []
 
     run(test)
 
 
-def test_every_address_comes_first_now_and_then() -> None:
+def test_addresses_are_shuffled() -> None:
     async def test(rig: Rig) -> None:
         firsts = [addresses(await rig.udp("tasks.web"))[0] for _ in range(60)]
         # By chance alone one of them would be missing once in 2 ** 59 runs.
@@ -52,7 +52,7 @@ def test_every_address_comes_first_now_and_then() -> None:
     run(test)
 
 
-def test_what_is_applied_is_answered_from_then_on() -> None:
+def test_applied_configuration_takes_effect_immediately() -> None:
     async def test(rig: Rig) -> None:
         await rig.server.apply(configuration(2, web=("10.0.1.7",)))
         assert addresses(await rig.udp("tasks.web")) == ["10.0.1.7"]
@@ -73,7 +73,7 @@ def test_a_network_that_is_gone_is_not_listened_on() -> None:
 
 
 @pytest.mark.parametrize(("payload", "most"), [(None, 512), (1232, 1232), (4096, 1232)])
-def test_a_long_answer_is_truncated_and_whole_over_tcp(payload: int | None, most: int) -> None:
+def test_long_response_is_truncated_over_udp_and_complete_over_tcp(payload: int | None, most: int) -> None:
     async def test(rig: Rig) -> None:
         options: dict[str, Any] = {} if payload is None else {"use_edns": 0, "payload": payload}
         reply = await rig.udp("many", **options)
@@ -86,7 +86,7 @@ def test_a_long_answer_is_truncated_and_whole_over_tcp(payload: int | None, most
     run(test)
 
 
-def test_an_unknown_edns_version_is_said_to_be() -> None:
+def test_unknown_edns_version_gets_badvers() -> None:
     async def test(rig: Rig) -> None:
         assert (await rig.udp("web", use_edns=1)).rcode() == dns.rcode.BADVERS
 
@@ -104,10 +104,10 @@ def test_one_client_has_a_limit_of_its_own() -> None:
         for writer in writers:
             writer.close()
 
-    run(test, MAX_CONNECTIONS_OF_ONE=1)
+    run(test, MAX_CONNECTIONS_PER_CLIENT=1)
 
 
-def test_a_silent_connection_is_ended_and_too_many_are_refused() -> None:
+def test_idle_and_surplus_connections_are_closed() -> None:
     async def test(rig: Rig) -> None:
         first = await asyncio.open_connection(GATEWAY, rig.port)
         second = await asyncio.open_connection(GATEWAY, rig.port)
@@ -116,7 +116,7 @@ def test_a_silent_connection_is_ended_and_too_many_are_refused() -> None:
         for _, writer in (first, second):
             writer.close()
 
-    run(test, MAX_CONNECTIONS=1, IDLE_DEADLINE_S=0)
+    run(test, MAX_CONNECTIONS=1, IDLE_TIMEOUT_S=0)
 
 
 @pytest.mark.parametrize("data", [b"", b"x", b"\xff\xff" + bytes(20), b"\x00\x0cabc"])
@@ -155,7 +155,7 @@ def test_reading_garbage_ends_in_a_question_or_malformed(data: bytes) -> None:
         assert reply[2] & 0x80
 
 
-def test_a_task_asks_at_the_gateways_of_its_networks() -> None:
+def test_task_nameservers_are_the_gateways_of_its_networks() -> None:
     async def test(rig: Rig) -> None:
         attachments = (NetworkAttachment("mesh", "10.0.0.9"), NetworkAttachment("net1", "10.0.1.9"))
         task = Task("t", "s", "web", 1, TaskSpec(ContainerSpec("x")), 1, attachments=attachments)
@@ -164,7 +164,7 @@ def test_a_task_asks_at_the_gateways_of_its_networks() -> None:
     run(test)
 
 
-def test_a_port_that_is_taken_does_not_hold_the_node_back(caplog: pytest.LogCaptureFixture) -> None:
+def test_port_in_use_does_not_block_apply(caplog: pytest.LogCaptureFixture) -> None:
     async def test(rig: Rig) -> None:
         second = NameServer(Forwarder(tuple))
         await second.apply(configuration(web=("10.0.1.7",)))
@@ -177,7 +177,7 @@ def test_a_port_that_is_taken_does_not_hold_the_node_back(caplog: pytest.LogCapt
     run(test)
 
 
-def test_a_server_that_closes_hangs_up_without_a_word(caplog: pytest.LogCaptureFixture) -> None:
+def test_closing_the_server_closes_connections_without_logging(caplog: pytest.LogCaptureFixture) -> None:
     async def test(rig: Rig) -> None:
         reader, writer = await asyncio.open_connection(GATEWAY, rig.port)
         await until(lambda: rig.server._connections.tasks)
@@ -189,9 +189,9 @@ def test_a_server_that_closes_hangs_up_without_a_word(caplog: pytest.LogCaptureF
     assert caplog.messages == []
 
 
-def test_nobody_listens_on_a_network_that_is_not_carried() -> None:
+def test_server_does_not_listen_on_an_unavailable_network() -> None:
     async def test(rig: Rig) -> None:
-        await rig.server.apply(configuration(), not_carried={"net1"})
+        await rig.server.apply(configuration(), unavailable={"net1"})
         with pytest.raises(ConnectionRefusedError):
             await rig.tcp("web")
         await rig.server.apply(configuration())

@@ -1,4 +1,4 @@
-"""The node's overlay networks ask its engine only for what is to change, and an engine that hangs holds nothing up."""
+"""The overlay calls the engine only for changes, and a hung engine blocks nothing."""
 
 import asyncio
 from collections.abc import Mapping
@@ -15,46 +15,46 @@ BACK = AttachedNetwork("back00000", "back", vni=4098, subnet="10.0.2.0/24", gate
 
 
 class Engine:
-    """Has networks, says what it was asked, and hangs when told."""
+    """A fake engine that has networks, records its calls, and can hang."""
 
     def __init__(self) -> None:
-        self.asked: list[str] = []
-        self.held: dict[str, str] = {}
+        self.calls: list[str] = []
+        self.bridges: dict[str, str] = {}
         self.hangs = False
         self.is_in_use = False
-        self.lost: set[str] = set()
-        """Bridges that somebody has deleted."""
+        self.deleted: set[str] = set()
+        """Bridges that another program has deleted."""
 
     async def ensure(self, network: AttachedNetwork, bridge_name: str) -> bool:
-        await self._answer(f"ensure {network.name}")
-        self.held[network.network_id] = bridge_name
+        await self._record(f"ensure {network.name}")
+        self.bridges[network.network_id] = bridge_name
         return True
 
     async def remove(self, network_id: str) -> None:
-        await self._answer("remove")
+        await self._record("remove")
         if self.is_in_use:
             raise OSError("network has active endpoints")
-        self.lost.discard(self.held.pop(network_id))
+        self.deleted.discard(self.bridges.pop(network_id))
 
     async def names(self) -> Mapping[str, str]:
-        await self._answer("names")
-        return dict(self.held)
+        await self._record("names")
+        return dict(self.bridges)
 
-    async def _answer(self, question: str) -> None:
-        self.asked.append(question)
+    async def _record(self, call: str) -> None:
+        self.calls.append(call)
         if self.hangs:
             await asyncio.Event().wait()
 
 
 class Kernel:
-    """The bridges that the engine made, and tunnels."""
+    """A fake kernel with the engine's bridges, and tunnels."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._tunnels: dict[str, Tunnel] = {}
 
     def observe(self) -> Devices:
-        return Devices(frozenset(self._engine.held.values()) - self._engine.lost, tuple(self._tunnels.values()))
+        return Devices(frozenset(self._engine.bridges.values()) - self._engine.deleted, tuple(self._tunnels.values()))
 
     def change(self, changes: TunnelChanges) -> None:
         for name in changes.delete:
@@ -65,7 +65,7 @@ class Kernel:
 @pytest.fixture
 def engine(monkeypatch: pytest.MonkeyPatch) -> Engine:
     monkeypatch.setattr(overlay, "set_bridge_settings", lambda name: None)
-    monkeypatch.setattr(overlay, "ENGINE_DEADLINE_S", 0.05)
+    monkeypatch.setattr(overlay, "ENGINE_TIMEOUT_S", 0.05)
     return Engine()
 
 
@@ -75,56 +75,56 @@ def overlay_of(engine: Engine) -> Overlay:
     return made
 
 
-def carrying(revision: int, *networks: AttachedNetwork) -> NetworkConfiguration:
+def configuration(revision: int, *networks: AttachedNetwork) -> NetworkConfiguration:
     return NetworkConfiguration(revision=revision, networks=networks)
 
 
-def test_a_revision_that_changes_no_network_asks_the_engine_nothing(engine: Engine) -> None:
+def test_revision_without_network_changes_makes_no_engine_call(engine: Engine) -> None:
     async def scenario() -> None:
         networks = overlay_of(engine)
-        assert await networks.apply(carrying(1, FRONT)) == frozenset()
-        assert engine.asked == ["names", "ensure front"]
+        assert await networks.apply(configuration(1, FRONT)) == frozenset()
+        assert engine.calls == ["names", "ensure front"]
         engine.hangs = True
-        assert await networks.apply(carrying(2, FRONT)) == frozenset()
-        assert engine.asked == ["names", "ensure front"]
+        assert await networks.apply(configuration(2, FRONT)) == frozenset()
+        assert engine.calls == ["names", "ensure front"]
 
     asyncio.run(scenario())
 
 
-def test_what_is_no_longer_wanted_goes(engine: Engine) -> None:
+def test_unneeded_network_is_removed(engine: Engine) -> None:
     async def scenario() -> None:
         networks = overlay_of(engine)
-        await networks.apply(carrying(1, FRONT, BACK))
-        await networks.apply(carrying(2, BACK))
-        assert engine.held == {BACK.network_id: bridge_name(BACK.network_id)}
+        await networks.apply(configuration(1, FRONT, BACK))
+        await networks.apply(configuration(2, BACK))
+        assert engine.bridges == {BACK.network_id: bridge_name(BACK.network_id)}
 
     asyncio.run(scenario())
 
 
-def test_an_engine_that_hangs_is_asked_once_and_its_networks_wait(engine: Engine) -> None:
+def test_hung_engine_is_called_once_and_its_networks_are_retried_later(engine: Engine) -> None:
     async def scenario() -> None:
         networks = overlay_of(engine)
         engine.hangs = True
-        assert await networks.apply(carrying(1, FRONT, BACK)) == {FRONT.network_id, BACK.network_id}
-        assert engine.asked == ["names"]
+        assert await networks.apply(configuration(1, FRONT, BACK)) == {FRONT.network_id, BACK.network_id}
+        assert engine.calls == ["names"]
         engine.hangs = False
-        assert await networks.apply(carrying(1, FRONT, BACK)) == frozenset()
-        assert set(engine.held) == {FRONT.network_id, BACK.network_id}
+        assert await networks.apply(configuration(1, FRONT, BACK)) == frozenset()
+        assert set(engine.bridges) == {FRONT.network_id, BACK.network_id}
 
     asyncio.run(scenario())
 
 
-def test_a_bridge_that_somebody_deleted_is_made_again_or_holds_up_no_other_network(engine: Engine) -> None:
+def test_deleted_bridge_is_recreated_without_blocking_other_networks(engine: Engine) -> None:
     async def scenario() -> None:
-        networks, wanted = overlay_of(engine), carrying(1, FRONT, BACK)
-        await networks.apply(wanted)
-        assert await networks.is_whole(wanted)
-        engine.lost.add(bridge_name(FRONT.network_id))
-        assert not await networks.is_whole(wanted)
+        networks, desired = overlay_of(engine), configuration(1, FRONT, BACK)
+        await networks.apply(desired)
+        assert await networks.is_intact(desired)
+        engine.deleted.add(bridge_name(FRONT.network_id))
+        assert not await networks.is_intact(desired)
         engine.is_in_use = True
-        assert await networks.apply(wanted) == {FRONT.network_id}
+        assert await networks.apply(desired) == {FRONT.network_id}
         engine.is_in_use = False
-        assert await networks.apply(wanted) == frozenset()
-        assert not engine.lost
+        assert await networks.apply(desired) == frozenset()
+        assert not engine.deleted
 
     asyncio.run(scenario())

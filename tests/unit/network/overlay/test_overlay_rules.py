@@ -1,4 +1,4 @@
-"""Tunnels: what must change, and above all what must not."""
+"""Planning tunnel changes, and leaving correct tunnels alone."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -23,24 +23,24 @@ def test_names_fit_into_an_interface_name() -> None:
     assert tunnel_name(NETWORK_ID) == "vx-0123456789ab"
 
 
-def test_a_configuration_asks_for_one_tunnel_per_network_to_all_peers() -> None:
+def test_each_network_has_one_tunnel_to_all_peers() -> None:
     configuration = NetworkConfiguration(
         networks=(AttachedNetwork(NETWORK_ID, "ingress", "10.0.1.0/24", 4097, "10.0.1.2"),),
         peers=(Peer("b", "10.99.0.3"), Peer("a", "10.99.0.2"), Peer("c", "10.99.0.2"), Peer("d", "")),
     )
     assert desired_tunnels(configuration) == (TUNNEL,)
-    (apart,) = desired_tunnels(replace(configuration, peers=(Peer("a", "10.99.0.2", "10.7.0.2"),)))
-    assert apart.peers == ("10.7.0.2",)
-    (elsewhere,) = desired_tunnels(replace(configuration, data_path_port=4242))
-    assert elsewhere == replace(TUNNEL, port=4242)
-    assert plan_tunnels([elsewhere], [TUNNEL]).delete == (TUNNEL.name,)
+    (with_data_path,) = desired_tunnels(replace(configuration, peers=(Peer("a", "10.99.0.2", "10.7.0.2"),)))
+    assert with_data_path.peers == ("10.7.0.2",)
+    (with_other_port,) = desired_tunnels(replace(configuration, data_path_port=4242))
+    assert with_other_port == replace(TUNNEL, port=4242)
+    assert plan_tunnels([with_other_port], [TUNNEL]).delete == (TUNNEL.name,)
 
 
-def test_nothing_changes_when_all_is_as_it_should_be() -> None:
+def test_matching_state_needs_no_changes() -> None:
     assert plan_tunnels([TUNNEL], [TUNNEL]) == TunnelChanges()
 
 
-def test_a_new_tunnel_is_made_filled_and_attached() -> None:
+def test_new_tunnel_is_created_and_attached_with_its_peers() -> None:
     assert plan_tunnels([TUNNEL], []) == TunnelChanges(
         create=(TUNNEL,),
         attach=((TUNNEL.name, TUNNEL.bridge),),
@@ -52,7 +52,7 @@ def test_a_tunnel_of_no_network_is_deleted() -> None:
     assert plan_tunnels([], [TUNNEL]) == TunnelChanges(delete=(TUNNEL.name,))
 
 
-def test_peers_come_and_go_without_touching_the_tunnel() -> None:
+def test_peer_changes_keep_the_tunnel() -> None:
     assert plan_tunnels([TUNNEL], [replace(TUNNEL, peers=("10.99.0.2", "10.99.0.9"))]) == TunnelChanges(
         add_peers=((TUNNEL.name, "10.99.0.3"),), remove_peers=((TUNNEL.name, "10.99.0.9"),)
     )
@@ -64,7 +64,7 @@ def test_a_tunnel_that_lost_its_bridge_or_is_down_is_attached_again() -> None:
     assert plan_tunnels([TUNNEL], [replace(TUNNEL, is_up=False)]) == attached
 
 
-def test_another_identifier_or_port_makes_the_tunnel_anew() -> None:
+def test_changed_vni_or_port_recreates_the_tunnel() -> None:
     for present in (replace(TUNNEL, vni=5000), replace(TUNNEL, port=4790)):
         changes = plan_tunnels([TUNNEL], [present])
         assert changes.delete == (TUNNEL.name,)
@@ -85,8 +85,8 @@ def tunnels() -> st.SearchStrategy[list[Tunnel]]:
     return st.lists(tunnel, unique_by=lambda tunnel: tunnel.name)
 
 
-def carried_out(observed: list[Tunnel], changes: TunnelChanges) -> list[Tunnel]:
-    """What a kernel would have after the changes."""
+def apply_changes(observed: list[Tunnel], changes: TunnelChanges) -> list[Tunnel]:
+    """The tunnels that a kernel would have after the changes."""
     present = {tunnel.name: tunnel for tunnel in observed if tunnel.name not in changes.delete}
     for tunnel in changes.create:
         present[tunnel.name] = replace(tunnel, peers=(), bridge="", is_up=False)
@@ -101,6 +101,6 @@ def carried_out(observed: list[Tunnel], changes: TunnelChanges) -> list[Tunnel]:
 
 @given(tunnels(), tunnels())
 def test_the_changes_lead_from_any_state_to_the_desired_one(desired: list[Tunnel], observed: list[Tunnel]) -> None:
-    reached = carried_out(observed, plan_tunnels(desired, observed))
+    reached = apply_changes(observed, plan_tunnels(desired, observed))
     assert reached == sorted(desired, key=lambda tunnel: tunnel.name)
     assert plan_tunnels(desired, reached) == TunnelChanges()
