@@ -1,4 +1,4 @@
-"""Work in a copy of the test's process: it takes along what it changes, and need not import what is there."""
+"""Run a function in a forked process, which isolates its side effects and inherits the test's imports."""
 
 from __future__ import annotations
 
@@ -13,26 +13,26 @@ from typing import IO
 
 
 def run_apart(work: Callable[[], int], *, timeout: float = 120.0) -> subprocess.CompletedProcess[str]:
-    """Do it there. Returns the status that it returned, and what it wrote; the status of an exception is 1."""
+    """Run `work` in a forked process; return its exit status and output. An exception gives status 1."""
     with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryFile("w+") as errors:
-        copy = multiprocessing.get_context("fork").Process(target=_work, args=(work, output, errors))
-        copy.start()
+        child = multiprocessing.get_context("fork").Process(target=_run_child, args=(work, output, errors))
+        child.start()
         try:
-            copy.join(timeout)
+            child.join(timeout)
         finally:
-            copy.kill()  # if it has not ended
-            copy.join()
+            child.kill()  # no effect if it has exited
+            child.join()
         for file in (output, errors):
             file.seek(0)
-        return subprocess.CompletedProcess((), copy.exitcode or 0, output.read(), errors.read())
+        return subprocess.CompletedProcess((), child.exitcode or 0, output.read(), errors.read())
 
 
-def _work(work: Callable[[], int], output: IO[str], errors: IO[str]) -> None:
+def _run_child(work: Callable[[], int], output: IO[str], errors: IO[str]) -> None:
     os.dup2(output.fileno(), 1)
     os.dup2(errors.fileno(), 2)
     sys.stdout, sys.stderr = (os.fdopen(number, "w", buffering=1) for number in (1, 2))
-    warnings.resetwarnings()  # those that a test takes for errors are so here alone
+    warnings.resetwarnings()  # the test's warnings-as-errors filters apply only to the parent
     status = work()
     sys.stdout.flush()
-    # At once: Locust, if that was imported, would disturb Python's own end of a copy.
+    # Skip interpreter shutdown: Locust, if imported, interferes with it in a forked process.
     os._exit(status)

@@ -1,4 +1,4 @@
-"""Nodes that belong to no swarm yet, and images made of the sample service's with more programs in them."""
+"""Nodes that have not joined a swarm, and sample service images extended with additional programs."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 def bare_nodes(
     session: Session, host: docker.DockerClient, image: str, names: Sequence[str]
 ) -> Iterator[tuple[Node, ...]]:
-    """Nodes of these names, each by itself, which are removed at the end."""
+    """Boot standalone nodes with these names, and remove them on exit."""
     engine = engine_named(session.options.engines[0])
     with (
         sigterm_as_interrupt(),
@@ -42,7 +42,7 @@ def bare_nodes(
 
 
 def add_programs(sample: Path, target: Path, programs: Mapping[str, bytes]) -> None:
-    """Write an archive of what is in another one and these programs, from their paths in the image."""
+    """Copy the image archive `sample` to `target` and add `programs`, which are keyed by path in the image."""
     archive = io.BytesIO(gzip.decompress(sample.read_bytes()))
     with tarfile.open(fileobj=archive, mode="a") as image:
         for path, text in programs.items():

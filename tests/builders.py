@@ -1,4 +1,4 @@
-"""Small objects for tests: what matters is said, the rest is ordinary."""
+"""Builders of model objects: a test passes the relevant fields, and the others have defaults."""
 
 from collections.abc import Mapping, Sequence
 from itertools import count
@@ -50,7 +50,7 @@ def a_node(
     plugins: tuple[tuple[str, str], ...] = (),
     gateways: tuple[tuple[str, str], ...] = (),
 ) -> Node:
-    """A ready worker called after its id, unless said otherwise."""
+    """A node named after its ID; by default a ready worker."""
     return Node(
         id=node_id,
         spec=NodeSpec(role, availability, tuple(sorted((labels or {}).items()))),
@@ -80,7 +80,7 @@ def a_spec(
     ports: tuple[PortConfig, ...] = (),
     **task: object,
 ) -> ServiceSpec:
-    """A service's wish; further keywords go to its `TaskSpec`."""
+    """A service spec; additional keywords are passed to `TaskSpec`."""
     return ServiceSpec(
         name=name,
         task=TaskSpec(ContainerSpec(image), restart=restart, **task),  # type: ignore[arg-type]
@@ -94,13 +94,13 @@ def a_spec(
 
 
 def a_service(spec: ServiceSpec | None = None, service_id: str = "") -> Service:
-    """A service not yet in any cluster."""
+    """A service that has not been added to a cluster state."""
     spec = spec or a_spec()
     return Service(service_id or f"{spec.name}-id", spec, spec_version=0)
 
 
 class Scene:
-    """A state, a clock in the test's hand, and the means to change both: a cluster in slow motion."""
+    """A cluster state with a manual clock, which a test changes step by step."""
 
     def __init__(self, nodes: Sequence[Node] = (), spec: ClusterSpec | None = None, now: float = 1000.0) -> None:
         self.state = ClusterState(LEVEL)
@@ -115,13 +115,13 @@ class Scene:
         apply(self.state, Batch(self.now, actions))
 
     def create(self, spec: ServiceSpec) -> Service:
-        """Create a service and return it as the state has it."""
+        """Create a service and return the stored object."""
         service = a_service(spec)
         self.apply(CreateService(service))
         return self.state.service(service.id)
 
     def report(self, task_id: str, state: TaskState, *, still_runs: bool = False) -> None:
-        """Let the task's node report a state."""
+        """Report a task state, as the task's node would."""
         self.apply(ReportTaskStatus(task_id, TaskStatus(state, at=self.now, still_runs=still_runs)))
 
     def report_up(self, task_id: str, node_id: str) -> None:
@@ -138,7 +138,7 @@ class Scene:
         counts_all_askers: bool = False,
         memory: MemoryUse | None = None,
     ) -> None:
-        """Let nodes (all, if none is named) say that they live and have taken the revision (the newest)."""
+        """Record a heartbeat that acknowledges `revision` (default: the latest) from these nodes (default: all)."""
         revision = self.state.network_revision if revision is None else revision
         for node_id in node_ids or tuple(self.state.nodes):
             self.observations[node_id] = NodeObservation(
@@ -152,16 +152,16 @@ class Scene:
 
     @property
     def situation(self) -> Situation:
-        """What a decider sees now."""
+        """The current input of the control loops."""
         return Situation(
             self.state, self.now, lambda: f"id{next(self._ids):03}", dict(self.observations), self.leading_since
         )
 
 
 def a_task_running(scene: Scene, service_id: str, node_id: str, slot: int | str = 1) -> Task:
-    """A task of the service, brought to RUNNING on the node."""
+    """Create a task of the service and bring it to RUNNING on the node."""
     service = scene.state.service(service_id)
-    made = new_task(service, slot, scene.situation.new_id)
-    scene.apply(CreateTask(made))
-    scene.report_up(made.id, node_id)
-    return scene.state.task(made.id)
+    task = new_task(service, slot, scene.situation.new_id)
+    scene.apply(CreateTask(task))
+    scene.report_up(task.id, node_id)
+    return scene.state.task(task.id)

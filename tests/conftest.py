@@ -1,4 +1,4 @@
-"""Shared by all tests: only what needs neither Docker nor a network."""
+"""Configuration shared by all tests; nothing here needs Docker or a network."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ import pytest
 
 pytest_plugins = ["pytester"]
 
-# Until all is imported: nearly nothing of that is garbage, and to look for it takes a fifth of the collection.
+# Disabled during collection: imports create almost no garbage, and scanning for it takes a fifth of the time.
 gc.disable()
 
-ON_A_CLUSTER = ("cluster", "gate", "weekly", "benchmark", "soak")
+CLUSTER_MARKERS = ("cluster", "gate", "weekly", "benchmark", "soak")
 
-LEFT_OPEN = ("ignore:unclosed <socket:ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
-"""docker-py leaves sockets, those of `exec` and of refused requests, to the garbage collector."""
+UNCLOSED_SOCKET_FILTERS = ("ignore:unclosed <socket:ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
+"""docker-py leaves the sockets of `exec` and of rejected requests to the garbage collector."""
 
 
 ARTICLE = ("rolling_update", "scale_and_drain", "dns", "failover", "loss_budget")
@@ -34,29 +34,29 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out what is not for the gate unless -m names it: as a default of -m, any other -m would bring it back."""
-    unasked = {marker for marker in ("benchmark", "soak") if marker not in config.option.markexpr}
-    left_out = [item for item in items if any(item.get_closest_marker(marker) for marker in unasked)]
-    if left_out:
-        config.hook.pytest_deselected(items=left_out)
-        items[:] = [item for item in items if item not in left_out]
-    items.sort(key=_turn)
+    """Deselect benchmarks and soak tests unless -m names them. A default -m would be overridden by any other -m."""
+    unselected = {marker for marker in ("benchmark", "soak") if marker not in config.option.markexpr}
+    deselected = [item for item in items if any(item.get_closest_marker(marker) for marker in unselected)]
+    if deselected:
+        config.hook.pytest_deselected(items=deselected)
+        items[:] = [item for item in items if item not in deselected]
+    items.sort(key=_run_order)
     for item in items:
-        if any(item.get_closest_marker(marker) for marker in ON_A_CLUSTER):
-            item.add_marker(pytest.mark.filterwarnings(*LEFT_OPEN))
+        if any(item.get_closest_marker(marker) for marker in CLUSTER_MARKERS):
+            item.add_marker(pytest.mark.filterwarnings(*UNCLOSED_SOCKET_FILTERS))
 
 
 def pytest_collection_finish() -> None:
-    """Let the garbage collector pass over all that was imported: each pytest within a test calls it several times."""
+    """Freeze the imported objects: every nested pytest run calls the garbage collector several times."""
     gc.collect()
     gc.freeze()
     gc.enable()
 
 
-def _turn(item: pytest.Item) -> int:
-    """What needs no cluster comes first: it fails within minutes, and no cluster's doings reach into it.
+def _run_order(item: pytest.Item) -> int:
+    """Sort key. Tests without a cluster run first: they fail within minutes, and no cluster can disturb them.
 
-    Those with a cluster of their own come next, while no shared one takes its part of the machine.
+    Tests with a dedicated cluster run next, before a shared cluster takes up resources.
     """
     if {"unit", "simulation", "plugin"} & set(item.path.parts):
         return 0

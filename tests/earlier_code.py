@@ -1,4 +1,4 @@
-"""The orchestrator of an earlier version, taken from the history."""
+"""Load an earlier version of the orchestrator from the git history."""
 
 import importlib
 import io
@@ -14,16 +14,16 @@ import pytest
 
 CHECKOUT = Path(__file__).parents[1]
 OLDEST = "bcf1e5443f82eb84a98bcb5b8b0fe8054de8e24d"
-"""Every later version works together with this one."""
+"""The oldest version with which every later version is compatible."""
 FIRST_LEVEL = "71513b5fc8e9fa4d11684809d1e7181e13714782"
-"""The last version whose managers do not say what they understand: see `orchestrator/state/levels.py`."""
+"""The last version whose managers do not advertise a feature level; see `orchestrator/state/levels.py`."""
 THIRD_LEVEL = "bae5aaa9a3a4df07bf8f7b73632527d4e9a03e89"
-"""A version of the third level. Clusters that it has created stay, and work with every later version."""
+"""A version at level 3. Clusters that it created must work with every later version."""
 PACKAGE = "orchestrator"
 
 
 def source_at(commit: str, path: str) -> bytes:
-    """A folder of this project as a tar, as it was then."""
+    """A tar archive of a project directory at the commit."""
     git = ["git", "-C", str(CHECKOUT)]
     if subprocess.run([*git, "cat-file", "-e", commit], capture_output=True, check=False).returncode != 0:
         pytest.skip(f"the history of this checkout does not reach back to {commit[:7]}: git fetch --unshallow")
@@ -31,7 +31,7 @@ def source_at(commit: str, path: str) -> bytes:
 
 
 def unpack(commit: str, folder: Path) -> Path:
-    """Put the orchestrator of that version into the folder; returns it, for `PYTHONPATH`."""
+    """Extract the orchestrator of the commit into the folder, and return the folder for `PYTHONPATH`."""
     with tarfile.open(fileobj=io.BytesIO(source_at(commit, PACKAGE))) as tar:
         tar.extractall(folder / PACKAGE, filter="data")
     return folder
@@ -39,18 +39,18 @@ def unpack(commit: str, folder: Path) -> Path:
 
 @contextmanager
 def imported(folder: Path) -> Iterator[None]:
-    """Inside, `orchestrator` is the one in the folder. What was imported there works on afterwards."""
-    present = _forget()
+    """Import `orchestrator` from the folder inside the block. Modules imported there remain usable afterwards."""
+    current = _unload_modules()
     sys.path.insert(0, str(folder))
     importlib.invalidate_caches()
     try:
         yield
     finally:
         sys.path.remove(str(folder))
-        _forget()
-        sys.modules.update(present)
+        _unload_modules()
+        sys.modules.update(current)
 
 
-def _forget() -> dict[str, ModuleType]:
+def _unload_modules() -> dict[str, ModuleType]:
     names = [name for name in sys.modules if name == PACKAGE or name.startswith(f"{PACKAGE}.")]
     return {name: sys.modules.pop(name) for name in names}

@@ -1,31 +1,32 @@
-"""A port for the servers of a test, which no other process gets meanwhile."""
+"""Reserve a port for a test's servers, so that no other process is assigned it."""
 
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-_HOLDER = "127.7.46.98"
-"""Nobody serves here."""
+_RESERVATION_ADDRESS = "127.7.46.98"
+"""A loopback address on which no server listens."""
 
 
 @contextmanager
 def held_port() -> Iterator[int]:
-    """A port on which only who names it can listen, again and again; for TCP with `SO_REUSEADDR`, as asyncio does.
+    """Reserve a port that servers can bind explicitly and repeatedly; TCP needs `SO_REUSEADDR`, which asyncio sets.
 
-    A port that was only free a moment ago may become that of another program's connection. The kernel gives nobody a
-    port that a socket is bound to, and one that does not listen is in no listener's way. For UDP, any socket is in the
-    way of others at its address. So the one here has an address of its own, and the port can still go to a program that
-    asks for any port of one certain address. Many do so at 127.0.0.1: let UDP servers of tests have another address.
+    A port that was merely free a moment ago can become another program's ephemeral port. The kernel never assigns a
+    port that a socket is bound to, and a TCP socket that does not listen blocks no listener. A UDP socket blocks all
+    others at its address, so the reserving socket has a dedicated address. The kernel can therefore still assign the
+    UDP port to a program that binds port 0 at a specific address. Many do so at 127.0.0.1, so UDP test servers should
+    use another address.
     """
     while True:
-        with socket.socket() as streams, socket.socket(type=socket.SOCK_DGRAM) as datagrams:
-            streams.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            streams.bind(("0.0.0.0", 0))
-            port = int(streams.getsockname()[1])
+        with socket.socket() as tcp, socket.socket(type=socket.SOCK_DGRAM) as udp:
+            tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            tcp.bind(("0.0.0.0", 0))
+            port = int(tcp.getsockname()[1])
             try:
-                datagrams.bind((_HOLDER, port))
+                udp.bind((_RESERVATION_ADDRESS, port))
             except OSError:
-                # Somebody has it for UDP.
+                # Another process uses the port for UDP.
                 continue
             yield port
             return

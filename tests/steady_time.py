@@ -1,7 +1,7 @@
-"""Time for tests that really wait, but for short times: it leaves out how long a busy machine kept the process waiting.
+"""A clock for tests with short real waits, which excludes the time that the process was stalled on a busy machine.
 
-A time limit then ends only what had its turn. After a stall of any length, the event loop first handles all that has
-arrived, and only some of its rounds later is the next limit over.
+A timeout then expires only if the code had a chance to run. After a stall of any length, the event loop first handles
+all pending I/O, and the next timeout expires only several iterations later.
 """
 
 import asyncio
@@ -14,22 +14,22 @@ from unittest.mock import patch
 
 from orchestrator import clock
 
-ROUND_S = 0.01
-"""The most that one round of the event loop counts for, besides its work. An idle one takes as long."""
+ITERATION_S = 0.01
+"""The maximum time counted for one event loop iteration, besides its CPU time. An idle iteration takes this long."""
 
 
 class _Selector(selectors.DefaultSelector):
     def __init__(self) -> None:
         super().__init__()
-        self.now = self._seen = time.monotonic()
-        self._worked = time.thread_time()
+        self.now = self._last_monotonic = time.monotonic()
+        self._last_cpu_time = time.thread_time()
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-        ready = super().select(ROUND_S if timeout is None else min(timeout, ROUND_S))
-        seen, worked = time.monotonic(), time.thread_time()
-        work = worked - self._worked
-        self.now += work + min(max(seen - self._seen - work, 0.0), ROUND_S)
-        self._seen, self._worked = seen, worked
+        ready = super().select(ITERATION_S if timeout is None else min(timeout, ITERATION_S))
+        monotonic, cpu_time = time.monotonic(), time.thread_time()
+        cpu_used = cpu_time - self._last_cpu_time
+        self.now += cpu_used + min(max(monotonic - self._last_monotonic - cpu_used, 0.0), ITERATION_S)
+        self._last_monotonic, self._last_cpu_time = monotonic, cpu_time
         return ready
 
 
@@ -37,27 +37,27 @@ class _Loop(asyncio.SelectorEventLoop):
     latest: "_Loop | None" = None
 
     def __init__(self) -> None:
-        self._times = _Selector()
-        super().__init__(self._times)
+        self._clock = _Selector()
+        super().__init__(self._clock)
         _Loop.latest = self
 
     def time(self) -> float:
-        return self._times.now
+        return self._clock.now
 
 
 def _monotonic() -> float:
-    """The loop's time, for its threads too; the machine's while none runs."""
+    """The running loop's time, in every thread; the system's monotonic time while no loop runs."""
     loop = _Loop.latest
     return loop.time() if loop is not None and loop.is_running() else time.monotonic()
 
 
 @contextmanager
 def in_new_loops() -> Iterator[None]:
-    """Let `asyncio.run` use this time, and the clocks of the orchestrator and of PySyncObj show it."""
-    of_pysyncobj = SimpleNamespace(CLOCK_MONOTONIC_RAW=None, clock_gettime=lambda _: _monotonic())
+    """Use this clock in `asyncio.run`, in the orchestrator and in PySyncObj."""
+    pysyncobj_time = SimpleNamespace(CLOCK_MONOTONIC_RAW=None, clock_gettime=lambda _: _monotonic())
     with (
         patch("asyncio.events.new_event_loop", _Loop),
         patch.object(clock, "monotonic", _monotonic),
-        patch("pysyncobj.monotonic.time", of_pysyncobj),
+        patch("pysyncobj.monotonic.time", pysyncobj_time),
     ):
         yield

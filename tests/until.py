@@ -1,25 +1,27 @@
-"""Waits for what a test is about, never for a time in which it should have happened."""
+"""Wait for a condition instead of sleeping for a fixed time."""
 
 import asyncio
 import time
 from collections.abc import Callable
 
-LIMIT_S = 20.0
-"""Far longer than anything takes. It ends a test that would never end."""
-LOOK_S = 0.005
+TIMEOUT_S = 20.0
+"""Far longer than any expected wait; it only stops a test that hangs."""
+POLL_INTERVAL_S = 0.005
 
 
-async def until(condition: Callable[[], object], limit_s: float = LIMIT_S, *, look_s: float = LOOK_S) -> None:
-    """Return once the condition holds, looked at every `look_s` seconds. Raises `TimeoutError`."""
+async def until(
+    condition: Callable[[], object], limit_s: float = TIMEOUT_S, *, look_s: float = POLL_INTERVAL_S
+) -> None:
+    """Poll the condition every `look_s` seconds until it holds. Raises `TimeoutError`."""
     async with asyncio.timeout(limit_s):
         while not condition():
             await asyncio.sleep(look_s)
 
 
-def wait_until(condition: Callable[[], object], limit_s: float = LIMIT_S) -> None:
-    """As `until`, for tests without an event loop."""
+def wait_until(condition: Callable[[], object], limit_s: float = TIMEOUT_S) -> None:
+    """The blocking equivalent of `until`, for tests without an event loop."""
     deadline = time.monotonic() + limit_s
     while not condition():
         if time.monotonic() > deadline:
             raise TimeoutError
-        time.sleep(LOOK_S)
+        time.sleep(POLL_INTERVAL_S)

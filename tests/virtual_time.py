@@ -1,7 +1,7 @@
-"""Time for tests of what happens later: it passes only while all tasks wait, and then at once.
+"""Virtual time for asyncio tests: when all tasks wait, the clock jumps to the next timer.
 
-So a test takes no time, and goes the same way on a busy machine. The code under test may ask neither threads nor other
-processes: nobody would wait for their answers.
+A test therefore takes no real time and is deterministic on a busy machine. The code under test must not wait for
+threads or other processes, because the clock does not wait for them.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ Result = TypeVar("Result")
 
 
 class _Selector(selectors.DefaultSelector):
-    """Never waits: as long as it should have waited, so far the time moves on."""
+    """A selector that advances the clock by the timeout instead of blocking."""
 
     now = 0.0
 
@@ -32,21 +32,21 @@ class _Selector(selectors.DefaultSelector):
 
 class _Loop(asyncio.SelectorEventLoop):
     def __init__(self) -> None:
-        self._times = _Selector()
-        super().__init__(self._times)
+        self._clock = _Selector()
+        super().__init__(self._clock)
 
     def time(self) -> float:
-        return self._times.now
+        return self._clock.now
 
 
 def run(scenario: Coroutine[Any, Any, Result]) -> Result:
-    """As `asyncio.run`; the orchestrator's clock shows the same time as the event loop's."""
-    with asyncio.Runner(loop_factory=_Loop) as runner, _showing(runner.get_loop()):
+    """Like `asyncio.run`, with the orchestrator's clock following the event loop's virtual time."""
+    with asyncio.Runner(loop_factory=_Loop) as runner, _patched_clock(runner.get_loop()):
         return runner.run(scenario)
 
 
 @contextmanager
-def _showing(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+def _patched_clock(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
     start = clock.now()
     with patch.object(clock, "now", lambda: start + loop.time()), patch.object(clock, "monotonic", loop.time):
         yield

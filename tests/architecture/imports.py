@@ -11,7 +11,7 @@ GENERATOR = ROOT / "workloads/generator"
 PACKAGES = ("orchestrator", "pytest_swarm", "workloads")
 
 Rule = Callable[[str, str], bool]
-"""(importing module, imported module) -> whether that may be."""
+"""(importing module, imported module) -> whether the import is allowed."""
 
 
 @functools.cache
@@ -27,7 +27,7 @@ def sources() -> list[Path]:
 
 @functools.cache
 def imports(path: Path) -> tuple[tuple[int, str], ...]:
-    """(line, imported module) of every import; `from x import y` gives x and x.y, for y may be a module."""
+    """(line, imported module) of every import. `from x import y` yields x and x.y, because y may be a module."""
     return tuple(_imports(path))
 
 
@@ -36,7 +36,7 @@ def _imports(path: Path) -> Iterator[tuple[int, str]]:
 
 
 def statements(node: ast.AST) -> Iterator[ast.AST]:
-    """All statements below a module or another statement, without the expressions: those are most of a tree."""
+    """All statements below a node. Expressions, which make up most of a tree, are skipped."""
     for block in ("body", "orelse", "finalbody", "handlers", "cases"):
         for child in getattr(node, block, ()):
             yield child
@@ -54,7 +54,7 @@ def _imports_of(path: Path, nodes: Iterable[ast.AST]) -> Iterator[tuple[int, str
 
 
 def direct_imports(path: Path) -> Iterator[tuple[int, str]]:
-    """As `imports`, without the packages that the imported modules are in."""
+    """Like `imports`, without the parent packages of the imported modules."""
     found = imports(path)
     yield from (
         (line, name) for line, name in found if not any(within(other, name) and other != name for _, other in found)

@@ -29,7 +29,7 @@ PURE_STDLIB = (
     "typing",
     "urllib.parse",
 )
-"""What pure code may use of the standard library: data, no clock, no chance, no outside world."""
+"""The standard library modules that pure code may import: no clock, randomness or I/O."""
 
 PURE_LAYERS = {
     "orchestrator.model": (),
@@ -38,11 +38,11 @@ PURE_LAYERS = {
     "orchestrator.assignments": ("orchestrator.model", "orchestrator.state"),
     "orchestrator.admission": ("orchestrator.model", "orchestrator.state", "orchestrator.control"),
 }
-"""Each with those below it: it may import these and itself."""
+"""Layer -> the lower layers that it may import, besides itself."""
 
-SHELLS = ("raft", "manager", "agent", "executor", "network", "api")
+IO_PACKAGES = ("raft", "manager", "agent", "executor", "network", "api")
 BASICS = ("clock", "identity", "durable_files")
-SHARED_BY = {"pki": BASICS} | dict.fromkeys(SHELLS, (*BASICS, "interfaces", "config", "duties", "pki"))
+ALLOWED_IMPORTS = {"pki": BASICS} | dict.fromkeys(IO_PACKAGES, (*BASICS, "interfaces", "config", "duties", "pki"))
 """What each package with I/O may import, besides itself and the pure layers."""
 
 ONLY_IMPORTERS = {"pysyncobj": "orchestrator.raft"}
@@ -61,7 +61,7 @@ def test_pure_code_imports_only_data_modules_and_lower_layers() -> None:
         for layer, below in PURE_LAYERS.items():
             if within(module, layer):
                 return within(imported, layer, *below)
-        # A rules file of a shell: all of the pure layers, and rules beside it.
+        # A rules module of an I/O package may import the pure layers and its package's other rules modules.
         shell = ".".join(module.split(".")[:2])
         return within(imported, *PURE_LAYERS) or (within(imported, shell) and imported.endswith("_rules"))
 
@@ -71,17 +71,17 @@ def test_pure_code_imports_only_data_modules_and_lower_layers() -> None:
     assert found == []
 
 
-def test_interfaces_know_only_the_pure_layers() -> None:
+def test_interfaces_import_only_the_pure_layers() -> None:
     def is_allowed(module: str, imported: str) -> bool:
         return not within(imported, "orchestrator") or within(imported, *PURE_LAYERS)
 
     assert violations([ROOT / "orchestrator/interfaces.py"], is_allowed) == []
 
 
-@pytest.mark.parametrize("name", SHARED_BY)
-def test_shells_never_import_one_another_nor_what_composes_them(name: str) -> None:
+@pytest.mark.parametrize("name", ALLOWED_IMPORTS)
+def test_io_packages_import_neither_each_other_nor_the_composition_root(name: str) -> None:
     package = f"orchestrator.{name}"
-    common = (package, *PURE_LAYERS, *(f"orchestrator.{each}" for each in SHARED_BY[name]))
+    common = (package, *PURE_LAYERS, *(f"orchestrator.{each}" for each in ALLOWED_IMPORTS[name]))
 
     def is_allowed(module: str, imported: str) -> bool:
         return not within(imported, "orchestrator") or imported == "orchestrator" or within(imported, *common)
@@ -89,15 +89,15 @@ def test_shells_never_import_one_another_nor_what_composes_them(name: str) -> No
     assert violations([path for path in sources() if within(module_name(path), package)], is_allowed) == []
 
 
-def test_libraries_of_one_shell_stay_there() -> None:
+def test_pysyncobj_is_imported_only_by_the_raft_package() -> None:
     def is_allowed(module: str, imported: str) -> bool:
-        home = ONLY_IMPORTERS.get(imported.split(".")[0])
-        return home is None or within(module, home)
+        owner = ONLY_IMPORTERS.get(imported.split(".")[0])
+        return owner is None or within(module, owner)
 
     assert violations(sources(), is_allowed) == []
 
 
-def test_only_the_clock_and_identity_read_time_and_chance() -> None:
+def test_only_the_identity_module_imports_sources_of_randomness() -> None:
     forbidden = {"random", "secrets", "uuid"}
 
     def is_allowed(module: str, imported: str) -> bool:
@@ -108,14 +108,14 @@ def test_only_the_clock_and_identity_read_time_and_chance() -> None:
 
 
 def is_set(expression: ast.expr) -> bool:
-    """Whether the expression says itself that it is one."""
+    """Whether the expression is syntactically a set."""
     if isinstance(expression, ast.Call) and isinstance(expression.func, ast.Name):
         return expression.func.id in ("set", "frozenset")
     return isinstance(expression, ast.Set | ast.SetComp)
 
 
 def test_pure_code_never_iterates_a_set() -> None:
-    """Their order differs from process to process: `for x in {...}` or over set(...) is caught, a name is not."""
+    """Set order differs between processes. Set literals and set(...) calls are detected; variables are not."""
     found = []
     for path in filter(is_pure, sources()):
         for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):

@@ -51,7 +51,7 @@ def test_each_part_of_the_plugin_imports_only_lower_layers() -> None:
     assert violations(plugin_sources(), is_allowed) == []
 
 
-def test_the_map_of_the_plugin_has_each_part() -> None:
+def test_plugin_architecture_page_lists_every_subpackage() -> None:
     page = (ROOT / "pytest_swarm/ARCHITECTURE.md").read_text("utf-8")
     folders = [part for part in ROW_OF if (ROOT / "pytest_swarm" / part).is_dir()]
     assert [part for part in folders if f"`{part}/`" not in page] == []
@@ -106,7 +106,7 @@ def test_all_of_the_analysis_is_pure() -> None:
 
 
 def test_the_plugin_imports_only_pure_modules_of_the_load_generator() -> None:
-    """The others import gevent, or expect to run in Locust's process. Those that describe a response do neither."""
+    """The others import gevent or need Locust's process. The modules that describe a response do neither."""
     allowed = {*pure_modules(), *(f"swarm_loadgen.{each}" for each in ("content", "server_text", "shapes"))}
 
     def is_allowed(module: str, imported: str) -> bool:

@@ -1,4 +1,4 @@
-"""Rules for all packages, their maps, and the location of their tests."""
+"""Rules for all packages, their architecture pages, and the location of their tests."""
 
 import graphlib
 import re
@@ -10,14 +10,14 @@ from tests.architecture.imports import DAEMON, PACKAGES, ROOT, direct_imports, m
 
 
 @pytest.mark.parametrize("package", [*PACKAGES, "swarm_loadgen"])
-def test_no_modules_import_each_other(package: str) -> None:
-    """Not even for types: whoever reads one would have to read both."""
+def test_no_import_cycles(package: str) -> None:
+    """Type-only imports count too: a cycle forces the reader to understand both modules at once."""
     paths = {module_name(path): path for path in sources() if within(module_name(path), package)}
     graph = {module: {name for _, name in direct_imports(path) if name in paths} for module, path in paths.items()}
     graphlib.TopologicalSorter({module: found - {module} for module, found in graph.items()}).prepare()
 
 
-def test_product_and_plugin_do_not_know_each_other() -> None:
+def test_orchestrator_plugin_and_workloads_do_not_import_each_other() -> None:
     def is_allowed(module: str, imported: str) -> bool:
         if within(module, "orchestrator"):
             return not within(
@@ -38,13 +38,13 @@ def test_nothing_in_the_product_imports_tests() -> None:
     assert violations(sources(), is_allowed) == []
 
 
-def test_no_drawer_modules() -> None:
-    drawers = {"utils", "util", "helpers", "misc"}
-    assert [str(path) for path in sources() if path.stem in drawers] == []
+def test_no_catch_all_modules() -> None:
+    catch_all_names = {"utils", "util", "helpers", "misc"}
+    assert [str(path) for path in sources() if path.stem in catch_all_names] == []
 
 
 @pytest.mark.parametrize("package", ["orchestrator", "pytest_swarm"])
-def test_what_the_maps_name_exists(package: str) -> None:
+def test_files_named_in_architecture_pages_exist(package: str) -> None:
     folder = ROOT / package
     for page in (folder / "ARCHITECTURE.md", *sorted((folder / "design").glob("*.md"))):
         named = re.findall(r"`([\w.-]+/[\w./-]*|\w+\.py)`", page.read_text("utf-8"))
@@ -62,12 +62,12 @@ UNIT_TESTS = ROOT / "tests/unit"
 
 
 def source_folder(tests: Path) -> Path:
-    """What a folder of unit tests is about: a package of the daemon, of the repository, or of the tests themselves."""
+    """The source folder of a unit test folder: a package of the daemon, of the repository, or of the tests."""
     name = tests.relative_to(UNIT_TESTS)
     return next((each for each in (ROOT / name, ROOT / "tests" / name) if name.parts and each.is_dir()), DAEMON / name)
 
 
-def test_each_unit_test_lies_where_its_source_lies() -> None:
+def test_unit_test_folders_mirror_the_source_tree() -> None:
     wrong = []
     for folder in sorted({path.parent for path in UNIT_TESTS.rglob("*.py")}):
         source = source_folder(folder)
@@ -78,5 +78,7 @@ def test_each_unit_test_lies_where_its_source_lies() -> None:
         for test in sorted(folder.glob("test_*.py")):
             module = f"{test.stem.removeprefix('test_')}.py"
             others = [] if (source / module).exists() else sorted(product.rglob(module))
-            wrong += [f"{test.relative_to(ROOT)}: lay it in the folder for {each.relative_to(ROOT)}" for each in others]
+            wrong += [
+                f"{test.relative_to(ROOT)}: move it to the folder for {each.relative_to(ROOT)}" for each in others
+            ]
     assert not wrong, "\n".join(wrong)

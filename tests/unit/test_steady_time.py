@@ -1,4 +1,4 @@
-"""Time without the stalls of the machine."""
+"""The clock that excludes stalls of the machine."""
 
 import asyncio
 import time
@@ -13,7 +13,7 @@ def test_a_timeout_does_not_count_a_stall() -> None:
     asyncio.run(scenario())
 
 
-def test_a_wait_lasts_as_long_as_it_should() -> None:
+def test_sleep_takes_its_full_duration() -> None:
     began = time.monotonic()
     asyncio.run(asyncio.sleep(0.05))
     assert time.monotonic() - began >= 0.05

@@ -1,4 +1,4 @@
-"""The clock that tests move."""
+"""The virtual clock."""
 
 import asyncio
 
@@ -8,7 +8,7 @@ from orchestrator import clock
 from tests import virtual_time
 
 
-def test_an_hour_passes_at_once_and_every_clock_shows_it() -> None:
+def test_an_hour_passes_instantly_on_every_clock() -> None:
     async def scenario() -> tuple[float, float]:
         now, monotonic = clock.now(), clock.monotonic()
         await asyncio.sleep(3600)
@@ -19,7 +19,7 @@ def test_an_hour_passes_at_once_and_every_clock_shows_it() -> None:
     assert clock.monotonic() - before < 60
 
 
-def test_a_wait_that_nothing_can_end_is_an_error() -> None:
+def test_deadlock_raises() -> None:
     async def scenario() -> None:
         await asyncio.Event().wait()
 
