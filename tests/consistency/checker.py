@@ -1,8 +1,8 @@
-"""Whether a history is one that a single, never failing copy of each object could have produced.
+"""Checks whether a history is linearizable.
 
-Linearizability after Wing and Gong, with Lowe's memory of configurations seen ("Testing for linearizability", 2017).
-It is composable: a history is linearizable when that of each object is. No Python package does this; the method is that
-of Knossos and Porcupine.
+The algorithm is Wing and Gong's, with Lowe's memoization of visited configurations ("Testing for linearizability",
+2017), as in Knossos and Porcupine; no Python package implements it. Linearizability is compositional, so each object is
+checked separately.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -10,79 +10,83 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import partial
 
-from tests.consistency.history import NEVER, Action, Operation, Outcome, Refusal, by_key
+from tests.consistency.history import NEVER, Action, FailureReason, Operation, Outcome, by_key
 from tests.consistency.register import Impossible, State, after
 
 CONFIGURATIONS_MAX = 300_000
-"""Configurations of one object that are looked at before giving up: some seconds of work."""
+"""The number of configurations explored per object before the search is aborted: a few seconds of work."""
 
 Step = Callable[[State, Operation], State]
 
 
 class Verdict(StrEnum):
-    """From good to bad; `UNKNOWN` is a search that was given up."""
+    """Ordered from best to worst. `UNKNOWN` means that the search was aborted."""
 
     VALID = "valid"
     UNKNOWN = "unknown"
-    WRONG_ANSWER = "wrong answer"
-    """All writes can be explained, and the end; some answers before it cannot: stale or dirty reads."""
-    VERSION_WENT_BACK = "version went back"
+    INVALID_READ = "invalid read"
+    """The writes and the final state are linearizable, but some responses are not: stale or dirty reads."""
+    VERSION_REGRESSED = "version regressed"
     BROKEN = "broken"
-    """A write was lost, or done twice, or two that exclude each other were acknowledged."""
+    """A write was lost or applied twice, or two conflicting writes were acknowledged."""
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """What is wrong with one object's history."""
+    """A violation in one object's history."""
 
     key: str
     verdict: Verdict
-    culprits: tuple[Operation, ...]
-    """Those that cannot be explained."""
+    violations: tuple[Operation, ...]
+    """The operations that cannot be linearized."""
     state: State = None
-    """What the object held where the explanation ends."""
+    """The object's value at the end of the longest linearizable prefix."""
     around: tuple[Operation, ...] = ()
-    """The object's operations that were under way then or shortly before."""
+    """The object's operations around the first violation."""
 
     def __str__(self) -> str:
-        """Several lines."""
-        held = f"; the object held {self.state or 'nothing'} and then came" if self.verdict is Verdict.BROKEN else ""
+        held = (
+            f"; the object held {self.state or 'nothing'} before these operations"
+            if self.verdict is Verdict.BROKEN
+            else ""
+        )
         lines = [f"{self.key}: {self.verdict}{held}"]
-        lines += [f"  ! {operation}" for operation in self.culprits]
-        lines += [f"    {operation}" for operation in self.around if operation not in self.culprits]
+        lines += [f"  ! {operation}" for operation in self.violations]
+        lines += [f"    {operation}" for operation in self.around if operation not in self.violations]
         return "\n".join(lines)
 
 
 @dataclass(frozen=True, slots=True)
-class _Dead:
-    """The search's end without success: the furthest it came."""
+class _FailedSearch:
+    """A failed search, with the longest linearizable prefix that it found."""
 
-    given_up: bool
+    aborted: bool
     done: int = 0
-    """Operations explained, as a set of bits."""
+    """The linearized operations, as a bit set."""
     state: State = None
 
 
 def check(
     history: Iterable[Operation],
     *,
-    versions_are_clients: Callable[[str], bool] = lambda key: True,
+    only_clients_write: Callable[[str], bool] = lambda key: True,
     initial: Callable[[str], State] = lambda key: None,
     limit: int = CONFIGURATIONS_MAX,
 ) -> list[Finding]:
-    """Everything wrong with the history, one finding an object.
+    """Return the violations in the history, at most one per object.
 
-    `versions_are_clients` as for `register.after`, and `initial` what the object holds at first, both by key.
+    Both callables take an object's key: `only_clients_write` is explained at `register.after`, and `initial` returns
+    the object's initial value.
     """
     findings = []
     for key, operations in by_key(history).items():
-        step: Step = partial(after, versions_are_clients=versions_are_clients(key))
+        step: Step = partial(after, only_clients_write=only_clients_write(key))
         findings.append(_check_object(key, operations, initial(key), step, limit))
     return [finding for finding in findings if finding is not None]
 
 
 def two_leaders(terms: Iterable[tuple[int, str]]) -> dict[int, list[str]]:
-    """(term, who led in it) -> the terms that had more than one leader."""
+    """From (term, leader) pairs, return the terms that had more than one leader."""
     leaders: dict[int, dict[str, None]] = {}
     for term, name in terms:
         leaders.setdefault(term, {})[name] = None
@@ -90,32 +94,32 @@ def two_leaders(terms: Iterable[tuple[int, str]]) -> dict[int, list[str]]:
 
 
 def _check_object(key: str, operations: Sequence[Operation], initial: State, step: Step, limit: int) -> Finding | None:
-    telling = [operation for operation in operations if operation.refusal is not Refusal.NOT_SERVED]
-    dead = _search(telling, initial, step, limit)
-    if dead is None:
-        return _check_versions(key, telling)
-    culprit = _first_unexplained(telling, dead)
-    finding = Finding(key, Verdict.UNKNOWN, (culprit,), dead.state, _around(operations, culprit))
-    if dead.given_up:
+    informative = [operation for operation in operations if operation.reason is not FailureReason.NOT_SERVED]
+    failure = _search(informative, initial, step, limit)
+    if failure is None:
+        return _check_versions(key, informative)
+    violation = _first_remaining(informative, failure)
+    finding = Finding(key, Verdict.UNKNOWN, (violation,), failure.state, _around(operations, violation))
+    if failure.aborted:
         return finding
-    wrong = _wrong_answers(telling, initial, step, limit)
+    wrong = _invalid_reads(informative, initial, step, limit)
     if not wrong:
         return replace(finding, verdict=Verdict.BROKEN)
-    return Finding(key, Verdict.WRONG_ANSWER, wrong, around=_around(operations, wrong[0]))
+    return Finding(key, Verdict.INVALID_READ, wrong, around=_around(operations, wrong[0]))
 
 
-def _wrong_answers(
+def _invalid_reads(
     operations: Sequence[Operation], initial: State, step: Step, limit: int
 ) -> tuple[Operation, ...] | None:
-    """Answers that changed nothing, without which all the rest is valid; None when that is not enough.
+    """The read-only operations whose removal makes the history linearizable; None if that is not enough.
 
-    Later answers are believed rather than earlier ones, for what is stale is soon contradicted.
+    Later responses are trusted over earlier ones, because a stale response is soon contradicted.
     """
-    kept = [operation for operation in operations if not _may_be_wrong(operation)]
+    kept = [operation for operation in operations if not _is_droppable_read(operation)]
     if _search(kept, initial, step, limit) is not None:
         return None
     wrong = []
-    for operation in reversed([operation for operation in operations if _may_be_wrong(operation)]):
+    for operation in reversed([operation for operation in operations if _is_droppable_read(operation)]):
         tried = sorted([*kept, operation], key=lambda each: each.invoked)
         if _search(tried, initial, step, limit) is None:
             kept = tried
@@ -124,63 +128,63 @@ def _wrong_answers(
     return tuple(reversed(wrong))
 
 
-def _may_be_wrong(operation: Operation) -> bool:
+def _is_droppable_read(operation: Operation) -> bool:
     return operation.changes_nothing and not operation.is_final
 
 
-def _search(operations: Sequence[Operation], initial: State, step: Step, limit: int) -> _Dead | None:
-    """None when the operations, in order of invocation, can be put in an order that explains every outcome."""
+def _search(operations: Sequence[Operation], initial: State, step: Step, limit: int) -> _FailedSearch | None:
+    """Search for a linearization of the operations, which are in invocation order. Returns None if there is one."""
     required = sum(1 << number for number, o in enumerate(operations) if o.outcome is not Outcome.INFO)
-    furthest = _Dead(False, 0, initial)
+    furthest = _FailedSearch(False, 0, initial)
     seen = {(0, initial)}
     branches = [_successors(operations, 0, initial, step)]
     if not required:
         return None
     while branches:
-        following = next(branches[-1], None)
-        if following is None:
+        successor = next(branches[-1], None)
+        if successor is None:
             branches.pop()
             continue
-        if following in seen:
+        if successor in seen:
             continue
-        seen.add(following)
-        done, state = following
+        seen.add(successor)
+        done, state = successor
         if done & required == required:
             return None
         if len(seen) > limit:
-            return _Dead(True, furthest.done, furthest.state)
+            return _FailedSearch(True, furthest.done, furthest.state)
         if (done & required).bit_count() > (furthest.done & required).bit_count():
-            furthest = _Dead(False, done, state)
+            furthest = _FailedSearch(False, done, state)
         branches.append(_successors(operations, done, state, step))
     return furthest
 
 
 def _successors(operations: Sequence[Operation], done: int, state: State, step: Step) -> Iterator[tuple[int, State]]:
-    """Configurations one operation further on, the likely ones first."""
-    uncertain: dict[tuple[Action, State, State], tuple[int, State]] = {}
-    certain = []
-    for number in _next_ones(operations, done):
+    """The configurations after one more operation, the likely ones first."""
+    indeterminate: dict[tuple[Action, State, State], tuple[int, State]] = {}
+    determinate = []
+    for number in _minimal_operations(operations, done):
         operation = operations[number]
         try:
             changed = step(state, operation)
         except Impossible:
             continue
-        following = (done | 1 << number, changed)
+        successor = (done | 1 << number, changed)
         if operation.outcome is not Outcome.INFO:
             if operation.changes_nothing:
-                # What is explained now and changes nothing need not be tried at any other place.
-                yield following
+                # A read-only operation that is valid here need not be tried at any other position.
+                yield successor
                 return
-            certain.append(following)
+            determinate.append(successor)
         else:
-            # Of requests for the same, the first serves for all.
-            uncertain.setdefault((operation.action, operation.expected, operation.value), following)
-    yield from certain
-    yield from uncertain.values()
+            # Of equivalent indeterminate operations, trying the first is enough.
+            indeterminate.setdefault((operation.action, operation.expected, operation.value), successor)
+    yield from determinate
+    yield from indeterminate.values()
 
 
-def _next_ones(operations: Sequence[Operation], done: int) -> Iterator[int]:
-    """Those that may come next: invoked before any other that is not done has completed."""
+def _minimal_operations(operations: Sequence[Operation], done: int) -> Iterator[int]:
+    """The operations that can be linearized next: those invoked before any remaining operation completed."""
     first_completion = NEVER
     for number, operation in enumerate(operations):
         if done >> number & 1:
@@ -191,24 +195,26 @@ def _next_ones(operations: Sequence[Operation], done: int) -> Iterator[int]:
         yield number
 
 
-def _unexplained(operations: Sequence[Operation], dead: _Dead) -> list[Operation]:
-    left = [o for number, o in enumerate(operations) if not dead.done >> number & 1 and o.outcome is not Outcome.INFO]
+def _remaining(operations: Sequence[Operation], failure: _FailedSearch) -> list[Operation]:
+    left = [
+        o for number, o in enumerate(operations) if not failure.done >> number & 1 and o.outcome is not Outcome.INFO
+    ]
     return sorted(left, key=lambda operation: operation.completed)
 
 
-def _first_unexplained(operations: Sequence[Operation], dead: _Dead) -> Operation:
-    return _unexplained(operations, dead)[0]
+def _first_remaining(operations: Sequence[Operation], failure: _FailedSearch) -> Operation:
+    return _remaining(operations, failure)[0]
 
 
 def _around(
-    operations: Sequence[Operation], culprit: Operation, before: int = 12, later: int = 3
+    operations: Sequence[Operation], violation: Operation, before: int = 12, later: int = 3
 ) -> tuple[Operation, ...]:
-    place = operations.index(culprit)
-    return tuple(operations[max(place - before, 0) : place + later + 1])
+    position = operations.index(violation)
+    return tuple(operations[max(position - before, 0) : position + later + 1])
 
 
 def _check_versions(key: str, operations: Sequence[Operation]) -> Finding | None:
-    """Versions only grow: who asks after an answer sees no older one, and after an update was accepted a newer one."""
+    """Versions are monotonic: a later operation sees no older version, and a newer one after an accepted update."""
     known: list[tuple[float, int, Operation]] = []
     for operation in operations:
         if operation.outcome is not Outcome.OK or operation.version is None:
@@ -216,7 +222,7 @@ def _check_versions(key: str, operations: Sequence[Operation]) -> Finding | None
         for completed, at_least, earlier in known:
             if completed < operation.invoked and operation.version < at_least:
                 around = _around(operations, operation)
-                return Finding(key, Verdict.VERSION_WENT_BACK, (earlier, operation), operation.expected, around)
+                return Finding(key, Verdict.VERSION_REGRESSED, (earlier, operation), operation.expected, around)
         newer = operation.version + (operation.action is Action.UPDATE)
         known.append((operation.completed, newer, operation))
     return None

@@ -1,4 +1,4 @@
-"""What managers say they have applied, compared."""
+"""Compares the digests of the managers' applied state."""
 
 from collections.abc import Mapping
 
@@ -7,10 +7,10 @@ from tests.consistency.docker_client import DockerClient
 
 
 def wait_digests(connections: Mapping[str, DockerClient], *, timeout: float = 60.0) -> dict[str, str]:
-    """The digest of each manager, by its name, at a moment when all have applied equally much.
+    """Return each manager's digest, by name, once all have the same applied index.
 
-    All are the same where all applied the same, from the first batch on. Raises DeadlineExceeded when there is no such
-    moment in `timeout` seconds.
+    The digests are equal if all managers applied the same batches from the start. Raises DeadlineExceeded if the
+    indexes do not match within `timeout` seconds.
     """
 
     def attempt() -> Done[dict[str, str]] | NotYet:
@@ -22,7 +22,7 @@ def wait_digests(connections: Mapping[str, DockerClient], *, timeout: float = 60
                 return NotYet(f"{name}: {error}")
         indexes = {name: index for name, (index, _) in states.items()}
         if len(set(indexes.values())) > 1:
-            return NotYet(f"they are at {indexes}")
+            return NotYet(f"the applied indexes are {indexes}")
         return Done({name: digest for name, (_, digest) in states.items()})
 
-    return wait_until(attempt, what="the managers to have applied equally much", timeout=timeout)
+    return wait_until(attempt, what="the managers to reach the same applied index", timeout=timeout)

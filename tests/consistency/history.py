@@ -1,7 +1,7 @@
-"""What clients did to named objects of the cluster, and what they were told: the evidence that `checker` judges.
+"""A history: the clients' operations on named cluster objects and their results, which `checker` verifies.
 
-The terms are Jepsen's: an operation is invoked and later completes as ok, fail (it certainly changed nothing) or info
-(nobody knows: it may take effect at any time after it was invoked, or never).
+The terms are Jepsen's: an operation is invoked and later completes as ok, fail (it definitely changed nothing) or info
+(indeterminate: it may take effect at any time after its invocation, or never).
 """
 
 from collections.abc import Iterable, Mapping
@@ -12,7 +12,7 @@ NEVER = float("inf")
 
 
 class Action(StrEnum):
-    """What a client asks for. An update names the version that it replaces: it is a compare-and-set."""
+    """The type of an operation. An update names the version that it replaces, so it is a compare-and-set."""
 
     CREATE = "create"
     READ = "read"
@@ -28,48 +28,47 @@ class Outcome(StrEnum):
     INFO = "info"
 
 
-class Refusal(StrEnum):
-    """Why an operation failed, as far as that tells something about the object."""
+class FailureReason(StrEnum):
+    """Why an operation failed, which may reveal the object's state."""
 
     EXISTS = "exists"
     ABSENT = "absent"
     STALE = "stale"
     """The version that the update names is not the current one."""
     NOT_SERVED = "not served"
-    """It never reached the cluster, or was a read that got no answer: it tells nothing."""
+    """The request never reached the cluster, or was a read without a response, so it carries no information."""
 
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One request of one client about one object. Times are seconds of one monotonic clock."""
+    """One client's request for one object. Times are in seconds of one monotonic clock."""
 
     client: str
     key: str
-    """Which object: its kind and name."""
+    """The object's kind and name."""
     action: Action
     invoked: float
     completed: float
-    """`NEVER` for info: its effect may come at any time."""
+    """`NEVER` for info, which may take effect at any time."""
     outcome: Outcome
     value: str | None = None
-    """Written by create and update, each value once in a history; seen by a read, None when there was no object."""
+    """The unique value written by a create or update, or the value read; None if the read found no object."""
     expected: str | None = None
-    """Of an update: the value that was read together with `version`."""
+    """For an update, the value that was read together with `version`."""
     version: int | None = None
-    """Of an update: the version it replaces. Of a read: the one seen."""
-    refusal: Refusal | None = None
+    """The version that an update replaces, or that a read returned."""
+    reason: FailureReason | None = None
     is_final: bool = False
-    """Whether it was made after all faults were over."""
+    """Whether the operation was invoked after all faults were healed."""
     note: str = ""
-    """What the client was told, for the reader of a finding."""
+    """The response's error text, shown in findings."""
 
     @property
     def changes_nothing(self) -> bool:
-        """Whether it certainly left the object as it was."""
+        """Whether the operation definitely left the object unchanged."""
         return self.action is Action.READ or self.outcome is Outcome.FAIL
 
     def __str__(self) -> str:
-        """One line for a finding."""
         end = "..." if self.completed == NEVER else f"{self.completed:.3f}"
         parts = [f"{self.invoked:.3f}-{end} {self.client} {self.action} {self.key}: {self.outcome}"]
         if self.action is Action.READ and self.outcome is Outcome.OK:
@@ -80,8 +79,8 @@ class Operation:
             parts.append(f"over {self.expected}")
         if self.version is not None:
             parts.append(f"at version {self.version}")
-        if self.refusal is not None:
-            parts.append(f"({self.refusal})")
+        if self.reason is not None:
+            parts.append(f"({self.reason})")
         if self.note:
             parts.append(f'"{self.note}"')
         return " ".join(parts)
@@ -96,7 +95,7 @@ def by_key(history: Iterable[Operation]) -> Mapping[str, list[Operation]]:
 
 
 def tally(history: Iterable[Operation]) -> dict[Outcome, int]:
-    """How many operations completed in which way."""
+    """Count the operations by outcome."""
     counts = dict.fromkeys(Outcome, 0)
     for operation in history:
         counts[operation.outcome] += 1

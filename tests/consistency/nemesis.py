@@ -1,7 +1,7 @@
-"""Which faults come when, from a seed: a plan that names managers by their part, since who leads is known only then.
+"""A seeded fault schedule. It names managers by Raft role, because the leader is only known when a fault starts.
 
-Faults come one after the other, each healed before the next; in between the managers have time to agree again. Some
-leave no majority, which costs answers but may never cost an acknowledged write.
+Faults are sequential: each is healed before the next, with time for the managers to converge. Some faults break the
+quorum, which may fail requests but must never lose an acknowledged write.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -12,7 +12,7 @@ from typing import Protocol
 
 
 class Part(StrEnum):
-    """Of three managers, at the moment the fault begins."""
+    """The role of one of three managers when the fault starts."""
 
     LEADER = "leader"
     FOLLOWER = "follower"
@@ -20,24 +20,24 @@ class Part(StrEnum):
 
 
 class FaultKind(StrEnum):
-    """What is done to the victims."""
+    """The type of a fault."""
 
     KILL = "kill"
-    """`kill -9`; they start again with their files at the end."""
+    """`kill -9`; healing restarts the managers from their files."""
     CRASH = "crash"
-    """`kill -9` of the daemon alone, which its supervisor starts again by itself."""
+    """`kill -9` of the daemon only, which its supervisor restarts."""
     PAUSE = "pause"
-    """SIGSTOP, and SIGCONT at the end."""
+    """SIGSTOP; healing sends SIGCONT."""
     CUT = "cut"
-    """Packets from one to another are dropped, for each pair of victims."""
+    """Packets are dropped for each (sender, receiver) pair."""
     SKEW = "skew"
-    """The wall clock jumps, and jumps back at the end."""
+    """The wall clock jumps; healing restores it."""
 
 
 Pairs = tuple[tuple[Part, Part], ...]
 
 
-def _both(*pairs: tuple[Part, Part]) -> Pairs:
+def _both_directions(*pairs: tuple[Part, Part]) -> Pairs:
     return tuple(pairs) + tuple((other, one) for one, other in pairs)
 
 
@@ -50,18 +50,17 @@ class Fault:
 
     name: str
     kind: FaultKind
-    victims: tuple[Part, ...] = ()
+    targets: tuple[Part, ...] = ()
     cuts: Pairs = ()
     """(sender, receiver)"""
     jump: float = 0.0
-    """Of the wall clock."""
-    begins: float = 0.0
-    """Since the start of the run."""
-    lasts: float = 0.0
+    """The offset of the wall clock."""
+    start_time: float = 0.0
+    """Relative to the start of the run."""
+    duration: float = 0.0
 
     def __str__(self) -> str:
-        """For the table."""
-        return f"{self.begins:.1f} s {self.name} for {self.lasts:.1f} s"
+        return f"{self.start_time:.1f} s {self.name} for {self.duration:.1f} s"
 
 
 FAULTS = (
@@ -74,15 +73,15 @@ FAULTS = (
     Fault("pause leader", FaultKind.PAUSE, (LEADER,)),
     Fault("pause follower", FaultKind.PAUSE, (FOLLOWER,)),
     Fault("pause two", FaultKind.PAUSE, (LEADER, OTHER)),
-    Fault("isolate leader", FaultKind.CUT, cuts=_both((LEADER, FOLLOWER), (LEADER, OTHER))),
-    Fault("isolate follower", FaultKind.CUT, cuts=_both((FOLLOWER, LEADER), (FOLLOWER, OTHER))),
-    Fault("bridge over follower", FaultKind.CUT, cuts=_both((LEADER, OTHER))),
-    Fault("bridge over leader", FaultKind.CUT, cuts=_both((FOLLOWER, OTHER))),
-    Fault("leader deaf", FaultKind.CUT, cuts=((FOLLOWER, LEADER), (OTHER, LEADER))),
-    Fault("leader mute", FaultKind.CUT, cuts=((LEADER, FOLLOWER), (LEADER, OTHER))),
-    Fault("leader deaf to one", FaultKind.CUT, cuts=((FOLLOWER, LEADER),)),
-    Fault("leader mute to one", FaultKind.CUT, cuts=((LEADER, FOLLOWER),)),
-    Fault("all cut off", FaultKind.CUT, cuts=_both((LEADER, FOLLOWER), (LEADER, OTHER), (FOLLOWER, OTHER))),
+    Fault("isolate leader", FaultKind.CUT, cuts=_both_directions((LEADER, FOLLOWER), (LEADER, OTHER))),
+    Fault("isolate follower", FaultKind.CUT, cuts=_both_directions((FOLLOWER, LEADER), (FOLLOWER, OTHER))),
+    Fault("bridge over follower", FaultKind.CUT, cuts=_both_directions((LEADER, OTHER))),
+    Fault("bridge over leader", FaultKind.CUT, cuts=_both_directions((FOLLOWER, OTHER))),
+    Fault("drop to leader", FaultKind.CUT, cuts=((FOLLOWER, LEADER), (OTHER, LEADER))),
+    Fault("drop from leader", FaultKind.CUT, cuts=((LEADER, FOLLOWER), (LEADER, OTHER))),
+    Fault("drop from follower to leader", FaultKind.CUT, cuts=((FOLLOWER, LEADER),)),
+    Fault("drop from leader to follower", FaultKind.CUT, cuts=((LEADER, FOLLOWER),)),
+    Fault("isolate all", FaultKind.CUT, cuts=_both_directions((LEADER, FOLLOWER), (LEADER, OTHER), (FOLLOWER, OTHER))),
     Fault("clock ahead", FaultKind.SKEW, (LEADER,), jump=3600.0),
     Fault("clock behind", FaultKind.SKEW, (LEADER,), jump=-3600.0),
 )
@@ -92,56 +91,56 @@ FAULTS = (
 class Pace:
     """Ranges of durations, in seconds."""
 
-    lasts: tuple[float, float] = (0.5, 6.0)
+    duration: tuple[float, float] = (0.5, 6.0)
     pause: tuple[float, float] = (1.0, 5.0)
     """Between the end of one fault and the beginning of the next."""
 
 
 CALM = Pace()
-HASTE = Pace(lasts=(0.5, 3.0), pause=(0.5, 2.0))
-"""For short runs: a fault or more in every 5 s."""
+HASTE = Pace(duration=(0.5, 3.0), pause=(0.5, 2.0))
+"""For short runs: at least one fault every 5 s."""
 
 
 def plan(seed: int, seconds: float, *, faults: Sequence[Fault] = FAULTS, pace: Pace = CALM) -> Iterator[Fault]:
-    """The faults of a run, each over before `seconds`; a kind comes again only when every other has come."""
-    dice = Random(f"nemesis {seed}")
-    left: list[Fault] = []
-    now = dice.uniform(*pace.pause)
+    """The faults of a run, all healed within `seconds`. A fault repeats only after all others have occurred."""
+    rng = Random(f"nemesis {seed}")
+    remaining: list[Fault] = []
+    now = rng.uniform(*pace.pause)
     while True:
-        if not left:
-            left = dice.sample(faults, len(faults))
-        lasts = dice.uniform(*pace.lasts)
-        if now + lasts > seconds:
+        if not remaining:
+            remaining = rng.sample(faults, len(faults))
+        duration = rng.uniform(*pace.duration)
+        if now + duration > seconds:
             return
-        yield replace(left.pop(), begins=now, lasts=lasts)
-        now += lasts + dice.uniform(*pace.pause)
+        yield replace(remaining.pop(), start_time=now, duration=duration)
+        now += duration + rng.uniform(*pace.pause)
 
 
-class Hands(Protocol):
-    """What a nemesis can do; managers go by name. A cluster, or a simulated one."""
+class FaultInjector(Protocol):
+    """The fault injection interface of a real or simulated cluster. Managers are identified by name."""
 
     def kill(self, names: Sequence[str]) -> None:
-        """End them without a word, all at once."""
+        """Kill the managers simultaneously."""
         ...
 
     def restart(self, names: Sequence[str]) -> None:
-        """Start the killed ones again."""
+        """Restart killed managers."""
         ...
 
     def crash(self, names: Sequence[str]) -> None:
-        """End their daemons without a word, all at once."""
+        """Kill the managers' daemons simultaneously."""
         ...
 
     def wait_restarted(self, names: Sequence[str]) -> None:
-        """Return when the daemons that crashed run again."""
+        """Wait until the crashed daemons have restarted."""
         ...
 
     def pause(self, names: Sequence[str]) -> None:
-        """Stop them where they are."""
+        """Pause the managers."""
         ...
 
     def resume(self, names: Sequence[str]) -> None:
-        """Let them go on."""
+        """Resume paused managers."""
         ...
 
     def cut(self, pairs: Sequence[tuple[str, str]]) -> None:
@@ -149,28 +148,28 @@ class Hands(Protocol):
         ...
 
     def heal(self) -> None:
-        """Drop nothing any more."""
+        """Stop dropping packets."""
         ...
 
     def skew(self, name: str, seconds: float) -> None:
-        """Let the manager's wall clock be that much ahead of the true time; 0 ends it."""
+        """Offset the manager's wall clock by `seconds`; 0 restores it."""
         ...
 
 
-def begin(fault: Fault, hands: Hands, names: Mapping[Part, str]) -> Callable[[], None]:
-    """Let the fault begin; returns what ends it."""
-    victims = [names[part] for part in fault.victims]
+def begin(fault: Fault, injector: FaultInjector, names: Mapping[Part, str]) -> Callable[[], None]:
+    """Inject the fault, and return a function that heals it."""
+    targets = [names[part] for part in fault.targets]
     if fault.kind is FaultKind.KILL:
-        hands.kill(victims)
-        return lambda: hands.restart(victims)
+        injector.kill(targets)
+        return lambda: injector.restart(targets)
     if fault.kind is FaultKind.CRASH:
-        hands.crash(victims)
-        return lambda: hands.wait_restarted(victims)
+        injector.crash(targets)
+        return lambda: injector.wait_restarted(targets)
     if fault.kind is FaultKind.PAUSE:
-        hands.pause(victims)
-        return lambda: hands.resume(victims)
+        injector.pause(targets)
+        return lambda: injector.resume(targets)
     if fault.kind is FaultKind.CUT:
-        hands.cut([(names[one], names[other]) for one, other in fault.cuts])
-        return hands.heal
-    hands.skew(victims[0], fault.jump)
-    return lambda: hands.skew(victims[0], 0.0)
+        injector.cut([(names[one], names[other]) for one, other in fault.cuts])
+        return injector.heal
+    injector.skew(targets[0], fault.jump)
+    return lambda: injector.skew(targets[0], 0.0)

@@ -1,7 +1,7 @@
-"""A manager as a process of its own, without an engine and a data plane: `python -m tests.consistency.process_manager`.
+"""A manager process without an engine or a data plane: `python -m tests.consistency.process_manager`.
 
-The store, the leader loop, the API and the way to the leader are the real ones, over 127.0.0.x and real files.
-Arguments: the group's directory, which the first manager and whoever starts the group share, and the manager's number.
+The store, leader loop, API and request forwarding are real, and use 127.0.0.0/8 and real files. The arguments are the
+group's directory, which is shared with the process that starts the group, and the manager's number.
 """
 
 import asyncio
@@ -38,32 +38,32 @@ API_SOCKET = "docker.sock"
 IDENTITY_FILE = "identity.json"
 NETWORK_FILE = "network"
 FOUNDING_FILE = "founding.jsonl"
-"""If there is one: further batches that the cluster is founded with, one a line."""
+"""An optional file of additional batches, one per line, that are applied when the cluster is initialized."""
 
 
 def name_of(number: int) -> str:
-    """The manager's name, which is its node's id and host name too."""
+    """The manager's name, which is also its node ID and hostname."""
     return f"n{number}"
 
 
 def address_of(directory: Path, number: int) -> str:
-    """Its address, of the group's own /24 of 127.0.0.0/8; the ports are those of every manager."""
+    """The manager's address in the group's /24 of 127.0.0.0/8. All managers use the standard ports."""
     return (directory / NETWORK_FILE).read_text() + f".{number}"
 
 
 async def serve(directory: Path, number: int) -> None:
-    """Run the manager for ever."""
-    own = msgspec.json.decode((directory / name_of(number) / IDENTITY_FILE).read_bytes(), type=NodeIdentity)
+    """Run the manager until the process is killed."""
+    identity = msgspec.json.decode((directory / name_of(number) / IDENTITY_FILE).read_bytes(), type=NodeIdentity)
     cluster = msgspec.json.decode((directory / CLUSTER_FILE).read_bytes(), type=Cluster)
     address = address_of(directory, number)
     first_peers = [address_of(directory, other) for other in range(1, number)]
-    peer_tls = authority.consensus_context(own)
-    server_tls, client_tls = authority.server_context(own), authority.client_context(own)
+    peer_tls = authority.consensus_context(identity)
+    server_tls, client_tls = authority.server_context(identity), authority.client_context(identity)
     tls = PeerTls(lambda: peer_tls, lambda: client_tls, authority.manager_of)
     store = RaftStore(address, directory / name_of(number) / "raft", tls, peers=first_peers)
     store.start()
     raft = Voters(store)
-    lifecycle = FakeLifecycle(LocalNode(LocalNodeState.ACTIVE, own.node_id, address, is_manager=True))
+    lifecycle = FakeLifecycle(LocalNode(LocalNodeState.ACTIVE, identity.node_id, address, is_manager=True))
     lifecycle.consensus_now = lambda: store.status
     manager = Manager(
         store,
@@ -83,17 +83,17 @@ async def serve(directory: Path, number: int) -> None:
     await web.UnixSite(runner, str(socket)).start()
     if number == 1 and not (directory / CLUSTER_FILE).with_suffix(".founded").exists():
         async with asyncio.timeout(FOUNDING_DEADLINE):
-            await _found(directory, store, raft, cluster)
+            await _bootstrap(directory, store, raft, cluster)
         (directory / CLUSTER_FILE).with_suffix(".founded").touch()
     await asyncio.Event().wait()
 
 
 def _api(lifecycle: FakeLifecycle, manager: Callable[[], ClusterBackend], *, forwards: bool = True) -> web.Application:
-    # The engine is asked for nothing but its networks.
+    # The API only requests the list of networks from the engine.
     return create_app(lifecycle, manager, FakeEngineClient(), forwards=forwards)
 
 
-async def _found(directory: Path, store: RaftStore, raft: Voters, cluster: Cluster) -> None:
+async def _bootstrap(directory: Path, store: RaftStore, raft: Voters, cluster: Cluster) -> None:
     changed = asyncio.Event()
     unsubscribe = store.subscribe(changed.set)
     while not store.is_leader:
@@ -108,7 +108,7 @@ async def _found(directory: Path, store: RaftStore, raft: Voters, cluster: Clust
             await store.propose(decode_batch(line).actions)
     for address in addresses.values():
         while address not in (store.address, *store.peers):
-            # It may still be starting.
+            # The manager may still be starting.
             with contextlib.suppress(Unavailable):
                 await raft.add_manager(address)
 
@@ -124,17 +124,17 @@ def _node(number: int, address: str) -> Node:
 
 
 def prepare_group(directory: Path, network: str) -> None:
-    """Write what the managers need to begin: a cluster's record and everyone's certificate.
+    """Write the managers' initial files: the cluster object and their certificates.
 
-    `network` is the first three numbers of their addresses: groups that run at once must not share it.
+    `network` is the first three octets of their addresses, and must be unique among concurrent groups.
     """
     (directory / NETWORK_FILE).write_text(network)
     cluster = authority.found("consistency", ClusterSpec(), clock.now())
     (directory / CLUSTER_FILE).write_bytes(msgspec.json.encode(cluster))
     for number in range(1, MANAGERS + 1):
-        own = authority.issue(cluster, name_of(number), NodeRole.MANAGER, clock.now())
+        identity = authority.issue(cluster, name_of(number), NodeRole.MANAGER, clock.now())
         (directory / name_of(number)).mkdir()
-        (directory / name_of(number) / IDENTITY_FILE).write_bytes(msgspec.json.encode(own))
+        (directory / name_of(number) / IDENTITY_FILE).write_bytes(msgspec.json.encode(identity))
 
 
 def main() -> None:

@@ -1,4 +1,4 @@
-"""Managers as processes of this machine: killed and stopped by real signals, over 127.0.0.x, without Docker."""
+"""Managers as local processes on 127.0.0.0/8, killed and paused with real signals, without Docker."""
 
 import contextlib
 import os
@@ -20,7 +20,7 @@ _DEADLINE = 60.0
 
 
 class ProcessTarget:
-    """Implements `live_run.Target`. `close` it."""
+    """Implements `live_run.Target`. Call `close` after use."""
 
     worker: str | None = None
     tells_state = True
@@ -34,11 +34,10 @@ class ProcessTarget:
 
     @property
     def faults(self) -> list[Fault]:
-        """Those that signals can cause."""
+        """The faults that signals can inject."""
         return [fault for fault in FAULTS if fault.kind in _SIGNALS]
 
     def socket(self, name: str) -> Path:
-        """As `live_run.Target` says, like those below."""
         return self._directory / name / API_SOCKET
 
     def find_leader(self) -> str:
@@ -53,10 +52,10 @@ class ProcessTarget:
         number = os.getpid()
         prepare_group(self._directory, f"127.{1 + number // 250 % 250}.{number % 250}")
         self.restart(self.managers)
-        wait_until(self._is_whole, what="the managers to be three", timeout=_DEADLINE)
+        wait_until(self._has_leader, what="the three managers to start", timeout=_DEADLINE)
 
     def heal_all(self) -> None:
-        wait_until(self._is_whole, what="the managers to agree again", timeout=_DEADLINE)
+        wait_until(self._has_leader, what="the managers to agree again", timeout=_DEADLINE)
 
     def kill(self, names: Sequence[str]) -> None:
         for name in names:
@@ -94,7 +93,7 @@ class ProcessTarget:
         raise NotImplementedError
 
     def close(self) -> None:
-        """End the processes."""
+        """Kill the processes."""
         self.kill([name for name in self.managers if name in self._processes])
 
     def _log(self, name: str) -> Path:
@@ -112,8 +111,8 @@ class ProcessTarget:
                     return Done(str(node["ID"]))
         return NotYet("no manager names a leader")
 
-    def _is_whole(self) -> Done[None] | NotYet:
-        """Whether every manager answers, by the same leader."""
+    def _has_leader(self) -> Done[None] | NotYet:
+        """Done when a manager reports a leader."""
         leader = self._leader()
         if isinstance(leader, NotYet):
             return leader

@@ -1,27 +1,27 @@
-"""What one object of the cluster must behave like: a register that holds one value, or nothing.
+"""The sequential model of a cluster object: a register that holds one value or nothing.
 
-Every value is written once in a history, so a compare-and-set by version is one by value: whoever names the version
-of an old value must be refused.
+Each value is written once in a history, so a compare-and-set by version is also one by value: an update that names the
+version of an old value must be rejected.
 """
 
-from tests.consistency.history import Action, Operation, Outcome, Refusal
+from tests.consistency.history import Action, FailureReason, Operation, Outcome
 
 State = str | None
-"""The value the object has; None while there is no object."""
+"""The object's value; None while the object does not exist."""
 
 
 class Impossible(Exception):
     """The operation cannot have had that outcome in that state."""
 
 
-def after(state: State, operation: Operation, *, versions_are_clients: bool) -> State:
-    """The state once the operation has taken effect; an info is taken to have succeeded. Raises `Impossible`.
+def after(state: State, operation: Operation, *, only_clients_write: bool) -> State:
+    """The state after the operation, assuming that an info succeeded. Raises `Impossible`.
 
-    `versions_are_clients`: only clients change the object, so a version is stale only if its value is. The cluster
-    itself writes to services and nodes, whose versions may be stale while the value is not.
+    `only_clients_write` means that only clients change the object, so a version is stale only if its value is. The
+    cluster itself writes to services and nodes, so their version can be stale while the value is not.
     """
     if operation.outcome is Outcome.FAIL:
-        _require(_is_refused(state, operation, versions_are_clients))
+        _require(_is_valid_failure(state, operation, only_clients_write))
         return state
     if operation.action is Action.READ:
         _require(operation.value == state)
@@ -36,13 +36,13 @@ def after(state: State, operation: Operation, *, versions_are_clients: bool) -> 
     return operation.value
 
 
-def _is_refused(state: State, operation: Operation, versions_are_clients: bool) -> bool:
-    if operation.refusal is Refusal.EXISTS:
+def _is_valid_failure(state: State, operation: Operation, only_clients_write: bool) -> bool:
+    if operation.reason is FailureReason.EXISTS:
         return state is not None
-    if operation.refusal is Refusal.ABSENT:
+    if operation.reason is FailureReason.ABSENT:
         return state is None
-    if operation.refusal is Refusal.STALE:
-        return state is not None and not (versions_are_clients and state == operation.expected)
+    if operation.reason is FailureReason.STALE:
+        return state is not None and not (only_clients_write and state == operation.expected)
     return True
 
 

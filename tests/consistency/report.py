@@ -1,4 +1,4 @@
-"""What one run showed: its line in the table, and the text of what is wrong."""
+"""The result of a run: a table row, and a description of any violations."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
@@ -12,33 +12,32 @@ from tests.consistency.history import Operation, Outcome, tally
 
 @dataclass(slots=True)
 class Report:
-    """One run."""
+    """The result of one run."""
 
     seed: int
     history: Sequence[Operation]
     faults: Sequence[str]
     findings: Sequence[Finding]
     others: list[str] = field(default_factory=list)
-    """What else is wrong: two leaders in a term, an object that could not be read at the end."""
+    """Other problems, such as two leaders in a term, or an object that could not be read at the end."""
 
     @property
     def is_valid(self) -> bool:
-        """Whether nothing is wrong."""
         return not self.findings and not self.others
 
     @property
     def verdict(self) -> str:
-        """ "valid", or how many findings there are of each kind."""
+        """The number of findings of each kind, or "valid" if there are none."""
         kinds = [str(finding.verdict) for finding in self.findings] + self.others
         return ", ".join(f"{kinds.count(kind)} x {kind}" for kind in sorted(set(kinds))) or "valid"
 
     def explain(self) -> str:
-        """Everything that is wrong, with the faults of the run."""
+        """Describe all violations, together with the run's faults."""
         lines = [f"seed {self.seed}: {self.verdict}", *self.faults, *map(str, self.findings), *self.others]
         return "\n".join(lines)
 
     def row(self) -> dict[str, Any]:
-        """The run's line in the table."""
+        """The run's table row."""
         counts = tally(self.history)
         return {
             "seed": self.seed,
@@ -50,5 +49,5 @@ class Report:
 
 
 def table(reports: Iterable[Report]) -> str:
-    """One row a run."""
+    """Format one row per run."""
     return tabulate([report.row() for report in reports], headers="keys")

@@ -1,4 +1,4 @@
-"""One run against simulated managers: clients, faults, a check of everything; all from the seed."""
+"""A seeded run against simulated managers: clients, injected faults, and a check of the history."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -8,23 +8,32 @@ from random import Random
 
 from orchestrator.raft.options import Beginning, RaftTiming
 from tests.consistency.checker import Finding, check, two_leaders
-from tests.consistency.history import Action, Operation, Outcome, Refusal
+from tests.consistency.history import Action, FailureReason, Operation, Outcome
 from tests.consistency.nemesis import CALM, FAULTS, Fault, Pace, Part, begin, plan
-from tests.consistency.simulated_front import SimulatedFront
-from tests.consistency.workload import CONFIG, SERVICE, Answer, Client, Names, Wish, operation_of, versions_are_clients
+from tests.consistency.simulated_api import SimulatedApi
+from tests.consistency.workload import (
+    CONFIG,
+    SERVICE,
+    Client,
+    Names,
+    Request,
+    Response,
+    only_clients_write,
+    operation_of,
+)
 from tests.fakes.simulated_raft import SimulatedManagers
 
 KINDS = (CONFIG, SERVICE)
 CLIENTS_PER_MANAGER = 3
-"""The first of them only looks."""
+"""The first client of each manager is read-only."""
 CLIENT_TIMEOUT = 5.0
-_THINKING, _LOOKING = (0.01, 0.2), (0.005, 0.05)
+_WRITER_THINK_TIME, _READER_THINK_TIME = (0.01, 0.2), (0.005, 0.05)
 """Seconds between two operations of one client."""
-_SETTLING = 10.0
+_CONVERGENCE_TIMEOUT = 10.0
 
 
 class SimulatedRun:
-    """Use `run`; then look at `history`, `findings` and `faults`."""
+    """Call `run`, then inspect `history`, `findings` and `faults`."""
 
     def __init__(
         self,
@@ -33,98 +42,102 @@ class SimulatedRun:
         seconds: float,
         faults: Sequence[Fault] = FAULTS,
         pace: Pace = CALM,
-        leaders_ask: bool = True,
+        use_read_index: bool = True,
         timing: RaftTiming | None = None,
         directory: Path | None = None,
     ) -> None:
-        """With a directory logs and snapshots are in real files there, and whoever dies loses nothing."""
+        """With a directory, logs and snapshots are stored in real files, and a crash loses no writes."""
         self.seed = seed
         self.seconds = seconds
         self.history: list[Operation] = []
         self.faults: list[str] = []
         self.findings: list[Finding] = []
         self.differences: list[str] = []
-        """Where what one manager had applied was not what another had."""
+        """Descriptions of diverged state between managers."""
         self.managers = SimulatedManagers(seed, timing or RaftTiming())
         self.names: tuple[str, ...] = ()
         self._directory = directory
         self._plan = plan(seed, seconds, faults=faults, pace=pace)
-        self._front = SimulatedFront(self.managers, leaders_ask=leaders_ask)
-        self._dice = Random(f"run {seed}")
+        self._api = SimulatedApi(self.managers, use_read_index=use_read_index)
+        self._rng = Random(f"run {seed}")
         self._objects = Names(KINDS, "x")
         self._terms: dict[tuple[int, str], None] = {}
         self._digests: dict[int, tuple[str, str]] = {}
-        """Who was first there, and the digest, by the state's index."""
-        self._ends = 0.0
+        """Applied index -> (the first manager to reach it, its digest)."""
+        self._end_time = 0.0
 
     def run(self) -> list[Finding]:
-        """Everything; returns what is wrong with the history."""
+        """Run the simulation and return the violations in its history."""
         with self.managers.running():
             self.names = self.managers.start_group(directory=self._directory)
             self.managers.after_step = self._after_step
             assert self.managers.run(5.0, lambda: bool(self.managers.leaders))
-            self._ends = self.managers.now + self.seconds
+            self._end_time = self.managers.now + self.seconds
             for name in self.names:
                 for number in range(CLIENTS_PER_MANAGER):
                     own_name = f"{name.partition(':')[0]}c{number}"
-                    self._act(Client(own_name, self.seed, self._objects, only_looks=number == 0), name)
+                    self._run_client(Client(own_name, self.seed, self._objects, read_only=number == 0), name)
             with self._faults():
                 self.managers.run(self.seconds)
             self.managers.run(CLIENT_TIMEOUT)
-            assert self.managers.run(_SETTLING, self._agrees), f"seed {self.seed}: no agreement after all was healed"
+            assert self.managers.run(_CONVERGENCE_TIMEOUT, self._has_converged), (
+                f"seed {self.seed}: no agreement after all was healed"
+            )
             self._read_all()
-        by_kind = versions_are_clients(KINDS)
-        self.findings = check(self.history, versions_are_clients=lambda key: by_kind[key.split()[0]])
+        by_kind = only_clients_write(KINDS)
+        self.findings = check(self.history, only_clients_write=lambda key: by_kind[key.split()[0]])
         return self.findings
 
     @property
     def two_leaders(self) -> Mapping[int, list[str]]:
-        """Terms in which two managers believed to lead."""
+        """The terms in which two managers considered themselves leader."""
         return two_leaders(self._terms)
 
     # Clients -----------------------------------------------------------------------------------------------
 
-    def _act(self, client: Client, manager: str) -> None:
-        if self.managers.now >= self._ends:
+    def _run_client(self, client: Client, manager: str) -> None:
+        if self.managers.now >= self._end_time:
             return
-        wish = client.next_wish()
-        pause = _LOOKING if client.only_looks else _THINKING
-        again = partial(self._front.call_later, self._dice.uniform(*pause), partial(self._act, client, manager))
-        self._ask(client.name, manager, wish, lambda operation: (client.learn(operation), again()))  # type: ignore[func-returns-value]
+        request = client.next_request()
+        pause = _READER_THINK_TIME if client.read_only else _WRITER_THINK_TIME
+        schedule_next = partial(
+            self._api.call_later, self._rng.uniform(*pause), partial(self._run_client, client, manager)
+        )
+        self._invoke(client.name, manager, request, lambda operation: (client.learn(operation), schedule_next()))  # type: ignore[func-returns-value]
 
-    def _ask(self, client: str, manager: str, wish: Wish, then, *, is_final: bool = False) -> None:  # type: ignore[no-untyped-def]
+    def _invoke(self, client: str, manager: str, request: Request, on_complete, *, is_final: bool = False) -> None:  # type: ignore[no-untyped-def]
         invoked = self.managers.now
-        answered = False
+        responded = False
 
-        def reply(answer: Answer) -> None:
-            nonlocal answered
-            if not answered:
-                answered = True
-                operation = operation_of(wish, answer, client, invoked, self.managers.now, is_final=is_final)
+        def reply(response: Response) -> None:
+            nonlocal responded
+            if not responded:
+                responded = True
+                operation = operation_of(request, response, client, invoked, self.managers.now, is_final=is_final)
                 self.history.append(operation)
-                then(operation)
+                on_complete(operation)
 
-        lost = Answer(Outcome.INFO, note="timed out")
-        if wish.action is Action.READ:
-            lost = Answer(Outcome.FAIL, refusal=Refusal.NOT_SERVED, note="timed out")
-        self._front.call_later(CLIENT_TIMEOUT, partial(reply, lost))
-        self._front.ask(manager, wish, reply)
+        timed_out = Response(Outcome.INFO, note="timed out")
+        if request.action is Action.READ:
+            timed_out = Response(Outcome.FAIL, reason=FailureReason.NOT_SERVED, note="timed out")
+        self._api.call_later(CLIENT_TIMEOUT, partial(reply, timed_out))
+        self._api.submit(manager, request, reply)
 
     def _read_all(self) -> None:
         for kind, name in self._objects.all:
             for manager in self.names:
                 seen: list[Operation] = []
-                wish = Wish(kind, name, Action.READ)
-                self._ask(f"final {manager}", manager, wish, seen.append, is_final=True)
+                request = Request(kind, name, Action.READ)
+                self._invoke(f"final {manager}", manager, request, seen.append, is_final=True)
                 assert self.managers.run(CLIENT_TIMEOUT, partial(bool, seen))
-                assert seen[0].outcome is Outcome.OK, f"seed {self.seed}: no answer at the end: {seen[0]}"
+                assert seen[0].outcome is Outcome.OK, f"seed {self.seed}: the final read failed: {seen[0]}"
 
     # Faults ------------------------------------------------------------------------------------------------
 
     @contextmanager
     def _faults(self) -> Iterator[None]:
         for fault in self._plan:
-            self._front.call_later(fault.begins, partial(self._begin, fault))
+            self._api.call_later(fault.start_time, partial(self._begin, fault))
         yield
         self.managers.heal()
 
@@ -132,13 +145,13 @@ class SimulatedRun:
         leaders = self.managers.leaders
         leader = max(leaders, key=lambda name: self.managers.replicas[name].term) if leaders else self.names[0]
         others = [name for name in self.names if name != leader]
-        self._dice.shuffle(others)
+        self._rng.shuffle(others)
         names = dict(zip(Part, [leader, *others], strict=True))
         self.faults.append(f"{fault} ({', '.join(names.values())})")
-        self._front.call_later(fault.lasts, begin(fault, self, names))
+        self._api.call_later(fault.duration, begin(fault, self, names))
 
     def kill(self, names: Sequence[str]) -> None:
-        """As `nemesis.Hands` says, like those below."""
+        """Implements `nemesis.FaultInjector`, like the methods below."""
         for name in names:
             self.managers.kill(name)
 
@@ -159,7 +172,7 @@ class SimulatedRun:
 
     def resume(self, names: Sequence[str]) -> None:
         for name in names:
-            self._front.resume(name)
+            self._api.resume(name)
 
     def cut(self, pairs: Sequence[tuple[str, str]]) -> None:
         for sender, receiver in pairs:
@@ -171,10 +184,10 @@ class SimulatedRun:
     def skew(self, name: str, seconds: float) -> None:
         self.managers.skews[name] = seconds
 
-    # Always ------------------------------------------------------------------------------------------------
+    # Invariants --------------------------------------------------------------------------------------------
 
     def _after_step(self) -> None:
-        self._front.step()
+        self._api.step()
         for name in self.managers.leaders:
             self._terms[self.managers.replicas[name].term, name] = None
         for name, replica in self.managers.replicas.items():
@@ -183,7 +196,7 @@ class SimulatedRun:
             if known != digest and not self.differences:
                 self.differences.append(f"{name} differs from {first} at {index}")
 
-    def _agrees(self) -> bool:
+    def _has_converged(self) -> bool:
         replicas = self.managers.replicas.values()
         indexes = {replica.state.index for replica in replicas}
         return len(self.managers.leaders) == 1 and len(replicas) == len(self.names) and len(indexes) == 1

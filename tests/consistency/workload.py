@@ -1,47 +1,47 @@
-"""What clients ask for next: the same choices against a real cluster and a simulated one, from one seed.
+"""The seeded client workload, which is the same for a real and a simulated cluster.
 
-No clock and no I/O. Clients share a few names, so that they get in each other's way; a name is given up after some
-operations, for the work of judging an object's history grows faster than the history.
+It uses no clock and no I/O. Clients share a few names to create contention. A name is retired after some operations,
+because the cost of checking an object's history grows faster than its length.
 """
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
 
-from tests.consistency.history import Action, Operation, Outcome, Refusal
+from tests.consistency.history import Action, FailureReason, Operation, Outcome
 
 OPERATIONS_PER_NAME = 80
-_READ = 0.4
-"""Share of reads among what a writer does about an object it knows."""
-_REMOVE = 0.15
-"""Share of removals among its changes."""
-_RECREATE = 0.7
-"""How often a client that knows of no object makes one, rather than looking again."""
+_READ_RATIO = 0.4
+"""The fraction of reads among a writer's operations on a known object."""
+_REMOVE_RATIO = 0.15
+"""The fraction of removals among its writes."""
+_CREATE_PROBABILITY = 0.7
+"""The probability that a client creates an object that it saw as absent, instead of reading again."""
 
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A kind of object, and what can be done with it."""
+    """An object kind and the operations that it supports."""
 
     name: str
     can_be_updated: bool = True
     can_be_removed: bool = True
-    """Without it there is always one, and nobody creates it."""
-    versions_are_clients: bool = True
-    """Whether only clients change it; see `register.after`."""
+    """If false, the object always exists and clients never create it."""
+    only_clients_write: bool = True
+    """Whether only clients change the object; see `register.after`."""
     names: Sequence[str] = ()
-    """Fixed ones; none where clients make them up."""
+    """Fixed object names; empty if names are generated."""
 
 
 CONFIG = Kind("config")
 SECRET = Kind("secret")
-SERVICE = Kind("service", versions_are_clients=False)
-NETWORK = Kind("network", can_be_updated=False, versions_are_clients=False)
+SERVICE = Kind("service", only_clients_write=False)
+NETWORK = Kind("network", can_be_updated=False, only_clients_write=False)
 
 
 @dataclass(frozen=True, slots=True)
-class Wish:
-    """What to ask the cluster for; the fields are those of `Operation`."""
+class Request:
+    """A request to the cluster; the fields match those of `Operation`."""
 
     kind: Kind
     name: str
@@ -58,30 +58,30 @@ class Wish:
 
 @dataclass
 class Names:
-    """The names in use now, a few of each kind."""
+    """The object names in use, a few per kind."""
 
     kinds: Sequence[Kind]
     run: str
-    """Begins every made-up name: runs on one cluster do not share any."""
-    at_once: int = 2
+    """The prefix of generated names, which is unique per run on a cluster."""
+    names_per_kind: int = 2
     _uses: dict[str, int] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self._current = {kind.name: list(kind.names) for kind in self.kinds}
         self._made = 0
         for kind in self.kinds:
-            while len(self._current[kind.name]) < self.at_once and not kind.names:
+            while len(self._current[kind.name]) < self.names_per_kind and not kind.names:
                 self._current[kind.name].append(self._make(kind))
 
-    def pick(self, dice: Random) -> tuple[Kind, str]:
-        """A kind and a name of it."""
-        kind = dice.choice(self.kinds)
+    def pick(self, rng: Random) -> tuple[Kind, str]:
+        """Pick a kind and one of its names."""
+        kind = rng.choice(self.kinds)
         names = self._current[kind.name]
-        place = dice.randrange(len(names))
-        name = names[place]
+        position = rng.randrange(len(names))
+        name = names[position]
         self._uses[name] = self._uses.get(name, 0) + 1
         if self._uses[name] >= OPERATIONS_PER_NAME and not kind.names:
-            names[place] = self._make(kind)
+            names[position] = self._make(kind)
         return kind, name
 
     @property
@@ -97,42 +97,45 @@ class Names:
 
 
 class Client:
-    """One user with a memory: it updates what it last saw.
+    """A client that updates the value that it last read.
 
-    One that only looks is not held up by a leader that cannot commit any more, and so sees what that leader shows.
+    A read-only client is never blocked by a leader that cannot commit, so it observes that leader's stale reads.
     """
 
-    def __init__(self, name: str, seed: int | str, names: Names, *, only_looks: bool = False) -> None:
+    def __init__(self, name: str, seed: int | str, names: Names, *, read_only: bool = False) -> None:
         self.name = name
-        self.only_looks = only_looks
-        self.dice = Random(f"client {seed} {name}")
+        self.read_only = read_only
+        self.rng = Random(f"client {seed} {name}")
         self._names = names
         self._written = 0
         self._known: dict[str, Operation] = {}
-        """The last answer about an object, while it may still hold."""
+        """The last read of each object, until the client's next operation on it."""
 
-    def next_wish(self) -> Wish:
-        """What to do now."""
-        kind, name = self._names.pick(self.dice)
+    def next_request(self) -> Request:
+        kind, name = self._names.pick(self.rng)
         known = self._known.get(f"{kind.name} {name}")
-        if known is None or self.only_looks or self.dice.random() < _READ:
-            return Wish(kind, name, Action.READ)
+        if known is None or self.read_only or self.rng.random() < _READ_RATIO:
+            return Request(kind, name, Action.READ)
         if known.value is None:
-            return self._create(kind, name) if self.dice.random() < _RECREATE else Wish(kind, name, Action.READ)
-        if kind.can_be_removed and (not kind.can_be_updated or self.dice.random() < _REMOVE):
-            return Wish(kind, name, Action.REMOVE)
-        return Wish(kind, name, Action.UPDATE, self._new_value(), known.value, known.version)
+            return (
+                self._create(kind, name)
+                if self.rng.random() < _CREATE_PROBABILITY
+                else Request(kind, name, Action.READ)
+            )
+        if kind.can_be_removed and (not kind.can_be_updated or self.rng.random() < _REMOVE_RATIO):
+            return Request(kind, name, Action.REMOVE)
+        return Request(kind, name, Action.UPDATE, self._new_value(), known.value, known.version)
 
     def learn(self, operation: Operation) -> None:
-        """Remember what an answer says about the object."""
+        """Record the result of an operation."""
         self._known.pop(operation.key, None)
         if operation.action is Action.READ and operation.outcome is Outcome.OK:
             self._known[operation.key] = operation
 
-    def _create(self, kind: Kind, name: str) -> Wish:
+    def _create(self, kind: Kind, name: str) -> Request:
         if not kind.can_be_removed:
-            return Wish(kind, name, Action.READ)
-        return Wish(kind, name, Action.CREATE, self._new_value())
+            return Request(kind, name, Action.READ)
+        return Request(kind, name, Action.CREATE, self._new_value())
 
     def _new_value(self) -> str:
         self._written += 1
@@ -140,39 +143,39 @@ class Client:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
-    """What became of a wish."""
+class Response:
+    """The result of a request."""
 
     outcome: Outcome
     value: str | None = None
-    """Of a read."""
+    """The value that a read returned."""
     version: int | None = None
-    """Of a read."""
-    refusal: Refusal | None = None
+    """The version that a read returned."""
+    reason: FailureReason | None = None
     note: str = ""
 
 
 def operation_of(
-    wish: Wish, answer: Answer, client: str, invoked: float, completed: float, *, is_final: bool = False
+    request: Request, response: Response, client: str, invoked: float, completed: float, *, is_final: bool = False
 ) -> Operation:
-    """The entry in the history; times as `Operation`'s."""
-    is_read = wish.action is Action.READ
+    """Build the history entry; the times are as in `Operation`."""
+    is_read = request.action is Action.READ
     return Operation(
         client=client,
-        key=wish.key,
-        action=wish.action,
+        key=request.key,
+        action=request.action,
         invoked=invoked,
-        completed=float("inf") if answer.outcome is Outcome.INFO else completed,
-        outcome=answer.outcome,
-        value=answer.value if is_read else wish.value,
-        expected=wish.expected,
-        version=answer.version if is_read else wish.version,
-        refusal=answer.refusal,
+        completed=float("inf") if response.outcome is Outcome.INFO else completed,
+        outcome=response.outcome,
+        value=response.value if is_read else request.value,
+        expected=request.expected,
+        version=response.version if is_read else request.version,
+        reason=response.reason,
         is_final=is_final,
-        note=answer.note,
+        note=response.note,
     )
 
 
-def versions_are_clients(kinds: Sequence[Kind]) -> Mapping[str, bool]:
-    """By kind's name, for `checker.check`."""
-    return {kind.name: kind.versions_are_clients for kind in kinds}
+def only_clients_write(kinds: Sequence[Kind]) -> Mapping[str, bool]:
+    """The flag of each kind by name, for `checker.check`."""
+    return {kind.name: kind.only_clients_write for kind in kinds}

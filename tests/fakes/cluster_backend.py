@@ -1,6 +1,6 @@
-"""Fakes of what the HTTP layer needs: a cluster of one process whose actions take effect at once.
+"""Fakes of the HTTP layer's dependencies: a single-process cluster that applies actions immediately.
 
-No decider runs: tests say what tasks do. Time stands still until it is moved.
+No control loop runs, so tests set task states themselves. The clock moves only when a test sets it.
 """
 
 import asyncio
@@ -31,20 +31,19 @@ from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.levels import LEVEL
 
 START = 1_795_459_831.5
-"""When the fakes' clock begins: 2026-11-23T18:50:31.5Z."""
+"""The initial time of the fake clock: 2026-11-23T18:50:31.5Z."""
 UNLOCK_KEY = "SWMKEY-1-" + "k" * 43
 _TOKEN = "SWMTKN-1-" + "3" * 50 + "-{}"
 
 
 class FakeVault:
-    """`interfaces.SecretVault` that keeps nobody out: what is sealed is the id, then the payload backwards."""
+    """An `interfaces.SecretVault` without encryption: a sealed value is the ID followed by the reversed payload."""
 
     def seal(self, secret_id: str, payload: bytes) -> bytes:
-        """Backwards."""
         return secret_id.encode() + payload[::-1]
 
     def open(self, secret_id: str, sealed: bytes) -> bytes:
-        """Forwards again; `Unavailable` for another secret's."""
+        """Return the payload. Raises `Unavailable` if it was sealed for another secret."""
         if not sealed.startswith(secret_id.encode()):
             raise Unavailable(f"secret {secret_id} cannot be decrypted with this manager's key")
         return sealed.removeprefix(secret_id.encode())[::-1]
@@ -52,7 +51,7 @@ class FakeVault:
 
 @dataclass
 class FakeClusterBackend:
-    """A manager whose proposals are applied at once, or fail as told."""
+    """A manager that applies proposals immediately, or raises the errors in `failures`."""
 
     state: ClusterState = field(default_factory=lambda: ClusterState(LEVEL))
     is_leader: bool = True
@@ -61,24 +60,23 @@ class FakeClusterBackend:
     leader_node_id: str | None = None
     time: float = START
     failures: list[Exception] = field(default_factory=list)
-    """Raised by the next proposals, one each, instead of applying them."""
+    """Errors that the next proposals raise, one each, instead of being applied."""
     proposed: list[tuple[act.Action, ...]] = field(default_factory=list)
     forwarded: list[tuple[str, str]] = field(default_factory=list)
-    """(method, path) of requests handed on."""
+    """(method, path) of the requests forwarded to the leader."""
     subscribers: list[Callable[[], None]] = field(default_factory=list)
     attachments: dict[str, dict[str, str]] = field(default_factory=dict)
-    """Network id -> hostname -> name of a container that somebody started by hand."""
+    """Network ID -> hostname -> name of an attached standalone container."""
     node_subnets: frozenset[str] = frozenset()
     log_frames: Callable[[LogRequest], Sequence[LogFrame]] = lambda request: ()
     _ids: "itertools.count[int]" = field(default_factory=lambda: itertools.count(1))
 
     @property
     def vault(self) -> "FakeVault":
-        """Seals by turning bytes round."""
         return FakeVault()
 
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
-        """Call back soon after every applied batch."""
+        """Schedule the callback after every applied batch."""
         loop = asyncio.get_running_loop()
 
         def notify() -> None:
@@ -88,7 +86,7 @@ class FakeClusterBackend:
         return lambda: self.subscribers.remove(notify)
 
     async def find_leader(self, *, follower_reads: bool = False) -> bool:
-        """As told; the state is the only one. Raises `NoLeader` when there is none."""
+        """Return `is_leader`; there is only one replica. Raises `NoLeader` if `has_leader` is false."""
         if not self.has_leader:
             raise NoLeader
         return self.is_leader
@@ -100,50 +98,48 @@ class FakeClusterBackend:
         self.apply(*actions)
 
     def apply(self, *actions: act.Action) -> None:
-        """What a committed batch does."""
+        """Apply a batch as if it had been committed, and notify the subscribers."""
         apply(self.state, act.Batch(at=self.time, actions=actions))
         self.proposed.append(actions)
         for callback in list(self.subscribers):
             callback()
 
     async def attached(self, network_id: str) -> Mapping[str, str]:
-        """What the test attached, in `attachments`."""
         return self.attachments.get(network_id, {})
 
     def new_id(self) -> str:
-        """Ids that differ from their first digit on and are the same in every run."""
+        """A deterministic ID; IDs differ in their first digit."""
         return base36(next(self._ids) * 7_919**10, 25)[::-1]
 
     def new_secret(self) -> str:
-        """A join token's random part, the same in every run."""
+        """A deterministic secret for a join token."""
         return base36(next(self._ids), 25)
 
     def new_unlock_key(self) -> str:
-        """A key, the same in every run."""
+        """A deterministic unlock key."""
         return "SWMKEY-1-" + base36(next(self._ids), 43)
 
     def new_root(self, certificate: str, key: str) -> RootRotation:
-        """A rotation by name only."""
+        """A root rotation with placeholder values."""
         if certificate and key == "bad":
             raise InvalidArgument("certificate key mismatch")
         return RootRotation(certificate or "", key, "cross-signed", digest="4" * 50, issuer_public_key="new")
 
     def now(self) -> float:
-        """The time as set."""
         return self.time
 
     async def forward(self, request: web.Request) -> web.StreamResponse:
-        """Note the request and answer in the leader's place."""
+        """Record the request and respond in place of the leader."""
         self.forwarded.append((request.method, request.path))
         return web.json_response({"forwarded": request.path})
 
     async def ask_leader(self, method: str, path: str, params: Mapping[str, str]) -> Any:
-        """Note the request; the leader found one unused network."""
+        """Record the request and respond as if the leader had pruned one network."""
         self.forwarded.append((method, path))
         return {"NetworksDeleted": ["leaders"]}
 
     async def logs(self, requests: Sequence[LogRequest]) -> AsyncIterator[LogFrame]:
-        """The frames that `log_frames` gives for each request, then its end."""
+        """Yield the frames of `log_frames` for each request, followed by an end frame."""
         for request in requests:
             for frame in self.log_frames(request):
                 yield replace(frame, number=request.number)
@@ -152,7 +148,7 @@ class FakeClusterBackend:
 
 @dataclass
 class FakeLifecycle:
-    """A node that founds and joins clusters in memory."""
+    """A node that initializes and joins clusters in memory."""
 
     local: LocalNode = field(default_factory=LocalNode)
     backend: FakeClusterBackend | None = None
@@ -162,15 +158,14 @@ class FakeLifecycle:
 
     @property
     def consensus(self) -> ConsensusStatus | None:
-        """What `consensus_now` tells."""
         return self.consensus_now()
 
     def cluster(self) -> FakeClusterBackend | None:
-        """What `create_app` is given as the cluster."""
+        """The cluster accessor to pass to `create_app`."""
         return self.backend
 
     async def init(self, options: InitOptions) -> str:
-        """Found a cluster of this node."""
+        """Initialize a single-node cluster."""
         address = options.addresses.advertise.partition(":")[0] or "127.0.0.1"
         if not address[0].isdigit():
             raise InvalidArgument("must specify a valid IP address or interface name")
@@ -182,7 +177,7 @@ class FakeLifecycle:
         return node_id
 
     async def join(self, options: JoinOptions) -> None:
-        """Become a worker."""
+        """Join as a worker, or raise `join_error`."""
         if self.join_error is not None:
             raise self.join_error
         self.local = LocalNode(
@@ -190,23 +185,22 @@ class FakeLifecycle:
         )
 
     async def unlock(self, key: str) -> None:
-        """Be an active manager again, by the one key there is."""
+        """Become active again if the key is `UNLOCK_KEY`."""
         if key != UNLOCK_KEY:
             raise WrongKey
         self.local = replace(self.local, state=LocalNodeState.ACTIVE)
 
     async def leave(self) -> None:
-        """Forget the cluster."""
         self.local = LocalNode()
         self.backend = None
 
 
 @dataclass
 class FakeEngineClient:
-    """An engine with fixed answers by path."""
+    """An engine client with canned responses by path."""
 
     handle: Callable[[str, str, Mapping[str, str], Mapping[str, Any] | None], Any] | None = None
-    """Answers `request`: (method, path, query, body)."""
+    """Handles `request`; called with (method, path, query, body)."""
     requests: list[tuple[str, str, dict[str, str], Mapping[str, Any] | None]] = field(default_factory=list)
     answers: dict[str, dict[str, Any]] = field(
         default_factory=lambda: {
@@ -221,15 +215,15 @@ class FakeEngineClient:
     )
 
     resolver_files: dict[str, ResolverSettings] = field(default_factory=dict)
-    """Path -> what the file there says."""
+    """Path -> the settings in that resolv.conf."""
     own_files: tuple[str, ...] = ("/run/own",)
     lines: list[bytes] = field(default_factory=list)
-    """What `stream` begins with."""
+    """The lines that `stream` yields."""
     stream_ends: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set by tests that want it to end."""
+    """A test sets this event to end `stream`."""
 
     async def get_json(self, path: str) -> dict[str, Any]:
-        """A copy of the answer; `Unavailable` when there is none."""
+        """Return a copy of the canned response. Raises `Unavailable` if there is none."""
         if path not in self.answers:
             raise Unavailable("the engine does not answer")
         return dict(self.answers[path])
@@ -242,7 +236,7 @@ class FakeEngineClient:
         body: Mapping[str, Any] | None = None,
         deadline_s: float = ENGINE_DEADLINE_S,
     ) -> Any:
-        """What the fake's `handle` answers; without one, an engine that has no networks of its own."""
+        """Delegate to `handle`; without a handler, respond like an engine that has no local networks."""
         self.requests.append((method, path, dict(params or {}), body))
         if self.handle is not None:
             return self.handle(method, path, params or {}, body)
@@ -251,14 +245,14 @@ class FakeEngineClient:
         raise EngineRefusal(HTTPStatus.NOT_FOUND, f"network {path.split('/')[2]} not found")
 
     async def resolver_file(self, settings: ResolverSettings) -> str:
-        """A path at which this engine sees such a file."""
+        """Record the settings and return the path of their resolv.conf."""
         path = f"/resolv.conf.{len(self.resolver_files)}"
         self.resolver_files[path] = settings
         return path
 
     @contextlib.asynccontextmanager
     async def stream(self, path: str, params: Mapping[str, str]) -> AsyncIterator[AsyncIterator[bytes]]:
-        """The lines in `lines`, then silence until `stream_ends`."""
+        """Yield `lines`, then block until `stream_ends` is set."""
         self.requests.append(("GET", path, dict(params), None))
 
         async def lines() -> AsyncIterator[bytes]:
@@ -272,7 +266,7 @@ class FakeEngineClient:
 def cluster_of_one(
     spec: ClusterSpec | None = None, address: str = "127.0.0.1", availability: Availability = Availability.ACTIVE
 ) -> FakeClusterBackend:
-    """A founded cluster: its record, the ingress network, and one manager "n1" that leads."""
+    """An initialized cluster with the ingress network and one manager, "n1", which is the leader."""
     backend = FakeClusterBackend()
     cluster = Cluster(
         id=backend.new_id(),
@@ -293,7 +287,7 @@ def add_node(
     address: str = "127.0.0.2",
     availability: Availability = Availability.ACTIVE,
 ) -> str:
-    """Let a node join, ready; returns its id."""
+    """Add a ready node and return its ID."""
     node = Node(
         id=backend.new_id(),
         spec=NodeSpec(role=role, availability=availability),

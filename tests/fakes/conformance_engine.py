@@ -1,7 +1,7 @@
-"""What every `interfaces.Engine` must do, as checks that run against the fake and the real one alike.
+"""The conformance suite of `interfaces.Engine`, which runs against both the fake and the real engine.
 
-A test provides an `EngineBed`: the engine, and tasks that behave as asked. Each check is a coroutine function in
-`CHECKS`; it raises `AssertionError`. A bed is used for one check and cleaned up by its owner.
+A test provides an `EngineBed`: the engine, and tasks with a requested behaviour. Each check in `CHECKS` is a coroutine
+function that raises `AssertionError`. A test bed is used for one check, and the test cleans it up.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ LOG = ((1, "to stdout\n"), (2, "to stderr\n"))
 
 
 class Behaviour(StrEnum):
-    """What a bed's task does."""
+    """The behaviour of a test bed's task."""
 
     RUNS = "runs until it is stopped"
     ENDS_WELL = "ends at once with exit code 0"
@@ -33,7 +33,7 @@ class Behaviour(StrEnum):
 
 
 class EngineBed(Protocol):
-    """What a check needs."""
+    """The test bed of a check."""
 
     @property
     def engine(self) -> Engine:
@@ -41,11 +41,11 @@ class EngineBed(Protocol):
         ...
 
     def restarted(self) -> Engine:
-        """The same containers seen by an engine object that knows nothing yet."""
+        """A new engine object for the same containers, as after a restart of `swarmd`."""
         ...
 
     def task(self, behaviour: Behaviour) -> Task:
-        """A new task, on no network."""
+        """A new task without networks."""
         ...
 
 
@@ -59,7 +59,7 @@ async def run_check(check: Check, bed: EngineBed) -> None:
 
 
 async def describes_the_node(bed: EngineBed) -> None:
-    """A name and resources to schedule by."""
+    """The description has a hostname and the resources that the scheduler needs."""
     description = await bed.engine.describe()
     assert description.hostname
     assert description.resources.nano_cpus >= 1_000_000_000
@@ -68,7 +68,7 @@ async def describes_the_node(bed: EngineBed) -> None:
 
 
 async def prepares_once(bed: EngineBed) -> None:
-    """Preparing again keeps the container, for a restarted `swarmd` too."""
+    """`prepare` is idempotent, also after a restart of `swarmd`."""
     task = bed.task(Behaviour.RUNS)
     container_id = await bed.engine.prepare(task)
     assert container_id
@@ -78,7 +78,7 @@ async def prepares_once(bed: EngineBed) -> None:
 
 
 async def starts_once(bed: EngineBed) -> None:
-    """RUNNING with the process id; starting again changes nothing."""
+    """`start` returns RUNNING with the process ID, and is idempotent."""
     task, first = await _started(bed, Behaviour.RUNS)
     assert (first.state, first.error) == (TaskState.RUNNING, "")
     assert first.process_id > 0
@@ -88,7 +88,7 @@ async def starts_once(bed: EngineBed) -> None:
 
 
 async def never_runs_a_task_twice(bed: EngineBed) -> None:
-    """Starting a task whose container has ended fails."""
+    """Starting a task whose container has exited fails."""
     task, _ = await _started(bed, Behaviour.ENDS_WELL)
     await bed.engine.wait_exit(task)
     for engine in (bed.engine, bed.restarted()):
@@ -96,7 +96,7 @@ async def never_runs_a_task_twice(bed: EngineBed) -> None:
 
 
 async def rejects_a_missing_image(bed: EngineBed) -> None:
-    """In Docker's words."""
+    """The error message matches Docker's."""
     task = bed.task(Behaviour.HAS_NO_IMAGE)
     await bed.engine.pull(task)
     error = await _fails(bed.engine.prepare(task), f"No such image: {task.spec.container.image}")
@@ -104,7 +104,7 @@ async def rejects_a_missing_image(bed: EngineBed) -> None:
 
 
 async def fails_to_start_a_missing_command(bed: EngineBed) -> None:
-    """As a failure, not a rejection."""
+    """A missing command fails the task; it does not reject it."""
     task = bed.task(Behaviour.HAS_NO_COMMAND)
     await bed.engine.prepare(task)
     error = await _fails(bed.engine.start(task), "starting container failed: ")
@@ -112,14 +112,14 @@ async def fails_to_start_a_missing_command(bed: EngineBed) -> None:
 
 
 async def completes(bed: EngineBed) -> None:
-    """Exit code 0."""
+    """Exit code 0 gives COMPLETE."""
     task, _ = await _started(bed, Behaviour.ENDS_WELL)
     status = await bed.engine.wait_exit(task)
     assert (status.state, status.exit_code, status.error) == (TaskState.COMPLETE, 0, "")
 
 
 async def fails_with_the_exit_code(bed: EngineBed) -> None:
-    """Any other exit code, at once and when asked later."""
+    """A non-zero exit code gives FAILED, also after a restart of `swarmd`."""
     task, _ = await _started(bed, Behaviour.ENDS_BADLY)
     for engine in (bed.engine, bed.restarted()):
         status = await engine.wait_exit(task)
@@ -129,21 +129,21 @@ async def fails_with_the_exit_code(bed: EngineBed) -> None:
 
 
 async def waits_for_no_health_without_a_check(bed: EngineBed) -> None:
-    """At once."""
+    """Without a healthcheck, `wait_healthy` returns immediately."""
     task, _ = await _started(bed, Behaviour.RUNS)
     assert not bed.engine.has_healthcheck(task)
     await bed.engine.wait_healthy(task)
 
 
 async def waits_for_health(bed: EngineBed) -> None:
-    """Until the check passes."""
+    """`wait_healthy` returns when the healthcheck passes."""
     task, _ = await _started(bed, Behaviour.BECOMES_HEALTHY)
     assert bed.engine.has_healthcheck(task)
     await bed.engine.wait_healthy(task)
 
 
 async def ends_unhealthy_tasks(bed: EngineBed) -> None:
-    """Both who waits for health and who waits for the end hear of it; to stop the container is not theirs."""
+    """Both `wait_healthy` and `wait_exit` report an unhealthy container, and neither stops it."""
     task, _ = await _started(bed, Behaviour.BECOMES_UNHEALTHY)
     health = asyncio.ensure_future(_fails(bed.engine.wait_healthy(task), ""))
     status = await bed.engine.wait_exit(task)
@@ -157,7 +157,7 @@ async def ends_unhealthy_tasks(bed: EngineBed) -> None:
 
 
 async def stops(bed: EngineBed) -> None:
-    """The waiter sees the end; stopping again, or what is gone, is nothing."""
+    """`wait_exit` returns after `stop`. Stopping a stopped or removed container is a no-op."""
     task, _ = await _started(bed, Behaviour.RUNS)
     end = asyncio.ensure_future(bed.engine.wait_exit(task))
     await bed.engine.stop(task)
@@ -168,7 +168,7 @@ async def stops(bed: EngineBed) -> None:
 
 
 async def removes(bed: EngineBed) -> None:
-    """A running container too; removing again is nothing."""
+    """`remove` also removes a running container, and is idempotent."""
     task, _ = await _started(bed, Behaviour.RUNS)
     await bed.engine.remove(task)
     assert _states(await bed.engine.tasks(), task) == []
@@ -176,20 +176,20 @@ async def removes(bed: EngineBed) -> None:
 
 
 async def finds_its_tasks_again(bed: EngineBed) -> None:
-    """A restarted `swarmd` finds them, and can stop and remove them by their id alone."""
+    """A restarted `swarmd` finds its tasks, and can stop and remove them by ID alone."""
     task, status = await _started(bed, Behaviour.RUNS)
     engine = bed.restarted()
     found = dict(await engine.tasks())[task.id]
     assert (found.state, found.container_id) == (TaskState.RUNNING, status.container_id)
     assert found.process_id == status.process_id
-    stranger = replace(task, service_id="", service_name="", slot=0, node_id="")
-    await engine.stop(stranger)
-    await engine.remove(stranger)
+    id_only = replace(task, service_id="", service_name="", slot=0, node_id="")
+    await engine.stop(id_only)
+    await engine.remove(id_only)
     assert _states(await engine.tasks(), task) == []
 
 
 async def tells_the_log(bed: EngineBed) -> None:
-    """Each stream's text under the request's number, then the end."""
+    """`logs` yields the requested streams with the request's number, followed by an end frame."""
     task, _ = await _started(bed, Behaviour.TALKS)
     await bed.engine.wait_exit(task)
     for streams in ((1, 2), (1,), (2,)):
@@ -201,7 +201,7 @@ async def tells_the_log(bed: EngineBed) -> None:
 
 
 async def follows_the_log_to_the_end(bed: EngineBed) -> None:
-    """A followed log ends with its container."""
+    """A followed log ends when its container exits."""
     task, _ = await _started(bed, Behaviour.RUNS)
     frames = bed.engine.logs(LogRequest(number=1, task_id=task.id, follow=True))
     last = asyncio.ensure_future(anext(aiter(frames)))

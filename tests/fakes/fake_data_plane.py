@@ -1,4 +1,4 @@
-"""In-memory stand-ins for the node's network: the test says which connections there are."""
+"""In-memory fakes of the node's network, whose connections the test defines."""
 
 import asyncio
 from collections.abc import Mapping, Set
@@ -9,27 +9,27 @@ from orchestrator.model.session import Flows, MemoryUse
 
 
 class FakeDataPlane:
-    """A `DataPlane` that remembers what it was told."""
+    """A `DataPlane` that records its calls."""
 
     def __init__(self) -> None:
         self.applied: list[NetworkConfiguration] = []
         self.open: dict[str, int] = {}
-        """Open connections by task id, set by the test."""
+        """Open connections by task ID, set by the test."""
         self.looked_up: frozenset[str] = frozenset()
-        """Ids of the draining tasks whose addresses a client may have."""
+        """IDs of the draining tasks whose addresses a client may have cached."""
         self.gate: asyncio.Event | None = None
-        """When set, `apply` waits for it: a kernel that takes its time."""
+        """If not None, `apply` waits for this event, which simulates a slow kernel."""
         self.refusals = 0
-        """How many of the next calls the kernel refuses."""
+        """The number of upcoming calls that fail with `OSError`."""
         self.refused_networks: frozenset[str] = frozenset()
-        """Ids of the networks that the engine will not have."""
+        """IDs of the networks that the engine rejects."""
         self.removed = False
         self.kept: dict[str, frozenset[str]] = {}
-        """Who keeps connections to which address, as last told."""
+        """The last argument of `note_idle_clients`: the clients with keep-alive connections, by address."""
         self.avoided: frozenset[str] = frozenset()
 
     async def apply(self, configuration: NetworkConfiguration) -> frozenset[str]:
-        """Remember the configuration."""
+        """Record the configuration and return the rejected networks."""
         if self.gate is not None:
             await self.gate.wait()
         if self.refusals:
@@ -39,60 +39,55 @@ class FakeDataPlane:
         return self.refused_networks & {network.network_id for network in configuration.networks}
 
     async def avoid(self, node_ids: frozenset[str]) -> None:
-        """Remember the nodes."""
         if self.refusals:
             self.refusals -= 1
             raise OSError("the kernel refused")
         self.avoided = node_ids
 
     def recently_resolved(self, configuration: NetworkConfiguration) -> frozenset[str]:
-        """What the test put into `looked_up`."""
         return self.looked_up
 
     async def flows(self, configuration: NetworkConfiguration) -> Flows:
-        """What the test put into `open`, of the endpoints that are draining."""
+        """The counts in `open` for the draining endpoints."""
         draining = [endpoint.task_id for service in configuration.services for endpoint in service.draining]
         return tuple((task_id, self.open[task_id]) for task_id in draining if self.open.get(task_id))
 
     async def subnets(self) -> tuple[str, ...]:
-        """One."""
         return ("192.0.2.0/24",)
 
     def note_idle_clients(self, clients: Mapping[str, frozenset[str]]) -> None:
-        """Remember the clients."""
         self.kept = dict(clients)
 
     async def remove(self) -> None:
-        """Remember the removal."""
         self.removed = True
 
 
 class FakeMemory:
-    """`Memory` of a node with plenty."""
+    """The `Memory` of a node with ample free memory."""
 
     def __init__(self) -> None:
         self.free = 8 << 30
 
     async def look(self, process_ids: Mapping[str, int]) -> MemoryUse:
-        """A MiB for each task."""
+        """Report 1 MiB for each task."""
         return MemoryUse(self.free, tuple((task_id, 1 << 20) for task_id in sorted(process_ids)))
 
 
 class FakeConnections:
-    """`Connections` of processes the test invents."""
+    """`Connections` of processes that the test defines."""
 
     def __init__(self) -> None:
         self.accepting: set[tuple[int, int]] = set()
-        """(process id, port) pairs that accept."""
+        """The (process ID, port) pairs that accept connections."""
         self.open: dict[int, int] = {}
-        """Open connections by process id."""
+        """Open connections by process ID."""
         self.clients: dict[int, frozenset[tuple[str, str]]] = {}
-        """(own address, server's address) of kept connections, by process id of the client."""
+        """(local address, server address) of keep-alive connections, by the client's process ID."""
         self.idle: dict[int, list[float]] = {}
-        """Those on which nothing has happened for so many seconds."""
+        """The idle time of each idle connection in seconds, by process ID."""
 
     async def accepts(self, process_id: int, port: int | None = None) -> bool:
-        """Whether the pair is in `accepting`; without a port, whether any of the process is."""
+        """Whether the pair is in `accepting`; without a port, whether the process accepts on any port."""
         return any(pid == process_id and port in (None, listening) for pid, listening in self.accepting)
 
     async def listening(self, process_id: int) -> tuple[int, ...]:
@@ -100,7 +95,6 @@ class FakeConnections:
         return tuple(sorted(port for pid, port in self.accepting if pid == process_id))
 
     async def kept(self, process_id: int) -> frozenset[tuple[str, str]]:
-        """What the test put into `clients`."""
         return self.clients.get(process_id, frozenset())
 
     async def open_count(
@@ -110,10 +104,10 @@ class FakeConnections:
         known: Set[tuple[str, int]] = frozenset(),
         in_hand_for: float = 0.0,
     ) -> int:
-        """What the test put into `open`, and what of `idle` has not been idle for long enough."""
+        """Count the connections in `open`, and those in `idle` that have been idle for less than `idle_after`."""
         idle = sum(idle_for < idle_after for idle_for in self.idle.get(process_id, ()))
         return self.open.get(process_id, 0) + idle
 
     async def hold_back(self, process_id: int) -> None:
-        """All requests that are `open` are answered at once."""
+        """Complete all in-flight requests in `open` immediately."""
         self.open.pop(process_id, None)

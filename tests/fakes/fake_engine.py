@@ -1,7 +1,7 @@
-"""An engine in memory: containers that do as their image's script says, for tests of the agent.
+"""An in-memory engine for tests of the agent, whose containers follow a script for their image.
 
-Passes the same conformance suite as the real one (`conformance_engine`). Nothing here waits on a clock: a container
-turns healthy or ends when its script says so at once, or when the test says so.
+It passes the same conformance suite as the real engine (`conformance_engine`). It never waits on a clock: a container
+becomes healthy or exits either immediately, by its script, or when the test triggers it.
 """
 
 import asyncio
@@ -21,22 +21,22 @@ KILLED_EXIT_CODE = 137
 
 @dataclass(frozen=True, slots=True)
 class Script:
-    """What becomes of the containers of one image; by default they start and run until they are stopped."""
+    """The behaviour of an image's containers; by default they start and run until they are stopped."""
 
     rejection: str = ""
-    """Error text with which `prepare` refuses; empty = it does not."""
+    """The error with which `prepare` rejects the task; empty for none."""
     is_pulled_for_ever: bool = False
     start_failure: str = ""
-    """Error text with which `start` fails; empty = it does not."""
+    """The error with which `start` fails; empty for none."""
     exit_code: int | None = None
-    """The container ends with it as soon as it has started; None = it runs on."""
+    """The code with which the container exits right after starting; None if it keeps running."""
     has_healthcheck: bool = False
     is_healthy: bool | None = None
-    """Outcome of the healthcheck as soon as it has started; None = when the test says so."""
+    """The healthcheck result right after starting; None if the test sets it with `set_health`."""
     stop_exit_code: int = 143
-    """What it ends with when it is stopped: 128 + SIGTERM."""
+    """The exit code after `stop`: 128 + SIGTERM."""
     log: tuple[tuple[int, bytes], ...] = ()
-    """(stream, data) pieces."""
+    """(stream, data) chunks."""
 
 
 @dataclass(slots=True)
@@ -51,10 +51,10 @@ class _Container:
 
 
 class FakeEngine:
-    """`interfaces.Engine` in memory.
+    """An in-memory `interfaces.Engine`.
 
-    `scripts` says by image name what becomes of its containers; other images follow the default `Script`.
-    `containers` may be shared by two engines: the second is then a restarted `swarmd`.
+    `scripts` maps image names to behaviours; other images follow the default `Script`. Two engines can share
+    `containers` to simulate a restart of `swarmd`.
     """
 
     def __init__(
@@ -65,10 +65,10 @@ class FakeEngine:
         containers: dict[str, _Container] | None = None,
     ) -> None:
         self.calls: list[tuple[str, str]] = []
-        """(method, task id) of every call that changes something, in order."""
+        """(method, task ID) of every mutating call, in order."""
         self.containers = {} if containers is None else containers
         self.attachments: dict[str, str] = {}
-        """Network id -> name of a container that somebody started by hand."""
+        """Network ID -> name of an attached standalone container."""
         self._scripts = dict(scripts or {})
         self._failures: dict[str, int] = {}
         self._now = now
@@ -79,16 +79,15 @@ class FakeEngine:
         return NodeDescription(hostname=self._hostname, resources=Resources(4_000_000_000, 8 << 30))
 
     async def descriptions(self) -> AsyncIterator[NodeDescription]:
-        """The same for ever."""
+        """Yield one description, which never changes."""
         yield await self.describe()
         await asyncio.Event().wait()
 
     async def attached(self) -> Mapping[str, str]:
-        """What the test attached, in `attachments`."""
         return dict(self.attachments)
 
     async def pull(self, task: Task) -> None:
-        """Every image is here, unless its script says that it never comes."""
+        """Return immediately, unless the script makes the pull hang."""
         if self._scripts.get(task.spec.container.image, Script()).is_pulled_for_ever:
             await asyncio.Event().wait()
 
@@ -102,7 +101,7 @@ class FakeEngine:
         return _container_id(container)
 
     async def start(self, task: Task) -> TaskStatus:
-        """Start the container, and let happen what its script says happens at once."""
+        """Start the container, and apply the script's health result and exit code."""
         self.calls.append(("start", task.id))
         container = self._container(task)
         if container.script.start_failure:
@@ -120,7 +119,7 @@ class FakeEngine:
         return self._status(container)
 
     async def wait_healthy(self, task: Task) -> None:
-        """Return or raise when the health is known or the container ends."""
+        """Return when the container is healthy; raise if it is unhealthy or exits."""
         container = self._container(task)
         if not self.has_healthcheck(task):
             return
@@ -132,33 +131,32 @@ class FakeEngine:
             raise TaskFailed(UNHEALTHY)
 
     def has_healthcheck(self, task: Task) -> bool:
-        """As the script says."""
         return self._container(task).script.has_healthcheck
 
     async def wait_exit(self, task: Task, *, watch_health: bool = True) -> TaskStatus:
-        """Return when the container has ended or is unhealthy; raise as often as `fail_next` says."""
-        self._may_fail("wait_exit")
+        """Return when the container has exited or is unhealthy. `fail_next` injects errors."""
+        self._raise_injected_failure("wait_exit")
         container = self._container(task)
         async with container.changed:
             await container.changed.wait_for(
                 lambda: (watch_health and container.health is False) or container.state == "exited"
             )
         if container.state != "exited":
-            sick = _moved(self._status(container), TaskState.FAILED, "started", error=UNHEALTHY)
-            return replace(sick, still_runs=True)
+            unhealthy = _with_state(self._status(container), TaskState.FAILED, "started", error=UNHEALTHY)
+            return replace(unhealthy, still_runs=True)
         return self._status(container)
 
     async def stop(self, task: Task) -> None:
-        """End the container with the script's exit code."""
-        self._may_fail("stop")
+        """Make the container exit with the script's `stop_exit_code`."""
+        self._raise_injected_failure("stop")
         self.calls.append(("stop", task.id))
         container = self.containers.get(task.id)
         if container is not None and container.state == "running":
             await self.end(task.id, container.script.stop_exit_code)
 
     async def remove(self, task: Task) -> None:
-        """Forget the container; whoever waits for it sees it killed."""
-        self._may_fail("remove")
+        """Remove the container; waiters see it as killed."""
+        self._raise_injected_failure("remove")
         self.calls.append(("remove", task.id))
         if task.id in self.containers:
             await self.end(task.id, KILLED_EXIT_CODE)
@@ -169,12 +167,12 @@ class FakeEngine:
         return [(task_id, self._status(container)) for task_id, container in sorted(self.containers.items())]
 
     async def logs(self, request: LogRequest) -> AsyncIterator[LogFrame]:
-        """The script's log of the streams asked for; with `follow` it ends when the container does."""
+        """Yield the requested streams of the script's log; with `follow`, end when the container exits."""
         container = self.containers.get(request.task_id)
         if container is not None:
-            wanted = {1: request.stdout, 2: request.stderr}
+            requested = {1: request.stdout, 2: request.stderr}
             for stream, data in container.script.log:
-                if wanted[stream]:
+                if requested[stream]:
                     yield LogFrame(request.number, stream, data.decode("latin-1"))
             if request.follow:
                 async with container.changed:
@@ -182,16 +180,16 @@ class FakeEngine:
         yield LogFrame(request.number, end=True)
 
     def fail_next(self, method: str, times: int = 1) -> None:
-        """Let the next calls of `stop`, `remove` or `wait_exit` raise `OSError`: an engine that does not answer."""
+        """Make the next calls of `stop`, `remove` or `wait_exit` raise `OSError`, as for an unresponsive engine."""
         self._failures[method] = times
 
-    def _may_fail(self, method: str) -> None:
+    def _raise_injected_failure(self, method: str) -> None:
         if self._failures.get(method):
             self._failures[method] -= 1
             raise OSError("the engine does not answer")
 
     async def end(self, task_id: str, exit_code: int) -> None:
-        """Let the container end by itself."""
+        """Make the container exit by itself."""
         container = self.containers[task_id]
         async with container.changed:
             if container.state != "exited":
@@ -199,7 +197,7 @@ class FakeEngine:
             container.changed.notify_all()
 
     async def set_health(self, task_id: str, *, healthy: bool) -> None:
-        """Let the container's healthcheck come out."""
+        """Set the result of the container's healthcheck."""
         container = self.containers[task_id]
         async with container.changed:
             container.health = healthy
@@ -214,15 +212,15 @@ class FakeEngine:
     def _status(self, container: _Container, cause: str = "") -> TaskStatus:
         status = TaskStatus(TaskState.READY, "prepared", at=self._now(), container_id=_container_id(container))
         if container.state == "running":
-            return _moved(status, TaskState.RUNNING, "started", process_id=container.number)
+            return _with_state(status, TaskState.RUNNING, "started", process_id=container.number)
         if container.state == "exited":
             error = _exit_error(container.exit_code, cause)
             state = TaskState.FAILED if error else TaskState.COMPLETE
-            return _moved(status, state, "finished", error=error, exit_code=container.exit_code)
+            return _with_state(status, state, "finished", error=error, exit_code=container.exit_code)
         return status
 
 
-def _moved(
+def _with_state(
     status: TaskStatus,
     state: TaskState,
     message: str,

@@ -1,4 +1,4 @@
-"""What must hold after every step of a simulated cluster: ARCHITECTURE.md's promises as code."""
+"""The invariants of ARCHITECTURE.md, checked after every step of a simulated cluster."""
 
 import itertools
 from collections.abc import Iterator, Mapping
@@ -21,38 +21,38 @@ from tests.fakes.simulated_agent import SimulatedAgent
 from tests.fakes.simulated_clock import SimulatedClock
 
 _ENDPOINT_ORDER = tuple(EndpointState)
-_LOOKS_WITHOUT_CHANGE = 4
+_UNCHANGED_SAMPLE_RATE = 4
 
 
 class InvariantBroken(AssertionError):
-    """The cluster broke a promise."""
+    """The cluster violated an invariant."""
 
 
 class Invariants:
-    """Watches every committed batch and every container that is about to be stopped."""
+    """Checks every committed batch, and every container that is about to be stopped."""
 
     def __init__(self, state: ClusterState, clock: SimulatedClock, agents: Mapping[str, SimulatedAgent]) -> None:
-        self.floors: dict[str, int] = {}
-        """Fewest ready tasks a service may have now, by service id; set by histories without failures."""
+        self.min_ready: dict[str, int] = {}
+        """The current minimum number of ready tasks, by service ID; set by histories without faults."""
         self.log: list[tuple[float, act.Action]] = []
-        """Every committed action with its time, for whoever reads a failure."""
+        """Every committed action with its time, for debugging a failure."""
         self._up_at_release: dict[str, tuple[str, ...]] = {}
-        """By task id: the nodes that were up when its endpoint was released."""
+        """Task ID -> the nodes that were up when the task's endpoint was released."""
         self._lost_nodes: dict[str, None] = {}
-        """Ids of nodes that were down at any time."""
+        """IDs of the nodes that have ever been down."""
         self._overlapping: dict[str, None] = {}
-        """Ids of services that at any time were to be updated or rolled back start-first."""
-        self.beside: dict[str, frozenset[str]] = {}
-        """By the id of each task that an update started beside others of its slot: the ids of those."""
-        self._looks = 0
-        self._looked_at = -1
+        """IDs of the services that have ever had a start-first update or rollback config."""
+        self.early_starts: dict[str, frozenset[str]] = {}
+        """ID of each task that an update started early -> IDs of the tasks in its slot that were still draining."""
+        self._checks = 0
+        self._checked_mutations = -1
         self._state = state
         self._clock = clock
         self._agents = agents
 
     @contextmanager
     def watch(self, batch: act.Batch) -> Iterator[None]:
-        """Check what the batch does."""
+        """Check the invariants after the batch has been applied inside the block."""
         ids = [task_id for action in batch.actions if (task_id := getattr(action, "task_id", None)) is not None]
         before = {task_id: self._state.tasks[task_id] for task_id in ids if task_id in self._state.tasks}
         yield
@@ -64,7 +64,7 @@ class Invariants:
             if isinstance(action, act.CreateTask):
                 self._check_spec(action.task.id)
             if isinstance(action, act.SetDesiredState) and action.state is TaskState.RUNNING:
-                self._note_start(self._state.tasks[action.task_id])
+                self._record_early_start(self._state.tasks[action.task_id])
         for task_id, task in before.items():
             after = self._state.tasks.get(task_id)
             if after is not None:
@@ -74,42 +74,44 @@ class Invariants:
             isinstance(action, act.AllocateTask | act.SetNodeGateway | act.AllocateService) for action in batch.actions
         ):
             self._check_addresses()
-            self._check_shares()
-        self._check_floors()
+            self._check_attachment_ranges()
+        self._check_min_ready()
         self._lost_nodes.update({node.id: None for node in self._state.nodes.values() if node.state is NodeState.DOWN})
         self._check_jobs()
-        self._check_singles()
+        self._check_no_overlap()
 
-    def check_nothing_is_overlooked(self, situation: Situation, plan: Plan) -> None:
-        """Check that who looks at all comes to the same verdict: nothing is to be done until then.
+    def check_against_full_reconciliation(self, situation: Situation, plan: Plan) -> None:
+        """Check that a full reconciliation agrees with the incremental one: no action is due before the wake-up time.
 
-        While nothing is written that is looked at again only now and then: it is half the time of a history.
+        While the state is unchanged, the check is only sampled, because it takes half the run time of a history.
         """
-        is_new = self._looked_at != self._state.mutations
-        self._looks += 1
-        if not is_new and self._looks % _LOOKS_WITHOUT_CHANGE:
+        is_new = self._checked_mutations != self._state.mutations
+        self._checks += 1
+        if not is_new and self._checks % _UNCHANGED_SAMPLE_RATE:
             return
-        self._looked_at = self._state.mutations
+        self._checked_mutations = self._state.mutations
         ids = itertools.count()
-        whole = reconcile(replace(situation, new_id=lambda: f"unseen-{next(ids)}", since=None))
-        if whole.actions:
-            raise InvariantBroken(f"overlooked by the deciders: {whole.actions}")
-        if whole.wake_at is not None and (plan.wake_at is None or plan.wake_at > whole.wake_at):
-            raise InvariantBroken(f"the deciders look again at {plan.wake_at} instead of {whole.wake_at}")
+        expected = reconcile(replace(situation, new_id=lambda: f"unseen-{next(ids)}", since=None))
+        if expected.actions:
+            raise InvariantBroken(f"missed by the incremental reconciliation: {expected.actions}")
+        if expected.wake_at is not None and (plan.wake_at is None or plan.wake_at > expected.wake_at):
+            raise InvariantBroken(f"the control loops wake at {plan.wake_at} instead of {expected.wake_at}")
 
-    def check_told(self, agent: SimulatedAgent, whole: Assignments) -> None:
-        """Check that the agent has all that the leader knew for it when it sent its last message.
+    def check_assignments(self, agent: SimulatedAgent, expected: Assignments) -> None:
+        """Check that the agent's assignments equal the leader's view at the time of its last message.
 
-        Services that are reached neither on a network of the node nor at a published port do not concern it.
+        Services that are reachable neither on one of the node's networks nor on a published port are ignored.
         """
-        told = agent.told
-        if _reaching(told.network) != _reaching(whole.network):
-            raise InvariantBroken(f"{agent.node_id} was told {told.network}, and not {whole.network}")
-        if _orders(told) != _orders(whole):
-            raise InvariantBroken(f"{agent.node_id} was told {_orders(told)}, and not {_orders(whole)}")
+        received = agent.assignments
+        if _relevant_part(received.network) != _relevant_part(expected.network):
+            raise InvariantBroken(f"{agent.node_id} received {received.network} instead of {expected.network}")
+        if _task_states(received) != _task_states(expected):
+            raise InvariantBroken(
+                f"{agent.node_id} received {_task_states(received)} instead of {_task_states(expected)}"
+            )
 
     def before_stop(self, task: Task) -> None:
-        """Check that nobody can miss the container of the task, which its node is about to stop."""
+        """Check that no traffic depends on the task's container, which its node is about to stop."""
         known = self._state.tasks.get(task.id)
         switches = switches_for(self._state, task)
         for agent in self._agents.values():
@@ -118,25 +120,25 @@ class Invariants:
                 continue
             if switches.withdraw and task.id in agent.routes:
                 raise InvariantBroken(f"{task.container_name} stops while {node.id} sends to it")
-            if known is None or not switches.drain or not self._counted(node.id, task.id):
+            if known is None or not switches.drain or not self._must_drain_node(node.id, task.id):
                 continue
             if not switches.withdraw and node.id != task.node_id:
-                # It is not waited for, so what goes through it is not known.
+                # Without withdrawal the leader does not wait for other nodes, so their connections are unknown.
                 continue
             in_time = self._clock.now < known.withdrawn_at + longest_drain(self._state, known)
             if in_time and known.withdrawn_at and agent.has_connections(task.id):
                 raise InvariantBroken(f"{task.container_name} stops while {node.id} has connections to it")
 
-    def _counted(self, node_id: str, task_id: str) -> bool:
-        """Whether connections through the node had to be waited for: those of one down at the release are given up.
+    def _must_drain_node(self, node_id: str, task_id: str) -> bool:
+        """Whether the drain had to wait for the node's connections: not if the node was down at the release.
 
-        A task that was never released has no excuse.
+        If the task was never released, every node counts.
         """
         up = self._up_at_release.get(task_id)
         return up is None or node_id in up
 
     def ready(self, service_id: str) -> int:
-        """Tasks of the service that answer."""
+        """The number of the service's tasks that are serving on a ready node."""
         return sum(
             task.endpoint is EndpointState.SERVING and self._is_up(task)
             for task in self._state.tasks_of_service(service_id)
@@ -148,21 +150,23 @@ class Invariants:
 
     def _check_order(self, before: Task, after: Task) -> None:
         if after.status.state < before.status.state:
-            raise InvariantBroken(f"{after.id} went back from {before.status.state!r} to {after.status.state!r}")
+            raise InvariantBroken(f"{after.id} regressed from {before.status.state!r} to {after.status.state!r}")
         if after.desired_state < before.desired_state:
-            raise InvariantBroken(f"{after.id} is wanted {after.desired_state!r} after {before.desired_state!r}")
+            raise InvariantBroken(
+                f"{after.id} has desired state {after.desired_state!r} after {before.desired_state!r}"
+            )
         if _ENDPOINT_ORDER.index(after.endpoint) < _ENDPOINT_ORDER.index(before.endpoint):
             raise InvariantBroken(f"{after.id}: endpoint {after.endpoint} after {before.endpoint}")
 
     def _check_spec(self, task_id: str) -> None:
-        """A new task has its service's present spec: no update would replace it otherwise."""
+        """A new task must have its service's current spec, because no update would replace it otherwise."""
         task = self._state.tasks.get(task_id)
         service = self._state.services.get(task.service_id) if task else None
         if task and service and task.spec_version != service.spec_version:
-            raise InvariantBroken(f"{task.container_name} is outdated from the beginning")
+            raise InvariantBroken(f"{task.container_name} is outdated at creation")
 
     def _check_readiness(self, task: Task) -> None:
-        """Balancers get only what its node has called running, which it does behind the readiness gate."""
+        """Load balancers may only get tasks reported as running, which a node does after the readiness gate."""
         if task.endpoint is EndpointState.SERVING and task.status.state is not TaskState.RUNNING:
             raise InvariantBroken(f"{task.container_name} serves while it is {task.status.state.name.lower()}")
 
@@ -186,23 +190,24 @@ class Invariants:
                     if attachment.virtual_address:
                         yield task.service_id, attachment.network_id, attachment.virtual_address
 
-    def _check_shares(self) -> None:
-        """What nodes' engines give out by themselves is nobody else's."""
+    def _check_attachment_ranges(self) -> None:
+        """The attachment range from which a node's engine allocates addresses must be exclusive to that node."""
         for node in self._state.nodes.values():
             for shared, block in node.attachment_ranges:
-                share = subnet_of(block)
+                subnet = subnet_of(block)
                 for holder, network_id, address in self._addresses():
-                    if network_id == shared and IPv4Address(address) in share:
-                        raise InvariantBroken(f"{holder} has {address}, which is of the share of {node.id}")
+                    if network_id == shared and IPv4Address(address) in subnet:
+                        raise InvariantBroken(f"{holder} has {address}, which is in the attachment range of {node.id}")
                 for other in self._state.nodes.values():
                     blocks = [text for key, text in other.attachment_ranges if key == shared and other is not node]
                     if any(overlaps(block, text) for text in blocks):
                         raise InvariantBroken(f"{node.id} and {other.id} share {block}")
 
     def _check_jobs(self) -> None:
-        """No more at a time than allowed, and no slot completes twice in an iteration: lost nodes' tasks aside.
+        """A job respects its concurrency limit, and no slot completes twice in an iteration.
 
-        A task that completed on a node out of sight has been replaced; both count when the node is back.
+        Tasks of lost nodes are exempt: a task that completed on an unreachable node has been replaced, and both count
+        when the node returns.
         """
         for service in self._state.services.values():
             if not service.spec.is_job:
@@ -215,10 +220,10 @@ class Invariants:
             live = {task.slot for task in tasks if task.is_live}
             limit = service.spec.max_concurrent
             if limit is not None and len(live) > limit:
-                raise InvariantBroken(f"job {service.name} runs {len(live)} at a time, allowed are {limit}")
+                raise InvariantBroken(f"job {service.name} runs {len(live)} tasks concurrently, the limit is {limit}")
 
-    def _note_start(self, task: Task) -> None:
-        """An update may start a task beside one that drains, if there are others and neither has data of its own."""
+    def _record_early_start(self, task: Task) -> None:
+        """Record an early start. An update may overlap a draining task if there are other replicas and no mounts."""
         service = self._state.services.get(task.service_id)
         if service is None or service.spec.desired_replicas <= 1:
             return
@@ -226,12 +231,13 @@ class Invariants:
         others = [each for each in slot if each is not task and may_still_run(self._state, each)]
         has_data = any(each.spec.container.mounts for each in (*others, task))
         if others and not has_data and all(each.endpoint is EndpointState.DRAINING for each in others):
-            self.beside[task.id] = frozenset(each.id for each in others)
+            self.early_starts[task.id] = frozenset(each.id for each in others)
 
-    def _check_singles(self) -> None:
-        """A slot never runs twice where tasks may not overlap: lost nodes' tasks aside, nobody can wait for them.
+    def _check_no_overlap(self) -> None:
+        """A slot never runs two tasks where tasks may not overlap.
 
-        Nor those beside which an update could start others.
+        Tasks of lost nodes are exempt, because the leader cannot wait for them. So are tasks that an early start
+        overlaps.
         """
         for service in self._state.services.values():
             configs = (service.spec.update, service.spec.rollback)
@@ -246,47 +252,47 @@ class Invariants:
                 and task.status.state >= TaskState.STARTING
                 and may_still_run(self._state, task)
             ]
-            excused = frozenset[str]().union(*(self.beside.get(task.id, ()) for task in running))
-            up = [task.slot or task.node_id for task in running if task.id not in excused]
+            exempt = frozenset[str]().union(*(self.early_starts.get(task.id, ()) for task in running))
+            up = [task.slot or task.node_id for task in running if task.id not in exempt]
             if len(up) != len(set(up)):
                 raise InvariantBroken(f"a slot of {service.name} runs twice: {up}")
 
-    def _check_floors(self) -> None:
-        for service_id, floor in self.floors.items():
-            if service_id in self._state.services and (ready := self.ready(service_id)) < floor:
-                raise InvariantBroken(f"service {service_id} has {ready} tasks ready, promised are {floor}")
+    def _check_min_ready(self) -> None:
+        for service_id, minimum in self.min_ready.items():
+            if service_id in self._state.services and (ready := self.ready(service_id)) < minimum:
+                raise InvariantBroken(f"service {service_id} has {ready} tasks ready, the minimum is {minimum}")
 
 
-def _reaching(configuration: NetworkConfiguration) -> NetworkConfiguration:
-    """The configuration with those services alone that concern its node. It may be the same at a later revision."""
-    carried = [network.network_id for network in configuration.networks]
+def _relevant_part(configuration: NetworkConfiguration) -> NetworkConfiguration:
+    """The configuration without its revision, reduced to the services that are reachable on its node."""
+    network_ids = [network.network_id for network in configuration.networks]
 
-    def concerns(service: BalancedService) -> bool:
+    def is_relevant(service: BalancedService) -> bool:
         endpoints = (*service.endpoints, *service.draining, *service.lingering)
         reached = [*service.virtual_addresses, *(place for endpoint in endpoints for place in endpoint.addresses)]
-        return bool(service.ports) or any(network_id in carried for network_id, _ in reached)
+        return bool(service.ports) or any(network_id in network_ids for network_id, _ in reached)
 
-    return replace(configuration, revision=0, services=tuple(filter(concerns, configuration.services)))
+    return replace(configuration, revision=0, services=tuple(filter(is_relevant, configuration.services)))
 
 
-def _orders(assignments: Assignments) -> list[tuple[str, TaskState, EndpointState, int]]:
-    """In the order of their ids: a task that had to wait on its node is told after younger ones."""
+def _task_states(assignments: Assignments) -> list[tuple[str, TaskState, EndpointState, int]]:
+    """The assignments sorted by task ID, because a task that had to wait on its node is sent after newer ones."""
     tasks = sorted(assignments.tasks, key=lambda task: task.id)
     return [(task.id, task.ordered_state, task.endpoint, task.withdrawn_revision) for task in tasks]
 
 
 def leaked(state: ClusterState) -> list[str]:
-    """What is left of networks in a cluster without services whose user has removed all networks of his."""
+    """The network resources that remain after the user has removed all services and networks."""
     left = [f"network {network.name}" for network in state.networks.values() if not network.ingress]
-    meshes = [network.id for network in state.networks.values() if network.ingress]
+    ingress_ids = [network.id for network in state.networks.values() if network.ingress]
     for node in state.nodes.values():
         held = (*node.gateways, *node.attachment_ranges)
-        left.extend(f"{node.id} has {text}" for network_id, text in held if network_id not in meshes)
+        left.extend(f"{node.id} has {text}" for network_id, text in held if network_id not in ingress_ids)
     return left
 
 
 def unsettled(state: ClusterState) -> list[str]:
-    """What keeps the cluster from being as its services ask; empty when it is."""
+    """The differences between the cluster's actual and desired state; empty when it has converged."""
     problems = [f"{task.id} is {task.endpoint}" for task in state.leaving_tasks]
     for service in state.services.values():
         running: dict[int | str, list[Task]] = {}
@@ -296,12 +302,12 @@ def unsettled(state: ClusterState) -> list[str]:
             if task.is_live and is_lost:
                 problems.append(f"{task.container_name} is on a dead node")
             elif task.status.state is TaskState.PENDING and node is not None and not node.accepts_tasks:
-                continue  # A global service's, which waits for its node.
+                continue  # A global service's task waits for its node.
             elif task.is_live:
                 running.setdefault(task.slot or task.node_id, []).append(task)
             elif not task.status.state.is_terminal and not is_lost:
-                # Of a lost node nobody knows; its tasks are given up after a day.
-                problems.append(f"{task.container_name} is not over")
+                # The state of a lost node's tasks is unknown; they are orphaned after a day.
+                problems.append(f"{task.container_name} has not terminated")
         for key, tasks in running.items():
             if len(tasks) > 1:
                 problems.append(f"slot {key} of {service.name} holds {[task.id for task in tasks]}")

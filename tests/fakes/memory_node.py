@@ -1,6 +1,6 @@
-"""A node in memory: the real agent and its session, over an engine and a data plane that take no time.
+"""An in-memory node: the real agent and session, with an engine and a data plane that respond instantly.
 
-So one process runs a thousand of them.
+One process can run a thousand such nodes.
 """
 
 import asyncio
@@ -25,47 +25,40 @@ from tests.fakes.fake_task_files import FakeTaskFiles
 
 
 class IdleDataPlane:
-    """A `DataPlane` without connections. It takes every configuration at once, and remembers none."""
+    """A `DataPlane` without connections, which accepts and discards every configuration."""
 
     async def apply(self, configuration: NetworkConfiguration) -> frozenset[str]:
-        """Refuse no network."""
         return frozenset()
 
     async def avoid(self, node_ids: frozenset[str]) -> None:
-        """Send nowhere anyway."""
+        """No-op."""
 
     def recently_resolved(self, configuration: NetworkConfiguration) -> frozenset[str]:
-        """None."""
         return frozenset()
 
     async def flows(self, configuration: NetworkConfiguration) -> Flows:
-        """None."""
         return ()
 
     async def subnets(self) -> tuple[str, ...]:
-        """None."""
         return ()
 
     def note_idle_clients(self, clients: Mapping[str, frozenset[str]]) -> None:
-        """There are none."""
+        """No-op."""
 
     async def remove(self) -> None:
-        """Have nothing to remove."""
+        """No-op."""
 
 
 class OpenConnections:
-    """`Connections` of processes that accept at once, and that nobody talks to."""
+    """`Connections` of processes that accept immediately and have no clients."""
 
     async def accepts(self, process_id: int, port: int | None = None) -> bool:
-        """Always."""
         return True
 
     async def listening(self, process_id: int) -> tuple[int, ...]:
-        """None that anybody waits for."""
         return ()
 
     async def kept(self, process_id: int) -> frozenset[tuple[str, str]]:
-        """None."""
         return frozenset()
 
     async def open_count(
@@ -75,88 +68,86 @@ class OpenConnections:
         known: Set[tuple[str, int]] = frozenset(),
         in_hand_for: float = 0.0,
     ) -> int:
-        """None."""
         return 0
 
     async def hold_back(self, process_id: int) -> None:
-        """There is nobody to hold back."""
+        """No-op."""
 
 
 class TrustingDetector:
-    """A `FailureDetector` that holds nobody dead."""
+    """A `FailureDetector` that never declares a member dead."""
 
     dead: frozenset[str] = frozenset()
 
     def follow(self, configuration: GossipConfiguration) -> None:
-        """Probe nobody."""
+        """No-op."""
 
     async def wait_changed(self) -> None:
         """Never return."""
         await asyncio.Event().wait()
 
     async def run(self) -> None:
-        """Do nothing until cancelled."""
+        """Block until cancelled."""
         await asyncio.Event().wait()
 
 
 class LastingCertificate:
     """`HeldCertificate` of a node whose certificate is never renewed."""
 
-    def __init__(self, own: NodeIdentity) -> None:
-        self.certified_role = own.role
+    def __init__(self, identity: NodeIdentity) -> None:
+        self.certified_role = identity.role
         self.validity = (clock.now(), clock.now() + 90 * 24 * 3600.0)
-        self.trust: NodeTrust = roots.trust_of(own.certificate_pem, own.ca_pem)
+        self.trust: NodeTrust = roots.trust_of(identity.certificate_pem, identity.ca_pem)
 
     async def trust_root(self, root: str) -> None:
-        """Keep the old one."""
+        """No-op."""
 
     async def renew(self) -> None:
-        """Keep the old one."""
+        """No-op."""
 
     async def become_voter(self) -> None:
-        """Stay what it is."""
+        """No-op."""
 
 
-async def _remember_nothing(_: object) -> None:
-    """This node is never started again."""
+async def _discard(_: object) -> None:
+    """Persist nothing, because the node never restarts."""
 
 
 class MemoryNode:
-    """One node. `start` and `close` it."""
+    """An in-memory node. Call `start` and `close`."""
 
-    def __init__(self, own: NodeIdentity, address: str, managers: list[str]) -> None:
-        self.node_id = own.node_id
+    def __init__(self, identity: NodeIdentity, address: str, managers: list[str]) -> None:
+        self.node_id = identity.node_id
         self.address = address
-        self.engine = FakeEngine(now=clock.now, hostname=own.node_id)
-        self._tls: ssl.SSLContext = authority.client_context(own)
+        self.engine = FakeEngine(now=clock.now, hostname=identity.node_id)
+        self._tls: ssl.SSLContext = authority.client_context(identity)
         adapters = Adapters(
             self.engine, IdleDataPlane(), TrustingDetector(), OpenConnections(), FakeMemory(), FakeTaskFiles()
         )
         self.agent = Agent(
-            own.node_id,
+            identity.node_id,
             address,
             adapters,
             managers=managers,
-            remember_managers=_remember_nothing,
+            remember_managers=_discard,
             term=0,
-            remember_term=_remember_nothing,
+            remember_term=_discard,
             tls=lambda: self._tls,
-            certificates=CertificateKeeper(LastingCertificate(own)),
+            certificates=CertificateKeeper(LastingCertificate(identity)),
         )
 
     def start(self) -> None:
-        """Begin to follow the managers."""
+        """Start the agent, which connects to a manager."""
         self.agent.start()
 
     async def close(self) -> None:
-        """End the agent."""
         await self.agent.close()
 
     @property
     def manager(self) -> str | None:
-        """Address of the manager that it has a session with."""
+        """The address of the manager with which the node has a session."""
         return self.agent._session.connected_to
 
     def running(self) -> list[Task]:
-        """The tasks whose containers run."""
+        """The tasks whose containers are running."""
         return [container.task for container in self.engine.containers.values() if container.state == "running"]

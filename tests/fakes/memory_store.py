@@ -1,4 +1,4 @@
-"""A `Store` of one manager that commits at once: for tests of what stands on the store."""
+"""A single-manager `Store` that commits immediately, for tests of the store's users."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -11,7 +11,7 @@ from orchestrator.state.levels import LEVEL
 
 
 class MemoryStore:
-    """Applies proposals to its own state; the test may take the leadership away."""
+    """Applies proposals to a local state; the test controls leadership with `depose` and `elect`."""
 
     def __init__(self, address: str = "10.1.0.1", clock: Callable[[], float] = lambda: 0.0) -> None:
         self._address = address
@@ -21,44 +21,42 @@ class MemoryStore:
         self._term = 1
         self._subscribers: list[Callable[[], None]] = []
         self.batches: list[Batch] = []
-        """Every batch that was committed, refused ones excluded."""
+        """Every committed batch, without the rejected ones."""
 
     @property
     def state(self) -> ClusterState:
-        """The one replica."""
         return self._state
 
     @property
     def is_leader(self) -> bool:
-        """As the test set it; at first true."""
+        """True initially, and false after `depose`."""
         return self._leads
 
     @property
     def is_followed(self) -> bool:
-        """There is nobody else to follow."""
+        """The leader is its own quorum."""
         return self._leads
 
     @property
     def leader_address(self) -> str | None:
-        """Its own address, or None after `depose`."""
+        """The store's address, or None after `depose`."""
         return self._address if self._leads else None
 
     @property
     def leading_term(self) -> int | None:
-        """Rises with each `elect`."""
+        """The term, which each `elect` increments; None after `depose`."""
         return self._term if self._leads else None
 
     def now(self) -> float:
-        """What the test's clock says."""
         return self._clock()
 
     async def catch_up(self) -> None:
-        """The one replica has it all. Raises `NoLeader` after `depose`."""
+        """Return immediately, because the only replica is current. Raises `NoLeader` after `depose`."""
         if not self._leads:
             raise NoLeader
 
     async def propose(self, actions: Sequence[Action], *, at: float | None = None) -> None:
-        """Apply at once. Raises what `apply` raises, and `Unavailable` after `depose`."""
+        """Apply immediately. Raises the errors of `apply`, and `Unavailable` after `depose`."""
         if not self._leads:
             raise Unavailable("this manager is not the leader")
         batch = Batch(self._clock() if at is None else at, tuple(actions))
@@ -67,17 +65,17 @@ class MemoryStore:
         self._notify()
 
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
-        """Call back soon after every batch and change of leadership."""
+        """Schedule the callback after every batch and every leadership change."""
         self._subscribers.append(callback)
         return lambda: self._subscribers.remove(callback)
 
     def depose(self) -> None:
-        """Take the leadership away."""
+        """Step down as leader."""
         self._leads = False
         self._notify()
 
     def elect(self) -> None:
-        """Give the leadership back, in a new term."""
+        """Become leader in a new term."""
         self._leads = True
         self._term += 1
         self._notify()

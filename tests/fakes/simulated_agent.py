@@ -1,6 +1,6 @@
-"""A node in the simulation: the rules that the real agent runs, over invented containers and an invented kernel.
+"""A simulated node: the real agent's rules, with simulated containers and a simulated kernel.
 
-Everything random comes from the cluster's generator, so a seed repeats a history.
+All randomness comes from the cluster's generator, so a seed reproduces a history.
 """
 
 import math
@@ -31,39 +31,42 @@ from tests.fakes.simulated_container import BAD_IMAGE, Container
 from tests.fakes.simulated_kernel import SimulatedKernel
 
 TASK_MEMORY = 100 << 20
-"""Bytes that each container takes."""
+"""The memory use of each container, in bytes."""
 
 
 @dataclass(slots=True)
 class Conditions:
-    """How rough life is on a node; probabilities in 0..1, times in seconds."""
+    """A node's fault injection settings: probabilities from 0 to 1, and times in seconds."""
 
     failure: float = 0.0
-    """Chance of a task to be rejected, to fail at its start, or to crash or turn unhealthy within a minute: each."""
+    """The probability of each task fault.
+
+    These are rejection, a failed start, and a crash or failed healthcheck within a minute.
+    """
     slow_pull: float = 0.0
-    """Chance that an image takes up to 200 seconds to come."""
+    """The probability that an image pull takes up to 200 seconds."""
     slow_network: float = 0.0
-    """Chance of the kernel to take up to half a minute for a configuration."""
+    """The probability that applying a network configuration takes up to 30 seconds."""
     longest_connection: float = 3.0
-    """Connections to a withdrawn task end within this time."""
+    """Connections to a withdrawn task close within this time."""
     most_tasks: int = 20
-    """So many have enough memory."""
+    """The number of tasks that fit into the node's memory."""
 
 
 @dataclass(slots=True, eq=False)
-class _Walk:
-    """A task on its way through its steps."""
+class _TaskRunner:
+    """Drives one task through its lifecycle."""
 
     life: TaskLife
     todos: Todos
     todo: Todo | None = None
-    """What is under way."""
-    number: int = 0
-    """Raised with every piece of work: the end of one that was broken off means nothing."""
+    """The operation in progress."""
+    generation: int = 0
+    """Incremented for each operation, so that the completion of a cancelled operation is ignored."""
 
 
 class SimulatedAgent:
-    """The agent, engine and data plane of one node. `send` takes what it has to say to its manager."""
+    """The agent, engine and data plane of one node. `send` delivers its messages to the manager."""
 
     def __init__(
         self,
@@ -77,9 +80,9 @@ class SimulatedAgent:
         self.node_id = node.id
         self.alive = True
         self.boots = 0
-        """Raised whenever the agent ends: what it had under way never does."""
-        self.told = Assignments((), NetworkConfiguration(), 0.0, ())
-        """What the leader wants, as far as heard."""
+        """Incremented when the agent exits, which cancels its pending operations."""
+        self.assignments = Assignments((), NetworkConfiguration(), 0.0, ())
+        """The latest assignments received from the leader."""
         self._node = node
         self._clock = clock
         self._random = random
@@ -88,19 +91,19 @@ class SimulatedAgent:
         self._conditions = conditions
         self._containers: dict[str, Container] = {}
         self._kernel = SimulatedKernel(clock, random)
-        self._kept_term = 0
-        """On the node's disk."""
-        self._forget()
+        self._persisted_term = 0
+        """The term persisted on the node's disk."""
+        self._reset_memory()
 
-    # Life --------------------------------------------------------------------------------------------------
+    # Lifecycle ---------------------------------------------------------------------------------------------
 
-    def _forget(self) -> None:
-        """Lose what the agent had in memory."""
-        self._fence = Fence(self._kept_term)
+    def _reset_memory(self) -> None:
+        """Reset the agent's in-memory state."""
+        self._fence = Fence(self._persisted_term)
         self._tasks = TaskTable(self._read_clock, self._report)
         self._network = NetworkProgress()
         self._assembly = Assembly(self.node_id, self._node.address)
-        self._walks: dict[str, _Walk] = {}
+        self._runners: dict[str, _TaskRunner] = {}
         self._is_applying = False
         self.is_shutting_down = False
 
@@ -108,12 +111,12 @@ class SimulatedAgent:
         return self._clock.now
 
     def restart(self) -> None:
-        """End the agent and start it anew: containers run on, and the kernel balances on."""
+        """Restart the agent. Containers and the kernel's load balancing are unaffected."""
         self.boots += 1
-        self._forget()
+        self._reset_memory()
 
     def die(self) -> None:
-        """Lose power: running containers and kernel state are gone, the engine's disk is not."""
+        """Lose power: running containers and kernel state are lost, and the engine's disk is preserved."""
         self.alive = False
         self.restart()
         self._kernel.lose_power()
@@ -122,24 +125,24 @@ class SimulatedAgent:
                 container.state = TaskState.FAILED
 
     def boot(self) -> None:
-        """Come back."""
+        """Power on."""
         self.alive = True
 
     @property
     def takes_differences(self) -> bool:
-        """Every other node has an agent of before there were differences: a cluster on its way to a new version."""
+        """Whether the agent supports incremental assignments. Every second one does not, as during an upgrade."""
         return int(self.node_id[-1]) % 2 == 1
 
     def hello(self) -> Hello:
-        """The first word of a session, which begins with it."""
-        said = self.heartbeat
+        """Start a session and return its first message."""
+        heartbeat = self.heartbeat
         self._assembly = Assembly(self.node_id, self._node.address)
         return Hello(
             self.node_id,
             self._node.description,
             self._node.address,
-            said.revision,
-            said.flows,
+            heartbeat.revision,
+            heartbeat.flows,
             self._tasks.statuses,
             self.takes_differences,
             is_shutting_down=self.is_shutting_down,
@@ -149,34 +152,34 @@ class SimulatedAgent:
 
     @property
     def heartbeat(self) -> Heartbeat:
-        """What it would say now."""
+        """The agent's current heartbeat."""
         draining = draining_in(self._network.newest) if self._network.newest is not None else frozenset[str]()
         is_expected = draining and self.takes_differences
         return replace(self._network.said, memory=self.memory_use(draining) if is_expected else None)
 
     def memory_use(self, task_ids: Set[str]) -> MemoryUse:
-        """How much is free, and what its own ones of these tasks take: each the same."""
+        """The free memory, and the constant memory use of those of the tasks that are on this node."""
         running = sum(container.runs for container in self._containers.values())
         used = tuple((task_id, TASK_MEMORY) for task_id in sorted(task_ids & self._containers.keys()))
         return MemoryUse((self._conditions.most_tasks - running) * TASK_MEMORY, used)
 
     @property
     def routes(self) -> frozenset[str]:
-        """Ids of tasks the kernel sends new connections to."""
+        """IDs of the tasks to which the kernel routes new connections."""
         return self._kernel.routes
 
     def has_connections(self, task_id: str) -> bool:
-        """Whether clients talk to the task through this node."""
+        """Whether clients have connections to the task through this node."""
         return self._kernel.has_connections(task_id)
 
-    def hear(self, message: Assignments | Difference, term: int) -> bool:
-        """Take over what the leader of that term wants; returns whether it is heard any longer."""
+    def receive(self, message: Assignments | Difference, term: int) -> bool:
+        """Apply assignments from the leader of `term`. Returns False if that leader is fenced off."""
         admits = self._fence.admits_leader(term)
-        self._kept_term = self._fence.term
+        self._persisted_term = self._fence.term
         if not admits:
             return False
         assignments = self._assembly.take(message) if isinstance(message, Difference) else message
-        self.told = assignments
+        self.assignments = assignments
         if self._fence.admits(assignments):
             if self._network.follow(assignments.network):
                 self._apply_network()
@@ -185,43 +188,43 @@ class SimulatedAgent:
 
     def _assign(self, tasks: tuple[Task, ...]) -> None:
         if not self._tasks.has_resumed:
-            found = {task_id: self._shown(container) for task_id, container in self._containers.items()}
+            found = {task_id: self._container_status(container) for task_id, container in self._containers.items()}
             for task_id in self._tasks.resume(found, [task.id for task in tasks]):
                 self._erase(task_id)
         changes = self._tasks.obey(tasks)
         for life in changes.ended:
-            del self._walks[life.task.id]
+            del self._runners[life.task.id]
             self._erase(life.task.id)
-        self._reconsider()
+        self._wake_waiters()
         for life in changes.begun:
-            walk = self._walks[life.task.id] = _Walk(life, life.step())
-            self._go_on(walk)
+            runner = self._runners[life.task.id] = _TaskRunner(life, life.step())
+            self._advance(runner)
 
     # Tasks -------------------------------------------------------------------------------------------------
 
-    def _go_on(self, walk: _Walk, result: Result | None = None) -> None:
-        """Tell the rules how the work under way ended, and do what they say next. Without a result a step begins."""
+    def _advance(self, runner: _TaskRunner, result: Result | None = None) -> None:
+        """Pass an operation's result to the rules and run the next operations. Without a result, begin a step."""
         while True:
             try:
-                walk.todo = next(walk.todos) if result is None else walk.todos.send(result)
+                runner.todo = next(runner.todos) if result is None else runner.todos.send(result)
             except StopIteration:
-                walk.todos, result = walk.life.step(), None
+                runner.todos, result = runner.life.step(), None
                 continue
-            walk.number += 1
-            result = self._begin(walk, walk.todo)
+            runner.generation += 1
+            result = self._begin(runner, runner.todo)
             if result is None:
                 return
 
-    def _reconsider(self) -> None:
-        """Something has changed that work may wait for."""
-        for walk in list(self._walks.values()):
-            result = self._result_at_once(walk, walk.todo) if walk.todo else None
+    def _wake_waiters(self) -> None:
+        """Complete the operations whose wait condition now holds."""
+        for runner in list(self._runners.values()):
+            result = self._immediate_result(runner, runner.todo) if runner.todo else None
             if result is not None:
-                self._go_on(walk, result)
+                self._advance(runner, result)
 
-    def _result_at_once(self, walk: _Walk, todo: Todo) -> Result | None:
-        """How the work has ended already; None: it goes on."""
-        task = walk.life.task
+    def _immediate_result(self, runner: _TaskRunner, todo: Todo) -> Result | None:
+        """The operation's result if it is already complete, otherwise None."""
+        task = runner.life.task
         if todo.work is Work.AWAIT_NETWORKS and self._network.carries(task):
             return DONE
         if todo.work is Work.AWAIT_WITHDRAWAL and self._network.said.revision >= task.withdrawn_revision:
@@ -230,93 +233,99 @@ class SimulatedAgent:
             return DONE
         return Result(is_moot=True) if todo.is_moot is not None and todo.is_moot() else None
 
-    def _begin(self, walk: _Walk, todo: Todo) -> Result | None:
-        """Begin a piece of work; returns its result when it takes no time."""
-        result = self._result_at_once(walk, todo)
+    def _begin(self, runner: _TaskRunner, todo: Todo) -> Result | None:
+        """Start an operation, and return its result if it completes immediately."""
+        result = self._immediate_result(runner, todo)
         if result is not None:
             return result
         if todo.limit_s is not None:
-            self._later(walk, todo.limit_s, lambda: self._go_on(walk, Result(is_late=True)))
+            self._complete_later(runner, todo.limit_s, lambda: self._advance(runner, Result(is_late=True)))
         if todo.work is Work.GATHER:
-            self._later(walk, self._pull_time(), lambda: self._go_on(walk, DONE))
+            self._complete_later(runner, self._pull_time(), lambda: self._advance(runner, DONE))
         elif todo.work is Work.CREATE:
-            return self._create(walk)
+            return self._create(runner)
         elif todo.work is Work.START:
-            self._later(walk, self._random.uniform(0.01, 0.3), lambda: self._start(walk))
+            self._complete_later(runner, self._random.uniform(0.01, 0.3), lambda: self._start(runner))
         elif todo.work is Work.AWAIT_READINESS:
             fails = self._random.random() < self._conditions.failure
-            self._later(walk, self._random.uniform(0.0, 2.0), lambda: self._answer(walk, fails))
+            self._complete_later(
+                runner, self._random.uniform(0.0, 2.0), lambda: self._finish_healthcheck(runner, fails)
+            )
         elif todo.work is Work.AWAIT_EXIT:
-            self._await_exit(walk)
+            self._await_exit(runner)
         elif todo.work is Work.STOP:
-            return self._stop(walk)
+            return self._stop(runner)
         return None
 
-    def _later(self, walk: _Walk, delay: float, end: Callable[[], None]) -> None:
-        """End the work under way, unless something else comes first."""
-        boots, number = self.boots, walk.number
+    def _complete_later(self, runner: _TaskRunner, delay: float, complete: Callable[[], None]) -> None:
+        """Complete the current operation after the delay, unless it is superseded first."""
+        boots, generation = self.boots, runner.generation
 
-        def end_unless_broken_off() -> None:
-            if (self.boots, walk.number) == (boots, number) and self._walks.get(walk.life.task.id) is walk:
-                end()
+        def complete_unless_cancelled() -> None:
+            if (self.boots, runner.generation) == (boots, generation) and self._runners.get(
+                runner.life.task.id
+            ) is runner:
+                complete()
 
-        self._clock.call_later(delay, end_unless_broken_off)
+        self._clock.call_later(delay, complete_unless_cancelled)
 
     def _pull_time(self) -> float:
         if self._conditions.slow_pull and self._random.random() < self._conditions.slow_pull:
             return self._random.uniform(5.0, 200.0)
         return self._random.choice((0.05, 0.3, 1.5)) * self._random.uniform(0.5, 1.5)
 
-    def _create(self, walk: _Walk) -> Result | None:
-        task = walk.life.task
+    def _create(self, runner: _TaskRunner) -> Result | None:
+        task = runner.life.task
         if task.spec.container.image == BAD_IMAGE or self._random.random() < self._conditions.failure:
-            self._later(walk, 0.0, lambda: self._fail(walk, "rejected"))
+            self._complete_later(runner, 0.0, lambda: self._fail(runner, "rejected"))
             return None
         self._containers.setdefault(task.id, Container(task))
         return Result(TaskStatus(container_id=task.id))
 
-    def _start(self, walk: _Walk) -> None:
-        container = self._containers[walk.life.task.id]
+    def _start(self, runner: _TaskRunner) -> None:
+        container = self._containers[runner.life.task.id]
         container.state = TaskState.RUNNING
-        self._go_on(walk, Result(self._shown(container)))
+        self._advance(runner, Result(self._container_status(container)))
 
-    def _answer(self, walk: _Walk, fails: bool) -> None:
-        """A started container turns out to be healthy or not."""
+    def _finish_healthcheck(self, runner: _TaskRunner, fails: bool) -> None:
+        """Complete a started container's healthcheck."""
         if fails:
-            self._containers[walk.life.task.id].state = TaskState.FAILED
-            self._fail(walk, "unhealthy")
+            self._containers[runner.life.task.id].state = TaskState.FAILED
+            self._fail(runner, "unhealthy")
         else:
-            self._go_on(walk, DONE)
+            self._advance(runner, DONE)
 
-    def _fail(self, walk: _Walk, error: str) -> None:
-        walk.life.fail(walk.life.state_after_failure(is_rejection=False), error)
-        walk.todos = walk.life.step()
-        self._go_on(walk)
+    def _fail(self, runner: _TaskRunner, error: str) -> None:
+        runner.life.fail(runner.life.state_after_failure(is_rejection=False), error)
+        runner.todos = runner.life.step()
+        self._advance(runner)
 
-    def _await_exit(self, walk: _Walk) -> None:
-        container = self._containers[walk.life.task.id]
+    def _await_exit(self, runner: _TaskRunner) -> None:
+        container = self._containers[runner.life.task.id]
         if container.ending is None:
             container.decide_ending(self._random, self._conditions.failure, self._clock.now)
         if container.ends_at < math.inf:
-            self._later(walk, max(container.ends_at - self._clock.now, 0.0), lambda: self._exit(walk, container))
+            self._complete_later(
+                runner, max(container.ends_at - self._clock.now, 0.0), lambda: self._exit(runner, container)
+            )
 
-    def _exit(self, walk: _Walk, container: Container) -> None:
+    def _exit(self, runner: _TaskRunner, container: Container) -> None:
         ending = container.ending
         if ending is not None and not ending.still_runs:
             container.state = ending.state
-        self._go_on(walk, Result(ending))
+        self._advance(runner, Result(ending))
 
-    def _stop(self, walk: _Walk) -> Result | None:
-        container = self._containers.get(walk.life.task.id)
+    def _stop(self, runner: _TaskRunner) -> Result | None:
+        container = self._containers.get(runner.life.task.id)
         if container is None or not container.runs:
             return DONE
-        self._before_stop(walk.life.task)
+        self._before_stop(runner.life.task)
 
         def stopped() -> None:
             container.state = TaskState.SHUTDOWN
-            self._go_on(walk, DONE)
+            self._advance(runner, DONE)
 
-        self._later(walk, self._random.uniform(0.02, 1.0), stopped)
+        self._complete_later(runner, self._random.uniform(0.02, 1.0), stopped)
         return None
 
     def _erase(self, task_id: str) -> None:
@@ -325,8 +334,8 @@ class SimulatedAgent:
             self._before_stop(container.task)
         self._tasks.forget(task_id)
 
-    def _shown(self, container: Container) -> TaskStatus:
-        """The container as the engine shows it."""
+    def _container_status(self, container: Container) -> TaskStatus:
+        """The container's status as the engine reports it."""
         ending = container.ending
         if container.runs and ending is not None and not ending.still_runs and container.ends_at <= self._clock.now:
             container.state = ending.state
@@ -338,8 +347,8 @@ class SimulatedAgent:
     # Network -----------------------------------------------------------------------------------------------
 
     def _apply_network(self) -> None:
-        wanted, boots = self._network.newest, self.boots
-        if self._is_applying or wanted is None or not self._network.must_apply(self._clock.now):
+        desired, boots = self._network.newest, self.boots
+        if self._is_applying or desired is None or not self._network.must_apply(self._clock.now):
             return
         self._is_applying = True
         slow = self._random.random() < self._conditions.slow_network
@@ -348,26 +357,26 @@ class SimulatedAgent:
         def done() -> None:
             if self.boots == boots:
                 self._is_applying = False
-                self._put_in_force(wanted)
+                self._finish_apply(desired)
                 self._apply_network()
 
         self._clock.call_later(duration, done)
 
-    def _put_in_force(self, configuration: NetworkConfiguration) -> None:
-        for duration in self._kernel.put_in_force(configuration, self._conditions.longest_connection):
-            # The agent looks all the time; it sees nothing new before.
-            self._clock.call_later(duration + FLOW_POLL_INTERVAL_S, self._look)
+    def _finish_apply(self, configuration: NetworkConfiguration) -> None:
+        for duration in self._kernel.apply(configuration, self._conditions.longest_connection):
+            # The real agent polls continuously, but would see no change before this time.
+            self._clock.call_later(duration + FLOW_POLL_INTERVAL_S, self._poll_flows)
         self._network.note_refused(frozenset(), self._clock.now)
-        self._measure(configuration)
-        self._reconsider()
+        self._measure_flows(configuration)
+        self._wake_waiters()
 
-    def _measure(self, configuration: NetworkConfiguration) -> None:
+    def _measure_flows(self, configuration: NetworkConfiguration) -> None:
         draining = sorted(draining_in(configuration))
         flows: Flows = tuple((task_id, 1) for task_id in draining if self.has_connections(task_id))
         if self._network.note_measured(configuration, flows):
             self._send(self, self.heartbeat)
 
-    def _look(self) -> None:
+    def _poll_flows(self) -> None:
         configuration = self._network.newest
         if configuration is not None and not self._is_applying:
-            self._measure(configuration)
+            self._measure_flows(configuration)

@@ -1,4 +1,4 @@
-"""Time that moves only when told: events run in the order of their times, at once."""
+"""A discrete-event clock: events run in time order, without real waiting."""
 
 import heapq
 from collections.abc import Callable
@@ -6,7 +6,7 @@ from itertools import count
 
 
 class SimulatedClock:
-    """A queue of things to happen. Equal times run in the order they were asked for, so a run can be repeated."""
+    """An event queue. Events with equal times run in scheduling order, so runs are deterministic."""
 
     def __init__(self, start: float = 1_000_000.0) -> None:
         self.now = start
@@ -15,7 +15,7 @@ class SimulatedClock:
         self._events: list[tuple[float, int, Callable[[], None]]] = []
 
     def call_at(self, time: float, callback: Callable[[], None]) -> None:
-        """Run `callback` at `time`, or next if that has passed."""
+        """Run `callback` at `time`, or next if that time has passed."""
         heapq.heappush(self._events, (max(time, self.now), next(self._order), callback))
 
     def call_later(self, delay: float, callback: Callable[[], None]) -> None:
@@ -23,7 +23,7 @@ class SimulatedClock:
         self.call_at(self.now + delay, callback)
 
     def run_until(self, end: float) -> None:
-        """Let time pass up to `end`, with all that happens by then."""
+        """Run all events up to `end`, and advance the clock to it."""
         while self._events and self._events[0][0] <= end:
             self.now, _, callback = heapq.heappop(self._events)
             callback()

@@ -1,9 +1,9 @@
-"""A whole cluster on a simulated clock: the real state and deciders, and the rules of the real dispatcher and agents.
+"""A cluster on a simulated clock: the real state and control loops, and the real dispatcher's and agents' rules.
 
-Containers, kernels, the network among the nodes and the elections are invented.
+Containers, kernels, the network between the nodes and elections are simulated.
 
-Messages of one session arrive in order and after a delay; a lost one ends the session, as TCP would, and the next
-session tells everything anew. Nothing here knows what the cluster is for: tests bring the wishes and the faults.
+The messages of a session arrive in order after a delay. A lost message ends the session, as with TCP, and the next
+session resends everything. Tests supply the user operations and the faults.
 """
 
 from collections import deque
@@ -40,22 +40,22 @@ MANAGERS = 3
 
 @dataclass(slots=True, eq=False)
 class _Session:
-    """Both ends of a session and the way between them."""
+    """Both ends of an agent session, and the link between them."""
 
     agent: SimulatedAgent
-    leaders_side: AgentSession
+    leader_side: AgentSession
     term: int
-    arrives_up: float = 0.0
-    arrives_down: float = 0.0
+    last_arrival_at_leader: float = 0.0
+    last_arrival_at_agent: float = 0.0
     received: deque[AgentMessage] = field(default_factory=deque)
-    """What the leader has yet to take."""
+    """Messages that the leader has not processed yet."""
     is_committing: bool = False
     push_is_due: bool = False
     pushed_at: float = 0.0
 
 
 class SimulatedCluster:
-    """Nodes, a leader, and what goes between them."""
+    """The nodes, the leader, and the sessions between them."""
 
     def __init__(self, seed: int, nodes: int = 4) -> None:
         self.random = Random(seed)
@@ -63,7 +63,7 @@ class SimulatedCluster:
         self.state = ClusterState(LEVEL)
         self.conditions = Conditions()
         self.message_loss = 0.0
-        """Chance of a message to be lost, and its session with it."""
+        """The probability that a message is lost, which ends its session."""
         self.agents: dict[str, SimulatedAgent] = {}
         self.invariants = Invariants(self.state, self.clock, self.agents)
         self.has_leader = True
@@ -71,7 +71,7 @@ class SimulatedCluster:
         self.plan = Plan()
         """The leader's last plan."""
         self.refused = 0
-        """Batches that came too late."""
+        """The number of batches rejected as stale."""
         self._reconcile = Reconciler()
         self._term = 0
         self._ids = 0
@@ -85,18 +85,18 @@ class SimulatedCluster:
         )
         self._sessions: dict[str, _Session] = {}
         self._committed_at = 0.0
-        self._is_deciding = False
-        self._found(nodes)
+        self._is_reconciling = False
+        self._bootstrap(nodes)
 
-    # What tests use ----------------------------------------------------------------------------------------
+    # Test interface ----------------------------------------------------------------------------------------
 
     def new_id(self) -> str:
-        """An id that sorts by age."""
+        """An ID; IDs sort in creation order."""
         self._ids += 1
         return f"id{self._ids:06d}"
 
     def propose(self, actions: Sequence[Action], done: Callable[[ClusterError | None], None] | None = None) -> None:
-        """Commit a batch after a moment, in the order of the calls; lost when the leader changes meanwhile."""
+        """Commit a batch after a short delay, in call order. The batch is lost if the leader changes first."""
         term = self._term
         at = self.clock.now
         self._committed_at = max(self._committed_at, at + self.random.uniform(0.004, 0.02))
@@ -104,17 +104,17 @@ class SimulatedCluster:
         def commit() -> None:
             if self._term != term or not self.has_leader:
                 return
-            refusal = self._apply(Batch(at, tuple(actions)))
+            error = self._apply(Batch(at, tuple(actions)))
             if done is not None:
-                done(refusal)
+                done(error)
 
         self.clock.call_at(self._committed_at, commit)
 
     def change_leader(self, gap: float) -> None:
-        """Lose the leader, its memory and all sessions; the next one leads after `gap` seconds."""
+        """Lose the leader, its in-memory state and all sessions; a new leader is elected after `gap` seconds."""
         self._term += 1
         self.has_leader = False
-        self._is_deciding = False
+        self._is_reconciling = False
         for node_id in list(self._sessions):
             self.break_session(node_id)
         self.clock.call_later(gap, self._elected)
@@ -123,59 +123,59 @@ class SimulatedCluster:
         """Power off a node."""
         self.break_session(node_id, reconnect=False)
         self.agents[node_id].die()
-        self._ask_machine(node_id, until=self.clock.now + PATIENCE_S)
+        self._probe_machine(node_id, until=self.clock.now + PATIENCE_S)
 
     def shut_down(self, node_id: str, is_off: Callable[[], object]) -> None:
-        """Shut a node's machine down in order: it waits for its tasks to move. Then `is_off` is called."""
+        """Shut a node down gracefully: wait for its tasks to move, power it off, then call `is_off`."""
         agent = self.agents[node_id]
         agent.is_shutting_down = True
-        agent.told = replace(agent.told, may_shut_down=False)
+        agent.assignments = replace(agent.assignments, may_shut_down=False)
         self.break_session(node_id)
 
-        def go() -> None:
-            if agent.told.may_shut_down:
+        def power_off_when_drained() -> None:
+            if agent.assignments.may_shut_down:
                 self.kill(node_id)
                 is_off()
             elif agent.is_shutting_down:
-                self.clock.call_later(DEPARTURE_POLL_INTERVAL_S, go)
+                self.clock.call_later(DEPARTURE_POLL_INTERVAL_S, power_off_when_drained)
 
-        go()
+        power_off_when_drained()
 
     def revive(self, node_id: str) -> None:
-        """Power it on again."""
+        """Power a node on."""
         agent = self.agents[node_id]
         if not agent.alive:
             agent.boot()
             self._connect_soon(agent)
 
     def restart_agent(self, node_id: str, after: float | None = None) -> None:
-        """End the node's agent and start it anew, `after` seconds later if given. Containers and balancers go on."""
+        """Restart the node's agent, `after` seconds later if given. Containers and load balancers keep running."""
         self.agents[node_id].restart()
         self.break_session(node_id, after=after)
         if after is not None:
-            self._ask_machine(node_id, until=self.clock.now + after)
+            self._probe_machine(node_id, until=self.clock.now + after)
 
     def break_session(self, node_id: str, reconnect: bool = True, after: float | None = None) -> None:
-        """End the node's session; it comes back by itself, `after` seconds later if given."""
+        """Close the node's session; the agent reconnects, `after` seconds later if given."""
         self._sessions.pop(node_id, None)
         if reconnect:
             self._connect_soon(self.agents[node_id], after)
 
     # The leader --------------------------------------------------------------------------------------------
 
-    def _ask_machine(self, node_id: str, until: float) -> None:
-        """Let the leader ask again and again whether the machine of the silent node runs."""
+    def _probe_machine(self, node_id: str, until: float) -> None:
+        """Simulate the leader's periodic probe of whether an unresponsive node's machine is up."""
         node = self.state.nodes.get(node_id)
         if self.clock.now >= until or node is None:
             return
-        answer = Machine.REFUSES if self.agents[node_id].alive else Machine.SILENT
-        machine = answer if is_asked(self._situation(), node) else None
+        probe_result = Machine.REFUSES if self.agents[node_id].alive else Machine.SILENT
+        machine = probe_result if is_asked(self._situation(), node) else None
         if self._observations.note_machine(node_id, self.clock.now, machine):
             self._wake()
-        self.clock.call_later(LOOK_EVERY_S, lambda: self._ask_machine(node_id, until))
+        self.clock.call_later(LOOK_EVERY_S, lambda: self._probe_machine(node_id, until))
 
-    def _found(self, nodes: int) -> None:
-        made = [
+    def _bootstrap(self, nodes: int) -> None:
+        members = [
             Node(
                 id=f"node{number}",
                 spec=NodeSpec(role=NodeRole.MANAGER if number <= MANAGERS else NodeRole.WORKER),
@@ -185,8 +185,8 @@ class SimulatedCluster:
             )
             for number in range(1, nodes + 1)
         ]
-        apply(self.state, Batch(self.clock.now, (CreateCluster(Cluster("cluster")), *map(AddNode, made))))
-        for node in made:
+        apply(self.state, Batch(self.clock.now, (CreateCluster(Cluster("cluster")), *map(AddNode, members))))
+        for node in members:
             agent = SimulatedAgent(
                 node, self.clock, self.random, self._from_agent, self.invariants.before_stop, self.conditions
             )
@@ -202,37 +202,37 @@ class SimulatedCluster:
         self._wake()
 
     def _wake(self) -> None:
-        if self._is_deciding or not self.has_leader:
+        if self._is_reconciling or not self.has_leader:
             return
-        self._is_deciding = True
+        self._is_reconciling = True
         term = self._term
-        self.clock.call_later(0.004, lambda: self._decide(term))
+        self.clock.call_later(0.004, lambda: self._run_reconciler(term))
 
     def _wake_for(self, plan: Plan) -> None:
-        """Look again when a plan says so, unless there has been a later one: as the leader loop does."""
+        """Wake for a plan's timer unless a later plan has replaced it, as the leader loop does."""
         if plan is self.plan:
             self._wake()
 
     def _situation(self) -> Situation:
         return Situation(self.state, self.clock.now, self.new_id, self._observations.by_node, self.leading_since)
 
-    def _decide(self, term: int) -> None:
+    def _run_reconciler(self, term: int) -> None:
         if self._term != term:
             return
         situation = self._situation()
         self.plan = self._reconcile(situation)
         if self.plan.actions:
-            self.propose(self.plan.actions, lambda refusal: self._decided(term, refusal))
+            self.propose(self.plan.actions, lambda error: self._on_plan_applied(term, error))
             return
-        self.invariants.check_nothing_is_overlooked(situation, self.plan)
-        self._is_deciding = False
+        self.invariants.check_against_full_reconciliation(situation, self.plan)
+        self._is_reconciling = False
         if self.plan.wake_at is not None:
             self.clock.call_at(self.plan.wake_at, lambda plan=self.plan: self._wake_for(plan))  # type: ignore[misc]
 
-    def _decided(self, term: int, refusal: ClusterError | None) -> None:
+    def _on_plan_applied(self, term: int, error: ClusterError | None) -> None:
         if self._term == term:
-            self._is_deciding = False
-            if refusal is not None:
+            self._is_reconciling = False
+            if error is not None:
                 self.refused += 1
             self._wake()
 
@@ -240,8 +240,8 @@ class SimulatedCluster:
         try:
             with self.invariants.watch(batch):
                 apply(self.state, batch)
-        except ClusterError as refusal:
-            return refusal
+        except ClusterError as error:
+            return error
         for session in self._sessions.values():
             self._push_soon(session)
         self._wake()
@@ -261,38 +261,40 @@ class SimulatedCluster:
                 return
             hello = agent.hello()
             session = self._sessions[agent.node_id] = _Session(agent, AgentSession.begun_with(hello), self._term)
-            self._up(session, hello)
+            self._send_to_leader(session, hello)
             self._push_soon(session)
-            self._beat(session)
+            self._send_heartbeats(session)
 
         self.clock.call_later(delay, connect)
 
-    def _beat(self, session: _Session) -> None:
-        """Let each side hear the other once a period."""
+    def _send_heartbeats(self, session: _Session) -> None:
+        """Exchange heartbeats once per period."""
         if not self._is_current(session):
             return
-        self._up(session, session.agent.heartbeat)
+        self._send_to_leader(session, session.agent.heartbeat)
         period = self._dispatch.heartbeat_period
         if session.pushed_at <= self.clock.now - period:
             self._push(session, is_period_over=True)
-        self.clock.call_later(period * self.random.uniform(0.9, 1.1), lambda: self._beat(session))
+        self.clock.call_later(period * self.random.uniform(0.9, 1.1), lambda: self._send_heartbeats(session))
 
     def _from_agent(self, agent: SimulatedAgent, message: AgentMessage) -> None:
         session = self._sessions.get(agent.node_id)
         if session is not None:
-            self._up(session, message)
+            self._send_to_leader(session, message)
 
-    def _up(self, session: _Session, message: AgentMessage) -> None:
-        session.arrives_up = max(session.arrives_up, self.clock.now + self.random.uniform(0.001, 0.03))
-        self.clock.call_at(session.arrives_up, lambda: self._receive(session, message))
+    def _send_to_leader(self, session: _Session, message: AgentMessage) -> None:
+        session.last_arrival_at_leader = max(
+            session.last_arrival_at_leader, self.clock.now + self.random.uniform(0.001, 0.03)
+        )
+        self.clock.call_at(session.last_arrival_at_leader, lambda: self._receive(session, message))
 
     def _receive(self, session: _Session, message: AgentMessage) -> None:
-        if self._arrives(session):
+        if self._is_delivered(session):
             session.received.append(message)
-            self._take_next(session)
+            self._process_messages(session)
 
-    def _take_next(self, session: _Session) -> None:
-        """Let the leader take messages one after another, each once all is committed that the last one asked for."""
+    def _process_messages(self, session: _Session) -> None:
+        """Process messages in order, each after the previous message's proposals have been committed."""
         while session.received and not session.is_committing and self._is_current(session):
             message, node_id = session.received.popleft(), session.agent.node_id
             if isinstance(message, Hello):
@@ -306,11 +308,11 @@ class SimulatedCluster:
             session.is_committing = False
             return
 
-        def done(refusal: ClusterError | None) -> None:
-            # One action that is refused holds back no other.
-            again = [(action,) for action in actions] if refusal and len(actions) > 1 else []
-            self._commit(session, chain(again, proposals))
-            self._take_next(session)
+        def done(error: ClusterError | None) -> None:
+            # Retry the actions one by one, so that a rejected action does not block the others.
+            retries = [(action,) for action in actions] if error and len(actions) > 1 else []
+            self._commit(session, chain(retries, proposals))
+            self._process_messages(session)
 
         session.is_committing = True
         self.propose(actions, done)
@@ -326,23 +328,25 @@ class SimulatedCluster:
             return
         while not self._dispatch.follow():
             pass
-        assignments = self._dispatch.next_assignments(session.leaders_side, is_period_over=is_period_over)
+        assignments = self._dispatch.next_assignments(session.leader_side, is_period_over=is_period_over)
         if assignments is not None:
             session.pushed_at = self.clock.now
-            session.arrives_down = max(session.arrives_down, self.clock.now + self.random.uniform(0.001, 0.03))
+            session.last_arrival_at_agent = max(
+                session.last_arrival_at_agent, self.clock.now + self.random.uniform(0.001, 0.03)
+            )
             node_id = session.agent.node_id
-            whole = Assignments(tasks_for(self.state, node_id), configuration_for(self.state, node_id), 0.0, ())
-            self.clock.call_at(session.arrives_down, lambda: self._deliver(session, assignments, whole))
+            expected = Assignments(tasks_for(self.state, node_id), configuration_for(self.state, node_id), 0.0, ())
+            self.clock.call_at(session.last_arrival_at_agent, lambda: self._deliver(session, assignments, expected))
 
-    def _deliver(self, session: _Session, assignments: Assignments | Difference, whole: Assignments) -> None:
-        if not self._arrives(session):
+    def _deliver(self, session: _Session, assignments: Assignments | Difference, expected: Assignments) -> None:
+        if not self._is_delivered(session):
             return
-        if session.agent.hear(assignments, session.term):
-            self.invariants.check_told(session.agent, whole)
+        if session.agent.receive(assignments, session.term):
+            self.invariants.check_assignments(session.agent, expected)
         else:
             self.break_session(session.agent.node_id)
 
-    def _arrives(self, session: _Session) -> bool:
+    def _is_delivered(self, session: _Session) -> bool:
         if not self._is_current(session):
             return False
         if self.random.random() < self.message_loss:

@@ -1,4 +1,4 @@
-"""Many gossiping nodes on one simulated clock and network: seeded, so that each run can be had again."""
+"""SWIM members on a simulated clock and network, reproducible from a seed."""
 
 import heapq
 import random
@@ -9,27 +9,27 @@ from orchestrator.network.gossip.gossip_rules import Gossip, Outcome
 from orchestrator.network.gossip.message_rules import Message, Standing
 
 FASTEST_S, SLOWEST_S = 0.0002, 0.002
-"""How long a datagram is under way."""
+"""The range of datagram latencies."""
 
 
 class SimulatedGossip:
-    """Nodes named n0, n1, ... that probe one another."""
+    """Members named n0, n1, ... that probe one another."""
 
     def __init__(self, size: int, seed: int, *, loss: float = 0.0) -> None:
         self.random = random.Random(seed)
         self.loss = loss
-        """Share of datagrams that get lost."""
+        """The fraction of datagrams that are lost."""
         self.now = 0.0
         self.names = [f"n{number}" for number in range(size)]
         self.nodes: dict[str, Gossip] = {}
         self.idle: set[str] = set()
-        """Nodes that know of no task."""
+        """Members that know of no task."""
         self.stopped: dict[str, float] = {}
-        """Nodes that do not run, and until when; what comes for them waits."""
+        """Paused member -> the time at which it resumes. Its datagrams are queued until then."""
         self.cut: set[tuple[str, str]] = set()
-        """(from, to): no datagram passes that way."""
+        """(sender, receiver) pairs whose datagrams are dropped."""
         self.verdicts: list[tuple[float, str, str, Standing]] = []
-        """(when, by whom, of whom, what)."""
+        """(time, observer, member, new state) of every membership change."""
         self.sent = 0
         self.delivered: list[tuple[str, Message]] = []
         self.keeps_delivered = False
@@ -40,37 +40,37 @@ class SimulatedGossip:
             self.start(name)
 
     def start(self, name: str) -> None:
-        """Start the node anew: it remembers nothing."""
+        """Start or restart the member with empty state."""
         self.stopped.pop(name, None)
         self.nodes[name] = Gossip(name, self.random.getrandbits(62), self.random.random)
         self._due[name] = float("inf")
-        self._tell(name)
+        self._configure(name)
 
     def use(self, *names: str) -> None:
-        """Let only these nodes know of tasks."""
+        """Make only these members know of tasks."""
         self.idle = set(self.names) - set(names)
         for name in self.nodes:
-            self._tell(name)
+            self._configure(name)
 
     def kill(self, name: str) -> None:
-        """End the node; what comes for it is lost."""
+        """Kill the member; datagrams sent to it are lost."""
         del self.nodes[name]
 
     def stop(self, name: str, seconds: float) -> None:
-        """Let the node not run for so long, as SIGSTOP does, or a processor that has other work."""
+        """Pause the member, as SIGSTOP or CPU starvation does."""
         self.stopped[name] = max(self.now + seconds, self.stopped.get(name, 0.0))
 
     def isolate(self, name: str, others: Iterable[str] | None = None) -> None:
-        """Cut the node off from the others, both ways."""
+        """Partition the member from the others in both directions."""
         for other in self.names if others is None else others:
             self.cut |= {(name, other), (other, name)}
 
     def at(self, time: float, action: Callable[[], None]) -> None:
-        """Do something at that time."""
+        """Schedule an action."""
         heapq.heappush(self._queue, (time, next(self._order), action))
 
     def run(self, seconds: float) -> None:
-        """Let so much time pass."""
+        """Advance the clock."""
         until = self.now + seconds
         while self._queue and self._queue[0][0] <= until:
             self.now, _, action = heapq.heappop(self._queue)
@@ -78,32 +78,32 @@ class SimulatedGossip:
         self.now = until
 
     def run_until(self, condition: Callable[[], bool], deadline: float) -> float:
-        """Let time pass until the condition holds; returns how long that took. Raises `TimeoutError`."""
-        began = self.now
+        """Advance the clock until the condition holds, and return the elapsed time. Raises `TimeoutError`."""
+        started = self.now
         while not condition():
-            if self.now - began > deadline or not self._queue:
+            if self.now - started > deadline or not self._queue:
                 raise TimeoutError(f"not within {deadline} s")
             self.now, _, action = heapq.heappop(self._queue)
             action()
-        return self.now - began
+        return self.now - started
 
     def holders(self, name: str) -> list[str]:
-        """Who holds the node dead."""
+        """The members that consider this member dead."""
         return [other for other, node in self.nodes.items() if name in node.dead]
 
     def inject(self, to: str, message: Message) -> Outcome:
-        """Give a node a message out of turn."""
+        """Deliver a message directly, bypassing the network."""
         outcome = self.nodes[to].receive(self.now, message)
-        self._take(to, outcome)
+        self._handle_outcome(to, outcome)
         return outcome
 
-    def _tell(self, name: str) -> None:
+    def _configure(self, name: str) -> None:
         self.nodes[name].follow(self.now, self.names, in_use=name not in self.idle)
         self._schedule_tick(name)
 
     def _schedule_tick(self, name: str) -> None:
         due = self.nodes[name].wake_at
-        # One timer suffices, unless an earlier one is wanted.
+        # Keep the pending timer unless an earlier one is needed.
         if due < self._due[name]:
             self._due[name] = due
             node = self.nodes[name]
@@ -112,14 +112,14 @@ class SimulatedGossip:
     def _tick(self, name: str, node: Gossip, due: float) -> None:
         if self.nodes.get(name) is not node or self._due[name] != due:
             return
-        awake_at = self.stopped.get(name, 0.0)
-        if awake_at > self.now:
-            self.at(awake_at, lambda: self._tick(name, node, due))
+        resumes_at = self.stopped.get(name, 0.0)
+        if resumes_at > self.now:
+            self.at(resumes_at, lambda: self._tick(name, node, due))
             return
         self._due[name] = float("inf")
-        self._take(name, node.tick(self.now) if node.wake_at <= self.now + 1e-9 else Outcome())
+        self._handle_outcome(name, node.tick(self.now) if node.wake_at <= self.now + 1e-9 else Outcome())
 
-    def _take(self, name: str, outcome: Outcome) -> None:
+    def _handle_outcome(self, name: str, outcome: Outcome) -> None:
         for change in outcome.changes:
             self.verdicts.append((self.now, name, change.member, change.standing))
         for to, message in outcome.sends:
@@ -132,10 +132,10 @@ class SimulatedGossip:
     def _deliver(self, to: str, message: Message) -> None:
         if to not in self.nodes:
             return
-        awake_at = self.stopped.get(to, 0.0)
-        if awake_at > self.now:
-            self.at(awake_at, lambda: self._deliver(to, message))
+        resumes_at = self.stopped.get(to, 0.0)
+        if resumes_at > self.now:
+            self.at(resumes_at, lambda: self._deliver(to, message))
             return
         if self.keeps_delivered:
             self.delivered.append((to, message))
-        self._take(to, self.nodes[to].receive(self.now, message))
+        self._handle_outcome(to, self.nodes[to].receive(self.now, message))

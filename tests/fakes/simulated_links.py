@@ -1,4 +1,4 @@
-"""The network between simulated managers: connections as of TCP, and what becomes of them in a fault."""
+"""The network between simulated managers: TCP-like connections with fault injection."""
 
 import heapq
 import random
@@ -13,30 +13,30 @@ from orchestrator.raft.transport import Transport
 
 _LATENCY_MIN, _LATENCY_MAX = 0.001, 0.02
 _START = 1000.0
-"""PySyncObj counts some intervals from 0, which a real monotonic clock is far from."""
+"""PySyncObj measures some intervals from 0, and a real monotonic clock starts far above that."""
 
-_Parcel = tuple[float, int, str, str, int, Any]
-"""(arrival, number, sender, receiver, age of the connection, message)"""
+_Packet = tuple[float, int, str, str, int, Any]
+"""(arrival time, sequence number, sender, receiver, connection ID, message)"""
 
 
 @dataclass(frozen=True, slots=True)
 class Weather:
-    """How links misbehave: probabilities per message. Anything but calm is worse than TCP, which keeps the order."""
+    """Link faults, as probabilities per message. Any of them is worse than TCP, which delivers once and in order."""
 
     loss: float = 0.0
     duplication: float = 0.0
     delay: float = 0.0
-    """Of a message that takes up to `delay_max` seconds, and is overtaken by later ones."""
+    """The probability that a message is delayed by up to `delay_max` seconds, and so reordered."""
     delay_max: float = 0.5
 
     @property
-    def is_calm(self) -> bool:
+    def is_reliable(self) -> bool:
         """Whether all messages arrive once and in order."""
         return not (self.loss or self.duplication or self.delay)
 
 
 class SimulatedTransport(Transport):  # type: ignore[misc]  # the library has no types
-    """A replica's links to the others."""
+    """A replica's transport over simulated links."""
 
     def __init__(
         self, replica: Replica, own: StableNode, others: Iterable[StableNode], simulation: "SimulatedLinks"
@@ -47,126 +47,126 @@ class SimulatedTransport(Transport):  # type: ignore[misc]  # the library has no
         self.peers: dict[str, StableNode] = {node.id: node for node in sorted(others, key=str)}
 
     def addNode(self, node: StableNode) -> None:
-        """Begin to talk with a peer. Called by PySyncObj."""
+        """Add a peer. Called by PySyncObj."""
         self.peers[node.id] = node
 
     def dropNode(self, node: StableNode) -> None:
-        """Talk with a peer no longer. Called by PySyncObj."""
+        """Remove a peer. Called by PySyncObj."""
         if self.peers.pop(node.id, None) is not None:
             self._onNodeDisconnected(node)
             self._simulation.disconnect(self._own.id, node.id)
 
     def send(self, node: StableNode, message: Any) -> bool:
-        """Put the message on the link, if there is one."""
+        """Send the message if the peer is connected."""
         return self._simulation.send(self._own.id, node.id, message)
 
     def destroy(self) -> None:
-        """Stop listening to the replica's peers."""
+        """Remove all peers."""
         self.peers.clear()
 
     def deliver(self, sender: str, message: Any) -> None:
-        """Hand a message to the replica as PySyncObj's transports do."""
+        """Deliver a message to the replica, as PySyncObj's transports do."""
         self._onMessageReceived(self.peers[sender], message)
 
     def set_connected(self, peer: str, connected: bool) -> None:
-        """Tell the replica that the link came up or went down."""
+        """Notify the replica that a link came up or went down."""
         (self._onNodeConnected if connected else self._onNodeDisconnected)(self.peers[peer])
 
 
 @dataclass
 class SimulatedLinks:
-    """The managers' connections, on a clock that `SimulatedManagers` moves."""
+    """The connections between the managers, on a clock that `SimulatedManagers` advances."""
 
     seed: int
     timing: RaftTiming = field(default_factory=RaftTiming)
     now: float = _START
     """Seconds on the simulated clock."""
     log: list[str] = field(default_factory=list)
-    """Every message delivered, in order: the same for the same seed."""
+    """Every delivered message, in order; deterministic for a seed."""
     snapshots: int = 0
-    """How many a leader sent, to the last piece, and a manager was there to take."""
-    weather: Weather = Weather()
+    """The number of snapshots that were delivered completely."""
+    link_faults: Weather = Weather()
 
     def __post_init__(self) -> None:
+        # The earlier version's simulation, which test_raft_versions.py runs, uses this attribute by name.
         self._dice = random.Random(self.seed)
-        self._queue: list[_Parcel] = []
+        self._queue: list[_Packet] = []
         self._sent = 0
         self._isolated: dict[str, None] = {}
         self._blocked: dict[tuple[str, str], None] = {}
-        """(sender, receiver) whose messages vanish, though the connection seems to stand."""
+        """(sender, receiver) pairs whose messages are dropped while the connection stays up."""
         self._severed: dict[tuple[str, str], None] = {}
-        """Pairs, both ways round, that cannot connect."""
+        """Pairs that cannot connect, listed in both directions."""
         self._transports: dict[str, SimulatedTransport] = {}
         self._links: dict[tuple[str, str], int] = {}
-        """Age of the connection between two managers: what was sent on an older one is lost."""
-        self._last_words: dict[tuple[str, str], int] = {}
-        """The connections of managers that were killed: what they had sent arrives."""
+        """The ID of the current connection between two managers. Messages sent on an older connection are lost."""
+        self._closed_links: dict[tuple[str, str], int] = {}
+        """The connections of killed managers, whose in-flight messages are still delivered."""
         self._last_arrival: dict[tuple[str, str], float] = {}
         self._next_tick: dict[str, float] = {}
         self._filtered: dict[tuple[str, str], float] = {}
-        """(sender, receiver) -> since when a firewall drops the packets that way."""
-        self._unsent: dict[tuple[str, str], list[_Parcel]] = {}
-        """What TCP will send again when the way is free, if the connection lasts so long."""
+        """(sender, receiver) -> the time since which a firewall drops packets in that direction."""
+        self._retransmissions: dict[tuple[str, str], list[_Packet]] = {}
+        """Messages that TCP retransmits when the filter is removed, unless the connection times out first."""
         self._paused: dict[str, float] = {}
-        """Since when a manager stands still."""
-        self._unread: dict[str, list[Callable[[], None]]] = {}
-        """What a manager that stands still will find when it goes on."""
+        """Manager -> the time since which it is paused."""
+        self._pending_events: dict[str, list[Callable[[], None]]] = {}
+        """The events that a paused manager handles when it resumes."""
 
     def isolate(self, name: str) -> None:
-        """Cut the manager off from all others."""
+        """Partition the manager from all others."""
         self._isolated[name] = None
         self._cut(name)
 
     def sever(self, one: str, other: str) -> None:
-        """Break the connection between two managers, and let none be made."""
+        """Close the connection between two managers, and prevent new ones."""
         for pair in ((one, other), (other, one)):
             self._severed[pair] = None
             self._cut_link(*pair)
 
     def block(self, sender: str, receiver: str) -> None:
-        """Let what one manager sends another vanish silently; the other way goes on."""
+        """Silently drop the messages from sender to receiver; the other direction is unaffected."""
         self._blocked[sender, receiver] = None
 
     def filter(self, sender: str, receiver: str) -> None:
-        """Drop packets on their way from one to the other, as a firewall does.
+        """Drop packets from sender to receiver, as a firewall does.
 
-        A connection does not notice until it times out; when the way is free before, what was dropped is sent again.
+        The connection stays up until it times out. If the filter is removed first, the dropped data is retransmitted.
         """
         self._filtered.setdefault((sender, receiver), self.now)
 
     def can_reach(self, sender: str, receiver: str) -> bool:
-        """Whether packets from one arrive at the other, which may stand still or be dead."""
+        """Whether packets from the sender reach the receiver's host, even if the receiver is paused or dead."""
         return (sender, receiver) not in self._filtered and not {sender, receiver} & self._isolated.keys()
 
     def heal(self) -> None:
-        """Let everyone talk to everyone again."""
+        """Remove all partitions and filters."""
         self._isolated.clear()
         self._severed.clear()
         self._blocked.clear()
         self._filtered.clear()
-        for parcels in list(self._unsent.values()):
-            for _, _, sender, receiver, link, message in parcels:
+        for packets in list(self._retransmissions.values()):
+            for _, _, sender, receiver, link, message in packets:
                 if self._links.get((sender, receiver)) == link:
                     self.send(sender, receiver, message)
-        self._unsent.clear()
+        self._retransmissions.clear()
 
     def pause(self, name: str) -> None:
-        """Let a manager stand still, as SIGSTOP does."""
+        """Pause a manager, as SIGSTOP does."""
         self._paused.setdefault(name, self.now)
 
     def resume(self, name: str) -> None:
-        """Let it go on: it finds everything that has arrived meanwhile."""
+        """Resume a manager, which then handles everything that arrived while it was paused."""
         if self._paused.pop(name, None) is not None:
-            for event in self._unread.pop(name, []):
+            for event in self._pending_events.pop(name, []):
                 event()
             self._next_tick[name] = self.now
 
     def is_paused(self, name: str) -> bool:
-        """Whether the manager stands still."""
         return name in self._paused
 
     def send(self, sender: str, receiver: str, message: Any) -> bool:
-        """Called by a transport. Like TCP: in order, until the connection breaks."""
+        """Called by a transport. As with TCP, messages arrive in order until the connection breaks."""
         link = self._links.get((sender, receiver))
         if link is None:
             return False
@@ -174,57 +174,57 @@ class SimulatedLinks:
         if pair in self._blocked:
             return True
         arrival = self.now + self._dice.uniform(_LATENCY_MIN, _LATENCY_MAX)
-        if not self.weather.is_calm:
-            self._post_in_bad_weather(arrival, pair, link, message)
+        if not self.link_faults.is_reliable:
+            self._enqueue_with_faults(arrival, pair, link, message)
             return True
         self._last_arrival[pair] = arrival = max(arrival, self._last_arrival.get(pair, 0.0))
-        self._post(arrival, pair, link, message)
+        self._enqueue(arrival, pair, link, message)
         return True
 
-    def _post(self, arrival: float, pair: tuple[str, str], link: int, message: Any) -> None:
+    def _enqueue(self, arrival: float, pair: tuple[str, str], link: int, message: Any) -> None:
         self._sent += 1
-        parcel = (arrival, self._sent, *pair, link, message)
+        packet = (arrival, self._sent, *pair, link, message)
         if pair in self._filtered:
-            self._unsent.setdefault(pair, []).append(parcel)
+            self._retransmissions.setdefault(pair, []).append(packet)
         else:
-            heapq.heappush(self._queue, parcel)
+            heapq.heappush(self._queue, packet)
 
-    def _post_in_bad_weather(self, arrival: float, pair: tuple[str, str], link: int, message: Any) -> None:
-        weather, dice = self.weather, self._dice
-        if dice.random() < weather.loss:
+    def _enqueue_with_faults(self, arrival: float, pair: tuple[str, str], link: int, message: Any) -> None:
+        link_faults, rng = self.link_faults, self._dice
+        if rng.random() < link_faults.loss:
             return
-        for _ in range(2 if dice.random() < weather.duplication else 1):
-            late = dice.uniform(0, weather.delay_max) if dice.random() < weather.delay else 0.0
-            self._post(arrival + late, pair, link, message)
+        for _ in range(2 if rng.random() < link_faults.duplication else 1):
+            late = rng.uniform(0, link_faults.delay_max) if rng.random() < link_faults.delay else 0.0
+            self._enqueue(arrival + late, pair, link, message)
 
     def disconnect(self, one: str, other: str) -> None:
-        """Called by a transport that talks with a peer no longer."""
+        """Called by a transport that has removed a peer."""
         self._cut_link(one, other)
         self._cut_link(other, one)
 
-    def _deliver(self, parcel: _Parcel) -> None:
-        _, _, sender, receiver, link, message = parcel
+    def _deliver(self, packet: _Packet) -> None:
+        _, _, sender, receiver, link, message = packet
         pair = (sender, receiver)
-        arrives = link in (self._links.get(pair), self._last_words.get(pair))
+        arrives = link in (self._links.get(pair), self._closed_links.get(pair))
         if not arrives or pair in self._blocked or sender not in getattr(self._transports.get(receiver), "peers", ()):
             return
         if receiver in self._paused:
-            self._unread.setdefault(receiver, []).append(lambda: self._hand_over(sender, receiver, message))
+            self._pending_events.setdefault(receiver, []).append(lambda: self._deliver_now(sender, receiver, message))
         else:
-            self._hand_over(sender, receiver, message)
+            self._deliver_now(sender, receiver, message)
 
-    def _hand_over(self, sender: str, receiver: str, message: Any) -> None:
+    def _deliver_now(self, sender: str, receiver: str, message: Any) -> None:
         if sender not in self._transports[receiver].peers:
             return
         self.log.append(f"{self.now:.6f} {sender}>{receiver} {message['type']} {message.get('term', '')}")
         _, _, is_last = message.get("serialized") or (b"", False, False)
         self.snapshots += is_last
         self._transports[receiver].deliver(sender, message)
-        # The event loop ticks as soon as messages were handled.
+        # The real event loop ticks right after handling messages.
         self._next_tick[receiver] = self.now
 
     def _connect(self, name: str) -> None:
-        """A tick is when PySyncObj's transport looks for peers it has no connection with, or one that is dead."""
+        """Reconnect to peers and detect dead connections, as PySyncObj's transport does on each tick."""
         self._time_out(name)
         for peer in list(self._transports[name].peers):
             both_listen = peer in self._transports and name in self._transports[peer].peers
@@ -238,7 +238,7 @@ class SimulatedLinks:
             self._transports[peer].set_connected(name, True)
 
     def _time_out(self, name: str) -> None:
-        """Close the connections that have brought nothing for too long."""
+        """Close the connections that have received nothing within the connection timeout."""
         limit = self.now - self.timing.connection_timeout
         for peer in list(self._transports[name].peers):
             silent_since = min(self._filtered.get((peer, name), self.now), self._paused.get(peer, self.now))
@@ -246,10 +246,10 @@ class SimulatedLinks:
                 self.disconnect(name, peer)
 
     def _leave(self, name: str) -> None:
-        """The manager is no more. What it had sent arrives."""
+        """Remove a killed manager. Its in-flight messages are still delivered."""
         self._paused.pop(name, None)
-        self._unread.pop(name, None)
-        self._last_words.update({pair: link for pair, link in self._links.items() if pair[0] == name})
+        self._pending_events.pop(name, None)
+        self._closed_links.update({pair: link for pair, link in self._links.items() if pair[0] == name})
         self._cut(name)
         del self._transports[name], self._next_tick[name]
 
@@ -262,10 +262,10 @@ class SimulatedLinks:
         if self._links.pop((one, other), None) is None or not known:
             return
         if one in self._paused:
-            self._unread.setdefault(one, []).append(lambda: self._notice_end(one, other))
+            self._pending_events.setdefault(one, []).append(lambda: self._notify_disconnected(one, other))
         else:
-            self._notice_end(one, other)
+            self._notify_disconnected(one, other)
 
-    def _notice_end(self, one: str, other: str) -> None:
+    def _notify_disconnected(self, one: str, other: str) -> None:
         if one in self._transports and other in self._transports[one].peers:
             self._transports[one].set_connected(other, False)

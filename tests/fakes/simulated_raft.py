@@ -1,7 +1,7 @@
-"""Managers that agree on a simulated clock, over simulated links: consensus, faults and all, from one seed.
+"""Raft managers on a simulated clock and network, with fault injection, reproducible from a seed.
 
-The replicas are the real ones; only the transport, PySyncObj's clock and its dice are replaced. Nothing here is for use
-outside of tests, and one simulation runs at a time: PySyncObj's clock is a name in its module.
+The replicas are real; only the transport and PySyncObj's clock and random generator are replaced. Only one simulation
+can run at a time, because PySyncObj's clock is a module global.
 """
 
 import heapq
@@ -26,7 +26,7 @@ TICK = 0.02
 
 
 class SimulatedJournal(BackgroundJournal):
-    """A journal on a disk that forgets, in a crash, what it was not done with: entries, term and vote."""
+    """A journal on a simulated disk, which loses unsynced entries, term and vote in a crash."""
 
     def __init__(self, run: Callable[[Job], None], before: "SimulatedJournal | None" = None) -> None:
         self.disk = MemoryJournal()
@@ -38,37 +38,37 @@ class SimulatedJournal(BackgroundJournal):
 
     @property
     def is_at_risk(self) -> bool:
-        """Whether a crash now would lose something."""
+        """Whether a crash now would lose unsynced writes."""
         return self.written < self.made
 
 
 @dataclass
 class SimulatedManagers(SimulatedLinks):
-    """A group of managers under one clock. Use inside `running`."""
+    """A group of managers on one clock. Use it inside `running`."""
 
     replicas: dict[str, Replica] = field(default_factory=dict)
     skews: dict[str, float] = field(default_factory=dict)
-    """By how many seconds a manager's wall clock is ahead of the simulated one."""
+    """The offset of each manager's wall clock from the simulated clock, in seconds."""
     sync_times: dict[str, float] = field(default_factory=dict)
-    """Seconds that a manager's disk takes for what it is given; those of the others are done at once."""
+    """The sync latency of each manager's disk, in seconds; unlisted managers sync instantly."""
     after_step: Callable[[], None] = lambda: None
-    """Called after every tick of every replica: where invariants are checked."""
+    """Called after every simulation step, to check invariants."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
         self.journals: dict[str, SimulatedJournal] = {}
         """The simulated disks."""
         self._writes: list[tuple[float, int, str, Job]] = []
-        """(end, number, manager, work) of what a disk is busy with."""
+        """(completion time, sequence number, manager, job) of each pending disk write."""
         self._dying = ""
 
     @contextmanager
     def running(self) -> Iterator["SimulatedManagers"]:
-        """Put PySyncObj on the simulated clock and dice; close the replicas at the end."""
-        dice = SimpleNamespace(random=self._dice.random)
+        """Patch PySyncObj's clock and random generator, and close the replicas on exit."""
+        rng = SimpleNamespace(random=self._dice.random)
         with (
             mock.patch("pysyncobj.syncobj.monotonicTime", self._read_clock),
-            mock.patch("pysyncobj.syncobj.random", dice),
+            mock.patch("pysyncobj.syncobj.random", rng),
         ):
             try:
                 yield self
@@ -77,9 +77,9 @@ class SimulatedManagers(SimulatedLinks):
                     self.kill(name)
 
     def start(self, name: str, peers: Sequence[str], beginning: Beginning, directory: Path | None = None) -> Replica:
-        """Start a manager called "host:port"; with a directory it keeps its data in real files there.
+        """Start a manager named "host:port". With a directory, it stores its data in real files there.
 
-        Without one, its journal is a simulated disk, and it starts with what it had synced before it was killed.
+        Without one, its journal is on a simulated disk, and it restarts with what it synced before it was killed.
         """
         write = partial(self._write, name)
         journal: BackgroundJournal
@@ -105,14 +105,14 @@ class SimulatedManagers(SimulatedLinks):
         return replica
 
     def start_group(self, size: int = 3, directory: Path | None = None) -> tuple[str, ...]:
-        """Managers that know each other from the start; returns their names."""
+        """Start managers with a static initial membership, and return their names."""
         names = tuple(f"m{number}:1" for number in range(1, size + 1))
         for name in names:
             self.start(name, [other for other in names if other != name], Beginning.RETURNING, directory)
         return names
 
     def kill(self, name: str) -> None:
-        """End a manager without a word, losing what it had not synced; `start` it again to let it return."""
+        """Kill a manager, which loses its unsynced writes. `start` restarts it."""
         self._leave(name)
         interrupted = [write for write in self._writes if write[2] == name]
         self._writes = [write for write in self._writes if write[2] != name]
@@ -126,15 +126,15 @@ class SimulatedManagers(SimulatedLinks):
 
     @property
     def leaders(self) -> list[str]:
-        """Managers that believe to lead now."""
+        """The managers that currently consider themselves leader."""
         return [name for name, replica in self.replicas.items() if replica.leads]
 
     def run(self, seconds: float, until: Callable[[], bool] = lambda: False) -> bool:
-        """Let time pass until the condition holds; returns whether it does."""
+        """Advance the clock until the condition holds or the time is up; return whether it holds."""
         end = self.now + seconds
         while not until():
             arrival = self._queue[0][0] if self._queue else float("inf")
-            name, tick_at = self._who_ticks_next()
+            name, tick_at = self._next_ticker()
             written_at = self._writes[0][0] if self._writes else float("inf")
             if min(arrival, tick_at, written_at) > end:
                 self.now = end
@@ -152,7 +152,7 @@ class SimulatedManagers(SimulatedLinks):
         return True
 
     def _write(self, name: str, job: Job) -> None:
-        """Called by a manager's journal, and with its snapshots: the disk is done after a while, in a crash never."""
+        """Schedule a journal or snapshot write. It completes after the sync latency, unless the manager crashes."""
         seconds = self.sync_times.get(name, 0.0)
         if name == self._dying:
             # Real files lose nothing.
@@ -167,13 +167,13 @@ class SimulatedManagers(SimulatedLinks):
     def _finish_write(self) -> None:
         _, _, name, job = heapq.heappop(self._writes)
         job()
-        # The event loop ticks as soon as the disk is done.
+        # The real event loop ticks right after a write completes.
         self._next_tick[name] = self.now
 
-    def _who_ticks_next(self) -> tuple[str, float]:
-        awake = [(name, at) for name, at in self._next_tick.items() if name not in self._paused]
-        # Time passes though nobody lives to see it.
-        return min(awake, key=lambda item: (item[1], item[0]), default=("", self.now + TICK))
+    def _next_ticker(self) -> tuple[str, float]:
+        running_managers = [(name, at) for name, at in self._next_tick.items() if name not in self._paused]
+        # The clock advances even if no manager is running.
+        return min(running_managers, key=lambda item: (item[1], item[0]), default=("", self.now + TICK))
 
     def _read_clock(self) -> float:
         return self.now

@@ -1,4 +1,4 @@
-"""Shared by the simulations."""
+"""Fixtures shared by the simulations."""
 
 from collections.abc import Callable, Iterator
 

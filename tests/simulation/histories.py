@@ -1,7 +1,7 @@
-"""Random histories: users and misfortune act on a simulated cluster, then it must come to rest as asked.
+"""Random histories: user operations and faults act on a simulated cluster, which must then converge.
 
-A history is its seed. Those whose seed is a multiple of three are calm: nothing fails, and no service may ever have
-fewer ready tasks than its update's parallelism allows. Those whose seed leaves 4 when divided by 5 have jobs.
+The seed determines the history. Seeds that are multiples of 3 are fault-free, and in them no service may ever have
+fewer ready tasks than its update parallelism allows. Seeds with `seed % 5 == 4` include jobs.
 """
 
 from collections import Counter
@@ -39,80 +39,75 @@ from orchestrator.state.actions import (
 )
 from tests.fakes.simulated_cluster import SimulatedCluster
 from tests.fakes.simulated_container import BAD_IMAGE, CRASHING_IMAGE
-from tests.simulation.happenings import Happened, happened
-from tests.simulation.peace import LITTLE, MUCH, Peace
-from tests.simulation.promises import fewest_ready, is_at_rest
+from tests.simulation.event_counts import EventCounts, count_events
+from tests.simulation.properties import has_converged, min_ready
+from tests.simulation.recovery import LARGE_RESERVATION, SMALL_RESERVATION, Recovery
 
-RESTARTS = 0.1
-"""Chance of an agent to be restarted after each deed, in calm histories too: an upgrade does that to every node."""
-REBOOTS = 0.05
-"""As that, of a machine to be rebooted in order."""
+RESTART_PROBABILITY = 0.1
+"""The probability of an agent restart after each event, even without faults: an upgrade restarts every agent."""
+REBOOT_PROBABILITY = 0.05
+"""The probability of a graceful reboot of a machine after each event."""
 
 
 class History:
-    """One run."""
+    """One seeded run."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(f"history {seed}")
         self.cluster = SimulatedCluster(seed, nodes=self.random.randint(3, 5))
-        self.is_calm = seed % 3 == 0
+        self.is_fault_free = seed % 3 == 0
         self.has_jobs = seed % 5 == 4
         self._networks = Random(f"networks {seed}")
-        """Dice of their own, so that histories of before there were networks stay as they were."""
+        """Each feature has its own generator, so that adding a feature leaves existing histories unchanged."""
         self._resources = Random(f"resources {seed}")
-        """As those."""
         self._pulls = Random(f"pulls {seed}")
-        """As those."""
         self._restarts = Random(f"restarts {seed}")
-        """As those."""
         self._reboots = Random(f"reboots {seed}")
-        """As those."""
         self._volumes = Random(f"volumes {seed}")
-        """As those."""
         self._network_ids: list[str] = []
         self._names = 0
-        self._gone: list[str] = []
-        """Nodes that die and never come back."""
+        self._failed_nodes: list[str] = []
+        """Nodes that have failed permanently."""
         self._constrained: set[str] = set()
-        """Services that at some time could not run everywhere."""
-        self._wished_at: dict[str, float] = {}
-        """When the user last asked something of a service."""
+        """Services that have ever had placement constraints."""
+        self._changed_at: dict[str, float] = {}
+        """The time of the user's last change to each service."""
 
-    def run(self) -> Happened:
-        """Let everything happen, and say what did; raises `InvariantBroken`."""
+    def run(self) -> EventCounts:
+        """Run the history and return its event counts. Raises `InvariantBroken`."""
         cluster = self.cluster
-        self._pass(self.random.uniform(1.0, 5.0))
-        if not self.is_calm:
-            self._make_rough()
+        self._advance(self.random.uniform(1.0, 5.0))
+        if not self.is_fault_free:
+            self._enable_faults()
         cluster.conditions.slow_pull = self._pulls.choice((0.0, 0.0, 0.05))
         cluster.conditions.most_tasks = self._volumes.choice((5, 20, 20))
         self._create_networks()
         self._create()
         for _ in range(self.random.randint(5, 14)):
-            self._pass(self.random.choice((0.01, 0.1, 1.0, 4.0, 15.0)) * self.random.uniform(0.5, 1.5))
-            self.random.choices(self._deeds, self._weights)[0]()
-            if self._restarts.random() < RESTARTS:
+            self._advance(self.random.choice((0.01, 0.1, 1.0, 4.0, 15.0)) * self.random.uniform(0.5, 1.5))
+            self.random.choices(self._events, self._weights)[0]()
+            if self._restarts.random() < RESTART_PROBABILITY:
                 self._restart_agent()
-            if self._reboots.random() < REBOOTS:
+            if self._reboots.random() < REBOOT_PROBABILITY:
                 self._reboot()
-        Peace(cluster, self._gone, self._network_ids).come()
-        return happened(cluster.invariants.log) + Counter({"started beside": len(cluster.invariants.beside)})
+        Recovery(cluster, self._failed_nodes, self._network_ids).run()
+        return count_events(cluster.invariants.log) + Counter({"early start": len(cluster.invariants.early_starts)})
 
-    # What happens ------------------------------------------------------------------------------------------
+    # Events ------------------------------------------------------------------------------------------------
 
     @property
-    def _deeds(self) -> list[Callable[[], None]]:
-        wishes = [self._create, self._scale, self._update, self._update, self._rollback, self._remove]
-        wishes += [self._change_availability, self._think_twice, self._flap, self._relabel]
+    def _events(self) -> list[Callable[[], None]]:
+        operations = [self._create, self._scale, self._update, self._update, self._rollback, self._remove]
+        operations += [self._change_availability, self._interrupt_update, self._flap, self._relabel]
         faults = [self._kill, self._partition, self._change_leader, self._break_session]
-        return wishes if self.is_calm else wishes + faults
+        return operations if self.is_fault_free else operations + faults
 
     @property
     def _weights(self) -> list[int]:
-        wishes = [2, 3, 4, 2, 1, 1, 2, 2, 1, 1]
-        return wishes if self.is_calm else [*wishes, 2, 1, 1, 1]
+        operations = [2, 3, 4, 2, 1, 1, 2, 2, 1, 1]
+        return operations if self.is_fault_free else [*operations, 2, 1, 1, 1]
 
-    def _make_rough(self) -> None:
+    def _enable_faults(self) -> None:
         conditions = self.cluster.conditions
         conditions.failure = self.random.choice((0.0, 0.02, 0.1))
         conditions.slow_network = self.random.choice((0.0, 0.01, 0.05))
@@ -142,10 +137,13 @@ class History:
         service_id = self.cluster.new_id()
         if spec.task.placement is not None and spec.task.placement.constraints:
             self._constrained.add(service_id)
-        self.cluster.propose((CreateService(Service(service_id, self._with_data(spec), 0)),))
+        self.cluster.propose((CreateService(Service(service_id, self._with_volume(spec), 0)),))
 
-    def _with_data(self, spec: ServiceSpec) -> ServiceSpec:
-        """The same, or with a volume: then no slot may run twice. Only without ports, so that no floor falls."""
+    def _with_volume(self, spec: ServiceSpec) -> ServiceSpec:
+        """Randomly add a volume, which forbids overlap in a slot.
+
+        Only services without ports get one, so no minimum of ready tasks is affected.
+        """
         if spec.ports or spec.is_job or self._volumes.random() < 0.7:
             return spec
         container = replace(spec.task.container, mounts=(Mount("volume", "/data", "data"),))
@@ -153,19 +151,19 @@ class History:
 
     def _create_job(self) -> None:
         mode = self.random.choice((ServiceMode.REPLICATED_JOB, ServiceMode.GLOBAL_JOB))
-        counted = mode is ServiceMode.REPLICATED_JOB
+        is_replicated = mode is ServiceMode.REPLICATED_JOB
         spec = ServiceSpec(
             name=f"job{self._names}",
             task=self._task_spec("good:1"),
             mode=mode,
-            max_concurrent=self.random.randint(1, 4) if counted else None,
-            total_completions=self.random.randint(1, 8) if counted else None,
+            max_concurrent=self.random.randint(1, 4) if is_replicated else None,
+            total_completions=self.random.randint(1, 8) if is_replicated else None,
         )
         self.cluster.propose((CreateService(Service(self.cluster.new_id(), spec, 0)),))
 
     def _task_spec(self, image: str) -> TaskSpec:
         restart = None
-        if not self.is_calm and self.random.random() < 0.3:
+        if not self.is_fault_free and self.random.random() < 0.3:
             restart = RestartPolicy(
                 condition=self.random.choice(list(RestartCondition)),
                 delay=self.random.choice((0.0, 1.0, 5.0)),
@@ -173,7 +171,7 @@ class History:
                 window=self.random.choice((0.0, 30.0)),
             )
         constraints = (f"node.labels.zone=={self.random.choice('ab')}",) if self.random.random() < 0.15 else ()
-        limit = 1 if not self.is_calm and self.random.random() < 0.1 else 0
+        limit = 1 if not self.is_fault_free and self.random.random() < 0.1 else 0
         return TaskSpec(
             ContainerSpec(image),
             restart=restart,
@@ -183,22 +181,22 @@ class History:
         )
 
     def _reservations(self) -> Resources | None:
-        """None, little, or so much that tasks wait for a node with room, which breaks no promise in a rough history."""
+        """No reservation, a small one, or, in histories with faults, one so large that tasks stay pending."""
         chosen = self._resources.random()
         if chosen < 0.7:
             return None
-        return LITTLE if self.is_calm or chosen < 0.85 else MUCH
+        return SMALL_RESERVATION if self.is_fault_free or chosen < 0.85 else LARGE_RESERVATION
 
     def _create_networks(self) -> None:
-        """Two, one of them attachable and with a share for every node."""
+        """Create two networks. One is attachable, so every node gets an attachment range in it."""
         for number in range(2):
             network_id = self.cluster.new_id()
             network = Network(network_id, f"net{number}", f"10.1.{number}.0/24", 5000 + number, attachable=number == 0)
             self.cluster.propose((CreateNetwork(network),))
             self._network_ids.append(network_id)
-        self._pass(0.1)
+        self._advance(0.1)
         if len(self.cluster.state.networks) < len(self._network_ids):
-            # Nobody led just then.
+            # There was no leader at that moment.
             self._network_ids = [key for key in self._network_ids if key in self.cluster.state.networks]
 
     def _chosen_networks(self) -> tuple[NetworkReference, ...]:
@@ -231,30 +229,32 @@ class History:
         service = self._pick()
         if service is not None and service.spec.mode is ServiceMode.REPLICATED:
             replicas = self.random.randint(0, 6)
-            self._guard(service, replicas, default_update_config(service.spec.update))
-            self._wish(service, replace(service.spec, replicas=replicas))
+            self._set_min_ready(service, replicas, default_update_config(service.spec.update))
+            self._propose_update(service, replace(service.spec, replicas=replicas))
 
     def _update(self, service: Service | None = None) -> None:
         service = service or self._pick()
         if service is None:
             return
-        images = ["good:1", "good:2", "good:3"] if self.is_calm else ["good:1", "good:2", BAD_IMAGE, CRASHING_IMAGE]
-        spec = self._with_data(replace(service.spec, task=self._task_spec(self.random.choice(images))))
+        images = (
+            ["good:1", "good:2", "good:3"] if self.is_fault_free else ["good:1", "good:2", BAD_IMAGE, CRASHING_IMAGE]
+        )
+        spec = self._with_volume(replace(service.spec, task=self._task_spec(self.random.choice(images))))
         if self.random.random() < 0.3 and not spec.is_job:
             spec = replace(spec, update=self._update_config())
         if spec.task.placement is not None and spec.task.placement.constraints:
             self._constrained.add(service.id)
-        self._guard(service, spec.desired_replicas, default_update_config(spec.update))
-        self._wish(service, spec)
+        self._set_min_ready(service, spec.desired_replicas, default_update_config(spec.update))
+        self._propose_update(service, spec)
 
-    def _wish(self, service: Service, spec: ServiceSpec) -> None:
+    def _propose_update(self, service: Service, spec: ServiceSpec) -> None:
         self.cluster.propose((UpdateService(service.id, service.version, spec),))
 
     def _rollback(self, service: Service | None = None) -> None:
         service = service or self._pick()
         if service is not None and service.previous_spec is not None:
             previous = service.previous_spec
-            self._guard(service, previous.desired_replicas, default_update_config(previous.rollback))
+            self._set_min_ready(service, previous.desired_replicas, default_update_config(previous.rollback))
             self.cluster.propose((RollbackService(service.id, service.version),))
 
     def _remove(self) -> None:
@@ -270,23 +270,23 @@ class History:
             availability = Availability.ACTIVE
         self._set_node(node, replace(node.spec, availability=availability))
 
-    def _think_twice(self) -> None:
-        """Change one service twice, or take the first change back, before it is done."""
+    def _interrupt_update(self) -> None:
+        """Update a service, then update it again or roll it back while the first update is in progress."""
         service = self._pick()
         if service is None:
             return
         self._update(service)
-        self._pass(self.random.uniform(0.05, 4.0))
+        self._advance(self.random.uniform(0.05, 4.0))
         current = self.cluster.state.services.get(service.id)
         if current is not None:
             self.random.choice((self._update, self._rollback))(current)
 
     def _flap(self) -> None:
-        """Drain a node and change one's mind."""
+        """Drain a node and reactivate it shortly afterwards."""
         node = self.random.choice(list(self.cluster.state.nodes.values()))
         if any(n is not node and n.accepts_tasks for n in self.cluster.state.nodes.values()):
             self._set_node(node, replace(node.spec, availability=Availability.DRAIN))
-            self._pass(self.random.uniform(0.05, 3.0))
+            self._advance(self.random.uniform(0.05, 3.0))
             node = self.cluster.state.node(node.id)
             self._set_node(node, replace(node.spec, availability=Availability.ACTIVE))
 
@@ -300,16 +300,16 @@ class History:
     def _kill(self) -> None:
         node_id = self.random.choice(list(self.cluster.agents))
         self.cluster.kill(node_id)
-        if not self._gone and self.random.random() < 0.2:
-            self._gone.append(node_id)
+        if not self._failed_nodes and self.random.random() < 0.2:
+            self._failed_nodes.append(node_id)
             return
         self._revive_after(self.random.choice((1.0, 40.0)), node_id)
 
     def _revive_after(self, seconds: float, node_id: str) -> None:
-        """Power it on then, unless it has died for good meanwhile: that may happen to one that is off already."""
+        """Power the node on later, unless it has failed permanently by then, which can happen while it is off."""
 
         def revive() -> None:
-            if node_id not in self._gone:
+            if node_id not in self._failed_nodes:
                 self.cluster.revive(node_id)
 
         self.cluster.clock.call_later(seconds, revive)
@@ -340,42 +340,42 @@ class History:
         if self.cluster.has_leader:
             self.cluster.change_leader(self.random.uniform(0.5, 12.0))
 
-    # What is promised --------------------------------------------------------------------------------------
+    # Availability invariant --------------------------------------------------------------------------------
 
-    def _guard(self, service: Service, replicas: int, config: UpdateConfig) -> None:
-        """In a calm history: from now on the service may not fall below what the update allows."""
-        floors = self.cluster.invariants.floors
-        if not self.is_calm or service.spec.mode is not ServiceMode.REPLICATED:
+    def _set_min_ready(self, service: Service, replicas: int, config: UpdateConfig) -> None:
+        """In a fault-free history, set the service's minimum of ready tasks to what the update allows."""
+        minimums = self.cluster.invariants.min_ready
+        if not self.is_fault_free or service.spec.mode is not ServiceMode.REPLICATED:
             return
         if service.id in self._constrained or not service.spec.ports:
-            # Where no other node suits, or a task may not run twice, a drain stops it before its replacement runs.
-            floors.pop(service.id, None)
+            # If no other node is eligible, or tasks may not overlap, a drain stops a task before its replacement runs.
+            minimums.pop(service.id, None)
             return
         now = service.spec.desired_replicas
         clock = self.cluster.clock
-        # A wish made this moment is not committed yet: the service only seems to be at rest.
-        if is_at_rest(self.cluster.state, service) and clock.now > self._wished_at.get(service.id, 0.0) + 0.1:
-            floors[service.id] = now
-        self._wished_at[service.id] = clock.now
-        if service.id in floors:
-            floors[service.id] = max(min(floors[service.id], fewest_ready(service, replicas, config), replicas), 0)
+        # A change that was just proposed is not committed yet, so the service only appears to have converged.
+        if has_converged(self.cluster.state, service) and clock.now > self._changed_at.get(service.id, 0.0) + 0.1:
+            minimums[service.id] = now
+        self._changed_at[service.id] = clock.now
+        if service.id in minimums:
+            minimums[service.id] = max(min(minimums[service.id], min_ready(service, replicas, config), replicas), 0)
 
-    def _pass(self, seconds: float) -> None:
+    def _advance(self, seconds: float) -> None:
         self.cluster.clock.run_until(self.cluster.clock.now + seconds)
 
 
-def lived(seed: int) -> tuple[str, Happened]:
-    """What went wrong in the history and how to repeat it, empty when all went well; and what was in it.
+def run_history(seed: int) -> tuple[str, EventCounts]:
+    """Return the history's failure with a command to reproduce it (empty on success), and its event counts.
 
-    Runs in any process.
+    This function can run in a worker process.
     """
     try:
         return "", History(seed).run()
-    except Exception as error:  # noqa: BLE001 - whatever breaks a history is a finding
+    except Exception as error:  # noqa: BLE001 - any exception is a failure of the history
         repeat = f"SIMULATION_SEED={seed} python -m pytest tests/simulation -k one_history"
         return f"seed {seed}: {type(error).__name__}: {error}\n  repeat: {repeat}", Counter()
 
 
-def trouble_in(seed: int) -> str:
-    """What went wrong in the history; empty when all went well."""
-    return lived(seed)[0]
+def failure_of_seed(seed: int) -> str:
+    """The history's failure; empty on success."""
+    return run_history(seed)[0]

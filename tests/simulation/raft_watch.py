@@ -1,4 +1,4 @@
-"""Watches simulated managers: proposes, reads, and checks at every step what Raft promises."""
+"""Drives simulated managers with proposals and reads, and checks Raft's safety properties at every step."""
 
 from dataclasses import dataclass
 
@@ -16,23 +16,23 @@ from tests.fakes.simulated_raft import SimulatedManagers
 PROPOSE_PERIOD = 0.01
 PROPOSE_PAUSE = 0.2
 BURST = 5
-"""Proposals follow each other faster than they are acknowledged, then pause; the last of a burst is refused."""
+"""Proposals come in bursts, faster than they are acknowledged. The last one of each burst is rejected."""
 
 
 @dataclass
 class _Read:
     name: str
     acknowledged: int
-    """How many changes had been acknowledged when it was asked for."""
+    """The number of changes acknowledged before the read was requested."""
     index: int | None = None
-    is_answered: bool = False
+    is_complete: bool = False
 
-    def answer(self, index: int | None) -> None:
-        self.index, self.is_answered = index, True
+    def complete(self, index: int | None) -> None:
+        self.index, self.is_complete = index, True
 
 
-class Watch:
-    """Checks after every step what must hold at every moment, and proposes in between."""
+class SafetyChecker:
+    """Checks the safety properties after every step, and submits proposals in between."""
 
     def __init__(self, managers: SimulatedManagers) -> None:
         self.managers = managers
@@ -42,7 +42,7 @@ class Watch:
         self.acknowledged: list[str] = []
         self.refused: list[ClusterError] = []
         self.committed: dict[int, LogEntry] = {}
-        self.reads_answered = 0
+        self.reads_completed = 0
         self._checked_to: dict[str, int] = {}
         self._reads: list[_Read] = []
         self._proposed = 0
@@ -56,12 +56,12 @@ class Watch:
             assert known in (None, name), f"two leaders in term {term}"
             if known is None:
                 self.leader_of_term[term] = name
-                self._check_has_committed(name)
+                self._check_leader_completeness(name)
         for name, replica in self.managers.replicas.items():
             index = replica.state.index
             if self.index_of.get(name) != index:
                 self.index_of[name] = index
-                # Below the version's own level, managers of two versions hash different fields.
+                # Below the current feature level, managers of different versions hash different fields.
                 is_own_level = getattr(replica.state, "level", FIRST_LEVEL) == LEVEL
                 seen = replica.state.digest if is_own_level else ",".join(replica.state.nodes)
                 assert self.seen_at_index.setdefault(index, seen) == seen, f"managers differ at {index}"
@@ -74,32 +74,32 @@ class Watch:
                 self._propose(name)
 
     def forget(self, name: str) -> None:
-        """The manager was killed: what it applies next begins anew."""
+        """Reset the tracking of a killed manager, which replays its log after a restart."""
         self.index_of.pop(name, None)
         self._checked_to.pop(name, None)
         self._reads = [read for read in self._reads if read.name != name]
 
     def read(self, name: str) -> None:
-        """Ask this manager for a read that misses nothing; checked when it is answered."""
+        """Request a linearizable read from the manager; it is checked when it completes."""
         read = _Read(name, len(self.acknowledged))
         self._reads.append(read)
-        self.managers.replicas[name].reads.ask(read.answer)
+        self.managers.replicas[name].reads.ask(read.complete)
 
     def _check_reads(self) -> None:
-        for read in [read for read in self._reads if read.is_answered]:
+        for read in [read for read in self._reads if read.is_complete]:
             replica = self.managers.replicas[read.name]
             if read.index is not None and replica.raftLastApplied < read.index:
                 continue
             self._reads.remove(read)
             if read.index is not None:
-                self.reads_answered += 1
+                self.reads_completed += 1
                 missing = [
                     node_id for node_id in self.acknowledged[: read.acknowledged] if node_id not in replica.state.nodes
                 ]
                 assert not missing, f"seed {self.managers.seed}: {read.name} read without {missing}"
 
     def _check_committed(self, name: str) -> None:
-        """What one manager knew to be committed, all others have in the same place, for ever."""
+        """State machine safety: a committed entry is the same on every manager, and never changes."""
         replica = self.managers.replicas[name]
         first = replica.journal[0][1]
         for index in range(max(self._checked_to.get(name, 0) + 1, first), replica.commit_index + 1):
@@ -107,8 +107,8 @@ class Watch:
             assert self.committed.setdefault(index, entry) == entry, f"seed {self.managers.seed}: {index} differs"
             self._checked_to[name] = index
 
-    def _check_has_committed(self, name: str) -> None:
-        """A leader has all that was ever committed."""
+    def _check_leader_completeness(self, name: str) -> None:
+        """Leader completeness: a leader has every committed entry."""
         journal = self.managers.replicas[name].journal
         first = journal[0][1]
         for index in range(first, max(self.committed, default=0) + 1):
@@ -134,8 +134,8 @@ class Watch:
     def stop_proposing(self) -> None:
         self._propose_at = float("inf")
 
-    def survived(self) -> bool:
-        """Whether every acknowledged change is on every manager, and all are alike."""
+    def has_converged(self) -> bool:
+        """Whether all managers have the same state, which includes every acknowledged change."""
         states = [replica.state for replica in self.managers.replicas.values()]
         if len({state.index for state in states}) > 1 or len({encode_state(state) for state in states}) > 1:
             return False
@@ -146,9 +146,9 @@ def one_leader(managers: SimulatedManagers) -> bool:
     return len(managers.leaders) == 1
 
 
-def quiesce(watch: Watch) -> None:
-    """Stop proposing and let everyone catch up."""
-    watch.stop_proposing()
-    assert watch.managers.run(5.0, watch.survived), (
-        f"seed {watch.managers.seed}: not alike, or an acknowledged one lost"
+def quiesce(checker: SafetyChecker) -> None:
+    """Stop proposing and wait for all managers to catch up."""
+    checker.stop_proposing()
+    assert checker.managers.run(5.0, checker.has_converged), (
+        f"seed {checker.managers.seed}: the states differ, or an acknowledged change was lost"
     )

@@ -1,4 +1,4 @@
-"""How many seeds a test is tried with: few in the gate, more of the same with `SIMULATION_TIMES`."""
+"""The number of seeds per test: few by default, multiplied by `SIMULATION_TIMES`."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ TIMES = int(os.environ.get("SIMULATION_TIMES", "1"))
 
 
 def seeds(count: int) -> range:
-    """So many seeds, or `SIMULATION_TIMES` as many; the first ones are always the same."""
+    """`count` times `SIMULATION_TIMES` seeds, always starting from 0."""
     return range(count * TIMES)
 
 
 def each(run: Callable[[int], T], chosen: range) -> list[T]:
-    """What the runs of these seeds return. Many seeds share all cores; for a few, starting processes costs more."""
+    """Map `run` over the seeds. Many seeds use all cores; for a few, starting processes would cost more."""
     if TIMES == 1:
         return list(map(run, chosen))
     with ProcessPoolExecutor(mp_context=get_context("spawn")) as pool:

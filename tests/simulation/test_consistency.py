@@ -1,6 +1,6 @@
-"""What clients are told, over many seeds of faults, is what one copy of each object would have told them.
+"""Client histories are linearizable under many seeded fault schedules.
 
-`SIMULATION_TIMES` asks for more seeds, `CONSISTENCY_SEED` for one again.
+`SIMULATION_TIMES` multiplies the number of seeds, and `CONSISTENCY_SEED` reruns one.
 """
 
 import os
@@ -28,69 +28,69 @@ SEEDS = seeds(2)
 SNAPSHOT_SEEDS = seeds(1)
 SECONDS = 6.0
 SHORT_LOGS = RaftTiming(compaction_entries=3)
-LEAVING_ONE_BEHIND = [
+LAGGING_FAULTS = [
     fault for fault in FAULTS if fault.name in ("kill leader", "kill follower", "isolate leader", "isolate follower")
 ]
-LONG_ENOUGH = Pace(lasts=(2.5, 4.0), pause=(0.5, 1.0))
-"""For the connection with who was cut off to be closed: else what was sent meanwhile arrives after all."""
+LONG_FAULTS = Pace(duration=(2.5, 4.0), pause=(0.5, 1.0))
+"""Long enough for an isolated manager's connections to time out; otherwise TCP retransmits the missed entries."""
 
 
-def trouble_in(seed: int) -> str:
-    """What is wrong with the run of that seed; empty when nothing is. Runs in any process."""
-    return trouble_of(SimulatedRun(seed, seconds=SECONDS, pace=HASTE))
+def failure_of_seed(seed: int) -> str:
+    """The violations in the run of this seed; empty if there are none. Can run in a worker process."""
+    return failure_of_run(SimulatedRun(seed, seconds=SECONDS, pace=HASTE))
 
 
-def snapshots_and_trouble_in(seed: int) -> tuple[int, str]:
-    """The same where logs are short, and how often a manager was sent a snapshot."""
+def run_with_snapshots(seed: int) -> tuple[int, str]:
+    """Run with frequent log compaction; return the number of snapshots sent, and the violations."""
     with TemporaryDirectory() as directory:
         run = SimulatedRun(
             seed,
             seconds=2 * SECONDS,
-            faults=LEAVING_ONE_BEHIND,
-            pace=LONG_ENOUGH,
+            faults=LAGGING_FAULTS,
+            pace=LONG_FAULTS,
             timing=SHORT_LOGS,
             directory=Path(directory),
         )
-        trouble = trouble_of(run)
-    return run.managers.snapshots, trouble
+        failure = failure_of_run(run)
+    return run.managers.snapshots, failure
 
 
-def trouble_of(run: SimulatedRun) -> str:
+def failure_of_run(run: SimulatedRun) -> str:
     findings = [str(finding) for finding in run.run()]
     findings += run.differences
     findings += [f"two leaders in term {term}: {names}" for term, names in run.two_leaders.items()]
     counts = tally(run.history)
     if counts[Outcome.OK] < 50 or not run.faults:
-        findings.append(f"nothing much happened: {counts}")
+        findings.append(f"too few operations or faults: {counts}")
     return "\n".join([f"seed {run.seed}:", *run.faults, *findings]) if findings else ""
 
 
 def test_histories_are_linearizable() -> None:
-    found = [trouble for trouble in each(trouble_in, SEEDS) if trouble]
+    found = [failure for failure in each(failure_of_seed, SEEDS) if failure]
     assert not found, f"{len(found)} of {len(SEEDS)} runs, the first:\n{found[0]}"
 
 
 def test_histories_with_snapshots_are_linearizable() -> None:
-    runs = each(snapshots_and_trouble_in, SNAPSHOT_SEEDS)
-    found = [trouble for _, trouble in runs if trouble]
+    runs = each(run_with_snapshots, SNAPSHOT_SEEDS)
+    found = [failure for _, failure in runs if failure]
     assert not found, f"{len(found)} of {len(SNAPSHOT_SEEDS)} runs, the first:\n{found[0]}"
     assert sum(sent for sent, _ in runs) >= len(runs)
 
 
 @pytest.mark.skipif("CONSISTENCY_SEED" not in os.environ, reason="repeats the run of CONSISTENCY_SEED")
 def test_one_seed() -> None:
-    assert trouble_in(int(os.environ["CONSISTENCY_SEED"])) == ""
+    assert failure_of_seed(int(os.environ["CONSISTENCY_SEED"])) == ""
 
 
 @pytest.mark.parametrize("seed", [22, pytest.param(28, marks=pytest.mark.soak)])
-def test_a_leader_that_does_not_ask_whether_it_still_leads_is_caught(seed: int) -> None:
-    """Cut off, it goes on to answer for as long as `leader_fallback`, and its successor is elected sooner."""
+def test_stale_reads_without_read_index_are_detected(seed: int) -> None:
+    """An isolated leader keeps serving reads for `leader_fallback`, and its successor is elected sooner."""
     isolations = [fault for fault in FAULTS if fault.name == "isolate leader"]
-    findings = SimulatedRun(seed, seconds=20.0, faults=isolations, leaders_ask=False).run()
-    assert {finding.verdict for finding in findings} == {Verdict.WRONG_ANSWER}
+    findings = SimulatedRun(seed, seconds=20.0, faults=isolations, use_read_index=False).run()
+    assert {finding.verdict for finding in findings} == {Verdict.INVALID_READ}
 
 
-def test_a_seed_gives_the_same_history() -> None:
+def test_same_seed_gives_the_same_history() -> None:
     one, other = SimulatedRun(3, seconds=5.0), SimulatedRun(3, seconds=5.0)
     one.run()
     other.run()
@@ -98,32 +98,32 @@ def test_a_seed_gives_the_same_history() -> None:
     assert one.history == other.history
 
 
-def test_a_plan_uses_every_fault_and_keeps_to_its_time() -> None:
+def test_fault_plan_uses_every_fault_without_overlap_and_ends_in_time() -> None:
     faults = list(plan(5, 200.0))
     assert {fault.name for fault in faults} == {fault.name for fault in FAULTS}
-    ends = [fault.begins + fault.lasts for fault in faults]
-    assert all(end < fault.begins for end, fault in zip(ends, faults[1:], strict=False))
+    ends = [fault.start_time + fault.duration for fault in faults]
+    assert all(end < fault.start_time for end, fault in zip(ends, faults[1:], strict=False))
     assert ends[-1] < 200.0
-    assert all(set(fault.victims) <= set(Part) for fault in faults)
+    assert all(set(fault.targets) <= set(Part) for fault in faults)
 
 
 def verdicts(seed: int, *names: str) -> set[Verdict]:
-    """Of a run with only these faults."""
+    """The verdicts of a run with only the named faults."""
     chosen = [fault for fault in FAULTS if fault.name in names]
     return {finding.verdict for finding in SimulatedRun(seed, seconds=10.0, faults=chosen).run()}
 
 
 @pytest.mark.soak
-def test_a_journal_that_is_not_synced_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
-    def pretend(journal: SimulatedJournal) -> None:
+def test_unsynced_journal_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
+    def skip_sync(journal: SimulatedJournal) -> None:
         journal.written, journal.written_index = journal.made, journal[-1][1]
 
-    monkeypatch.setattr(SimulatedJournal, "sync", pretend)
+    monkeypatch.setattr(SimulatedJournal, "sync", skip_sync)
     assert Verdict.BROKEN in verdicts(1, "kill all")
 
 
 @pytest.mark.soak
-def test_an_update_of_an_old_version_that_wins_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_accepted_update_of_a_stale_version_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     def ignore_version(change: Change, action: UpdateConfigLabels) -> None:
         current = change.state.config(action.config_id).version
         update_config_labels(change, replace(action, version=current))
@@ -133,17 +133,17 @@ def test_an_update_of_an_old_version_that_wins_is_caught(monkeypatch: pytest.Mon
 
 
 @pytest.mark.soak
-def test_a_name_given_twice_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_duplicate_name_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     def create(change: Change, action: CreateConfig) -> None:
         change.state.put(replace(action.config, version=change.index))
 
     monkeypatch.setitem(HANDLERS, CreateConfig, create)
-    assert verdicts(1, "clock ahead") & {Verdict.BROKEN, Verdict.WRONG_ANSWER}
+    assert verdicts(1, "clock ahead") & {Verdict.BROKEN, Verdict.INVALID_READ}
 
 
 @pytest.mark.soak
-def test_a_manager_that_applies_otherwise_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The digests tell, whether or not any client saw the difference."""
+def test_diverging_state_machine_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The digests reveal it even if no client observed the difference."""
     applied = count()
 
     def update(change: Change, action: UpdateConfigLabels) -> None:
@@ -151,7 +151,7 @@ def test_a_manager_that_applies_otherwise_is_caught(monkeypatch: pytest.MonkeyPa
         update_config_labels(change, replace(action, labels=labels))
 
     monkeypatch.setitem(HANDLERS, UpdateConfigLabels, update)
-    # Managers that compare their digests would notice it themselves.
+    # Disable the managers' own digest comparison, which would detect it first.
     monkeypatch.setattr(CorruptionCheck, "latest", None)
     run = SimulatedRun(1, seconds=10.0)
     assert run.run() == []

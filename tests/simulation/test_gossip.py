@@ -1,4 +1,4 @@
-"""Clusters of gossiping nodes under loss, cuts and stalls, each from many seeds."""
+"""SWIM clusters under packet loss, partitions and pauses, each with many seeds."""
 
 import statistics
 
@@ -13,35 +13,35 @@ SETTLED_S = 3.0
 
 
 def settled(size: int, seed: int, *, loss: float = 0.0) -> SimulatedGossip:
-    """A cluster in which every node has met every other."""
-    world = SimulatedGossip(size, seed)
-    world.run(SETTLED_S if size <= 8 else 2 * SETTLED_S)
-    assert world.verdicts == []
-    world.loss = loss
-    return world
+    """A cluster in which all members know each other."""
+    cluster = SimulatedGossip(size, seed)
+    cluster.run(SETTLED_S if size <= 8 else 2 * SETTLED_S)
+    assert cluster.verdicts == []
+    cluster.loss = loss
+    return cluster
 
 
-def deaths(world: SimulatedGossip) -> list[tuple[float, str, str]]:
-    return [(when, by, of) for when, by, of, standing in world.verdicts if standing is Standing.DEAD]
+def deaths(cluster: SimulatedGossip) -> list[tuple[float, str, str]]:
+    return [(when, by, of) for when, by, of, standing in cluster.verdicts if standing is Standing.DEAD]
 
 
 @pytest.mark.parametrize(
     ("size", "median", "worst"), [(4, 1.0, 1.8), pytest.param(16, 1.1, 2.0, marks=pytest.mark.soak)]
 )
-def test_seconds_until_all_know_of_a_death(size: int, median: float, worst: float) -> None:
+def test_failure_detection_time(size: int, median: float, worst: float) -> None:
     seconds = []
     for seed in seeds(10):
-        world = settled(size, seed)
-        world.run(world.random.random())
-        world.kill("n1")
-        seconds.append(world.run_until(lambda w=world: len(w.holders("n1")) == len(w.nodes), DEADLINE_S))  # type: ignore[misc]
+        cluster = settled(size, seed)
+        cluster.run(cluster.random.random())
+        cluster.kill("n1")
+        seconds.append(cluster.run_until(lambda w=cluster: len(w.holders("n1")) == len(w.nodes), DEADLINE_S))  # type: ignore[misc]
     print(f"{size} nodes: median {statistics.median(seconds):.2f} s, worst {max(seconds):.2f} s")  # noqa: T201
     assert statistics.median(seconds) < median
     assert max(seconds) < worst
 
 
 @pytest.mark.parametrize(
-    ("size", "loss", "bearable"),
+    ("size", "loss", "tolerated"),
     [
         (4, 0.05, 0),
         (4, 0.1, 0),
@@ -49,126 +49,126 @@ def test_seconds_until_all_know_of_a_death(size: int, median: float, worst: floa
         pytest.param(16, 0.1, 1, marks=pytest.mark.soak),
     ],
 )
-def test_lost_datagrams_are_hardly_ever_taken_for_deaths(size: int, loss: float, bearable: int) -> None:
+def test_packet_loss_rarely_causes_false_positives(size: int, loss: float, tolerated: int) -> None:
     found = 0
     for seed in seeds(2):
-        world = settled(size, seed, loss=loss)
-        world.run(60.0)
-        found += len(deaths(world))
-        world.loss = 0.0
-        world.run(5.0)
-        assert all(not node.dead for node in world.nodes.values())
-    assert found <= bearable
+        cluster = settled(size, seed, loss=loss)
+        cluster.run(60.0)
+        found += len(deaths(cluster))
+        cluster.loss = 0.0
+        cluster.run(5.0)
+        assert all(not node.dead for node in cluster.nodes.values())
+    assert found <= tolerated
 
 
-def test_nodes_that_often_come_late_are_not_held_dead() -> None:
+def test_frequently_stalled_members_are_not_declared_dead() -> None:
     for seed in seeds(2):
-        world = settled(4, seed)
+        cluster = settled(4, seed)
 
-        def stall(name: str, world: SimulatedGossip) -> None:
-            world.stop(name, min(0.4, world.random.expovariate(1 / 0.08)))
-            world.at(world.now + world.random.expovariate(1 / 0.15), lambda: stall(name, world))
+        def stall(name: str, cluster: SimulatedGossip) -> None:
+            cluster.stop(name, min(0.4, cluster.random.expovariate(1 / 0.08)))
+            cluster.at(cluster.now + cluster.random.expovariate(1 / 0.15), lambda: stall(name, cluster))
 
-        for name in world.names:
-            stall(name, world)
-        world.run(60.0)
-        assert deaths(world) == [], seed
+        for name in cluster.names:
+            stall(name, cluster)
+        cluster.run(60.0)
+        assert deaths(cluster) == [], seed
 
 
-def test_a_node_that_runs_only_in_bursts_accuses_nobody_to_death() -> None:
+def test_starved_member_gets_no_other_member_declared_dead() -> None:
     for seed in seeds(2):
-        world = settled(4, seed)
+        cluster = settled(4, seed)
 
-        def stall(world: SimulatedGossip) -> None:
-            world.stop("n0", 2.0)
-            world.at(world.now + 2.3, lambda: stall(world))
+        def stall(cluster: SimulatedGossip) -> None:
+            cluster.stop("n0", 2.0)
+            cluster.at(cluster.now + 2.3, lambda: stall(cluster))
 
-        stall(world)
-        world.run(60.0)
-        assert [death for death in deaths(world) if death[2] != "n0"] == [], seed
+        stall(cluster)
+        cluster.run(60.0)
+        assert [death for death in deaths(cluster) if death[2] != "n0"] == [], seed
 
 
-def test_a_stopped_node_is_held_dead_and_comes_back_without_accusing_others() -> None:
+def test_paused_member_is_declared_dead_and_rejoins_without_false_positives() -> None:
     for seed in seeds(2):
-        world = settled(4, seed)
-        world.stop("n0", 10.0)
-        assert world.run_until(lambda w=world: len(w.holders("n0")) == 3, DEADLINE_S) < 2.0  # type: ignore[misc]
-        world.run(world.stopped["n0"] - world.now)
-        assert world.run_until(lambda w=world: not w.holders("n0"), DEADLINE_S) < 1.5  # type: ignore[misc]
-        world.run(5.0)
-        assert {of for _, _, of in deaths(world)} == {"n0"}
+        cluster = settled(4, seed)
+        cluster.stop("n0", 10.0)
+        assert cluster.run_until(lambda w=cluster: len(w.holders("n0")) == 3, DEADLINE_S) < 2.0  # type: ignore[misc]
+        cluster.run(cluster.stopped["n0"] - cluster.now)
+        assert cluster.run_until(lambda w=cluster: not w.holders("n0"), DEADLINE_S) < 1.5  # type: ignore[misc]
+        cluster.run(5.0)
+        assert {of for _, _, of in deaths(cluster)} == {"n0"}
 
 
-def test_two_that_cannot_reach_each_other_are_kept_alive_by_the_others() -> None:
+def test_indirect_probes_keep_two_partitioned_members_alive() -> None:
     for seed in seeds(2):
-        world = settled(4, seed)
-        world.isolate("n0", ["n1"])
-        world.run(30.0)
-        # Not even suspected: helpers reach them.
-        assert world.verdicts == [], seed
+        cluster = settled(4, seed)
+        cluster.isolate("n0", ["n1"])
+        cluster.run(30.0)
+        # The members are not even suspected, because indirect probes reach them.
+        assert cluster.verdicts == [], seed
 
 
-def test_one_way_to_one_node_changes_nothing() -> None:
+def test_one_way_loss_between_two_members_changes_nothing() -> None:
     for seed in seeds(2):
-        world = settled(4, seed)
-        world.cut = {("n0", "n1")}
-        world.run(30.0)
-        assert world.verdicts == [], seed
+        cluster = settled(4, seed)
+        cluster.cut = {("n0", "n1")}
+        cluster.run(30.0)
+        assert cluster.verdicts == [], seed
 
 
-@pytest.mark.parametrize("hears", [True, False])
-def test_one_that_only_hears_or_only_speaks_is_dead_to_the_others(hears: bool) -> None:
+@pytest.mark.parametrize("can_receive", [True, False])
+def test_member_that_can_only_receive_or_only_send_is_declared_dead(can_receive: bool) -> None:
     for seed in seeds(2):
-        world = settled(4, seed)
-        world.cut = {("n0", other) if hears else (other, "n0") for other in world.names}
-        world.run_until(lambda w=world: len(w.holders("n0")) == 3, DEADLINE_S)  # type: ignore[misc]
-        world.run(10.0)
-        # Whoever only speaks accuses everybody, and is refuted.
-        assert len(world.holders("n0")) == 3
-        assert all(node.dead <= {"n0"} for name, node in world.nodes.items() if name != "n0")
-        world.cut.clear()
-        healed = world.run_until(lambda w=world: not any(n.dead for n in w.nodes.values()), DEADLINE_S)  # type: ignore[misc]
+        cluster = settled(4, seed)
+        cluster.cut = {("n0", other) if can_receive else (other, "n0") for other in cluster.names}
+        cluster.run_until(lambda w=cluster: len(w.holders("n0")) == 3, DEADLINE_S)  # type: ignore[misc]
+        cluster.run(10.0)
+        # A member that can only send suspects all others, which refute it.
+        assert len(cluster.holders("n0")) == 3
+        assert all(node.dead <= {"n0"} for name, node in cluster.nodes.items() if name != "n0")
+        cluster.cut.clear()
+        healed = cluster.run_until(lambda w=cluster: not any(n.dead for n in w.nodes.values()), DEADLINE_S)  # type: ignore[misc]
         assert healed < 6.0
 
 
-def test_both_sides_of_a_healed_partition_find_each_other() -> None:
+def test_both_sides_of_a_healed_partition_rejoin() -> None:
     for seed in seeds(2):
-        world = settled(6, seed)
+        cluster = settled(6, seed)
         for name in ("n0", "n1"):
-            world.isolate(name, ["n2", "n3", "n4", "n5"])
-        world.run(10.0)
-        assert world.nodes["n0"].dead == {"n2", "n3", "n4", "n5"}
-        assert world.nodes["n5"].dead == {"n0", "n1"}
-        world.cut.clear()
-        healed = world.run_until(lambda w=world: not any(n.dead for n in w.nodes.values()), DEADLINE_S)  # type: ignore[misc]
+            cluster.isolate(name, ["n2", "n3", "n4", "n5"])
+        cluster.run(10.0)
+        assert cluster.nodes["n0"].dead == {"n2", "n3", "n4", "n5"}
+        assert cluster.nodes["n5"].dead == {"n0", "n1"}
+        cluster.cut.clear()
+        healed = cluster.run_until(lambda w=cluster: not any(n.dead for n in w.nodes.values()), DEADLINE_S)  # type: ignore[misc]
         assert healed < 4.0
 
 
-def test_recorded_messages_change_nothing() -> None:
-    world = settled(4, 1)
-    world.keeps_delivered = True
-    world.stop("n0", 5.0)
-    world.run(12.0)
-    world.keeps_delivered = False
-    recorded = list(world.delivered)
+def test_replayed_messages_change_nothing() -> None:
+    cluster = settled(4, 1)
+    cluster.keeps_delivered = True
+    cluster.stop("n0", 5.0)
+    cluster.run(12.0)
+    cluster.keeps_delivered = False
+    recorded = list(cluster.delivered)
     assert any(update.standing is Standing.DEAD for _, message in recorded for update in message.updates)
-    world.start("n2")
-    world.run(SETTLED_S)
-    world.verdicts.clear()
-    dropped = {world.inject(to, message).dropped for to, message in recorded}
-    world.run(5.0)
+    cluster.start("n2")
+    cluster.run(SETTLED_S)
+    cluster.verdicts.clear()
+    dropped = {cluster.inject(to, message).dropped for to, message in recorded}
+    cluster.run(5.0)
     assert dropped <= {"replayed", "unproven", ""}
     assert "replayed" in dropped
-    assert deaths(world) == []
+    assert deaths(cluster) == []
 
 
 @pytest.mark.soak
-def test_a_cluster_of_a_hundred_learns_of_ten_deaths() -> None:
-    world = settled(100, 1)
-    world.run(20.0)
-    victims = world.names[:10]
+def test_hundred_members_detect_ten_failures() -> None:
+    cluster = settled(100, 1)
+    cluster.run(20.0)
+    victims = cluster.names[:10]
     for name in victims:
-        world.kill(name)
-    took = world.run_until(lambda: all(node.dead == set(victims) for node in world.nodes.values()), DEADLINE_S)
+        cluster.kill(name)
+    took = cluster.run_until(lambda: all(node.dead == set(victims) for node in cluster.nodes.values()), DEADLINE_S)
     assert took < 10.0
-    assert {of for _, _, of in deaths(world)} == set(victims)
+    assert {of for _, _, of in deaths(cluster)} == set(victims)

@@ -1,4 +1,4 @@
-"""Managers that are processes, killed and stopped by signals: real stores, journals, API and forwarding, no Docker."""
+"""Manager processes that are killed and paused by signals: real stores, journals, API and forwarding, no Docker."""
 
 import contextlib
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""A service whose tasks do something once and end, such as a migration, is updated again and again."""
+"""Repeated updates of a service whose tasks run once and exit, such as a migration."""
 
 import pytest
 
@@ -12,20 +12,20 @@ from tests.fakes.simulated_container import ENDING_IMAGE
 from tests.simulation.seeds import seeds
 
 VERSIONS = 5
-REST_S = 100.0
+INTERVAL_S = 100.0
 """Simulated seconds between two updates."""
 
 
 @pytest.mark.parametrize("seed", seeds(3))
-def test_each_version_does_its_work_once_and_every_update_completes(seed: int) -> None:
+def test_each_version_runs_once_and_every_update_completes(seed: int) -> None:
     cluster = SimulatedCluster(seed)
     cluster.conditions.slow_network = 0.05
-    cluster.clock.run_until(cluster.clock.now + REST_S)
+    cluster.clock.run_until(cluster.clock.now + INTERVAL_S)
     policy = RestartPolicy(RestartCondition.ON_FAILURE)
     spec = a_spec("migration", image=f"{ENDING_IMAGE}:0", replicas=2, restart=policy)
     cluster.propose((CreateService(Service("migration-id", spec, 0)),))
     for version in range(1, VERSIONS + 1):
-        cluster.clock.run_until(cluster.clock.now + REST_S)
+        cluster.clock.run_until(cluster.clock.now + INTERVAL_S)
         service = cluster.state.service("migration-id")
         completed = [
             task.slot

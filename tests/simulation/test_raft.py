@@ -1,4 +1,4 @@
-"""Three real replicas on a simulated clock: what consensus promises, over many seeds."""
+"""Raft's guarantees with three real replicas on a simulated clock, over many seeds."""
 
 import logging
 import random
@@ -10,49 +10,49 @@ import pytest
 from orchestrator.model.errors import FailedPrecondition
 from orchestrator.raft.options import Beginning
 from tests.fakes.simulated_raft import SimulatedManagers
-from tests.simulation.raft_watch import Watch, one_leader, quiesce
+from tests.simulation.raft_watch import SafetyChecker, one_leader, quiesce
 from tests.simulation.seeds import seeds
 
 SEEDS = seeds(4)
 
 
 def isolate_leader(managers: SimulatedManagers) -> str:
-    """Cut the leader off and wait until another one is elected; returns the name of the first."""
+    """Isolate the leader, wait for a new one to be elected, and return the old leader's name."""
     leader = managers.leaders[0]
     managers.isolate(leader)
     assert managers.run(5.0, lambda: any(name != leader for name in managers.leaders))
     return leader
 
 
-def history(managers: SimulatedManagers) -> Watch:
-    """Leaders are cut off and come back, some while proposals are under way."""
-    dice = random.Random(managers.seed)
-    watch = Watch(managers)
+def history(managers: SimulatedManagers) -> SafetyChecker:
+    """Isolate leaders and heal the partitions, some with proposals in flight."""
+    rng = random.Random(managers.seed)
+    checker = SafetyChecker(managers)
     managers.start_group()
     assert managers.run(5.0, lambda: one_leader(managers))
     for _ in range(2):
-        managers.run(dice.uniform(0.2, 1.0))
+        managers.run(rng.uniform(0.2, 1.0))
         isolate_leader(managers)
-        managers.run(dice.uniform(0.0, 1.5))
+        managers.run(rng.uniform(0.0, 1.5))
         managers.heal()
         assert managers.run(5.0, lambda: one_leader(managers))
-    quiesce(watch)
-    return watch
+    quiesce(checker)
+    return checker
 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_acknowledged_changes_survive_isolated_leaders(
     managers: Callable[[int], SimulatedManagers], seed: int, caplog: pytest.LogCaptureFixture
 ) -> None:
-    watch = history(managers(seed))
-    assert len(watch.acknowledged) > 10
-    assert watch.refused
-    assert all(isinstance(error, FailedPrecondition) for error in watch.refused)
-    # PySyncObj says so when it deletes log entries that are applied; see `log_matching`.
+    checker = history(managers(seed))
+    assert len(checker.acknowledged) > 10
+    assert checker.refused
+    assert all(isinstance(error, FailedPrecondition) for error in checker.refused)
+    # PySyncObj logs a critical message when it deletes applied entries; see `log_matching`.
     assert not [record for record in caplog.records if record.levelno >= logging.CRITICAL]
 
 
-def test_a_seed_gives_the_same_history() -> None:
+def test_same_seed_gives_the_same_history() -> None:
     logs = []
     for _ in range(2):
         simulation = SimulatedManagers(seed=4)
@@ -71,37 +71,39 @@ def test_an_isolated_leader_steps_down_soon(managers: Callable[[int], SimulatedM
     assert group.run(1.5, lambda: leader not in group.leaders)
 
 
-def test_a_leader_that_lives_is_never_deposed(managers: Callable[[int], SimulatedManagers]) -> None:
+def test_healthy_leader_is_never_deposed(managers: Callable[[int], SimulatedManagers]) -> None:
     group = managers(2)
-    watch = Watch(group)
-    watch.stop_proposing()
+    checker = SafetyChecker(group)
+    checker.stop_proposing()
     group.start_group()
     group.run(60.0)
-    assert len(watch.leader_of_term) == 1
+    assert len(checker.leader_of_term) == 1
 
 
 @pytest.mark.parametrize("seed", seeds(2))
-def test_acknowledged_changes_survive_a_crash_of_all(
+def test_acknowledged_changes_survive_a_crash_of_all_managers(
     managers: Callable[[int], SimulatedManagers], seed: int, tmp_path: Path
 ) -> None:
     group = managers(seed)
-    watch = Watch(group)
+    checker = SafetyChecker(group)
     names = group.start_group(directory=tmp_path)
     group.run(5.0, lambda: one_leader(group))
     group.run(1.0)
     for name in names:
         group.kill(name)
-    watch.index_of.clear()
+    checker.index_of.clear()
     group.start_group(directory=tmp_path)
     assert group.run(5.0, lambda: one_leader(group))
     group.run(0.5)
-    quiesce(watch)
-    assert len(watch.acknowledged) > 5
+    quiesce(checker)
+    assert len(checker.acknowledged) > 5
 
 
-def test_a_manager_that_lost_all_gets_a_snapshot(managers: Callable[[int], SimulatedManagers], tmp_path: Path) -> None:
+def test_manager_that_lost_its_data_receives_a_snapshot(
+    managers: Callable[[int], SimulatedManagers], tmp_path: Path
+) -> None:
     group = managers(3)
-    watch = Watch(group)
+    checker = SafetyChecker(group)
     names = group.start_group(directory=tmp_path)
     group.run(5.0, lambda: one_leader(group))
     group.run(1.0)
@@ -112,18 +114,18 @@ def test_a_manager_that_lost_all_gets_a_snapshot(managers: Callable[[int], Simul
     new = tmp_path / "new"
     new.mkdir()
     group.start(follower, [name for name in names if name != follower], Beginning.JOINING, new)
-    quiesce(watch)
+    quiesce(checker)
     assert (new / f"{follower}.dump").exists()
 
 
-def test_a_snapshot_is_done_with_in_the_tick_that_writes_it(
+def test_log_is_compacted_in_the_tick_that_writes_the_snapshot(
     managers: Callable[[int], SimulatedManagers], tmp_path: Path
 ) -> None:
-    """Or the next tick sends to a manager that needs it empty messages, without end while the clock stands still."""
+    """Otherwise the next tick sends empty messages to a lagging manager, endlessly while the clock is stopped."""
     group = managers(1)
-    watch = Watch(group)
+    checker = SafetyChecker(group)
     (name,) = group.start_group(1, tmp_path)
-    assert group.run(5.0, lambda: len(watch.acknowledged) > 5)
+    assert group.run(5.0, lambda: len(checker.acknowledged) > 5)
     leader = group.replicas[name]
     leader.forceLogCompaction()
     leader.doTick()
@@ -131,9 +133,9 @@ def test_a_snapshot_is_done_with_in_the_tick_that_writes_it(
     assert leader.journal[0][1] > 1
 
 
-def test_a_joining_manager_waits_and_disturbs_nobody(managers: Callable[[int], SimulatedManagers]) -> None:
+def test_joining_manager_starts_no_election(managers: Callable[[int], SimulatedManagers]) -> None:
     group = managers(5)
-    watch = Watch(group)
+    checker = SafetyChecker(group)
     founder = group.start("m1:1", [], Beginning.ALONE)
     assert group.run(0.1, lambda: founder.leads)
     joining = group.start("m2:1", ["m1:1"], Beginning.JOINING)
@@ -141,20 +143,20 @@ def test_a_joining_manager_waits_and_disturbs_nobody(managers: Callable[[int], S
     assert joining.term == 0
     founder.addNodeToCluster("m2:1", lambda *_: None)
     assert group.run(1.0, lambda: joining.state.index > 0)
-    quiesce(watch)
-    assert list(watch.leader_of_term.values()) == ["m1:1"]
+    quiesce(checker)
+    assert list(checker.leader_of_term.values()) == ["m1:1"]
 
 
-def test_a_removed_manager_that_lives_disturbs_nobody(managers: Callable[[int], SimulatedManagers]) -> None:
+def test_removed_manager_does_not_disrupt_the_leader(managers: Callable[[int], SimulatedManagers]) -> None:
     group = managers(6)
-    watch = Watch(group)
+    checker = SafetyChecker(group)
     names = group.start_group()
     group.run(5.0, lambda: one_leader(group))
     leader = group.leaders[0]
     removed = next(name for name in names if name != leader)
-    # Until the first entry of its term is committed, a leader refuses changes of the managers.
+    # A leader rejects membership changes until the first entry of its term is committed.
     group.run(0.5)
     group.replicas[leader].removeNodeFromCluster(removed, lambda *_: None)
     assert group.run(1.0, lambda: removed not in group.replicas[leader].peer_ids)
     group.run(10.0)
-    assert list(watch.leader_of_term.values()) == [leader]
+    assert list(checker.leader_of_term.values()) == [leader]

@@ -1,4 +1,4 @@
-"""Managers are promoted and demoted for a long time, between snapshots, crashes and cut links, from one seed each."""
+"""Long seeded sequences of promotions and demotions, interleaved with snapshots, crashes and partitions."""
 
 import os
 import random
@@ -10,7 +10,7 @@ import pytest
 from orchestrator.raft.options import Beginning
 from orchestrator.raft.replica import Replica
 from tests.fakes.simulated_raft import SimulatedManagers
-from tests.simulation.raft_watch import Watch, one_leader, quiesce
+from tests.simulation.raft_watch import SafetyChecker, one_leader, quiesce
 from tests.simulation.seeds import seeds
 
 Managers = Callable[[int], SimulatedManagers]
@@ -18,18 +18,18 @@ Managers = Callable[[int], SimulatedManagers]
 NAMES = tuple(f"m{number}:1" for number in range(1, 5))
 SEEDS = seeds(1)
 STEPS = 30
-PATIENCE = 10.0
-"""Seconds within which a change of the managers must be committed while all of them live and are connected."""
+TIMEOUT = 10.0
+"""The seconds within which a membership change must commit while all managers are up and connected."""
 
 
-class Roles:
-    """One seed's sequence of promotions and demotions, and of what comes between them."""
+class MembershipChurn:
+    """One seed's sequence of promotions, demotions and faults."""
 
     def __init__(self, managers: SimulatedManagers, directory: Path) -> None:
         self.managers = managers
         self.directory = directory
-        self.dice = random.Random(managers.seed)
-        self.watch = Watch(managers)
+        self.rng = random.Random(managers.seed)
+        self.checker = SafetyChecker(managers)
         managers.start_group(3, directory)
         self._known_peers: dict[str, tuple[str, ...]] = {}
 
@@ -39,113 +39,113 @@ class Roles:
 
     @property
     def leader(self) -> tuple[str, Replica]:
-        """The one leader; there must soon be one, for everyone is well when this is asked."""
-        assert self.managers.run(PATIENCE, lambda: one_leader(self.managers)), self.story("no leader")
+        """Wait for a single leader. One must emerge soon, because no fault is active when this is called."""
+        assert self.managers.run(TIMEOUT, lambda: one_leader(self.managers)), self.failure_message("no leader")
         name = self.managers.leaders[0]
         return name, self.managers.replicas[name]
 
-    def story(self, what: str) -> str:
+    def failure_message(self, what: str) -> str:
         known = {name: (replica.term, replica.peer_ids) for name, replica in self.managers.replicas.items()}
         return f"seed {self.managers.seed}: {what}: {known}"
 
     def run(self) -> None:
         for _ in range(STEPS):
-            self.dice.choice(
+            self.rng.choice(
                 (self.promote, self.demote, self.demote_leader, self.compact, self.crash, self.isolate, self.write)
             )()
-            self.managers.run(self.dice.uniform(0.0, 1.5))
+            self.managers.run(self.rng.uniform(0.0, 1.5))
         _, leader = self.leader
         assert set(leader.peer_ids) == set(self.members) - {leader.own_id}
         self.managers.run(1.0)
-        quiesce(self.watch)
+        quiesce(self.checker)
 
     def promote(self) -> None:
-        """As a worker that becomes a manager does it: its store starts first, silent, and is added then."""
+        """Promote a worker as the product does: start its store passively, then add it as a voter."""
         workers = sorted(set(NAMES) - set(self.managers.replicas))
         if not workers:
             return
-        name = self.dice.choice(workers)
+        name = self.rng.choice(workers)
         _, leader = self.leader
-        for left in self.directory.glob(f"{name}.*"):
-            left.unlink()
+        for stale_file in self.directory.glob(f"{name}.*"):
+            stale_file.unlink()
         self.managers.start(name, [leader.own_id, *leader.peer_ids], Beginning.JOINING, self.directory)
-        self.change(name, wanted=True)
+        self.change(name, add=True)
         _, leader = self.leader
         replica = self.managers.replicas[name]
-        caught_up = self.managers.run(PATIENCE, lambda: replica.raftLastApplied >= leader.commit_index - 50)
-        assert caught_up, self.story(f"{name} does not catch up")
+        caught_up = self.managers.run(TIMEOUT, lambda: replica.raftLastApplied >= leader.commit_index - 50)
+        assert caught_up, self.failure_message(f"{name} does not catch up")
 
     def demote(self) -> None:
         leader, _ = self.leader
         followers = [name for name in self.members if name != leader]
         if len(followers) > 1:
-            self.remove(self.dice.choice(followers))
+            self.remove(self.rng.choice(followers))
 
     def demote_leader(self) -> None:
         name, replica = self.leader
         if len(self.members) < 3:
             return
-        deadline = self.managers.now + PATIENCE
+        deadline = self.managers.now + TIMEOUT
         while name in self.managers.leaders:
-            assert self.managers.now < deadline, self.story(f"{name} finds no successor")
+            assert self.managers.now < deadline, self.failure_message(f"{name} finds no successor")
             replica.transferLeadership()
             self.managers.run(0.05)
         self.remove(name)
 
     def remove(self, name: str) -> None:
-        self.change(name, wanted=False)
+        self.change(name, add=False)
         self.managers.kill(name)
-        self.watch.forget(name)
+        self.checker.forget(name)
 
-    def change(self, name: str, *, wanted: bool) -> None:
-        """Ask whoever leads until it is done, as `Membership` does."""
-        deadline = self.managers.now + PATIENCE
+    def change(self, name: str, *, add: bool) -> None:
+        """Retry the membership change at the current leader until it commits, as `Membership` does."""
+        deadline = self.managers.now + TIMEOUT
         committed: list[int] = []
         while not committed:
-            assert self.managers.now < deadline, self.story(f"{'adding' if wanted else 'removing'} {name}")
+            assert self.managers.now < deadline, self.failure_message(f"{'adding' if add else 'removing'} {name}")
             leader_name, leader = self.leader
             if leader_name == name:
                 leader.transferLeadership()
                 self.managers.run(0.05)
                 continue
-            if (name in leader.peer_ids) == wanted and leader.commit_index >= leader.journal[-1][1]:
+            if (name in leader.peer_ids) == add and leader.commit_index >= leader.journal[-1][1]:
                 return
-            ask = leader.addNodeToCluster if wanted else leader.removeNodeFromCluster
-            answers: list[int] = []
-            ask(name, lambda _, reason, answers=answers: answers.append(reason))
-            self.managers.run(2.0, lambda answers=answers: bool(answers))  # type: ignore[misc]
-            committed = [reason for reason in answers if reason == 0]
+            request_change = leader.addNodeToCluster if add else leader.removeNodeFromCluster
+            results: list[int] = []
+            request_change(name, lambda _, reason, results=results: results.append(reason))
+            self.managers.run(2.0, lambda results=results: bool(results))  # type: ignore[misc]
+            committed = [reason for reason in results if reason == 0]
 
     def compact(self) -> None:
-        self.managers.replicas[self.dice.choice(self.members)].forceLogCompaction()
+        self.managers.replicas[self.rng.choice(self.members)].forceLogCompaction()
 
     def crash(self) -> None:
-        """Some of them die and are back after a moment, with what they knew of the others."""
-        names = self.dice.sample(self.members, self.dice.randint(1, len(self.members)))
+        """Crash some managers, and restart them after a moment with the peers that they knew."""
+        names = self.rng.sample(self.members, self.rng.randint(1, len(self.members)))
         known = {name: self.managers.replicas[name].peer_ids for name in names}
         for name in names:
             self.managers.kill(name)
-            self.watch.forget(name)
-        self.managers.run(self.dice.uniform(0.0, 1.0))
+            self.checker.forget(name)
+        self.managers.run(self.rng.uniform(0.0, 1.0))
         for name in names:
             self.managers.start(name, known[name], Beginning.RETURNING, self.directory)
 
     def isolate(self) -> None:
-        self.managers.isolate(self.dice.choice(self.members))
-        self.managers.run(self.dice.uniform(0.0, 3.0))
+        self.managers.isolate(self.rng.choice(self.members))
+        self.managers.run(self.rng.uniform(0.0, 3.0))
         self.managers.heal()
 
     def write(self) -> None:
-        self.managers.run(self.dice.uniform(1.0, 5.0))
+        self.managers.run(self.rng.uniform(1.0, 5.0))
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_roles_change_for_a_long_time(
+def test_long_sequence_of_membership_changes(
     managers: Managers, seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # Nobody pulls the plug here.
+    # There is no real power loss here, so syncing is unnecessary.
     monkeypatch.setattr(os, "fdatasync", lambda _: None)
     monkeypatch.setattr(os, "fsync", lambda _: None)
-    roles = Roles(managers(seed), tmp_path)
-    roles.run()
-    assert roles.watch.acknowledged
+    churn = MembershipChurn(managers(seed), tmp_path)
+    churn.run()
+    assert churn.checker.acknowledged

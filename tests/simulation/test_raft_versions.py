@@ -1,4 +1,4 @@
-"""No manager goes on with a state of its own: managers of two versions, and those whose state went wrong."""
+"""No manager continues with a diverged state, whether through version skew or corruption."""
 
 import importlib
 import json
@@ -18,13 +18,13 @@ from orchestrator.state.codec import encode_batch
 from orchestrator.state.levels import FIRST_LEVEL, LEVEL, NotUnderstood
 from tests import earlier_code
 from tests.fakes.simulated_raft import SimulatedManagers
-from tests.simulation.raft_watch import Watch, one_leader, quiesce
+from tests.simulation.raft_watch import SafetyChecker, one_leader, quiesce
 from tests.simulation.seeds import seeds
 
 
 @pytest.fixture(scope="module")
 def earlier(tmp_path_factory: pytest.TempPathFactory) -> ModuleType:
-    """The simulation's module of the last version that knows no levels, with all that it stands on."""
+    """The simulation module of the last version without feature levels, with its dependencies."""
     folder = earlier_code.unpack(earlier_code.FIRST_LEVEL, tmp_path_factory.mktemp("earlier"))
     with earlier_code.imported(folder):
         simulated_raft = importlib.import_module("orchestrator.testing.simulated_raft")
@@ -36,185 +36,183 @@ def start_earlier(
     group: SimulatedManagers, earlier: ModuleType, name: str, peers: Sequence[str], directory: Path
 ) -> Replica:
     """Start a manager of the earlier version among the others."""
-    started: Replica = earlier.SimulatedManagers.start(group, name, peers, earlier.Beginning.RETURNING, directory)
-    assert not isinstance(started, Replica)
-    return started
+    replica: Replica = earlier.SimulatedManagers.start(group, name, peers, earlier.Beginning.RETURNING, directory)
+    assert not isinstance(replica, Replica)
+    return replica
 
 
 @pytest.mark.parametrize("seed", seeds(2))
-def test_managers_of_two_versions_have_one_state_until_all_are_upgraded(
+def test_mixed_versions_keep_the_same_state_during_an_upgrade(
     managers: Callable[[int], SimulatedManagers], earlier: ModuleType, seed: int, tmp_path: Path
 ) -> None:
     group = managers(seed)
-    watch = Watch(group)
+    checker = SafetyChecker(group)
     names = ("m1:1", "m2:1", "m3:1")
     for name in names:
         start_earlier(group, earlier, name, [other for other in names if other != name], tmp_path)
-    assert group.run(5.0, lambda: len(watch.acknowledged) > 3)
+    assert group.run(5.0, lambda: len(checker.acknowledged) > 3)
     for name in names:
         assert {getattr(replica.state, "level", FIRST_LEVEL) for replica in group.replicas.values()} == {FIRST_LEVEL}
         group.replicas[name].forceLogCompaction()
         group.run(0.5)
         group.kill(name)
-        watch.forget(name)
+        checker.forget(name)
         group.start(name, [other for other in names if other != name], Beginning.RETURNING, tmp_path)
-        count = len(watch.acknowledged)
-        assert group.run(10.0, lambda count=count: one_leader(group) and len(watch.acknowledged) > count + 3)
+        count = len(checker.acknowledged)
+        assert group.run(10.0, lambda count=count: one_leader(group) and len(checker.acknowledged) > count + 3)
     assert group.run(5.0, lambda: {replica.state.level for replica in group.replicas.values()} == {LEVEL})
-    quiesce(watch)
+    quiesce(checker)
     assert [replica.corruption.damage for replica in group.replicas.values()] == ["", "", ""]
 
 
-def started(group: SimulatedManagers, directory: Path) -> tuple[Watch, Replica]:
-    """Three managers that take changes; returns one that does not lead."""
-    watch = Watch(group)
+def start_with_leader(group: SimulatedManagers, directory: Path) -> tuple[SafetyChecker, Replica]:
+    """Start three managers that commit changes; return the checker and a follower."""
+    checker = SafetyChecker(group)
     group.start_group(directory=directory)
-    assert group.run(5.0, lambda: one_leader(group) and len(watch.acknowledged) > 5)
-    return watch, next(replica for replica in group.replicas.values() if not replica.leads)
+    assert group.run(5.0, lambda: one_leader(group) and len(checker.acknowledged) > 5)
+    return checker, next(replica for replica in group.replicas.values() if not replica.leads)
 
 
 @pytest.mark.parametrize("seed", seeds(2))
-def test_a_manager_with_another_state_takes_the_leaders(
+def test_diverged_follower_restores_the_leaders_snapshot(
     managers: Callable[[int], SimulatedManagers], seed: int, tmp_path: Path
 ) -> None:
     group = managers(seed)
-    watch, wrong = started(group, tmp_path)
-    wrong.state._nodes.replace(watch.acknowledged[0], None)
-    wrong.state.digest = "another"
+    checker, diverged = start_with_leader(group, tmp_path)
+    diverged.state._nodes.replace(checker.acknowledged[0], None)
+    diverged.state.digest = "another"
     check, group.after_step = group.after_step, lambda: None
     new = AddNode(Node("new", NodeSpec(), NodeDescription("h"), ""))
     group.replicas[group.leaders[0]].apply_batch(encode_batch(Batch(group.now, (new,))))
-    assert group.run(2.0, lambda: not wrong.may_lead)
-    assert "damaged (it differs from the leader's after entry" in wrong.corruption.damage
-    last = wrong.last_entry[1]
-    assert group.run(10.0, lambda: wrong.may_lead)
-    assert wrong.last_entry[1] >= last, "it has acknowledged its log"
+    assert group.run(2.0, lambda: not diverged.may_lead)
+    assert "damaged (it differs from the leader's after entry" in diverged.corruption.damage
+    last = diverged.last_entry[1]
+    assert group.run(10.0, lambda: diverged.may_lead)
+    assert diverged.last_entry[1] >= last, "it has acknowledged its log"
     group.after_step = check
     group.run(1.0)
-    quiesce(watch)
+    quiesce(checker)
 
 
 @pytest.mark.parametrize("seed", seeds(2))
-def test_a_leader_with_another_state_than_the_others_gives_way(
-    managers: Callable[[int], SimulatedManagers], seed: int, tmp_path: Path
-) -> None:
-    """It may have led an earlier version, or have begun with what was damaged before all managers restarted."""
+def test_diverged_leader_steps_down(managers: Callable[[int], SimulatedManagers], seed: int, tmp_path: Path) -> None:
+    """The leader may have run an earlier version, or have started from damaged data after a full restart."""
     group = managers(seed)
-    watch, _ = started(group, tmp_path)
-    wrong = group.replicas[group.leaders[0]]
-    lost = watch.acknowledged[0]
-    wrong.state._nodes.replace(lost, None)
-    wrong.state.digest = "another"
+    checker, _ = start_with_leader(group, tmp_path)
+    diverged = group.replicas[group.leaders[0]]
+    lost = checker.acknowledged[0]
+    diverged.state._nodes.replace(lost, None)
+    diverged.state.digest = "another"
     check, group.after_step = group.after_step, lambda: None
-    wrong.apply_batch(encode_batch(Batch(group.now, (AddNode(Node("new", NodeSpec(), NodeDescription("h"), "")),))))
-    assert group.run(5.0, lambda: not wrong.may_lead)
-    assert "damaged (it differs from the other managers' after entry" in wrong.corruption.damage
-    assert group.run(10.0, lambda: wrong.may_lead and one_leader(group))
+    diverged.apply_batch(encode_batch(Batch(group.now, (AddNode(Node("new", NodeSpec(), NodeDescription("h"), "")),))))
+    assert group.run(5.0, lambda: not diverged.may_lead)
+    assert "damaged (it differs from the other managers' after entry" in diverged.corruption.damage
+    assert group.run(10.0, lambda: diverged.may_lead and one_leader(group))
     group.after_step = check
     group.run(1.0)
     assert all(lost in replica.state.nodes for replica in group.replicas.values())
-    quiesce(watch)
+    quiesce(checker)
 
 
 @pytest.mark.parametrize("seed", seeds(2))
-def test_a_manager_that_fails_to_apply_a_change_takes_the_leaders_state(
+def test_follower_that_fails_to_apply_an_entry_restores_the_leaders_snapshot(
     managers: Callable[[int], SimulatedManagers], seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     group = managers(seed)
-    watch, failing = started(group, tmp_path)
+    checker, failing = start_with_leader(group, tmp_path)
 
     def fail(_: float) -> None:
-        raise RuntimeError("out of luck")
+        raise RuntimeError("injected error")
 
     index = failing.state.index
     with monkeypatch.context() as patched:
         patched.setattr(failing.options.clock, "pass_by", fail)
         assert group.run(2.0, lambda: not failing.may_lead)
         assert failing.corruption.damage == (
-            "this manager's copy of the swarm's state is damaged (out of luck): waiting for the leader's snapshot"
+            "this manager's copy of the swarm's state is damaged (injected error): waiting for the leader's snapshot"
         )
         group.run(0.5)
         assert failing.state.index < index + 2, "it has applied nothing more"
     assert group.run(10.0, lambda: failing.may_lead)
-    quiesce(watch)
+    quiesce(checker)
 
 
 @pytest.mark.parametrize("seed", seeds(2))
-def test_what_was_acknowledged_outlives_leaders_while_a_state_is_replaced(
+def test_acknowledged_changes_survive_leader_crashes_during_a_state_repair(
     managers: Callable[[int], SimulatedManagers], seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The manager whose state is replaced may be one of two that have a change in their logs."""
-    group, dice = managers(seed), random.Random(seed)
-    watch, failing = started(group, tmp_path)
+    """The manager under repair may be one of only two that have a change in their logs."""
+    group, rng = managers(seed), random.Random(seed)
+    checker, failing = start_with_leader(group, tmp_path)
     names = tuple(group.replicas)
 
     def fail(_: float) -> None:
-        raise RuntimeError("out of luck")
+        raise RuntimeError("injected error")
 
     for _ in range(3):
         with monkeypatch.context() as patched:
             patched.setattr(failing.options.clock, "pass_by", fail)
             assert group.run(5.0, lambda: not failing.may_lead)
-        group.run(dice.uniform(0.0, 2.0))
+        group.run(rng.uniform(0.0, 2.0))
         leader = next(iter(group.leaders), names[0])
         if group.replicas[leader] is not failing:
             group.kill(leader)
-            watch.forget(leader)
-            group.run(dice.uniform(0.0, 2.0))
+            checker.forget(leader)
+            group.run(rng.uniform(0.0, 2.0))
             group.start(leader, [name for name in names if name != leader], Beginning.RETURNING, tmp_path)
         assert group.run(60.0, lambda: failing.may_lead and one_leader(group))
         group.run(0.5)
-    quiesce(watch)
+    quiesce(checker)
 
 
-def test_a_manager_that_lacks_something_stops_votes_and_never_leads(
+def test_outdated_manager_stops_applying_but_still_votes_and_never_leads(
     managers: Callable[[int], SimulatedManagers], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     group = managers(1)
-    watch, lacking = started(group, tmp_path)
+    checker, outdated = start_with_leader(group, tmp_path)
 
-    def lack(_: float) -> None:
+    def raise_unsupported(_: float) -> None:
         raise NotUnderstood("the change Teleport")
 
-    monkeypatch.setattr(lacking.options.clock, "pass_by", lack)
-    assert group.run(2.0, lambda: not lacking.may_lead)
-    assert lacking.corruption.damage == (
+    monkeypatch.setattr(outdated.options.clock, "pass_by", raise_unsupported)
+    assert group.run(2.0, lambda: not outdated.may_lead)
+    assert outdated.corruption.damage == (
         "this node's version of swarmd is too old for its swarm and does not support the change Teleport: upgrade it"
     )
-    stands_at = lacking.state.index
+    applied_index = outdated.state.index
     leader = group.leaders[0]
     group.kill(leader)
-    watch.forget(leader)
-    count = len(watch.acknowledged)
-    assert group.run(5.0, lambda: len(watch.acknowledged) > count + 3), "its log and its vote count"
-    assert not lacking.leads
-    assert lacking.state.index == stands_at
+    checker.forget(leader)
+    count = len(checker.acknowledged)
+    assert group.run(5.0, lambda: len(checker.acknowledged) > count + 3), "its log and its vote count"
+    assert not outdated.leads
+    assert outdated.state.index == applied_index
 
 
-def test_a_leader_that_cannot_go_on_gives_way(
+def test_leader_that_fails_to_apply_an_entry_steps_down(
     managers: Callable[[int], SimulatedManagers], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     group = managers(2)
-    watch, _ = started(group, tmp_path)
+    checker, _ = start_with_leader(group, tmp_path)
     (name,) = group.leaders
     leader = group.replicas[name]
 
     def fail(_: float) -> None:
-        raise RuntimeError("out of luck")
+        raise RuntimeError("injected error")
 
     with monkeypatch.context() as patched:
         patched.setattr(leader.options.clock, "pass_by", fail)
         assert group.run(2.0, lambda: bool(group.leaders) and name not in group.leaders)
     assert group.run(10.0, lambda: leader.may_lead)
-    quiesce(watch)
+    quiesce(checker)
 
 
-def test_a_change_that_no_manager_can_apply_is_not_lost(managers: Callable[[int], SimulatedManagers]) -> None:
-    """All stop before it, so a repaired version applies it."""
+def test_entry_that_no_manager_can_apply_is_not_lost(managers: Callable[[int], SimulatedManagers]) -> None:
+    """All managers stop before the entry, so a fixed version can apply it."""
     group = managers(3)
-    watch = Watch(group)
+    checker = SafetyChecker(group)
     group.start_group()
-    assert group.run(5.0, lambda: one_leader(group) and len(watch.acknowledged) > 5)
+    assert group.run(5.0, lambda: one_leader(group) and len(checker.acknowledged) > 5)
     results: list[ClusterError | None] = []
     entry = json.dumps({"at": group.now, "actions": [["Teleport", {}]]}).encode()
     group.replicas[group.leaders[0]].apply_batch(entry, callback=lambda result, _: results.append(result))

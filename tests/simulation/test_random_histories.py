@@ -1,33 +1,33 @@
-"""Random histories of a whole cluster, with everything ARCHITECTURE.md promises checked after every step."""
+"""Random histories of a whole cluster, with the invariants of ARCHITECTURE.md checked after every step."""
 
 import os
 from collections import Counter
 
 import pytest
 
-from tests.simulation.histories import lived, trouble_in
+from tests.simulation.histories import failure_of_seed, run_history
 from tests.simulation.seeds import each, seeds
 
 HISTORIES = seeds(4)
-PUT_TO_THE_TEST = (
+REQUIRED_EVENTS = (
     *("replicated service", "global service", "replicated-job service", "global-job service"),
-    *("update completed", "update paused", "update rollback_completed", "rollback by hand", "rollback by failure"),
+    *("update completed", "update paused", "update rollback_completed", "manual rollback", "automatic rollback"),
     *("node drain", "node pause", "node shutdown", "insufficient resources", "scheduling constraints"),
-    *("RemoveService", "LoseTask", "started beside"),
+    *("RemoveService", "LoseTask", "early start"),
 )
-"""What the promises are about: each happens as often as in one history of twenty, at least."""
+"""The events that the invariants are about. Each must occur at least once per twenty histories."""
 
 
 def test_random_histories() -> None:
-    told = each(lived, HISTORIES)
-    found = [trouble for trouble, _ in told if trouble]
-    assert not found, f"{len(found)} of {len(HISTORIES)} histories broke a promise, the first:\n" + "\n".join(found[:5])
-    if len(HISTORIES) < 200:  # too few to hold what happens rarely
+    results = each(run_history, HISTORIES)
+    found = [failure for failure, _ in results if failure]
+    assert not found, f"{len(found)} of {len(HISTORIES)} histories failed, the first:\n" + "\n".join(found[:5])
+    if len(HISTORIES) < 200:  # too few to cover rare events
         return
-    seen = sum((happened for _, happened in told), Counter())
-    assert {kind: seen[kind] for kind in PUT_TO_THE_TEST if seen[kind] < len(HISTORIES) // 20} == {}
+    seen = sum((counts for _, counts in results), Counter())
+    assert {kind: seen[kind] for kind in REQUIRED_EVENTS if seen[kind] < len(HISTORIES) // 20} == {}
 
 
 @pytest.mark.skipif("SIMULATION_SEED" not in os.environ, reason="repeats the history of SIMULATION_SEED")
 def test_one_history() -> None:
-    assert trouble_in(int(os.environ["SIMULATION_SEED"])) == ""
+    assert failure_of_seed(int(os.environ["SIMULATION_SEED"])) == ""

@@ -1,10 +1,10 @@
-"""The simulation's own clock."""
+"""The simulated clock."""
 
 from tests.fakes.simulated_clock import SimulatedClock
 from tests.simulation.histories import History
 
 
-def test_events_run_in_the_order_of_their_times_and_then_of_the_calls() -> None:
+def test_events_run_in_time_order_then_scheduling_order() -> None:
     clock = SimulatedClock(start=0.0)
     seen: list[tuple[float, str]] = []
     clock.call_later(2.0, lambda: seen.append((clock.now, "late")))
@@ -16,7 +16,7 @@ def test_events_run_in_the_order_of_their_times_and_then_of_the_calls() -> None:
     assert seen[-1] == (2.0, "late")
 
 
-def test_a_seed_repeats_its_history() -> None:
+def test_same_seed_gives_the_same_history() -> None:
     first, second = History(5), History(5)
     assert first.run() == second.run()
     assert first.cluster.invariants.log == second.cluster.invariants.log

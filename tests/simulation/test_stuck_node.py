@@ -1,4 +1,4 @@
-"""A node that reports and yet takes no network revision: it is declared down, and only then the old tasks stop."""
+"""A node that sends heartbeats but applies no network revision is declared down before the old tasks stop."""
 
 import pytest
 
@@ -14,15 +14,15 @@ from tests.fakes.simulated_cluster import SimulatedCluster
 
 STUCK = "node4"
 PORTS = (PortConfig(80, 8080),)
-"""Every node balances a published port, so the service concerns all of them."""
-SETTLED_S, UPDATED_S, RECOVERED_S, AWAY_S = 20.0, 300.0, 30.0, 28.0
-"""Each of the three tasks is held for its whole drain timeout: of connections by the stuck node nothing is known."""
+"""Every node load-balances a published port, so the service affects all nodes."""
+SETTLED_S, UPDATED_S, RECOVERED_S, DAEMON_DOWNTIME_S = 20.0, 300.0, 30.0, 28.0
+"""Each of the three tasks waits for its full drain timeout, because the stuck node reports no connection counts."""
 
 
-def with_a_stuck_node(patch: pytest.MonkeyPatch) -> tuple[SimulatedCluster, list[NodeState]]:
-    """A cluster that was told to update a service while the kernel of one node takes nothing.
+def update_with_stuck_node(patch: pytest.MonkeyPatch) -> tuple[SimulatedCluster, list[NodeState]]:
+    """Update a service while one node applies no network configuration.
 
-    Also the state of that node at each stop of a running container.
+    Returns the cluster, and that node's state each time a running container was stopped.
     """
     cluster = SimulatedCluster(seed=1)
     cluster.propose((CreateService(Service("web-id", a_spec(image="good:1", replicas=3, ports=PORTS), 0)),))
@@ -43,8 +43,8 @@ def with_a_stuck_node(patch: pytest.MonkeyPatch) -> tuple[SimulatedCluster, list
     return cluster, states
 
 
-def test_the_update_goes_on_without_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster, states_at_stops = with_a_stuck_node(monkeypatch)
+def test_update_completes_without_the_stuck_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, states_at_stops = update_with_stuck_node(monkeypatch)
 
     status = cluster.state.service("web-id").update_status
     assert status is not None
@@ -53,8 +53,8 @@ def test_the_update_goes_on_without_it(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "did not acknowledge network revision" in cluster.state.nodes[STUCK].message
 
 
-def test_it_is_ready_again_when_it_has_caught_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster, _ = with_a_stuck_node(monkeypatch)
+def test_stuck_node_is_ready_again_after_catching_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, _ = update_with_stuck_node(monkeypatch)
     agent = cluster.agents[STUCK]
 
     monkeypatch.setattr(agent, "_apply_network", SimulatedAgent._apply_network.__get__(agent))
@@ -65,10 +65,10 @@ def test_it_is_ready_again_when_it_has_caught_up(monkeypatch: pytest.MonkeyPatch
     assert agent.heartbeat.revision == cluster.state.network_revision
 
 
-def test_without_that_verdict_the_update_would_wait_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_update_blocks_if_the_stuck_node_is_not_declared_down(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(node_liveness, "_overdue", lambda *_: NOTHING)
 
-    cluster, states_at_stops = with_a_stuck_node(monkeypatch)
+    cluster, states_at_stops = update_with_stuck_node(monkeypatch)
 
     status = cluster.state.service("web-id").update_status
     assert status is not None
@@ -77,29 +77,29 @@ def test_without_that_verdict_the_update_would_wait_for_it(monkeypatch: pytest.M
 
 
 @pytest.mark.parametrize("is_leader", [False, True])
-def test_a_daemon_that_is_away_for_half_a_minute_holds_the_tasks_its_node_sends_to(is_leader: bool) -> None:
+def test_tasks_are_not_stopped_while_a_node_with_a_restarting_daemon_routes_to_them(is_leader: bool) -> None:
     cluster = SimulatedCluster(seed=1)
     cluster.propose((CreateService(Service("web-id", a_spec(image="good:1", replicas=3, ports=PORTS), 0)),))
     cluster.clock.run_until(cluster.clock.now + SETTLED_S)
     agent = cluster.agents[STUCK]
-    sent_to: list[bool] = []
+    was_routed_to: list[bool] = []
     for each in cluster.agents.values():
-        each._before_stop = lambda task: sent_to.append(task.id in agent.routes)
+        each._before_stop = lambda task: was_routed_to.append(task.id in agent.routes)
 
     service = cluster.state.service("web-id")
     cluster.propose((UpdateService(service.id, service.version, a_spec(image="good:2", replicas=3, ports=PORTS)),))
     cluster.clock.run_until(cluster.clock.now + 0.03)
     if is_leader:
         cluster.change_leader(gap=1.0)
-    cluster.restart_agent(STUCK, after=AWAY_S)
+    cluster.restart_agent(STUCK, after=DAEMON_DOWNTIME_S)
     cluster.clock.run_until(cluster.clock.now + UPDATED_S)
 
-    assert sent_to == [False] * 3
+    assert was_routed_to == [False] * 3
 
 
 @pytest.mark.parametrize("is_leader", [False, True])
-def test_a_daemon_that_is_away_for_half_a_minute_keeps_its_tasks(is_leader: bool) -> None:
-    """They serve meanwhile. During an update one of them may be the last of its service."""
+def test_node_keeps_its_tasks_while_its_daemon_is_down_for_half_a_minute(is_leader: bool) -> None:
+    """The tasks keep serving. During an update, one of them may be the last replica of its service."""
     cluster = SimulatedCluster(seed=1)
     cluster.clock.run_until(cluster.clock.now + SETTLED_S)
     cluster.propose((CreateService(Service("web-id", a_spec(image="good:1", replicas=4, ports=PORTS), 0)),))
@@ -109,7 +109,7 @@ def test_a_daemon_that_is_away_for_half_a_minute_keeps_its_tasks(is_leader: bool
 
     if is_leader:
         cluster.change_leader(gap=1.0)
-    cluster.restart_agent(STUCK, after=AWAY_S)
-    cluster.clock.run_until(cluster.clock.now + 2 * AWAY_S)
+    cluster.restart_agent(STUCK, after=DAEMON_DOWNTIME_S)
+    cluster.clock.run_until(cluster.clock.now + 2 * DAEMON_DOWNTIME_S)
 
     assert set(cluster.state.tasks) == before

@@ -1,4 +1,4 @@
-"""The fake engine passes the suite of the real one, and does what a test tells it."""
+"""The fake engine passes the real engine's conformance suite, and can be controlled by a test."""
 
 import asyncio
 
@@ -22,7 +22,7 @@ SCRIPTS: dict[str, Script] = {
 
 
 class FakeBed:
-    """`EngineBed` in memory: the image's name is the behaviour."""
+    """An in-memory `EngineBed`; the image name selects the behaviour."""
 
     def __init__(self) -> None:
         self.engine = FakeEngine(SCRIPTS)
@@ -39,7 +39,7 @@ def test_conforms(check: Check) -> None:
     asyncio.run(run_check(check, FakeBed()))
 
 
-def test_a_test_ends_a_container_and_reads_the_calls() -> None:
+def test_container_exit_can_be_triggered_and_calls_are_recorded() -> None:
     async def scenario() -> None:
         bed = FakeBed()
         task = bed.task(Behaviour.RUNS)

@@ -1,4 +1,4 @@
-"""Clusters are slow: whether the nemesis still finds its hands on one is seen here."""
+"""Checks without a real cluster, which is slow, that the nemesis's faults map to the cluster's methods."""
 
 from unittest import mock
 
@@ -9,7 +9,7 @@ from tests.consistency.cluster_target import ClusterTarget
 
 
 @pytest.mark.parametrize(
-    ("deed", "arguments", "method", "expected"),
+    ("fault", "arguments", "method", "expected"),
     [
         ("kill", (["n1"],), "kill", mock.call("n1")),
         ("crash", (["n1"],), "kill_swarmd", mock.call("n1")),
@@ -19,12 +19,12 @@ from tests.consistency.cluster_target import ClusterTarget
         ("heal_all", (), "heal", mock.call()),
     ],
 )
-def test_each_deed_is_a_fault_of_the_cluster(
-    deed: str, arguments: tuple[object, ...], method: str, expected: object
+def test_each_fault_calls_the_matching_cluster_method(
+    fault: str, arguments: tuple[object, ...], method: str, expected: object
 ) -> None:
     cluster = mock.create_autospec(Cluster, instance=True, nodes=[], managers=0, engine=mock.Mock())
     target = ClusterTarget(cluster)
 
-    getattr(target, deed)(*arguments)
+    getattr(target, fault)(*arguments)
 
     assert getattr(cluster, method).mock_calls == [expected]

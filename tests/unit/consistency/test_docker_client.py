@@ -1,4 +1,4 @@
-"""What an answer of the API means for a history."""
+"""The mapping of API responses to history outcomes."""
 
 import socket
 import threading
@@ -10,11 +10,11 @@ from socketserver import ThreadingMixIn, UnixStreamServer
 import pytest
 
 from tests.consistency.docker_client import DockerClient, replicas_for
-from tests.consistency.history import Action, Outcome, Refusal
-from tests.consistency.workload import CONFIG, SERVICE, Answer, Wish
+from tests.consistency.history import Action, FailureReason, Outcome
+from tests.consistency.workload import CONFIG, SERVICE, Request, Response
 
 NO_LEADER = (500, '{"message": "rpc error: code = Unknown desc = The swarm does not have a leader."}')
-ANSWERS = {
+RESPONSES = {
     "done": (201, "{}"),
     "seen": (200, '{"Version": {"Index": 7}, "Spec": {"Labels": {"value": "a"}}}'),
     "unknown": (404, '{"message": "config x not found"}'),
@@ -27,30 +27,30 @@ ANSWERS = {
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Answers by the last word of the path; `drop` closes the connection instead."""
+    """Selects the response by a word in the path; `drop` closes the connection instead."""
 
     protocol_version = "HTTP/1.1"
 
-    def answer(self) -> None:
+    def respond(self) -> None:
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        word = next((word for word in ANSWERS if f"/{word}" in self.path or word == self.server.creates), "")  # type: ignore[attr-defined]
+        word = next((word for word in RESPONSES if f"/{word}" in self.path or word == self.server.creates), "")  # type: ignore[attr-defined]
         if not word:
             self.close_connection = True
             return
-        status, body = ANSWERS[word]
+        status, body = RESPONSES[word]
         self.send_response(status)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body.encode())
 
-    do_GET = do_POST = do_DELETE = answer
+    do_GET = do_POST = do_DELETE = respond
 
     def log_message(self, format: str, *args: object) -> None:
-        """Quietly."""
+        """Suppress the access log."""
 
 
 class Server(ThreadingMixIn, UnixStreamServer):
-    """On a unix socket; `creates` names the answer to a creation, whose path has no name."""
+    """A Unix socket server. `creates` selects the response to a create, whose path has no name."""
 
     daemon_threads = True
     creates = ""
@@ -73,63 +73,63 @@ def client(server: Server) -> Iterator[DockerClient]:
     client.close()
 
 
-def wish(action: Action, name: str) -> Wish:
-    return Wish(CONFIG, name, action, "c.1", "c.0", 3)
+def config_request(action: Action, name: str) -> Request:
+    return Request(CONFIG, name, action, "c.1", "c.0", 3)
 
 
 @pytest.mark.parametrize(("name", "value", "version"), [("seen", "a", 7), ("unknown", None, None)])
 def test_reads(client: DockerClient, name: str, value: str | None, version: int | None) -> None:
-    answer = client.ask(wish(Action.READ, name))
-    assert (answer.outcome, answer.value, answer.version) == (Outcome.OK, value, version)
+    response = client.send(config_request(Action.READ, name))
+    assert (response.outcome, response.value, response.version) == (Outcome.OK, value, version)
 
 
 @pytest.mark.parametrize("name", ["no-leader", "lost", "drop", "bad"])
-def test_a_read_without_an_answer_tells_nothing(client: DockerClient, name: str) -> None:
-    answer = client.ask(wish(Action.READ, name))
-    assert (answer.outcome, answer.refusal) == (Outcome.FAIL, Refusal.NOT_SERVED)
+def test_failed_read_is_not_served(client: DockerClient, name: str) -> None:
+    response = client.send(config_request(Action.READ, name))
+    assert (response.outcome, response.reason) == (Outcome.FAIL, FailureReason.NOT_SERVED)
 
 
 @pytest.mark.parametrize(
-    ("name", "outcome", "refusal"),
+    ("name", "outcome", "reason"),
     [
         ("done", Outcome.OK, None),
-        ("unknown", Outcome.FAIL, Refusal.ABSENT),
-        ("stale", Outcome.FAIL, Refusal.STALE),
-        ("bad", Outcome.FAIL, Refusal.NOT_SERVED),
+        ("unknown", Outcome.FAIL, FailureReason.ABSENT),
+        ("stale", Outcome.FAIL, FailureReason.STALE),
+        ("bad", Outcome.FAIL, FailureReason.NOT_SERVED),
         ("no-leader", Outcome.INFO, None),
         ("lost", Outcome.INFO, None),
         ("drop", Outcome.INFO, None),
     ],
 )
 @pytest.mark.parametrize("action", [Action.UPDATE, Action.REMOVE])
-def test_changes(client: DockerClient, action: Action, name: str, outcome: Outcome, refusal: Refusal | None) -> None:
-    answer = client.ask(wish(action, name))
-    assert (answer.outcome, answer.refusal) == (outcome, refusal)
+def test_changes(
+    client: DockerClient, action: Action, name: str, outcome: Outcome, reason: FailureReason | None
+) -> None:
+    response = client.send(config_request(action, name))
+    assert (response.outcome, response.reason) == (outcome, reason)
 
 
 @pytest.mark.parametrize(("name", "outcome"), [("done", Outcome.OK), ("taken", Outcome.FAIL), ("lost", Outcome.INFO)])
 def test_creations(server: Server, client: DockerClient, name: str, outcome: Outcome) -> None:
     server.creates = name
-    assert client.ask(wish(Action.CREATE, "x")).outcome is outcome
+    assert client.send(config_request(Action.CREATE, "x")).outcome is outcome
 
 
-def test_where_nobody_listens_nothing_was_done(tmp_path: Path) -> None:
+def test_refused_connection_is_a_definite_failure(tmp_path: Path) -> None:
     client = DockerClient(tmp_path / "docker.sock")
-    absent = client.ask(wish(Action.REMOVE, "x"))
+    absent = client.send(config_request(Action.REMOVE, "x"))
     with socket.socket(socket.AF_UNIX) as closed:
         closed.bind(str(tmp_path / "docker.sock"))
-    refused = client.ask(wish(Action.REMOVE, "x"))
+    refused = client.send(config_request(Action.REMOVE, "x"))
     client.close()
-    assert [(answer.outcome, answer.refusal) for answer in (absent, refused)] == [
-        (Outcome.FAIL, Refusal.NOT_SERVED)
+    assert [(response.outcome, response.reason) for response in (absent, refused)] == [
+        (Outcome.FAIL, FailureReason.NOT_SERVED)
     ] * 2
 
 
-def test_a_service_that_was_not_scaled_as_its_label_says_is_no_known_value(
-    server: Server, client: DockerClient
-) -> None:
-    ANSWERS["scaled"] = (200, '{"Spec": {"Labels": {"value": "c.2"}, "Mode": {"Replicated": {"Replicas": 2}}}}')
-    assert client.ask(Wish(SERVICE, "scaled", Action.READ)) == Answer(Outcome.OK, value="c.2")
+def test_replica_count_that_contradicts_the_label_changes_the_value_read(server: Server, client: DockerClient) -> None:
+    RESPONSES["scaled"] = (200, '{"Spec": {"Labels": {"value": "c.2"}, "Mode": {"Replicated": {"Replicas": 2}}}}')
+    assert client.send(Request(SERVICE, "scaled", Action.READ)) == Response(Outcome.OK, value="c.2")
     assert replicas_for("c.2") == 2
-    ANSWERS["scaled"] = (200, ANSWERS["scaled"][1].replace('"Replicas": 2', '"Replicas": 1'))
-    assert client.ask(Wish(SERVICE, "scaled", Action.READ)).value == "c.2 with 1 replicas"
+    RESPONSES["scaled"] = (200, RESPONSES["scaled"][1].replace('"Replicas": 2', '"Replicas": 1'))
+    assert client.send(Request(SERVICE, "scaled", Action.READ)).value == "c.2 with 1 replicas"

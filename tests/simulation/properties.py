@@ -1,4 +1,4 @@
-"""What a history owes its users: services never too small while it runs, everything as asked at its end. Pure."""
+"""The properties of a history: minimum availability while it runs, and convergence at its end. Pure."""
 
 from collections.abc import Collection
 
@@ -13,8 +13,8 @@ from tests.fakes.invariants import unsettled
 from tests.fakes.simulated_cluster import SimulatedCluster
 
 
-def is_at_rest(state: ClusterState, service: Service) -> bool:
-    """Whether just the tasks run that the service should have."""
+def has_converged(state: ClusterState, service: Service) -> bool:
+    """Whether exactly the service's desired tasks are running."""
     status = service.update_status
     tasks = [task for task in state.tasks_of_service(service.id) if task.is_live]
     return (
@@ -24,24 +24,26 @@ def is_at_rest(state: ClusterState, service: Service) -> bool:
     )
 
 
-def fewest_ready(service: Service, replicas: int, config: UpdateConfig) -> int:
-    """How many tasks have to be ready all the while that it is updated, and scaled to so many."""
-    wanted = min(service.spec.desired_replicas, replicas)
-    missing = 0 if config.order is UpdateOrder.START_FIRST else config.parallelism or wanted
-    if wanted > 1 and (service.spec.ports or service.spec.task.networks):
-        missing = min(missing, wanted - 1)
-    return wanted - missing
+def min_ready(service: Service, replicas: int, config: UpdateConfig) -> int:
+    """The number of tasks that must stay ready while the service is updated and scaled to `replicas`."""
+    desired = min(service.spec.desired_replicas, replicas)
+    missing = 0 if config.order is UpdateOrder.START_FIRST else config.parallelism or desired
+    if desired > 1 and (service.spec.ports or service.spec.task.networks):
+        missing = min(missing, desired - 1)
+    return desired - missing
 
 
-def problems_of(cluster: SimulatedCluster, gone: Collection[str]) -> list[str]:
-    """What is not as asked yet; `gone` are the nodes that died for good."""
+def problems_of(cluster: SimulatedCluster, failed_nodes: Collection[str]) -> list[str]:
+    """The remaining differences from the desired state; `failed_nodes` lists the permanently failed nodes."""
     problems = unsettled(cluster.state)
     problems.extend(
-        f"{node.id} is {node.state}" for node in cluster.state.nodes.values() if node.is_ready is (node.id in gone)
+        f"{node.id} is {node.state}"
+        for node in cluster.state.nodes.values()
+        if node.is_ready is (node.id in failed_nodes)
     )
     for service in cluster.state.services.values():
-        look = _job_problems if service.spec.is_job else _service_problems
-        problems.extend(look(cluster.state, service))
+        find_problems = _job_problems if service.spec.is_job else _service_problems
+        problems.extend(find_problems(cluster.state, service))
     if cluster.plan.actions:
         problems.append("the plan is not empty")
     return problems
@@ -58,9 +60,9 @@ def _service_problems(state: ClusterState, service: Service) -> list[str]:
     problems.extend(
         f"{task.container_name} is outdated"
         for slot in slots
-        if not _was_given_up(service, slot)
+        if not _has_exhausted_restarts(service, slot)
         for task in slot.live
-        if not is_current(state, service, task) and not _is_left_alone(state, service, task)
+        if not is_current(state, service, task) and not _is_on_paused_node(state, service, task)
     )
     if service.spec.task.restart is None and any(slot.is_finished for slot in slots):
         problems.append(f"{service.name} has slots that are not restarted")
@@ -68,20 +70,22 @@ def _service_problems(state: ClusterState, service: Service) -> list[str]:
 
 
 def _job_problems(state: ClusterState, service: Service) -> list[str]:
-    """A job whose restart policy never gives up has completed what it was asked to."""
+    """A job with an unlimited restart policy must have reached its completions."""
     tasks = [task for task in state.tasks_of_service(service.id) if task.job_iteration == service.job_iteration]
     completed = sum(task.status.state is TaskState.COMPLETE for task in tasks)
-    wanted = service.spec.total_completions
-    if wanted is None:
+    desired = service.spec.total_completions
+    if desired is None:
         constraints = service.spec.task.placement.constraints if service.spec.task.placement else ()
-        # A node that died for good runs nothing any more, and one that is paused nothing new.
-        wanted = sum(node.accepts_tasks and node_matches(node, constraints) for node in state.nodes.values())
-    gives_up = service.spec.task.restart is not None
-    return [] if gives_up or completed >= wanted else [f"{service.name} has completed {completed} of {wanted}"]
+        # A failed node runs nothing, and a paused node starts nothing new.
+        desired = sum(node.accepts_tasks and node_matches(node, constraints) for node in state.nodes.values())
+    has_restart_limit = service.spec.task.restart is not None
+    return (
+        [] if has_restart_limit or completed >= desired else [f"{service.name} has completed {completed} of {desired}"]
+    )
 
 
-def _was_given_up(service: Service, slot: Slot) -> bool:
-    """Whether its task of the present spec failed, and may not be tried again. Then the old one goes on serving."""
+def _has_exhausted_restarts(service: Service, slot: Slot) -> bool:
+    """Whether the slot's task of the current spec failed and may not be restarted. The old task then keeps serving."""
     return any(
         task.spec_version == service.spec_version
         and has_ended_by_itself(task)
@@ -90,6 +94,6 @@ def _was_given_up(service: Service, slot: Slot) -> bool:
     )
 
 
-def _is_left_alone(state: ClusterState, service: Service, task: Task) -> bool:
-    """Whether it is a paused node's own task, which stays as it is until the node takes tasks again."""
+def _is_on_paused_node(state: ClusterState, service: Service, task: Task) -> bool:
+    """Whether this is a global task on a paused node, which is not updated until the node is active again."""
     return service.spec.mode is ServiceMode.GLOBAL and not state.nodes[task.node_id].accepts_tasks

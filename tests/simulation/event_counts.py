@@ -1,4 +1,4 @@
-"""What a history had in it: promises are kept easily where nothing happens."""
+"""Counts the events in a history, because invariants hold trivially if nothing happens."""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -13,23 +13,23 @@ from orchestrator.state.actions import (
     UpdateNodeSpec,
 )
 
-REASONS_TO_WAIT = ("insufficient resources", "scheduling constraints", "max replicas", "not available")
-"""Of the scheduler, in its own words."""
+PENDING_REASONS = ("insufficient resources", "scheduling constraints", "max replicas", "not available")
+"""Substrings of the scheduler's messages for a pending task."""
 
-Happened = Counter[str]
-"""What a history had in it, and how often: to see that the promises were put to the test."""
+EventCounts = Counter[str]
+"""Event -> count, to verify that a history exercised the invariants."""
 
 
-def happened(log: Iterable[tuple[float, Action]]) -> Happened:
-    """Every kind of action, and of those that matter here, what of."""
-    counts: Happened = Counter()
+def count_events(log: Iterable[tuple[float, Action]]) -> EventCounts:
+    """Count the actions by type, and the relevant ones also by their details."""
+    counts: EventCounts = Counter()
     for _, action in log:
         counts[type(action).__name__] += 1
         match action:
             case CreateService(service=service):
                 counts[f"{service.spec.mode} service"] += 1
             case RollbackService(between=between):
-                counts["rollback by hand" if between is None else "rollback by failure"] += 1
+                counts["manual rollback" if between is None else "automatic rollback"] += 1
             case SetUpdateStatus(status=status):
                 counts[f"update {status.state}"] += 1
             case UpdateNodeSpec(spec=spec):
@@ -37,5 +37,5 @@ def happened(log: Iterable[tuple[float, Action]]) -> Happened:
             case NoteShutdown(is_shutting_down=True):
                 counts["node shutdown"] += 1
             case ExplainPending(error=error):
-                counts.update(reason for reason in REASONS_TO_WAIT if reason in error)
+                counts.update(reason for reason in PENDING_REASONS if reason in error)
     return counts

@@ -1,4 +1,4 @@
-"""The invariants are worth something: a bug that is planted in what ships breaks a history."""
+"""Mutation tests of the invariants: each bug injected into the product must fail a history."""
 
 from collections.abc import Callable
 from typing import Any
@@ -25,25 +25,25 @@ from orchestrator.state import apply_task
 from orchestrator.state.actions import CreateTask, ReportTaskStatus
 from orchestrator.state.apply import HANDLERS
 from orchestrator.state.cluster_state import Change
-from tests.simulation.histories import trouble_in
+from tests.simulation.histories import failure_of_seed
 
 HISTORIES = 60
-"""So many are tried for each bug before it counts as missed."""
+"""The number of histories tried for each bug before it counts as undetected."""
 
 
 def stop_before_the_drain_is_over(patch: pytest.MonkeyPatch) -> None:
     def ordered_state(task: Task) -> TaskState:
-        told = task.is_wanted or task.endpoint in (EndpointState.DRAINING, EndpointState.RELEASED)
-        return task.desired_state if told else TaskState.RUNNING
+        may_stop = task.is_wanted or task.endpoint in (EndpointState.DRAINING, EndpointState.RELEASED)
+        return task.desired_state if may_stop else TaskState.RUNNING
 
     patch.setattr(Task, "ordered_state", property(ordered_state))
 
 
-def stop_at_once(patch: pytest.MonkeyPatch) -> None:
+def stop_without_withdrawal(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Task, "ordered_state", property(lambda task: task.desired_state))
 
 
-def take_one_acknowledgement_for_all(patch: pytest.MonkeyPatch) -> None:
+def release_after_one_acknowledgement(patch: pytest.MonkeyPatch) -> None:
     known_to = withdrawal._known_to
 
     def known_to_one(situation: Situation) -> withdrawal._Known:
@@ -54,7 +54,7 @@ def take_one_acknowledgement_for_all(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(withdrawal, "_lacks", lambda *_: False)
 
 
-def see_no_connections(patch: pytest.MonkeyPatch) -> None:
+def ignore_open_connections(patch: pytest.MonkeyPatch) -> None:
     known_to = withdrawal._known_to
     patch.setattr(withdrawal, "_known_to", lambda situation: replace(known_to(situation), flows={}))
 
@@ -71,15 +71,15 @@ def serve_before_ready(patch: pytest.MonkeyPatch) -> None:
     patch.setitem(HANDLERS, ReportTaskStatus, report_and_serve)
 
 
-def stop_the_old_before_the_new_serves(patch: pytest.MonkeyPatch) -> None:
+def stop_old_task_before_new_one_serves(patch: pytest.MonkeyPatch) -> None:
     patch.setitem(
-        STEPS,  # a mapping to all but this test
+        STEPS,  # read-only everywhere except in this test
         (Phase.STARTING, UpdateOrder.START_FIRST),
         rolling_update._stop_old,
     )
 
 
-def stop_what_is_unhealthy_at_once(patch: pytest.MonkeyPatch) -> None:
+def release_unhealthy_task_immediately(patch: pytest.MonkeyPatch) -> None:
     report = apply_task.report_task_status
 
     def report_as_ended(change: Change, action: ReportTaskStatus) -> None:
@@ -91,31 +91,31 @@ def stop_what_is_unhealthy_at_once(patch: pytest.MonkeyPatch) -> None:
     patch.setitem(HANDLERS, ReportTaskStatus, report_as_ended)
 
 
-def take_a_task_of_a_replaced_spec(patch: pytest.MonkeyPatch) -> None:
-    """The task was decided on just before the user's update. Nobody would ever replace it."""
+def accept_task_with_outdated_spec(patch: pytest.MonkeyPatch) -> None:
+    """The task was planned just before the user's update, so no update would ever replace it."""
     create = apply_task.create_task
 
-    def create_whatever(change: Change, action: CreateTask) -> None:
+    def create_unchecked(change: Change, action: CreateTask) -> None:
         version = change.state.service(action.task.service_id).spec_version
         create(change, CreateTask(replace(action.task, spec_version=version)))
         task = change.state.task(action.task.id)
         change.put(task, spec_version=action.task.spec_version)
 
-    patch.setitem(HANDLERS, CreateTask, create_whatever)
+    patch.setitem(HANDLERS, CreateTask, create_unchecked)
 
 
-def acknowledge_before_the_kernel_has_it(patch: pytest.MonkeyPatch) -> None:
+def acknowledge_revision_before_applying_it(patch: pytest.MonkeyPatch) -> None:
     def said(progress: NetworkProgress) -> Heartbeat:
         return Heartbeat(progress.newest.revision if progress.newest else 0)
 
     patch.setattr(NetworkProgress, "said", property(said))
 
 
-def stop_the_unhealthy_before_they_are_released(patch: pytest.MonkeyPatch) -> None:
+def stop_unhealthy_task_before_release(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(TaskLife, "_is_released", lambda _: True)
 
 
-def start_what_is_to_wait(patch: pytest.MonkeyPatch) -> None:
+def start_task_with_desired_state_ready(patch: pytest.MonkeyPatch) -> None:
     step = task_rules.next_step
 
     def next_step(observed: TaskState, ordered: TaskState) -> Step:
@@ -124,26 +124,26 @@ def start_what_is_to_wait(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(task_rules, "next_step", next_step)
 
 
-def start_beside_one_with_data(patch: pytest.MonkeyPatch) -> None:
+def overlap_tasks_with_volumes(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(early_start, "is_interchangeable", lambda *_: True)
 
 
 def send_assignments_only_once(patch: pytest.MonkeyPatch) -> None:
-    send, told = Dispatch.next_assignments, set[AgentSession]()
+    send, served = Dispatch.next_assignments, set[AgentSession]()
 
     def next_assignments(
         dispatch: Dispatch, session: AgentSession, *, is_period_over: bool
     ) -> Assignments | Difference | None:
-        if session in told:
+        if session in served:
             return None
-        told.add(session)
+        served.add(session)
         return send(dispatch, session, is_period_over=is_period_over)
 
     patch.setattr(Dispatch, "next_assignments", next_assignments)
 
 
-def keep_what_is_gone_from_a_service(patch: pytest.MonkeyPatch) -> None:
-    """A withdrawn task would stay in the balancers of every node that is told differences."""
+def omit_removed_endpoints_from_changes(patch: pytest.MonkeyPatch) -> None:
+    """A withdrawn task would stay in the load balancers of every node that receives incremental assignments."""
 
     def difference(*arguments: Any) -> ServiceChange:
         return replace(differences.difference(*arguments), gone=())
@@ -151,8 +151,8 @@ def keep_what_is_gone_from_a_service(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(catalog_rules, "difference", difference)
 
 
-def tell_a_change_to_one_node_alone(patch: pytest.MonkeyPatch) -> None:
-    """The others never hear of it, and say that they have the revision."""
+def send_change_to_only_one_node(patch: pytest.MonkeyPatch) -> None:
+    """The other nodes never receive the change, but acknowledge its revision."""
     change_since = CatalogService.change_since
 
     def once(service: CatalogService, version: int) -> ServiceChange:
@@ -163,33 +163,35 @@ def tell_a_change_to_one_node_alone(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(CatalogService, "change_since", once)
 
 
-PLANTED: list[tuple[Callable[[pytest.MonkeyPatch], None], str, int]] = [
+BUGS: list[tuple[Callable[[pytest.MonkeyPatch], None], str, int]] = [
     (stop_before_the_drain_is_over, "has connections to it", 0),
-    (stop_at_once, "sends to it", 1),
-    (take_one_acknowledgement_for_all, "sends to it", 25),
-    (see_no_connections, "has connections to it", 0),
+    (stop_without_withdrawal, "sends to it", 1),
+    (release_after_one_acknowledgement, "sends to it", 25),
+    (ignore_open_connections, "has connections to it", 0),
     (serve_before_ready, "serves while it is starting", 0),
-    (stop_the_old_before_the_new_serves, "promised are", 0),
-    # Few histories show it: a task has to turn unhealthy between two words of a node that is slow.
-    (stop_what_is_unhealthy_at_once, "sends to it", 178),
-    (take_a_task_of_a_replaced_spec, "is outdated", 507),
-    (acknowledge_before_the_kernel_has_it, "sends to it", 11),
-    (stop_the_unhealthy_before_they_are_released, "sends to it", 187),
-    (start_what_is_to_wait, "runs twice", 18),
-    (start_beside_one_with_data, "runs twice", 144),
-    (send_assignments_only_once, "no rest", 0),
-    (keep_what_is_gone_from_a_service, "was told", 0),
-    (tell_a_change_to_one_node_alone, "was told", 0),
+    (stop_old_task_before_new_one_serves, "the minimum is", 0),
+    # Few histories expose this bug: a task must become unhealthy between two heartbeats of a slow node.
+    (release_unhealthy_task_immediately, "sends to it", 178),
+    (accept_task_with_outdated_spec, "is outdated", 507),
+    (acknowledge_revision_before_applying_it, "sends to it", 11),
+    (stop_unhealthy_task_before_release, "sends to it", 187),
+    (start_task_with_desired_state_ready, "runs twice", 18),
+    (overlap_tasks_with_volumes, "runs twice", 144),
+    (send_assignments_only_once, "not converged", 0),
+    (omit_removed_endpoints_from_changes, " received ", 0),
+    (send_change_to_only_one_node, " received ", 0),
 ]
-"""(bug, what the invariant says, first history). That history shows the bug. When a change has made it another one, the
-next are tried."""
+"""(bug, expected invariant message, first seed).
+
+That seed exposes the bug; if a code change alters its history, the following seeds are tried.
+"""
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize(("plant", "words", "first"), PLANTED, ids=lambda value: getattr(value, "__name__", ""))
-def test_planted_bug_is_found(
-    plant: Callable[[pytest.MonkeyPatch], None], words: str, first: int, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("inject", "message", "first_seed"), BUGS, ids=lambda value: getattr(value, "__name__", ""))
+def test_injected_bug_is_detected(
+    inject: Callable[[pytest.MonkeyPatch], None], message: str, first_seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plant(monkeypatch)
-    trouble = next(filter(None, map(trouble_in, range(first, first + HISTORIES))), "")
-    assert words in trouble
+    inject(monkeypatch)
+    failure = next(filter(None, map(failure_of_seed, range(first_seed, first_seed + HISTORIES))), "")
+    assert message in failure
