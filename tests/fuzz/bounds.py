@@ -1,4 +1,4 @@
-"""How many examples a property is tried with: few in the gate, more of the same with `FUZZ_TIMES`."""
+"""The number of examples per property: few by default, multiplied by `FUZZ_TIMES`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ TIMES = int(os.environ.get("FUZZ_TIMES", "1"))
 
 
 def bounded(examples: int) -> settings:
-    """So many examples, or `FUZZ_TIMES` as many; the same ones in every run, however long one takes."""
+    """Deterministic settings with `examples` times `FUZZ_TIMES` examples and no deadline."""
     return settings(
         max_examples=examples * TIMES,
         derandomize=True,

@@ -1,4 +1,4 @@
-"""The swarm's endpoints as an OpenAPI document, made of the application's own table of routes and wire structures."""
+"""An OpenAPI document of the swarm endpoints, generated from the application's routes and wire structs."""
 
 from typing import Any
 
@@ -31,10 +31,10 @@ BODIES: dict[str, type[msgspec.Struct]] = {
     "/configs/{id}/update": FileSpec,
     "/networks/create": NetworkCreate,
 }
-"""What POST reads there; elsewhere, if anything, an object that is the engine's business."""
+"""The POST body type by path. Other routes read at most an object that is passed on to the engine."""
 
 STREAMS = ("/events",)
-"""Answers that do not end by themselves."""
+"""Streaming responses that never end."""
 
 _QUERIES: dict[str, tuple[str, ...]] = {
     "/services": ("filters", "status"),
@@ -56,12 +56,12 @@ _FILTERS: dict[str, tuple[str, ...]] = {
     "/services": services.FILTERS,
     "/tasks": tasks.FILTERS,
 }
-_NAMED = ("web", "n1", "files", "mesh")
-"""Objects that are there, so that not every request ends at "not found"."""
+_EXISTING_NAMES = ("web", "n1", "files", "mesh")
+"""Names of existing objects, so that not every request ends in a 404."""
 
 
 def document() -> dict[str, Any]:
-    """Every route that answers and ends."""
+    """Describe every non-streaming route."""
     refs, schemas = msgspec.json.schema_components(BODIES.values(), ref_template="#/components/schemas/{name}")
     bodies = dict(zip(BODIES, refs, strict=True))
     paths: dict[str, dict[str, Any]] = {}
@@ -80,7 +80,7 @@ def _operation(route: Route, bodies: dict[str, Any]) -> dict[str, Any]:
     names = _QUERIES.get(route.path, ("filters",) if route.method == "GET" else ("version",))
     parameters = [_query(name, route.path) for name in names]
     if "{id}" in route.path:
-        either = {"anyOf": [{"enum": list(_NAMED)}, {"type": "string", "minLength": 1}]}
+        either = {"anyOf": [{"enum": list(_EXISTING_NAMES)}, {"type": "string", "minLength": 1}]}
         parameters.append({"name": "id", "in": "path", "required": True, "schema": either})
     operation: dict[str, Any] = {"parameters": parameters, "responses": {"default": {"description": "any"}}}
     if route.method == "POST":
@@ -93,8 +93,8 @@ def _query(name: str, path: str) -> dict[str, Any]:
     text = {"type": "string"}
     if name != "filters" or path not in _FILTERS:
         return {"name": name, "in": "query", "schema": text}
-    # A filter's values say more of what is there than they would by chance.
-    value = {"anyOf": [{"enum": [*_NAMED, "label", "label=value", "overlay", "running", "manager"]}, text]}
+    # Bias filter values towards existing objects.
+    value = {"anyOf": [{"enum": [*_EXISTING_NAMES, "label", "label=value", "overlay", "running", "manager"]}, text]}
     values = {"anyOf": [{"type": "array", "items": value}, {"type": "object", "additionalProperties": {"const": True}}]}
     schema = {"type": "object", "properties": dict.fromkeys(_FILTERS[path], values), "additionalProperties": False}
     return {"name": name, "in": "query", "content": {"application/json": {"schema": {"anyOf": [schema, text]}}}}

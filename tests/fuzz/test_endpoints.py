@@ -1,4 +1,4 @@
-"""Requests of every shape at every endpoint: whatever comes, the answer is one that was meant."""
+"""Fuzzes every endpoint: no request may cause an internal error."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -14,7 +14,7 @@ from tests.fuzz.world import INTERNAL_ERROR, World, served
 
 DEADLINE_S = 5.0
 
-# Beside random requests there are thousands that try each bound of each field in turn: those are for the soak.
+# The coverage phase adds thousands of boundary-value requests, so it runs only in soak runs.
 CONFIG = SchemathesisConfig.from_dict({"phases": {"coverage": {"enabled": TIMES > 1}}})
 schema = schemathesis.openapi.from_dict(document(), config=CONFIG)
 
@@ -27,14 +27,14 @@ def world() -> World:
 @pytest.fixture(scope="module")
 def url(world: World) -> Iterator[str]:
     with pytest.MonkeyPatch.context() as patch, served(world) as address:
-        # Nobody carries the network here, so a container that is to join it would be waited with for its whole time.
+        # No node sets up the network here, so attaching a container would wait for the full timeout.
         patch.setattr(known_networks, "CARRY_DEADLINE_S", 0.01)
         yield address
 
 
 @schema.parametrize()
 @bounded(3)
-def test_every_answer_is_meant(case: schemathesis.Case[Any], world: World, url: str) -> None:
+def test_no_request_causes_an_internal_error(case: schemathesis.Case[Any], world: World, url: str) -> None:
     world.reset()
-    answer = case.call(base_url=url, timeout=DEADLINE_S)
-    assert INTERNAL_ERROR not in answer.text, answer.text
+    response = case.call(base_url=url, timeout=DEADLINE_S)
+    assert INTERNAL_ERROR not in response.text, response.text

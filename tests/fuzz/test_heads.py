@@ -1,4 +1,4 @@
-"""The front of a node's API under bytes of every kind: it answers or hangs up, and keeps nothing."""
+"""Fuzzes the API proxy with arbitrary bytes: it responds or closes the connection, and leaks nothing."""
 
 import asyncio
 import contextlib
@@ -32,7 +32,7 @@ PIECES = (b"\r\n", b"\r", b"\n", b" ", b":", b"\x00", b"\xff", b"HTTP/1.1", b"GE
 
 @st.composite
 def mutated(draw: st.DrawFn) -> bytes:
-    """A request with pieces cut out of it and others put in."""
+    """A valid request with random slices replaced."""
     raw = bytearray(draw(st.sampled_from(VALID)))
     for _ in range(draw(st.integers(0, 4))):
         start = draw(st.integers(0, len(raw)))
@@ -46,7 +46,7 @@ REQUESTS = st.binary(max_size=200) | mutated()
 
 @bounded(60)
 @given(REQUESTS)
-def test_a_head_is_read_or_refused(raw: bytes) -> None:
+def test_request_head_is_parsed_or_rejected(raw: bytes) -> None:
     with contextlib.suppress(MalformedHead):
         response_status(raw)
     try:
@@ -57,22 +57,22 @@ def test_a_head_is_read_or_refused(raw: bytes) -> None:
     assert head.path.startswith(("/", "*"))
     assert closing.endswith(b"Connection: close" + END_OF_HEAD)
     assert closing.lower().count(b"\r\nconnection:") == 1
-    # What was changed is still a head, and of the same request.
+    # The rewritten head still parses, as the same request.
     assert parse_request_head(closing).path == head.path
 
 
 @contextlib.asynccontextmanager
-async def front() -> AsyncIterator[tuple[EngineProxy, str]]:
-    """The proxy with our own API for everything, and the path clients connect to."""
+async def running_proxy() -> AsyncIterator[tuple[EngineProxy, str]]:
+    """Yield a proxy that routes every request to our own API, and the path of its socket."""
 
-    async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(ConnectionError, asyncio.IncompleteReadError):
             await reader.readuntil(END_OF_HEAD)
             writer.write(OK)
         writer.close()
 
     def serve() -> asyncio.Protocol:
-        return asyncio.StreamReaderProtocol(asyncio.StreamReader(), answer)
+        return asyncio.StreamReaderProtocol(asyncio.StreamReader(), respond)
 
     with tempfile.TemporaryDirectory() as name:
         proxy = EngineProxy(lambda method, path: True, serve, "", head_deadline_s=0.2, linger_s=0.2)
@@ -87,22 +87,22 @@ async def send(path: str, raw: bytes) -> bytes:
     reader, writer = await asyncio.open_unix_connection(path)
     with contextlib.suppress(ConnectionError):
         writer.write(raw)
-        answer = await reader.read()
+        response = await reader.read()
         writer.close()
-        return answer
+        return response
     return b""
 
 
-def test_garbage_is_answered_or_hung_up_on_and_the_next_client_is_served() -> None:
+def test_proxy_responds_to_garbage_or_closes_and_serves_the_next_client() -> None:
     async def scenario(raw: bytes) -> None:
-        async with asyncio.timeout(DEADLINE_S), front() as (proxy, path):
+        async with asyncio.timeout(DEADLINE_S), running_proxy() as (proxy, path):
             assert (await send(path, raw))[:9] in (b"", b"HTTP/1.1 ")
             assert await send(path, VALID[0]) == OK
             assert not proxy.is_full
 
     @bounded(25)
     @given(REQUESTS)
-    def property_of(raw: bytes) -> None:
+    def check_property(raw: bytes) -> None:
         asyncio.run(scenario(raw))
 
-    property_of()
+    check_property()

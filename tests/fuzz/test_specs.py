@@ -1,4 +1,4 @@
-"""Specs of every shape, on their whole way: read, refused or taken, decided on, shown again, and made a container."""
+"""Fuzzes specs end to end: parsing, admission, reconciliation, rendering and container creation."""
 
 import json
 from typing import Any
@@ -38,29 +38,29 @@ from orchestrator.state import actions as act
 from orchestrator.state.codec import decode_state, encode_state
 from tests.builders import Scene, a_node
 from tests.fuzz.bounds import bounded
-from tests.fuzz.nonsense import JSON, TEXTS, anything_like
+from tests.fuzz.json_strategies import JSON, TEXTS, anything_like
 
-REFUSALS = (ClusterError, RequestError)
+REJECTIONS = (ClusterError, RequestError)
 MANY_TASKS = 50
 INT64 = range(-(2**63), 2**63)
 
 
-def is_readable(value: Any) -> bool:
-    """Whether clients written in Go can read the JSON: no number beyond theirs."""
+def fits_int64(value: Any) -> bool:
+    """Whether Go clients can decode the JSON: every integer fits into an int64."""
     if isinstance(value, dict):
-        return all(map(is_readable, value.values()))
+        return all(map(fits_int64, value.values()))
     if isinstance(value, list):
-        return all(map(is_readable, value))
+        return all(map(fits_int64, value))
     return not isinstance(value, int) or value in INT64
 
 
-def shown(value: Any) -> Any:
-    """What the API writes."""
+def serialized(value: Any) -> Any:
+    """The value as the API serializes it."""
     return json.loads(msgspec.json.encode(value))
 
 
-def settle(scene: Scene) -> None:
-    """Let the deciders do what there is to do now."""
+def reconcile_once(scene: Scene) -> None:
+    """Run one reconciliation and apply its actions."""
     scene.hear()
     plan: Plan = reconcile(scene.situation)
     assert not plan.problems
@@ -70,7 +70,7 @@ def settle(scene: Scene) -> None:
 
 @st.composite
 def services(draw: st.DrawFn) -> Any:
-    """Service specs, most of which have what every one must."""
+    """Service specs, most of which have the required fields."""
     spec = draw(anything_like(WireService))
     if isinstance(spec, dict) and draw(st.integers(0, 3)):
         spec["Name"] = "web"
@@ -83,44 +83,44 @@ def services(draw: st.DrawFn) -> Any:
     return spec
 
 
-def live_through(scene: Scene, spec: Any) -> bool:
-    """Whether the service was taken; if so it has been decided on, kept, shown and made a container."""
+def run_pipeline(scene: Scene, spec: Any) -> bool:
+    """Return whether the spec was admitted. If so, also reconcile, persist and render it, and build its containers."""
     try:
-        wanted = spec_from_wire(parse_object(spec, WireService))
-        validate_service(wanted)
-        admit_service(scene.state, wanted)
-        scene.apply(act.CreateService(Service("s1", wanted, spec_version=0)))
-    except REFUSALS:
+        service_spec = spec_from_wire(parse_object(spec, WireService))
+        validate_service(service_spec)
+        admit_service(scene.state, service_spec)
+        scene.apply(act.CreateService(Service("s1", service_spec, spec_version=0)))
+    except REJECTIONS:
         return False
-    if wanted.desired_replicas > MANY_TASKS or (wanted.max_concurrent or 0) > MANY_TASKS:
+    if service_spec.desired_replicas > MANY_TASKS or (service_spec.max_concurrent or 0) > MANY_TASKS:
         return True
     for _ in range(3):
-        settle(scene)
+        reconcile_once(scene)
         scene.now += 10.0
     assert encode_state(decode_state(encode_state(scene.state))) == encode_state(scene.state)
     for service in scene.state.services.values():
-        assert is_readable(shown(service_to_wire(service)))
+        assert fits_int64(serialized(service_to_wire(service)))
     for task in scene.state.tasks.values():
-        assert is_readable(shown(task_to_wire(task, scene.state)))
+        assert fits_int64(serialized(task_to_wire(task, scene.state)))
         try:
             json.dumps(create_body(task, scene.state.nodes["n1"].description))
-        except REFUSALS:
+        except REJECTIONS:
             continue
     configuration_for(scene.state, "n1")
     return True
 
 
 def test_services() -> None:
-    """Some of them must be taken: the property would hold of any number of refusals."""
-    taken = [0]
+    """Some specs must be admitted, because the property holds trivially for rejected ones."""
+    admitted = [0]
 
     @bounded(100)
     @given(services())
-    def live(spec: Any) -> None:
-        taken[0] += live_through(Scene([a_node("n1")]), spec)
+    def check_spec(spec: Any) -> None:
+        admitted[0] += run_pipeline(Scene([a_node("n1")]), spec)
 
-    live()
-    assert taken[0] >= 10
+    check_spec()
+    assert admitted[0] >= 10
 
 
 @pytest.mark.parametrize(
@@ -136,12 +136,12 @@ def test_services() -> None:
         {"Labels": {"swarm.drain-timeout": "9" * 60 + "h"}},
     ],
 )
-def test_extremes_that_are_taken(change: dict[str, Any]) -> None:
-    """The way is walked to its end here, which random specs seldom do."""
+def test_extreme_but_valid_specs_are_admitted(change: dict[str, Any]) -> None:
+    """These specs exercise the whole pipeline, which random specs rarely do."""
     spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx:1"}}, **change}
     template = {**change.get("TaskTemplate", {})}
     template["ContainerSpec"] = {**template.get("ContainerSpec", {}), "Image": "nginx:1"}
-    assert live_through(Scene([a_node("n1")]), {**spec, "TaskTemplate": template})
+    assert run_pipeline(Scene([a_node("n1")]), {**spec, "TaskTemplate": template})
 
 
 @pytest.mark.parametrize(
@@ -160,9 +160,9 @@ def test_extremes_that_are_taken(change: dict[str, Any]) -> None:
     ids=lambda change: str(change)[:40],
 )
 @pytest.mark.timeout(10)
-def test_what_would_take_for_ever_is_refused_at_once(change: dict[str, Any]) -> None:
+def test_pathologically_expensive_specs_are_rejected_quickly(change: dict[str, Any]) -> None:
     spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx:1"}}, **change}
-    assert not live_through(Scene([a_node("n1")]), spec)
+    assert not run_pipeline(Scene([a_node("n1")]), spec)
 
 
 @bounded(25)
@@ -171,13 +171,13 @@ def test_networks(body: Any) -> None:
     scene = Scene([a_node("n1")])
     assert scene.state.cluster is not None
     try:
-        wish = wish_from_wire(parse_object(body, NetworkCreate))
-        network = admit_network(scene.state, scene.state.cluster, wish, "x1")
+        requested = wish_from_wire(parse_object(body, NetworkCreate))
+        network = admit_network(scene.state, scene.state.cluster, requested, "x1")
         scene.apply(act.CreateNetwork(network))
-    except REFUSALS:
+    except REJECTIONS:
         return
-    settle(scene)
-    assert is_readable(shown(resource_of(network)))
+    reconcile_once(scene)
+    assert fits_int64(serialized(resource_of(network)))
 
 
 @bounded(25)
@@ -187,18 +187,18 @@ def test_clusters(body: Any) -> None:
     try:
         spec = cluster_from_wire(parse_object(body, SwarmSpec))
         validate_cluster_spec(spec)
-    except REFUSALS:
+    except REJECTIONS:
         return
     assert scene.state.cluster is not None
     scene.apply(act.UpdateClusterSpec(scene.state.cluster.version, spec))
-    settle(scene)
-    assert is_readable(shown(cluster_to_wire(scene.state.cluster, with_tokens=True)))
-    # Read back as it was shown, it is the same settings: `docker swarm update` sends the whole.
-    body = shown(cluster_to_wire(scene.state.cluster, with_tokens=True))["Spec"]
+    reconcile_once(scene)
+    assert fits_int64(serialized(cluster_to_wire(scene.state.cluster, with_tokens=True)))
+    # The spec must round-trip, because `docker swarm update` sends all of it back.
+    body = serialized(cluster_to_wire(scene.state.cluster, with_tokens=True))["Spec"]
     assert cluster_from_wire(parse_object(body, SwarmSpec)).heartbeat_period == pytest.approx(spec.heartbeat_period)
 
 
-def test_no_heartbeat_is_too_short_to_live_by() -> None:
+def test_heartbeat_period_has_a_lower_bound() -> None:
     assert ClusterSpec(heartbeat_period=1e-9).beat == pytest.approx(0.1)
 
 
@@ -208,7 +208,7 @@ def test_files(body: Any, kind: FileKind) -> None:
     try:
         spec = parse_object(body, FileSpec)
         validate_file(kind, spec.name, payload_from_wire(spec))
-    except REFUSALS:
+    except REJECTIONS:
         return
 
 
@@ -219,9 +219,9 @@ def test_nodes(body: Any) -> None:
     try:
         spec = node_from_wire(parse_object(body, NodeSpec))
         scene.apply(act.UpdateNodeSpec("n1", scene.state.nodes["n1"].version, spec))
-    except REFUSALS:
+    except REJECTIONS:
         return
-    settle(scene)
+    reconcile_once(scene)
 
 
 @bounded(25)
@@ -251,7 +251,7 @@ def test_filters(value: Any) -> None:
     "pattern", ["(a+)+$", "(a|a)" * 30, "a*" * 30 + "b", "(?:a?){60}a{60}", "a" * 5000, "[a]*[a]*[a]*[a]*b"]
 )
 @pytest.mark.timeout(10)
-def test_a_pattern_that_would_take_for_ever_is_refused(pattern: str) -> None:
+def test_pattern_with_catastrophic_backtracking_is_rejected(pattern: str) -> None:
     filters = parse_filters(json.dumps({"name": [pattern]}))
     with pytest.raises(RequestError, match="invalid filter 'name'"):
         filters.patterns("name")
@@ -261,7 +261,7 @@ def test_a_pattern_that_would_take_for_ever_is_refused(pattern: str) -> None:
 @pytest.mark.timeout(60)
 @bounded(25)
 @given(st.from_regex(r"[ab.*+?|()\[\]\\^$]{0,24}", fullmatch=True))
-def test_every_other_pattern_is_matched_in_no_time(text: str) -> None:
+def test_accepted_patterns_match_quickly(text: str) -> None:
     try:
         patterns = parse_filters(json.dumps({"name": [text]})).patterns("name")
     except RequestError:
@@ -271,18 +271,18 @@ def test_every_other_pattern_is_matched_in_no_time(text: str) -> None:
 
 
 @pytest.mark.parametrize("pattern", ["^web$", "web", "we.*", "(web|db)", r"^w\.b|web$", "[*+?|(){]|web"])
-def test_patterns_that_people_write_work(pattern: str) -> None:
+def test_common_patterns_match(pattern: str) -> None:
     (found,) = parse_filters(json.dumps({"name": [pattern]})).patterns("name")
     assert found.is_in("web")
     assert not found.is_in("xyz")
 
 
 @pytest.mark.parametrize("depth", [100, 900, 5000, 100_000])
-def test_deep_nesting_is_refused_or_taken_never_a_crash(depth: int) -> None:
+def test_deep_nesting_never_crashes(depth: int) -> None:
     nested: Any = msgspec.Raw(b'{"a":' * depth + b"1" + b"}" * depth)
     raw = msgspec.json.encode({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Privileges": nested}}})
     try:
         value = msgspec.json.decode(raw)
     except (msgspec.DecodeError, RecursionError):
         return
-    live_through(Scene([a_node("n1")]), value)
+    run_pipeline(Scene([a_node("n1")]), value)

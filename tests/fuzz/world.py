@@ -1,4 +1,4 @@
-"""A cluster in memory with one of each kind of object, served on a real port of 127.0.0.1 for any HTTP client."""
+"""An in-memory cluster with one object of each kind, served over HTTP on 127.0.0.1."""
 
 import asyncio
 import threading
@@ -22,14 +22,14 @@ from tests.fakes.cluster_backend import (
 )
 
 INTERNAL_ERROR = "internal error"
-"""How the message of an answer begins that nobody meant."""
+"""The prefix of the error message for an unhandled exception."""
 
 
 class World(FakeLifecycle):
-    """A node whose cluster can be put back to how it was."""
+    """A node whose cluster can be reset."""
 
     def reset(self) -> FakeClusterBackend:
-        """The cluster of the beginning again."""
+        """Restore the initial cluster."""
         backend = cluster_of_one()
         backend.apply(
             act.CreateNetwork(Network(backend.new_id(), "mesh", subnet="10.0.9.0/24", vni=4097, attachable=True)),

@@ -1,4 +1,4 @@
-"""The recording's four nodes and its image: the sample service's, with the three programs that the commands run."""
+"""The recording's four nodes and its image: the sample service plus the three programs that the commands run."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 NAMES = ("n1", "n2", "n3", "n4")
 PROGRAMS = {
-    # Listens, and hears no SIGTERM, as the one of the recording does as the first process of its container.
+    # Listens and ignores SIGTERM, like the recording's httpd as PID 1 of its container.
     "bin/httpd": b"""#!/usr/bin/python3 -ISB
 import socket
 import sys
@@ -38,7 +38,7 @@ def nodes(
     swarm_node_image: str,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[dict[str, Node]]:
-    """Node name -> the node, in no swarm yet, with the image."""
+    """Node name -> a standalone node with the image loaded."""
     from pytest_swarm.images.node import ensure_service_images
 
     session = session_of(request.config)

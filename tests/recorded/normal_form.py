@@ -1,4 +1,4 @@
-"""What a command printed, without what differs between runs: ids, moments, keys, addresses, progress. Pure."""
+"""Normalizes command output by masking what varies between runs: IDs, times, keys, addresses, progress. Pure."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ _REPLACEMENTS = [
         (r"\b[a-z0-9]{25}\b", "<id>"),
         (r"\d{4}-\d\d-\d\d[T ][\d:.]+(Z| \+0000 utc)", "<moment>"),
         (r"((About|about|Less than|less than) )?(\d+|an?) (second|minute)s? ago", "<ago>"),
-        # The client's own progress, which shows what it happened to see.
+        # The CLI's progress output depends on timing.
         (r"^(overall progress|verify: Waiting)\b[^\n]*\n", ""),
         (r"^\d+/\d+: [^\n]*\n", ""),
         (r"^active tasks: [^\n]*\n", ""),
         (r"(Issuer (Subject|Public Key):)\s+\S+", r"\1 <encoded>"),
-        # Columns are as wide as what is in them.
+        # Column widths depend on the content.
         (r"[ \t]{2,}", "  "),
         (r"[ \t]+$", ""),
-        # The same at the start of a row, cut short.
+        # A truncated ID at the start of a row.
         (r"^[a-z0-9]{12}(?=  )", "<id>"),
     )
 ]
@@ -35,7 +35,8 @@ _TASK_TABLE = re.compile(r"^ID  NAME  IMAGE  NODE  DESIRED STATE")
 _NODE_COLUMN = re.compile(r"(?<=  )n[1-4](?=  )")
 _VARYING = {
     "CertIssuerPublicKey": "<encoded>",
-    # The same name: Go writes it as a PrintableString, as X.509 allows for ASCII, others as a UTF8String.
+    # The same subject is encoded differently: Go uses a PrintableString, as X.509 allows for ASCII, and others a
+    # UTF8String.
     "CertIssuerSubject": "<encoded>",
     "MemoryBytes": 0,
     "Index": 0,
@@ -43,7 +44,7 @@ _VARYING = {
 
 
 def normal_form(text: str, addresses: Mapping[str, str]) -> Json:
-    """The text as it should be the same on both engines; JSON is decoded. `addresses`: node name -> its address."""
+    """Normalize output so that it is equal on both engines; JSON is decoded. `addresses` is keyed by node name."""
     for name, address in addresses.items():
         text = text.replace(address, f"<{name}>")
     if text.startswith(("{", "[")):
@@ -69,6 +70,6 @@ def _normal_text(text: str) -> str:
     for pattern, replacement in _REPLACEMENTS:
         text = pattern.sub(replacement, text)
     if _TASK_TABLE.match(text):
-        # Where a task runs is the scheduler's choice among nodes that are alike.
+        # The scheduler may choose any of the equivalent nodes.
         text = _NODE_COLUMN.sub("<node>", text)
     return text.strip("\n")

@@ -1,7 +1,7 @@
-"""A session recorded from Docker 26.1.5's own swarm mode, played to ours command by command with the stock CLI.
+"""Replays a session recorded from Docker 26.1.5's swarm mode against ours, with the stock CLI.
 
-`session.json` holds what each of its 155 commands printed and how it ended, in the form of `normal_form`;
-`differences.json` those that ours answers otherwise on purpose: why, and with what, unless that is left to chance.
+`session.json` holds the output and exit status of its 155 commands, normalized by `normal_form`. `differences.json`
+lists the intentional differences, each with its reason and, if deterministic, our result.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ _HERE = Path(__file__).parent
 STEPS: list[dict[str, Any]] = json.loads((_HERE / "session.json").read_text())
 DIFFERENCES: list[dict[str, Any]] = json.loads((_HERE / "differences.json").read_text())
 COMMAND_SECONDS = "120"
-# What changes nothing is read until it is as expected: tasks come and go at their own pace on both engines.
-READING_SECONDS = 20.0
-_READING = re.compile(r"docker (\w+ (ls|ps|inspect|logs)|info|version)\b")
+# Read-only commands are retried until they match, because task timing varies on both engines.
+RETRY_SECONDS = 20.0
+_READ_ONLY = re.compile(r"docker (\w+ (ls|ps|inspect|logs)|info|version)\b")
 
 
 @dataclasses.dataclass(frozen=True)
 class Outcome:
-    """How a command ended and what it printed, in normal form."""
+    """A command's exit status and normalized output."""
 
     exit: int
     stdout: Any
@@ -42,15 +42,15 @@ class Outcome:
 
     @classmethod
     def of(cls, written: Mapping[str, Any]) -> Outcome:
-        """The outcome that a member of either file gives."""
+        """The outcome in an entry of either JSON file."""
         return cls(written["exit"], written["stdout"], written["stderr"])
 
     def resembles(self, other: Outcome) -> bool:
-        """Whether it ended as the other, and printed the same columns or at least the other's fields of objects."""
-        return (self.exit, self.stderr) == (other.exit, other.stderr) and _has_frame_of(self.stdout, other.stdout)
+        """Whether the status and stderr match, and stdout has the same columns or at least the other's fields."""
+        return (self.exit, self.stderr) == (other.exit, other.stderr) and _has_same_shape(self.stdout, other.stdout)
 
 
-def _has_frame_of(printed: Any, other: Any) -> bool:
+def _has_same_shape(printed: Any, other: Any) -> bool:
     if isinstance(printed, str) and isinstance(other, str):
         return printed.partition("\n")[0] == other.partition("\n")[0]
     (ours,), (theirs,) = printed, other
@@ -58,43 +58,43 @@ def _has_frame_of(printed: Any, other: Any) -> bool:
 
 
 class Player:
-    """Types the session's commands on its nodes, and keeps what later ones need of it."""
+    """Runs the session's commands on their nodes, and saves the output that later commands refer to."""
 
     def __init__(self, nodes: Mapping[str, Node]) -> None:
         self._nodes = nodes
         self._addresses = {name: node.address for name, node in nodes.items()}
-        self._kept: dict[str, str] = dict(self._addresses)
+        self._variables: dict[str, str] = dict(self._addresses)
 
     def play(self, step: Mapping[str, Any], expected: Outcome | None) -> Outcome:
-        """Type a command; one that only reads, until it answers as `expected` or the time for that is over."""
-        last = self._type(step)
-        if expected is None or last == expected or not _READING.match(step["command"]):
+        """Run a command. Retry a read-only command until it returns `expected` or times out."""
+        last = self._run(step)
+        if expected is None or last == expected or not _READ_ONLY.match(step["command"]):
             return last
 
-        def again() -> Done[Outcome] | NotYet:
+        def attempt() -> Done[Outcome] | NotYet:
             nonlocal last
-            last = self._type(step)
-            return Done(last) if last == expected else NotYet("another answer")
+            last = self._run(step)
+            return Done(last) if last == expected else NotYet("the output differs")
 
         try:
-            return wait_until(again, what=step["command"], timeout=READING_SECONDS)
+            return wait_until(attempt, what=step["command"], timeout=RETRY_SECONDS)
         except DeadlineExceeded:
             return last
 
-    def _type(self, step: Mapping[str, Any]) -> Outcome:
-        words = shlex.split(Template(step["command"]).safe_substitute(self._kept))
-        typed = shlex.join(["timeout", COMMAND_SECONDS, *words])
+    def _run(self, step: Mapping[str, Any]) -> Outcome:
+        arguments = shlex.split(Template(step["command"]).safe_substitute(self._variables))
+        command_line = shlex.join(["timeout", COMMAND_SECONDS, *arguments])
         if "stdin" in step:
-            typed = f"printf %s {shlex.quote(step['stdin'])} | {typed}"
+            command_line = f"printf %s {shlex.quote(step['stdin'])} | {command_line}"
         container = self._nodes[step["on"]].container
-        status, (output, error) = container.exec_run(["sh", "-c", typed], demux=True)
+        status, (output, error) = container.exec_run(["sh", "-c", command_line], demux=True)
         stdout, stderr = (output or b"").decode(), (error or b"").decode()
         if "keep_as" in step:
-            self._kept[step["keep_as"]] = stdout.strip()
+            self._variables[step["keep_as"]] = stdout.strip()
         return Outcome(status, normal_form(stdout, self._addresses), normal_form(stderr, self._addresses))
 
 
-def test_every_command_is_answered_as_expected(
+def test_every_command_matches_the_recording(
     nodes: dict[str, Node], record_property: Callable[[str, object], None]
 ) -> None:
     player = Player(nodes)
@@ -106,12 +106,12 @@ def test_every_command_is_answered_as_expected(
     for number, step in enumerate(STEPS):
         recorded = Outcome.of(step)
         expected = ours.get(number, recorded)
-        answer = player.play(step, None if number in varying else expected)
-        as_recorded += answer == recorded
-        is_right = answer.resembles(recorded) if number in varying else answer == expected
-        if not is_right:
-            written = json.dumps({"number": number, **dataclasses.asdict(answer)})
-            unexpected.append(f"{step['command']}\n  expected {expected}\n  answered {written}")
+        actual = player.play(step, None if number in varying else expected)
+        as_recorded += actual == recorded
+        matches = actual.resembles(recorded) if number in varying else actual == expected
+        if not matches:
+            written = json.dumps({"number": number, **dataclasses.asdict(actual)})
+            unexpected.append(f"{step['command']}\n  expected {expected}\n  got {written}")
 
     record_property("answered_as_recorded", as_recorded)
     assert not unexpected, f"{as_recorded} of {len(STEPS)} as recorded\n" + "\n".join(unexpected)

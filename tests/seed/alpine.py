@@ -1,6 +1,6 @@
-"""An image under the name `alpine`, for no registry can be reached: the sample's `sh` and `sleep`, and an `nslookup`.
+"""A substitute `alpine` image, because no registry is reachable: the sample image's `sh` and `sleep`, and `nslookup`.
 
-The `nslookup` is a few lines of Python that print what the article's did: addresses, each with its reverse name.
+The `nslookup` is a short Python script that prints what the article's did: each address with its reverse name.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from pathlib import Path
 
 from tests.bare_nodes import add_programs
 
-# Names go in as bytes: the sample's Python is too small to know the encoding of host names.
+# Names are passed as bytes, because the sample image's Python has no IDNA codec.
 NSLOOKUP = b"""#!/usr/bin/python3 -ISB
 import socket
 import sys
@@ -30,5 +30,5 @@ for number, address in enumerate(sorted(found), start=1):
 
 
 def add_alpine(sample: Path, target: Path) -> None:
-    """Write the archive of `alpine`, made of the sample service's."""
+    """Write the `alpine` archive, based on the sample service's archive."""
     add_programs(sample, target, {"bin/nslookup": NSLOOKUP})

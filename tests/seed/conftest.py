@@ -1,4 +1,4 @@
-"""The article's nodes: engines that belong to no swarm yet, under the names that the author gave to his."""
+"""The article's nodes: standalone engines with the names that its author used."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ FEWEST_NODES = 3
 def archives(
     request: pytest.FixtureRequest, swarm_host: docker.DockerClient, tmp_path_factory: pytest.TempPathFactory
 ) -> Mapping[str, Path]:
-    """The images of the session, as the archives that `docker import` takes; `alpine` is one made for it."""
+    """The session's images as archives for `docker import`, including the substitute `alpine`."""
     from pytest_swarm.images.node import ensure_service_images
 
     built = ensure_service_images(swarm_host, progress=session_of(request.config).progress)

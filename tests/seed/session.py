@@ -1,4 +1,4 @@
-"""Types the article's commands into a node as they stand there, and reads the tables that come back."""
+"""Runs the article's commands verbatim on a node, and parses the tables that they print."""
 
 from __future__ import annotations
 
@@ -23,20 +23,20 @@ _TITLE = re.compile(r"\S+(?: \S+)*")
 CURL = "curl -s --max-time 20 -H 'Connection: close'"
 
 
-def answer_to(node: Node, line: str) -> Answer:
+def run_command(node: Node, line: str) -> Answer:
     """Run a command line without a shell."""
     return command(node, *shlex.split(line))
 
 
-def type_in(node: Node, line: str) -> str:
-    """Run a command line and return what it wrote. Raises AssertionError, with the command's words, when it failed."""
-    answer = answer_to(node, line)
-    assert answer.status == 0, f"{line}: {answer.error or answer.output}"
-    return answer.output.strip()
+def check_output(node: Node, line: str) -> str:
+    """Run a command line and return its output. Raises AssertionError with the command's error if it fails."""
+    result = run_command(node, line)
+    assert result.status == 0, f"{line}: {result.error or result.output}"
+    return result.output.strip()
 
 
 def put_file(node: Node, path: str, content: bytes) -> None:
-    """Write a file into a directory of the node that exists."""
+    """Write a file into an existing directory on the node."""
     directory, _, name = path.rpartition("/")
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as target:
@@ -59,62 +59,62 @@ def table(text: str) -> list[Row]:
 
 
 def tasks(node: Node, service: str) -> list[Row]:
-    """The tasks of a service that shall run and do."""
-    rows = table(type_in(node, f"docker service ps --no-trunc {service}"))
+    """The service's tasks whose desired and current states are both Running."""
+    rows = table(check_output(node, f"docker service ps --no-trunc {service}"))
     return [row for row in rows if row["DESIRED STATE"] == "Running" and row["CURRENT STATE"].startswith("Running")]
 
 
 def wait_for_replicas(node: Node, service: str, replicas: str) -> Row:
-    """Wait until `docker service ls` shows so many replicas of the service."""
+    """Wait until `docker service ls` shows this replica count for the service."""
 
-    def look() -> Done[Row] | NotYet:
-        rows = {row["NAME"]: row for row in table(type_in(node, "docker service ls"))}
+    def attempt() -> Done[Row] | NotYet:
+        rows = {row["NAME"]: row for row in table(check_output(node, "docker service ls"))}
         row = rows.get(service, {})
         return Done(row) if row.get("REPLICAS") == replicas else NotYet(str(row))
 
-    return wait_until(look, what=f"{replicas} replicas of {service}", timeout=SETTLE_SECONDS)
+    return wait_until(attempt, what=f"{replicas} replicas of {service}", timeout=SETTLE_SECONDS)
 
 
-def wait_for_manager_status(node: Node, name: str, *wanted: str) -> None:
+def wait_for_manager_status(node: Node, name: str, *expected_statuses: str) -> None:
     """Wait until `docker node ls` shows one of the statuses for the node of this name."""
 
-    def look() -> Done[None] | NotYet:
-        rows = table(type_in(node, "docker node ls"))
+    def attempt() -> Done[None] | NotYet:
+        rows = table(check_output(node, "docker node ls"))
         status = next(row["MANAGER STATUS"] for row in rows if row["HOSTNAME"] == name)
-        return Done(None) if status in wanted else NotYet(repr(status))
+        return Done(None) if status in expected_statuses else NotYet(repr(status))
 
-    wait_until(look, what=f"{name} to be one of {wanted}", timeout=SETTLE_SECONDS)
+    wait_until(attempt, what=f"{name} to be one of {expected_statuses}", timeout=SETTLE_SECONDS)
 
 
-def blocked_seconds(answer: str) -> float:
-    """How long the sample service waited: it answers two times, `received,replied`, in RFC 3339."""
-    received, replied = map(datetime.datetime.fromisoformat, answer.split(","))
+def blocked_seconds(result: str) -> float:
+    """How long the sample service blocked. Its response is two RFC 3339 times: `received,replied`."""
+    received, replied = map(datetime.datetime.fromisoformat, result.split(","))
     return (replied - received).total_seconds()
 
 
 @contextmanager
 def apache_bench(node: Node, address: str, users: int, requests: int) -> Iterator[Future[list[str]]]:
-    """`ab -id -c users -n requests` by curl, which every node has: HEAD requests, a connection for each.
+    """Emulate `ab -id -c users -n requests` with curl, which every node has: HEAD requests without keep-alive.
 
-    The result is each request's HTTP status, "000" for one that got no answer; it is there when the block ends.
+    The result is each request's HTTP status, or "000" without a response. It is available when the block exits.
     """
     line = (
         f"{CURL} --head --output /dev/null --write-out '%{{http_code}}\\n' "
         f"--parallel --parallel-immediate --parallel-max {users} http://{address}:8080/?[1-{requests}]"
     )
     with ThreadPoolExecutor(1) as pool:
-        yield pool.submit(lambda: answer_to(node, line).output.split())
+        yield pool.submit(lambda: run_command(node, line).output.split())
 
 
-def wait_until_asked(node: Node, requests: int) -> None:
-    """Wait until so many connections lead to the published port of the node."""
+def wait_for_connections(node: Node, requests: int) -> None:
+    """Wait until the node's published port has this many established connections."""
 
-    def look() -> Done[None] | NotYet:
+    def attempt() -> Done[None] | NotYet:
         line = f"conntrack -L -p tcp --orig-dst {node.address} --dport 8080 --state ESTABLISHED"
-        connections = answer_to(node, line).output.splitlines()
+        connections = run_command(node, line).output.splitlines()
         return Done(None) if len(connections) >= requests else NotYet(f"{len(connections)} connections")
 
-    wait_until(look, what=f"{requests} requests", timeout=SETTLE_SECONDS, interval=0.02)
+    wait_until(attempt, what=f"{requests} requests", timeout=SETTLE_SECONDS, interval=0.02)
 
 
 def only_running_on(node: Node, service: str, names: Sequence[str]) -> Done[None] | NotYet:

@@ -1,4 +1,4 @@
-"""Strategies: JSON shaped like a wire structure, with every kind of value that somebody may write there."""
+"""Hypothesis strategies for JSON in the shape of a wire struct, with arbitrary and extreme values."""
 
 import types
 import typing
@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 from hypothesis import strategies as st
 
-NASTY_TEXTS = (
+EDGE_CASE_TEXTS = (
     "",
     "web",
     "nginx:1",
@@ -40,7 +40,7 @@ NASTY_TEXTS = (
     "volume",
 )
 EXTREME_NUMBERS = (0, 1, -1, 2, 80, 65535, 65536, 999_999, 10**6, 10**9, 2**31, 2**32, 2**53 + 1, 2**63 - 1, -(2**63))
-TEXTS = st.sampled_from(NASTY_TEXTS) | st.text(max_size=20)
+TEXTS = st.sampled_from(EDGE_CASE_TEXTS) | st.text(max_size=20)
 NUMBERS = st.sampled_from(EXTREME_NUMBERS) | st.integers(-(2**63), 2**63 - 1)
 FLOATS = st.floats(allow_nan=False, allow_infinity=False)
 JSON: st.SearchStrategy[Any] = st.recursive(
@@ -51,7 +51,7 @@ JSON: st.SearchStrategy[Any] = st.recursive(
 
 
 def shaped(kind: Any) -> st.SearchStrategy[Any]:
-    """JSON that fits the type, its values extreme."""
+    """JSON that matches the type, with extreme values."""
     origin, arguments = typing.get_origin(kind), typing.get_args(kind)
     if origin is typing.Annotated or hasattr(kind, "__metadata__"):
         return NUMBERS
@@ -67,25 +67,25 @@ def shaped(kind: Any) -> st.SearchStrategy[Any]:
 
 
 def structured(kind: type[msgspec.Struct]) -> st.SearchStrategy[dict[str, Any]]:
-    """An object with any of the structure's fields."""
+    """An object with any subset of the struct's fields."""
     fields = {field.encode_name: shaped(field.type) for field in msgspec.structs.fields(kind)}
     return st.fixed_dictionaries({}, optional=fields)
 
 
 @st.composite
 def corrupted(draw: st.DrawFn, kind: type[msgspec.Struct]) -> Any:
-    """As `structured`, with nonsense in some place of it."""
+    """Like `structured`, with one value replaced by arbitrary JSON."""
     value = draw(structured(kind))
-    place: Any = value
-    while isinstance(place, dict) and place:
-        key = draw(st.sampled_from(sorted(place)))
-        if not isinstance(place[key], dict) or draw(st.booleans()):
-            place[key] = draw(JSON)
+    parent: Any = value
+    while isinstance(parent, dict) and parent:
+        key = draw(st.sampled_from(sorted(parent)))
+        if not isinstance(parent[key], dict) or draw(st.booleans()):
+            parent[key] = draw(JSON)
             break
-        place = place[key]
+        parent = parent[key]
     return value
 
 
 def anything_like(kind: type[msgspec.Struct]) -> st.SearchStrategy[Any]:
-    """What fits, what nearly does, and what does not at all."""
+    """Well-formed, corrupted or arbitrary JSON."""
     return structured(kind) | corrupted(kind) | JSON
