@@ -1,4 +1,4 @@
-"""The stock `docker` CLI inside a node, as a user of the cluster types it."""
+"""Runs the stock `docker` CLI inside a node, as a user of the cluster would."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 IMAGE = "docker-swarm-test:1"
 COMMAND_SECONDS = "60"
-_READING = frozenset(("inspect", "ls", "ps", "info", "services"))
-# What the CLI says of every image that no registry knows; it is no part of an answer.
+_READ_ONLY = frozenset(("inspect", "ls", "ps", "info", "services"))
+# The CLI prints this warning for every image that is in no registry; it is stripped from the result.
 _NO_REGISTRY = re.compile(r"image \S+ could not be accessed on a registry.*?versions of the image\.\n*", re.DOTALL)
 
 
 @dataclasses.dataclass(frozen=True)
 class Answer:
-    """What a command wrote and how it ended."""
+    """A command's exit status and output."""
 
     status: int
     output: str
@@ -37,7 +37,7 @@ class Answer:
         return self.output.splitlines()
 
 
-_NOTHING = Answer(0, "", "")
+_EMPTY_RESULT = Answer(0, "", "")
 
 
 def docker(node: Node, *arguments: str) -> Answer:
@@ -45,68 +45,67 @@ def docker(node: Node, *arguments: str) -> Answer:
     return command(node, "docker", *arguments)
 
 
-def command(node: Node, *words: str) -> Answer:
-    """Run any command in the node; one that does not end in time is ended, with status 124."""
-    status, (output, error) = node.container.exec_run(["timeout", COMMAND_SECONDS, *words], demux=True)
+def command(node: Node, *argv: str) -> Answer:
+    """Run a command in the node. A command that times out is killed, with status 124."""
+    status, (output, error) = node.container.exec_run(["timeout", COMMAND_SECONDS, *argv], demux=True)
     return Answer(status, (output or b"").decode(), _NO_REGISTRY.sub("", (error or b"").decode()))
 
 
-def read(node: Node, *words: str) -> str:
-    """What a command wrote that changes nothing. Raises AssertionError, with the command's words, when it failed."""
-    answer = command(node, *words)
-    if answer == _NOTHING:
-        # The host's engine now and then ends an exec before its output has arrived; to read once more changes nothing.
-        answer = command(node, *words)
-    return _output(answer, words)
+def read(node: Node, *argv: str) -> str:
+    """Return the output of a read-only command. Raises AssertionError with the command's error if it fails."""
+    result = command(node, *argv)
+    if result == _EMPTY_RESULT:
+        # The host's engine occasionally ends an exec before its output arrives; a read is safe to retry.
+        result = command(node, *argv)
+    return _output(result, argv)
 
 
 def succeed(node: Node, *arguments: str) -> str:
-    """Run `docker` and return what it wrote. Raises AssertionError, with the CLI's words, when it failed."""
-    words = ("docker", *arguments)
-    text = read(node, *words) if _READING.intersection(arguments[:2]) else _output(command(node, *words), words)
+    """Run `docker` and return its output. Raises AssertionError with the CLI's error if it fails."""
+    argv = ("docker", *arguments)
+    text = read(node, *argv) if _READ_ONLY.intersection(arguments[:2]) else _output(command(node, *argv), argv)
     return text.strip()
 
 
 def rows(node: Node, *arguments: str) -> list[dict[str, Any]]:
-    """What a listing command of the CLI shows, row by row."""
+    """The rows of a CLI listing command."""
     return [json.loads(line) for line in succeed(node, *arguments, "--format", "{{json .}}").splitlines()]
 
 
-def _output(answer: Answer, words: Sequence[str]) -> str:
-    assert answer.status == 0, f"{shlex.join(words)}: {answer.error or answer.output}"
-    return answer.output
+def _output(result: Answer, argv: Sequence[str]) -> str:
+    assert result.status == 0, f"{shlex.join(argv)}: {result.error or result.output}"
+    return result.output
 
 
 def request(node: Node, method: str, path: str, body: str | None = None) -> tuple[int, str]:
-    """(HTTP status, text of the answer) of a request to the node's API as no client would send it."""
+    """Send a raw request to the node's API, bypassing client validation; return (HTTP status, body)."""
     sent = [] if body is None else ["-H", "Content-Type: application/json", "--data-raw", body]
     address = f"http://localhost/v1.45{path}"
     socket = ["--unix-socket", "/var/run/docker.sock", "--max-time", "30"]
-    answer = command(node, "curl", "-sg", *socket, "-w", "%{http_code}", "-X", method, *sent, address)
-    return int(answer.output[-3:]), answer.output[:-3]
+    result = command(node, "curl", "-sg", *socket, "-w", "%{http_code}", "-X", method, *sent, address)
+    return int(result.output[-3:]), result.output[:-3]
 
 
 def remove_services(node: Node) -> None:
-    """Remove every service."""
     if names := succeed(node, "service", "ls", "--quiet").split():
         succeed(node, "service", "rm", *names)
 
 
 def begin_update(node: Node, service: str, *arguments: str) -> None:
-    """`docker service update`, as somebody types it who does not wait for its end."""
+    """Run `docker service update` without waiting for the update to finish."""
     succeed(node, "service", "update", "--detach", "--no-resolve-image", *arguments, service)
 
 
 @contextmanager
 def noted(cluster: Cluster, name: str) -> Iterator[None]:
-    """Note what is done inside as an operation of this name, so that a load must meet it."""
+    """Record the block as a named operation, which a load must then overlap."""
     started = time.time()
     yield
     cluster.operations.append(Operation(name, started, time.time()))
 
 
 def update_and_wait(service: Service, *options: str) -> None:
-    """`docker service update`, waited for and noted."""
+    """Run `docker service update` as a recorded operation, and wait for convergence."""
     superseded = [task["ID"] for task in service.tasks()]
     with noted(service.cluster, " ".join(options)):
         succeed(service.cluster.nodes[0], "service", "update", "--detach", "--quiet", *options, service.name)
@@ -114,7 +113,7 @@ def update_and_wait(service: Service, *options: str) -> None:
 
 
 def wait_for_update(node: Node, service: str, state: str) -> str:
-    """Wait until the service's last update has come to the state; returns what its status says of it."""
+    """Wait until the service's latest update reaches the state, and return its status message."""
 
     def reached() -> Done[str] | NotYet:
         text = succeed(node, "service", "inspect", "--format", "{{json .UpdateStatus}}", service)
@@ -125,7 +124,7 @@ def wait_for_update(node: Node, service: str, state: str) -> str:
 
 
 def tasks_of(node: Node, service: str) -> list[dict[str, str]]:
-    """What `docker service ps` shows, newest first."""
+    """The rows of `docker service ps`, newest first."""
     columns = ("Name", "Image", "Node", "DesiredState", "CurrentState", "Error")
     row = "|".join(f"{{{{.{column}}}}}" for column in columns)
     text = succeed(node, "service", "ps", "--no-trunc", "--format", row, service)
@@ -134,5 +133,5 @@ def tasks_of(node: Node, service: str) -> list[dict[str, str]]:
 
 def containers_of(nodes: Sequence[Node], service: str) -> list[Any]:
     """The running containers of a service, as their engines describe them."""
-    wanted = {"label": f"com.docker.swarm.service.name={service}", "status": "running"}
-    return [each for node in nodes for each in node.client.containers.list(filters=wanted, ignore_removed=True)]
+    filters = {"label": f"com.docker.swarm.service.name={service}", "status": "running"}
+    return [each for node in nodes for each in node.client.containers.list(filters=filters, ignore_removed=True)]

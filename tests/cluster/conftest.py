@@ -1,4 +1,4 @@
-"""The sample service on a cluster, as the seed's article deployed it."""
+"""The sample service on a cluster, as the article deployed it."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ NEXT_IMAGE = f"{IMAGE}:2"
 COMMAND = ["/docker-swarm-test"]
 
 QUICK = {"BLOCK_SECONDS": "0.2"}
-"""The environment of a service that makes the same experiment in a fifth of the time."""
+"""The service environment that runs the same experiment in a fifth of the time."""
 
-# Somebody else's project: test_fresh_project.py runs it in a pytest of its own.
+# A sample user project, which test_fresh_project.py runs in a separate pytest process.
 collect_ignore = ["fresh_project"]
 
 
 def command_of(server: str) -> list[str]:
-    """The command of a task that runs one of the servers in this folder. The sample service's image has a Python."""
+    """The task command that runs one of the servers in this folder. The sample image includes Python."""
     return ["/usr/bin/python3", "-ISBc", (Path(__file__).parent / server).read_text()]
 
 
@@ -37,15 +37,15 @@ def swarm_images(request: pytest.FixtureRequest, swarm_sample_images: Mapping[st
     """Both versions of the sample service, built from this checkout, and the proxy that a test puts in front of it."""
     images = dict(swarm_sample_images)
     if any("proxy" in getattr(item, "fixturenames", ()) for item in request.session.items):
-        # These images are unpacked once for all clusters. It is large: a node takes seconds to load it.
-        with contextlib.suppress(NoBinary):  # the tests that need it say so
+        # These images are unpacked once for all clusters. Traefik's is large: a node takes seconds to load it.
+        with contextlib.suppress(NoBinary):  # the tests that need it report that
             images[TRAEFIK.image] = ensure_archive(TRAEFIK, cache_directory())
     return images
 
 
 @contextlib.contextmanager
 def overlay_network(request: pytest.FixtureRequest, swarm: Cluster, name: str) -> Iterator[str]:
-    """An overlay network of this name; it goes with the services on it, unless the session ends here anyway."""
+    """Create an overlay network. On exit remove it and the services, unless the session is about to end."""
     from pytest_swarm.plugin.stash import session_of
 
     created = swarm.api.create_network(name, driver="overlay")
@@ -58,7 +58,7 @@ def overlay_network(request: pytest.FixtureRequest, swarm: Cluster, name: str) -
 
 @pytest.fixture(autouse=True)
 def no_daemon_ends_by_itself(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Fail a test in which a node's `swarmd` crashed: it starts again in seconds, so little else would show it."""
+    """Fail a test in which a node's `swarmd` crashed. It restarts within seconds, so the crash could go unnoticed."""
     if "swarm" not in request.fixturenames:
         yield
         return
@@ -70,17 +70,17 @@ def no_daemon_ends_by_itself(request: pytest.FixtureRequest) -> Iterator[None]:
         for node in swarm.nodes
         if (lines := crashes(node.container.logs(since=began).decode(errors="replace")))
     }
-    assert not crashed, f"swarmd ended by itself: {crashed}"
+    assert not crashed, f"swarmd crashed: {crashed}"
 
 
 def crashes(log: str) -> list[str]:
-    """The lines that tell of a `swarmd` that nobody ended, or of a duty of it that met a fault of ours.
+    """The log lines that report an unexpected exit of `swarmd`, or an unhandled exception in a background task.
 
-    0, 137 and 143 are the statuses of one that was told to end; what it logs itself of a duty is a passing error of the
-    machine's. Earlier versions, which test_upgrade.py runs, log "is tried again".
+    Statuses 0, 137 and 143 mean that `swarmd` was stopped deliberately. Background task errors that `swarmd` logs
+    itself are transient errors of the machine. Earlier versions, which test_upgrade.py runs, log "is tried again".
     """
-    told = r"swarmd ended with status (?!0,|137|143)|logger=asyncio .*failed and (?:is tried again|will be retried)"
-    return [line for line in log.splitlines() if re.search(told, line)]
+    pattern = r"swarmd ended with status (?!0,|137|143)|logger=asyncio .*failed and (?:is tried again|will be retried)"
+    return [line for line in log.splitlines() if re.search(pattern, line)]
 
 
 @pytest.fixture

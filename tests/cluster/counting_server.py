@@ -1,7 +1,7 @@
-"""A web server whose answers say which connection brought the request.
+"""A web server whose responses identify the connection that carried the request.
 
-Its environment says how it treats connections: it serves `SLOTS` at a time, and with `CLOSES=1` it closes each after
-one answer, without a word in the answer. It runs in the sample service's image, which has few modules.
+It serves `SLOTS` connections at a time. With `CLOSES=1` it closes each connection after one response, without a
+`Connection: close` header. It runs in the sample service's image, which has few modules.
 """
 
 import itertools
@@ -10,19 +10,19 @@ import socket
 import threading
 import time
 
-ANSWER_SECONDS = 0.005
+RESPONSE_SECONDS = 0.005
 SLOTS = int(os.environ.get("SLOTS", "100"))
 CLOSES = os.environ.get("CLOSES") == "1"
 NUMBERS = itertools.count()
 
 
 def serve(connection: socket.socket, number: int) -> None:
-    """Answer one request after the other."""
+    """Serve the connection's requests in sequence."""
     received = b""
     while part := connection.recv(65536):
         received += part
         if received.endswith(b"\r\n\r\n"):
-            time.sleep(ANSWER_SECONDS)
+            time.sleep(RESPONSE_SECONDS)
             connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n%06d" % number)
             if CLOSES or b"connection: close" in received.lower():
                 return
@@ -30,18 +30,18 @@ def serve(connection: socket.socket, number: int) -> None:
 
 
 def work(listener: socket.socket) -> None:
-    """Serve one connection after the other."""
+    """Serve connections in sequence."""
     while True:
         connection, _ = listener.accept()
         try:
             serve(connection, next(NUMBERS))
         except OSError:
-            pass  # the client is gone
+            pass  # the client disconnected
         finally:
             connection.close()
 
 
 if __name__ == "__main__":
-    entrance = socket.create_server(("", 8080), backlog=1000)
+    server = socket.create_server(("", 8080), backlog=1000)
     for _ in range(SLOTS):
-        threading.Thread(target=work, args=(entrance,)).start()
+        threading.Thread(target=work, args=(server,)).start()

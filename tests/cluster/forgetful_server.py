@@ -1,4 +1,4 @@
-"""Keeps the paths that were posted in memory, so that an update loses them. It runs in the sample service's image."""
+"""Stores the posted paths in memory, so that an update loses them. It runs in the sample service's image."""
 
 import os
 import signal

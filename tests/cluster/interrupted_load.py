@@ -1,4 +1,4 @@
-"""A load that never gets to its end: `test_interruption` runs this file in a pytest of its own and stops it."""
+"""A load that never finishes: `test_interruption` runs this file in a separate pytest process and interrupts it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pytest_swarm.cluster.service import Service
 LONGEST_SECONDS = 60.0
 
 
-def test_load_until_somebody_interrupts(deploy: Callable[..., Service], load: Load) -> None:
+def test_load_until_interrupted(deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=1)
 
     with load(web, users=2, requests=1000):

@@ -1,7 +1,7 @@
-"""A server that takes its time, and ends at SIGTERM at once. It runs in the sample service's image.
+"""A slow server without graceful shutdown. It runs in the sample service's image.
 
-A request is a line with numbers. For each, it waits so many seconds and sends a letter. Then it sends the line's end,
-and keeps the connection.
+A request is a line of numbers. For each number, the server waits that many seconds and sends a letter. It then sends a
+newline and keeps the connection open.
 """
 
 import os
@@ -12,7 +12,7 @@ import time
 
 
 def serve(connection: socket.socket) -> None:
-    """Answer one request after the other."""
+    """Serve the connection's requests in sequence."""
     for line in connection.makefile("r"):
         for pause in line.split():
             time.sleep(float(pause))

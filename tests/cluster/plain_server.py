@@ -1,7 +1,7 @@
-"""A web server for what the sample service cannot do. It runs in that service's image, which has few modules.
+"""A web server for features that the sample service lacks. It runs in that service's image, which has few modules.
 
-It takes uploads, sends as many bytes as the path says, redirects to its own name, and returns what comes after an
-upgrade.
+It accepts uploads, sends the number of bytes given in the path, redirects to its own host name, and echoes data after a
+protocol upgrade.
 """
 
 import socket
@@ -9,7 +9,7 @@ import threading
 import time
 
 BLOCK = 65536
-# The answer to the key that RFC 6455 has as its example.
+# The handshake response for the example key of RFC 6455.
 ACCEPTED = (
     b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
     b"Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n\r\n"
@@ -17,7 +17,7 @@ ACCEPTED = (
 
 
 def serve(connection: socket.socket) -> None:
-    """Answer one request."""
+    """Serve one request."""
     received = b""
     while b"\r\n\r\n" not in received:
         received += connection.recv(BLOCK)
@@ -37,8 +37,8 @@ def serve(connection: socket.socket) -> None:
         size = len(body)
         while size < int(headers.get("content-length", 0)):
             size += len(connection.recv(BLOCK))
-        answer = f"{len(head)} {size}".encode()
-        connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(answer), answer))
+        response = f"{len(head)} {size}".encode()
+        connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(response), response))
     elif path == "/moved":
         location = f"Location: http://{headers['host']}/7"
         connection.sendall(f"HTTP/1.1 302 Found\r\nContent-Length: 0\r\n{location}\r\n\r\n".encode())

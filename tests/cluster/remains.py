@@ -1,4 +1,4 @@
-"""What of a run is there: what bears its label in Docker, and its folders."""
+"""Finds a run's resources: the Docker objects with its label, and its folders."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def labelled(host: docker.DockerClient, run: str) -> dict[str, list[dict[str, Any]]]:
-    """What exists of a run, by kind; kinds of which nothing exists are left out."""
+    """A run's Docker objects by kind; empty kinds are omitted."""
     filters = {"label": LABEL}
     listings = {
         "containers": host.api.containers(all=True, filters=filters),
@@ -29,7 +29,7 @@ def labelled(host: docker.DockerClient, run: str) -> dict[str, list[dict[str, An
 
 
 def runs_of(host: docker.DockerClient, process_id: int) -> set[str]:
-    """The runs of a process of which there are containers."""
+    """The runs of a process that have containers."""
     containers = host.api.containers(all=True, filters={"label": LABEL})
     owners = [Owner.parse(container["Labels"][LABEL]) for container in containers]
     return {owner.run for owner in owners if owner is not None and owner.process_id == process_id}
@@ -41,9 +41,9 @@ def folders(run: str) -> set[Path]:
 
 
 def find_dead_owners(client: docker.DockerClient, *, standing: bool = False) -> list[Owner]:
-    """Return the owners of labelled things and folders whose process is gone for sure, and whose cluster nobody uses.
+    """Return the owners of labelled objects and folders whose process has exited and whose cluster is unused.
 
-    Those of a cluster that `cluster create` made are among them only with `standing`.
+    Clusters from `cluster create` are included only with `standing`.
     """
     remains = find_run_resources(client)
     return [each.owner for each in remains if not each.reason_to_keep(is_named=False, standing=standing)]

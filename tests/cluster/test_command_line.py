@@ -1,4 +1,4 @@
-"""The stock CLI's commands for services and nodes do to the tasks' containers what they do in Docker's swarm mode."""
+"""The stock CLI's service and node commands affect the tasks' containers as in Docker's swarm mode."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ from tests.cluster.conftest import NEXT_IMAGE
 pytestmark = pytest.mark.cluster
 
 SECOND = 1_000_000_000
-# The images name no command of their own.
+# The images have no default command.
 SERVE = ("--entrypoint", "/docker-swarm-test")
-# Without these a test waits out the CLI's five seconds of watching after every change.
+# Without these options, the CLI monitors every change for five seconds.
 QUICK = ("--update-monitor", "500ms", "--rollback-monitor", "500ms", "--stop-grace-period", "1s")
 OPTIONS = shlex.split("""
     --replicas 1 --publish 9200:8080 --env GREETING=hello --label tier=web --constraint node.role==manager
@@ -59,7 +59,7 @@ ADDITIONS = {
     "group": ("audio", "audio"),
     "publish": ("published=9201,target=8081", "8081"),
 }
-"""Option of `docker service update` -> (what `--x-add` takes, what `--x-rm` takes)."""
+"""Option of `docker service update` -> (argument of `--x-add`, argument of `--x-rm`)."""
 
 
 @pytest.fixture
@@ -75,7 +75,7 @@ def create(node: Node, *arguments: str) -> None:
 
 
 def without_empty(value: Any) -> Any:
-    """The JSON value without what says nothing, at any depth: the CLI leaves an empty list where there was none."""
+    """The JSON value without empty members at any depth, because the CLI adds empty lists."""
     if isinstance(value, dict):
         kept = {key: without_empty(item) for key, item in value.items()}
         return {key: item for key, item in kept.items() if item not in ({}, [], None)}
@@ -90,7 +90,7 @@ def container_of(swarm: Cluster, service: str = "web") -> Any:
     return wait_until(find, what=f"a container of {service}", timeout=30.0)
 
 
-def test_create_shows_its_progress_and_reaches_the_container(swarm: Cluster, manager: Node) -> None:
+def test_create_shows_progress_and_applies_options_to_the_container(swarm: Cluster, manager: Node) -> None:
     text = succeed(manager, "service", "create", "--name", "web", *QUICK, *OPTIONS, *SERVE, IMAGE)
     assert "verify: Service " in text
     assert text.rstrip().endswith("converged")
@@ -167,7 +167,7 @@ def test_scale_update_rollback_force_and_remove(swarm: Cluster, manager: Node) -
     wait_until(gone, what="the end of the service's containers", timeout=30.0)
 
 
-def test_what_one_update_adds_another_takes_away(manager: Node) -> None:
+def test_update_rm_options_undo_the_add_options(manager: Node) -> None:
     def spec() -> Any:
         return without_empty(json.loads(succeed(manager, "service", "inspect", "--format", "{{json .Spec}}", "web")))
 
@@ -200,7 +200,7 @@ def test_failing_update(manager: Node, action: str, state: str, message: str, ch
     assert message in wait_for_update(manager, "web", state)
 
 
-def test_restarts_keep_their_delay_and_their_limit(manager: Node) -> None:
+def test_restart_policy_delay_and_max_attempts(manager: Node) -> None:
     policy = ["--restart-delay", "1s", "--restart-max-attempts", "2"]
     create(manager, *policy, "--entrypoint", "python3", IMAGE, "-c", "raise SystemExit(3)")
 
@@ -213,7 +213,7 @@ def test_restarts_keep_their_delay_and_their_limit(manager: Node) -> None:
     assert {task["Error"] for task in tasks_of(manager, "web")} == {'"task: non-zero exit (3)"'}
 
 
-def test_image_that_is_nowhere_is_tried_once_in_a_delay(manager: Node) -> None:
+def test_missing_image_is_retried_once_per_restart_delay(manager: Node) -> None:
     create(manager, "--restart-delay", "30s", "nowhere:1")
 
     def rejected_twice() -> Done[None] | NotYet:
@@ -222,12 +222,12 @@ def test_image_that_is_nowhere_is_tried_once_in_a_delay(manager: Node) -> None:
 
     wait_until(rejected_twice, what="the first attempt and the one prepared for later", timeout=20.0)
     index = succeed(manager, "service", "ps", "--quiet", "web")
-    # Any other command takes longer than the storm's attempts did.
+    # A tight retry loop would make further attempts during any other command.
     succeed(manager, "info", "--format", "{{.Swarm.Nodes}}")
     assert succeed(manager, "service", "ps", "--quiet", "web") == index
 
 
-def test_completed_task_rests(manager: Node) -> None:
+def test_completed_task_is_not_restarted(manager: Node) -> None:
     create(manager, "--restart-condition", "on-failure", "--entrypoint", "python3", IMAGE, "-c", "pass")
 
     def complete() -> Done[None] | NotYet:

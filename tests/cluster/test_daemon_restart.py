@@ -1,4 +1,4 @@
-"""What a node survives: a restart of `swarmd` is a pause for its clients, and an engine that hangs still serves."""
+"""A restart of `swarmd` only delays its API clients, and a node with a hung engine keeps serving."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from tests.cluster.faults.probes import process
 
 pytestmark = pytest.mark.cluster
 
-# Ten times what it takes on a quiet machine.
+# Ten times the duration on an idle machine.
 RESTART_SECONDS = 15.0
-# Ten times what such an update takes on a quiet machine.
+# Ten times the duration of such an update on an idle machine.
 UPDATE_SECONDS = 30.0
-ASK = """
+GET_INFO = """
 import socket
 client = socket.socket(socket.AF_UNIX)
 client.connect("/mounted.sock")
@@ -32,39 +32,39 @@ print(client.recv(12).decode())
 """
 
 
-def test_requests_and_mounted_sockets_outlast_the_daemon(swarm: Cluster) -> None:
+def test_requests_and_mounted_sockets_survive_a_daemon_restart(swarm: Cluster) -> None:
     if swarm.engine.name == "docker":
         pytest.skip("Docker's swarm mode has no daemon beside its engine")
     node = swarm.nodes[-1]
     mount = ["-v", "/var/run/docker.sock:/mounted.sock"]
     sleep = ["--entrypoint", "python3", IMAGE, "-c", "import time; time.sleep(600)"]
     container = node.run_command(["docker", "run", "-d", "--rm", *mount, *sleep]).strip()
-    over, waits = threading.Event(), list[float]()
+    stop, latencies = threading.Event(), list[float]()
 
-    def ask() -> None:
-        while not over.is_set():
+    def poll_api() -> None:
+        while not stop.is_set():
             began = time.monotonic()
             node.client.ping()
             node.client.containers.list()
-            waits.append(time.monotonic() - began)
+            latencies.append(time.monotonic() - began)
 
-    client = threading.Thread(target=ask)
+    client = threading.Thread(target=poll_api)
     try:
         before = process(node, "-f", "^python3 -m orchestrator$")
         node.run_command(["kill", "-KILL", before])
         client.start()
-        # Through the socket that was mounted before.
-        assert read(node, "docker", "exec", container, "python3", "-c", ASK).split()[1] == "200"
+        # Use the socket that was mounted before the restart.
+        assert read(node, "docker", "exec", container, "python3", "-c", GET_INFO).split()[1] == "200"
         assert process(node, "-f", "^python3 -m orchestrator$") != before
     finally:
-        over.set()
+        stop.set()
         client.join(RESTART_SECONDS)
         node.run_command(["docker", "rm", "-f", container])
-    assert waits
-    assert max(waits) < RESTART_SECONDS
+    assert latencies
+    assert max(latencies) < RESTART_SECONDS
 
 
-def test_an_engine_that_hangs_costs_neither_its_node_nor_an_update(
+def test_hung_engine_neither_takes_its_node_down_nor_blocks_an_update(
     swarm: Cluster, deploy: Callable[..., Service]
 ) -> None:
     if swarm.engine.name == "docker":
@@ -75,7 +75,7 @@ def test_an_engine_that_hangs_costs_neither_its_node_nor_an_update(
     engine = process(node, "-x", "dockerd")
     node.run_command(["kill", "-STOP", engine])
     try:
-        # A new leader, to which the node has to introduce itself.
+        # Force a new leader, with which the node must open a new session.
         leader.run_command(["kill", "-KILL", process(leader, "-f", "^python3 -m orchestrator$")])
         wait_until(leader.knows_leader, what="a new leader", timeout=RESTART_SECONDS)
         web.update(image=f"{SAMPLE}:2", timeout=UPDATE_SECONDS)
@@ -85,22 +85,20 @@ def test_an_engine_that_hangs_costs_neither_its_node_nor_an_update(
     assert states[node.name] == "ready"
 
 
-def test_what_a_removed_daemon_leaves_in_the_kernel_can_be_removed(
-    swarm: Cluster, deploy: Callable[..., Service]
-) -> None:
-    """As on a machine that gets Docker's own ports back without having left the swarm."""
+def test_kernel_state_of_an_uninstalled_daemon_can_be_removed(swarm: Cluster, deploy: Callable[..., Service]) -> None:
+    """This is the case of a machine that returns to plain Docker without leaving the swarm."""
     if swarm.engine.name == "docker":
         pytest.skip("Docker's swarm mode has no daemon beside its engine")
     node = swarm.nodes[-1]
     deploy(replicas=2, env=QUICK, labels={"swarm.ingress": "http"}, constraints=[f"node.hostname=={node.name}"])
     remove = ["python3", "-m", "orchestrator.remove"]
-    # The first process would start `swarmd` again.
+    # Stop the init process, which would restart `swarmd`.
     node.container.kill("SIGSTOP")
     try:
         assert b"swarmd is running: stop it first" in node.container.exec_run(remove).output
         node.run_command(["kill", "-KILL", process(node, "-f", "^python3 -m orchestrator$")])
         assert b"docker rm --force" in node.container.exec_run(remove).output
-        # The daemon's own socket is still there, held by the first process, and nobody answers.
+        # The init process still holds the daemon's socket, but nothing serves it.
         engine = "export DOCKER_HOST=unix:///run/engine/docker.sock"
         tasks = "$(docker ps --all --quiet --filter label=com.docker.swarm.task.id)"
         node.run_command(["sh", "-c", f"{engine}; docker rm --force {tasks}"])

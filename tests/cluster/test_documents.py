@@ -1,4 +1,4 @@
-"""The examples of the documents that can run on the shared cluster, word for word, with a quick service as the shop."""
+"""Runs the documentation's examples verbatim on the shared cluster, with a fast sample service as the shop."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ CASES = [(path, name) for path, names in EXAMPLES.items() for name in names]
 
 @pytest.fixture(scope="module")
 def shop_images(tmp_path_factory: pytest.TempPathFactory, swarm: Cluster, swarm_images: Mapping[str, Path]) -> Path:
-    """The sample service, whose command is /shop and which blocks for less, as the examples' own images.
+    """Load the sample service as the examples' images, with the command /shop and a shorter blocking time.
 
-    Returns the folder that the first is built from. It has a compose file, too.
+    Returns the build folder of the first version, which also has a compose file.
     """
     images = {}
     for version in ("1", "2"):
@@ -53,7 +53,7 @@ def shop_images(tmp_path_factory: pytest.TempPathFactory, swarm: Cluster, swarm_
 
 @pytest.fixture
 def own_networks(swarm: Cluster) -> Iterator[None]:
-    """Networks that an example makes are gone after it; its services have to go first."""
+    """Remove the networks that an example creates, after removing its services."""
     before = overlay_networks(swarm)
     yield
     for service in swarm.services:
@@ -63,7 +63,7 @@ def own_networks(swarm: Cluster) -> Iterator[None]:
 
 
 def overlay_networks(swarm: Cluster) -> set[str]:
-    """The cluster's own: the bridges of a node are other ones when another manager is asked."""
+    """Only overlay networks, because local bridge networks differ between managers."""
     return {str(network["Id"]) for network in swarm.api.networks(filters={"driver": "overlay"})}
 
 
@@ -86,7 +86,7 @@ def test_an_example_runs(
     function(**{parameter: given[parameter] for parameter in inspect.signature(function).parameters})
 
 
-def test_no_example_with_a_test_is_left_out() -> None:
+def test_every_example_with_a_test_is_covered() -> None:
     left_out = [example for example in examples("python") if "def test_" in example.source and not is_run(example)]
     # The examples of budgets have no body, and the fixture `watch` needs no cluster: test_watch_fixture.py covers it.
     # test_replay.py and test_lost_jobs.py have the applications that these pages need.

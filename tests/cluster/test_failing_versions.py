@@ -1,6 +1,6 @@
-"""A new version that serves and then fails: the update rolls back, and what its tasks still answer is not lost.
+"""A new version that serves and then fails is rolled back, without losing the requests that it can still serve.
 
-A version that never serves is among `test_planned_changes`.
+`test_planned_changes` covers a version that never serves.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ HEALTHY_ONCE = [
     "--health-interval=500ms",
     "--health-retries=2",
 ]
-"""Healthy the first time it is asked, and never again."""
+"""Only the first healthcheck passes."""
 DIES_SOON = [
     "--entrypoint=sh -c '/docker-swarm-test & sleep 1; exit 3'",
     "--restart-max-attempts=1",
     "--update-delay=2s",
 ]
-"""Serves for a second and then fails; the delay is longer than that, so that one replica has died before the next."""
+"""Serves for a second and then exits. The update delay is longer, so that replicas fail one at a time."""
 
 
 class RollBack(Protocol):
-    """Under load, update to a version that fails, until it is rolled back: the load's run and the tasks that failed."""
+    """Update to a failing version under load and wait for the rollback; return the run and the failed tasks."""
 
     def __call__(self, *update_options: str) -> tuple[LoadRun, Sequence[Mapping[str, str]]]: ...
 
@@ -46,7 +46,7 @@ class RollBack(Protocol):
 def roll_back(request: pytest.FixtureRequest, swarm: Cluster, deploy: Callable[..., Service], load: Load) -> RollBack:
     def update(*options: str) -> tuple[LoadRun, Sequence[Mapping[str, str]]]:
         web = deploy(replicas=3, env=QUICK, order=request.param)
-        with load(web, users=USERS, requests=None, targets="all-nodes") as run, noted(swarm, "rollback by failure"):
+        with load(web, users=USERS, requests=None, targets="all-nodes") as run, noted(swarm, "automatic rollback"):
             begin_update(swarm.leader, web.name, "--image", NEXT_IMAGE, *ROLL_BACK, *options)
             wait_for_update(swarm.leader, web.name, "rollback_completed")
         tasks = tasks_of(swarm.leader, web.name)
@@ -64,18 +64,18 @@ def test_a_version_that_turns_unhealthy_is_rolled_back_and_nothing_is_lost(roll_
     assert any("unhealthy container" in task["Error"] for task in failed)
 
 
-def test_a_version_that_dies_costs_no_more_than_it_had_in_flight(roll_back: RollBack) -> None:
+def test_crashing_version_loses_only_its_in_flight_requests(roll_back: RollBack) -> None:
     run, failed = roll_back(*DIES_SOON)
 
     assert failed
     assert {event.version for loss in run.ledger.losses for event in loss.received} <= {"2"}
-    # What no task received was refused where one had just died.
+    # Requests that reached no task were refused by a task that had just crashed.
     assert {loss.request_class for loss in run.ledger.losses} <= {"refused", "reset", "closed-early"}
     assert sum(bool(loss.received) for loss in run.ledger.losses) <= USERS * len(failed)
-    # Clients are refused until every node knows of the death. Their number depends on the machine's speed.
+    # Connections are refused until every node learns of the crash; how many depends on the machine's speed.
     assert run.ledger.seconds_with_loss <= 2 * len(failed)
 
 
-def test_waiting_for_a_command_that_is_not_there_ends_soon(swarm: Cluster) -> None:
+def test_deploy_with_a_missing_command_fails_fast(swarm: Cluster) -> None:
     with pytest.raises(OperationFailed, match=r"its tasks cannot start: .*/not-there"):
         swarm.deploy(f"{IMAGE}:1", name="web", command=["/not-there"])

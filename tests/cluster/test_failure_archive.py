@@ -1,4 +1,4 @@
-"""What a failed test leaves of its cluster to read: taken from a real one, with one node down."""
+"""The failure archive of a real cluster with one node down."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pytest_swarm.report.failure_archive import write_failure_archive
 pytestmark = pytest.mark.cluster
 
 
-def test_the_archive_shows_logs_rules_names_and_the_consensus(
+def test_archive_contains_logs_rules_services_and_raft_state(
     swarm: Cluster, deploy: Callable[..., Service], tmp_path: Path
 ) -> None:
     web = deploy(

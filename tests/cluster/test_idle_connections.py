@@ -1,4 +1,4 @@
-"""Connections that clients keep: they do not delay an update while nothing happens, and lose nothing while it does."""
+"""Keep-alive connections do not delay an update while they are idle, and lose no request while they are busy."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ pytestmark = pytest.mark.cluster
 
 CLIENTS = 9
 IDLE_SECONDS = 6.0
-"""Longer than a connection must be silent to be idle."""
-PATIENCE_SECONDS = 60.0
-ANSWERS = {
-    "a request that takes long": "12",
-    "a first part at once, as interim answers are": "0 4",
+"""Longer than the time after which a connection counts as idle."""
+TIMEOUT_SECONDS = 60.0
+RESPONSE_PAUSES = {
+    "a slow request": "12",
+    "an immediate first part, like an interim response": "0 4",
     "a stream that pauses": "0 3 3 3 3",
     "a stream whose pauses get longer": "0 2 3 4 7",
 }
@@ -33,14 +33,14 @@ ANSWERS = {
 
 @pytest.fixture
 def labels() -> dict[str, str]:
-    """Those of the service."""
+    """The service's labels."""
     return {}
 
 
 @pytest.fixture
 def web(swarm: Cluster, labels: dict[str, str]) -> Iterator[Service]:
     if swarm.engine.name == "docker":
-        pytest.skip("Docker's swarm mode does not look at connections")
+        pytest.skip("Docker's swarm mode does not drain connections")
     server = (Path(__file__).parent / "pausing_server.py").read_text()
     service = swarm.deploy(f"{IMAGE}:1", name="web", command=["/usr/bin/python3", "-ISBc", server], labels=labels)
     yield service
@@ -48,11 +48,11 @@ def web(swarm: Cluster, labels: dict[str, str]) -> Iterator[Service]:
 
 
 def connect(swarm: Cluster, number: int) -> socket.socket:
-    return socket.create_connection((swarm.nodes[number % len(swarm.nodes)].address, 8080), PATIENCE_SECONDS)
+    return socket.create_connection((swarm.nodes[number % len(swarm.nodes)].address, 8080), TIMEOUT_SECONDS)
 
 
-def ask(connection: socket.socket, pauses: str) -> str:
-    """The answer, or what there was of it when the connection ended."""
+def send_request(connection: socket.socket, pauses: str) -> str:
+    """Send a request and return the response, which is partial if the connection closes first."""
     connection.sendall(f"{pauses}\n".encode())
     received = b""
     while not received.endswith(b"\n"):
@@ -66,59 +66,61 @@ def ask(connection: socket.socket, pauses: str) -> str:
     return received.decode()
 
 
-def test_idle_connections_cost_no_time(swarm: Cluster, web: Service) -> None:
+def test_idle_connections_do_not_delay_an_update(swarm: Cluster, web: Service) -> None:
     seconds = {False: web.update(force=True).seconds}
     with ExitStack() as stack:
-        kept = [stack.enter_context(connect(swarm, number)) for number in range(CLIENTS)]
-        assert {ask(connection, "0") for connection in kept} == {"x\n"}
+        connections = [stack.enter_context(connect(swarm, number)) for number in range(CLIENTS)]
+        assert {send_request(connection, "0") for connection in connections} == {"x\n"}
         time.sleep(IDLE_SECONDS)
         seconds[True] = web.update(force=True).seconds
 
     print(f"seconds of an update: {seconds[False]:.1f} alone, {seconds[True]:.1f} with idle connections")  # noqa: T201
-    # The machine's own work makes the same update take up to half as long again.
+    # Other load on the machine can make the same update take up to 50 % longer.
     assert seconds[True] < 1.5 * seconds[False]
 
 
-def test_answers_that_take_long_or_pause_are_whole(swarm: Cluster, web: Service) -> None:
-    with ExitStack() as stack, ThreadPoolExecutor(CLIENTS * len(ANSWERS)) as pool:
-        asked = []
+def test_slow_and_streaming_responses_are_not_truncated(swarm: Cluster, web: Service) -> None:
+    with ExitStack() as stack, ThreadPoolExecutor(CLIENTS * len(RESPONSE_PAUSES)) as pool:
+        in_flight = []
         for number in range(CLIENTS):
-            for name, pauses in ANSWERS.items():
+            for name, pauses in RESPONSE_PAUSES.items():
                 connection = stack.enter_context(connect(swarm, number))
-                # On a connection that was used before, and at once, as `ab -k` does.
-                ask(connection, "0")
-                asked.append((name, pauses, pool.submit(ask, connection, pauses)))
+                # Reuse the connection immediately, as `ab -k` does.
+                send_request(connection, "0")
+                in_flight.append((name, pauses, pool.submit(send_request, connection, pauses)))
         web.update(force=True)
-        cut_off = [name for name, pauses, answer in asked if answer.result() != "x" * len(pauses.split()) + "\n"]
-    assert not cut_off
+        truncated = [
+            name for name, pauses, response in in_flight if response.result() != "x" * len(pauses.split()) + "\n"
+        ]
+    assert not truncated
 
 
 @pytest.mark.parametrize("labels", [{"swarm.drain-idle": "0s"}])
-def test_clients_that_ask_again_at_once_and_repeat_delay_no_update(swarm: Cluster, web: Service) -> None:
-    """As `ab -k` does: it repeats what it sent on a kept connection that was closed without an answer."""
-    alone = web.update(force=True).seconds
-    is_over = threading.Event()
+def test_back_to_back_clients_that_retry_do_not_delay_an_update(swarm: Cluster, web: Service) -> None:
+    """Like `ab -k`, the clients retry a request if a keep-alive connection closes without a response."""
+    baseline = web.update(force=True).seconds
+    stop = threading.Event()
 
-    def visit(number: int) -> list[str]:
-        answers: list[str] = []
-        while not is_over.is_set():
+    def run_client(number: int) -> list[str]:
+        responses: list[str] = []
+        while not stop.is_set():
             with connect(swarm, number) as connection:
-                asked = len(answers)
-                while not is_over.is_set():
-                    answer = ask(connection, "0.05")
-                    if not answer and len(answers) > asked:
+                completed_before = len(responses)
+                while not stop.is_set():
+                    response = send_request(connection, "0.05")
+                    if not response and len(responses) > completed_before:
                         break
-                    answers.append(answer)
-        return answers
+                    responses.append(response)
+        return responses
 
     with ThreadPoolExecutor(CLIENTS) as pool:
-        visitors = [pool.submit(visit, number) for number in range(CLIENTS)]
+        clients = [pool.submit(run_client, number) for number in range(CLIENTS)]
         try:
             seconds = web.update(force=True).seconds
         finally:
-            is_over.set()
-    answers = Counter(answer for visitor in visitors for answer in visitor.result())
+            stop.set()
+    responses = Counter(response for client in clients for response in client.result())
 
-    print(f"seconds of an update: {alone:.1f} alone, {seconds:.1f} with busy connections; {answers}")  # noqa: T201
-    assert answers.keys() == {"x\n"}
-    assert seconds < 2 * alone + 3
+    print(f"seconds of an update: {baseline:.1f} alone, {seconds:.1f} with busy connections; {responses}")  # noqa: T201
+    assert responses.keys() == {"x\n"}
+    assert seconds < 2 * baseline + 3

@@ -1,7 +1,7 @@
-"""A pytest stopped in the middle of a load leaves nothing behind; a killed one, nothing after the clean-up.
+"""An interrupted pytest leaves no resources behind; a killed one leaves none after the cleanup command.
 
-Each stop happens in a pytest of its own with a cluster of one node. Beside it something of another live run lies
-around, which no clean-up may touch.
+Each test runs a separate pytest process with a one-node cluster, next to resources of another live run that the cleanup
+must not touch.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.cluster
 
 SCENARIO = Path(__file__).with_name("interrupted_load.py")
-# A shell starts its background jobs with SIGINT ignored, and whoever they start inherits that.
+# A shell starts background jobs with SIGINT ignored, and their children inherit that.
 PYTEST = "import signal, sys, pytest; signal.signal(signal.SIGINT, signal.default_int_handler); sys.exit(pytest.main())"
-# What it asks for: to load all the plugins that are installed takes longer than all else it does.
+# Load only the required plugin: loading all installed plugins would dominate the run time.
 PLUGINS = ("--disable-plugin-autoload", "-p", "swarm_rollout")
 UNDER_LOAD_SECONDS = 180.0
 STOP_SECONDS = 30.0
@@ -39,7 +39,7 @@ STOP_SECONDS = 30.0
 
 @pytest.fixture
 def neighbour(swarm_host: docker.DockerClient) -> Iterator[Callable[[], bool]]:
-    """A volume and a network of a run that is alive, this one; tells whether both are still there."""
+    """Create a volume and a network owned by this live run; yield a function that checks that both still exist."""
     owner = Owner.current()
     volume = swarm_host.volumes.create(owner.name, labels=owner.labels)
     network = swarm_host.networks.create(owner.name, labels=owner.labels, internal=True)
@@ -98,7 +98,7 @@ def test_a_killed_pytest_leaves_nothing_after_the_clean_up(
 
 @contextmanager
 def pytest_under_load(host: docker.DockerClient, directory: Path) -> Iterator[subprocess.Popen[bytes]]:
-    """Start a pytest on the scenario and wait until its load runs; after a failure, remove what it had made."""
+    """Start pytest on the scenario and wait until its load runs. After a failure, remove its resources."""
     under_load, log = directory / "under-load", directory / "pytest.log"
     command = [sys.executable, "-c", PYTEST, *PLUGINS, "--swarm-nodes=1", "-p", "no:cacheprovider"]
     environment = {**os.environ, "UNDER_LOAD": str(under_load), "SWARM_KEEP": "never", "SWARM_REPEAT": "1"}

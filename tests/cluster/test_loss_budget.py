@@ -1,4 +1,4 @@
-"""Budgets and the open load on a real cluster: kept by an update that is protected, broken by one that is not."""
+"""Loss budgets with an open-loop load on a real cluster: a draining update meets its budget, and others exceed it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pytest_swarm.cluster.service import Service
 pytestmark = [pytest.mark.cluster, pytest.mark.loss_budget(lost=0, duplicates=0, p99="5s")]
 
 
-def test_an_update_under_an_open_load_keeps_its_budget(deploy: Callable[..., Service], load: Load) -> None:
+def test_update_under_an_open_loop_load_meets_its_budget(deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=3, order="start-first")
 
     with load(web, rate=10, late_after=2, targets="all-nodes", minimum_rate=5) as run:
@@ -24,7 +24,7 @@ def test_an_update_under_an_open_load_keeps_its_budget(deploy: Callable[..., Ser
     assert run.control.asked > 20
 
 
-def test_an_update_without_drain_breaks_its_budget(deploy: Callable[..., Service], load: Load) -> None:
+def test_update_without_drain_exceeds_its_budget(deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=2, labels={"swarm.drain": "off", "swarm.withdraw": "off"})
 
     run = load(web, users=10, requests=None, targets="all-nodes")

@@ -1,4 +1,4 @@
-"""What a node says of itself follows its engine, which is configured anew and started again."""
+"""A node's description follows its engine's configuration after a reload or restart."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ ENGINE = "pgrep -x dockerd"
 
 @pytest.fixture
 def configured(swarm: Cluster) -> Iterator[Node]:
-    """A node whose engine may be configured; in the end it is as it was."""
+    """A node whose engine the test may reconfigure; the configuration is restored afterwards."""
     if swarm.engine.name == "docker":
-        pytest.skip("Docker's own swarm mode describes its nodes anew every 20 s")
+        pytest.skip("Docker's own swarm mode refreshes node descriptions only every 20 s")
     node = swarm.nodes[-1]
     yield node
     _configure(node, {})
@@ -39,30 +39,30 @@ def _configure(node: Node, settings: dict[str, object]) -> None:
 
 
 def restart(node: Node) -> None:
-    """End the node's engine, which its entrypoint starts again, and wait until it answers."""
+    """Kill the node's engine, and wait until the entrypoint has restarted it and it responds."""
     before = read(node, "sh", "-c", ENGINE)
     command(node, "sh", "-c", f"kill $({ENGINE})")
 
-    def answers() -> Done[None] | NotYet:
-        is_another = command(node, "sh", "-c", ENGINE).output not in ("", before)
-        is_up = is_another and command(node, "docker", "-H", "unix:///run/engine/docker.sock", "version").status == 0
+    def responds() -> Done[None] | NotYet:
+        is_restarted = command(node, "sh", "-c", ENGINE).output not in ("", before)
+        is_up = is_restarted and command(node, "docker", "-H", "unix:///run/engine/docker.sock", "version").status == 0
         return Done(None) if is_up else NotYet("the engine is down")
 
-    wait_until(answers, what="the engine", timeout=60.0)
+    wait_until(responds, what="the engine", timeout=60.0)
 
 
-def wait_for_description(manager: Node, node: Node, wanted: str, timeout: float) -> None:
+def wait_for_description(manager: Node, node: Node, expected: str, timeout: float) -> None:
     """Wait until the managers show these labels and generic resources of the node's engine."""
-    shown = "{{json .Description.Engine.Labels}} {{json .Description.Resources.GenericResources}}"
+    template = "{{json .Description.Engine.Labels}} {{json .Description.Resources.GenericResources}}"
 
-    def look() -> Done[None] | NotYet:
-        told = succeed(manager, "node", "inspect", "--format", shown, node.name)
-        return Done(None) if told == wanted else NotYet(told)
+    def attempt() -> Done[None] | NotYet:
+        actual = succeed(manager, "node", "inspect", "--format", template, node.name)
+        return Done(None) if actual == expected else NotYet(actual)
 
-    wait_until(look, what=wanted, timeout=timeout)
+    wait_until(attempt, what=expected, timeout=timeout)
 
 
-def test_new_labels_and_resources_of_an_engine_are_known_at_once(swarm: Cluster, configured: Node) -> None:
+def test_new_engine_labels_and_resources_are_reported_promptly(swarm: Cluster, configured: Node) -> None:
     manager = swarm.nodes[0]
     _configure(configured, {"labels": ["disk=ssd"]})
     assert command(configured, "sh", "-c", f"kill -HUP $({ENGINE})").status == 0

@@ -1,4 +1,4 @@
-"""A Locust file that knows nothing of this project drives the load, unchanged."""
+"""An ordinary Locust file, written without this project in mind, drives the load unchanged."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.cluster
 
 
 @pytest.mark.loss_budget(lost=0, p99="5s")
-def test_their_load_loses_nothing_in_an_update(deploy: Callable[..., Service], load: Load) -> None:
+def test_custom_locustfile_loses_nothing_in_an_update(deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=2, order="start-first", env=QUICK)
 
     with load(web, locustfile=Path(__file__).with_name("visitors.py"), users=5) as run:

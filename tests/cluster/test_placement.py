@@ -1,4 +1,4 @@
-"""Where tasks run, and jobs, through the stock CLI."""
+"""Task placement and jobs, through the stock CLI."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SERVICE = ("--no-resolve-image", "--quiet")
 
 @pytest.fixture
 def leader(swarm: Cluster) -> Iterator[Node]:
-    """The leading manager; services and labels of the test are removed at its end."""
+    """The leader; the test's services and labels are removed afterwards."""
     node = swarm.leader
     yield node
     for row in rows(node, "service", "ls"):
@@ -29,20 +29,20 @@ def leader(swarm: Cluster) -> Iterator[Node]:
         succeed(node, "node", "update", "--availability", "active", "--label-add", "zone=", each.name)
 
 
-def places(node: Node, service: str) -> Counter[str]:
-    """How many running tasks each node has."""
+def placement(node: Node, service: str) -> Counter[str]:
+    """The number of running tasks by node."""
     tasks = rows(node, "service", "ps", service, "-f", "desired-state=running")
     return Counter(task["Node"] for task in tasks if task["CurrentState"].startswith("Running"))
 
 
-def wait_places(node: Node, service: str, wanted: dict[str, int]) -> None:
-    """Wait until the service's running tasks are where they are wanted."""
+def wait_for_placement(node: Node, service: str, expected: dict[str, int]) -> None:
+    """Wait until the service's running tasks have this placement."""
 
-    def look() -> Done[None] | NotYet:
-        found = places(node, service)
-        return Done(None) if found == wanted else NotYet(f"running on {dict(found)}")
+    def attempt() -> Done[None] | NotYet:
+        found = placement(node, service)
+        return Done(None) if found == expected else NotYet(f"running on {dict(found)}")
 
-    wait_until(look, what=f"{service} to run on {wanted}", timeout=60)
+    wait_until(attempt, what=f"{service} to run on {expected}", timeout=60)
 
 
 def test_tasks_follow_labels_and_availability(swarm: Cluster, leader: Node) -> None:
@@ -51,23 +51,23 @@ def test_tasks_follow_labels_and_availability(swarm: Cluster, leader: Node) -> N
     succeed(leader, "node", "update", "--label-add", "zone=west", second)
     where = ("--constraint", "node.labels.zone==east", "--replicas", "2")
     succeed(leader, "service", "create", *SERVICE, "--name", "east", *where, IMAGE, "/docker-swarm-test")
-    wait_places(leader, "east", {first: 2})
+    wait_for_placement(leader, "east", {first: 2})
     succeed(leader, "node", "update", "--label-add", "zone=east", second)
     succeed(leader, "node", "update", "--label-add", "zone=west", first)
-    wait_places(leader, "east", {second: 2})
+    wait_for_placement(leader, "east", {second: 2})
 
 
 def test_preferences_limits_and_global(swarm: Cluster, leader: Node) -> None:
     names = [node.name for node in swarm.nodes]
     limited = ("--replicas", str(len(names)), "--replicas-max-per-node", "1")
     succeed(leader, "service", "create", *SERVICE, "--name", "one", *limited, IMAGE, "/docker-swarm-test")
-    wait_places(leader, "one", dict.fromkeys(names, 1))
+    wait_for_placement(leader, "one", dict.fromkeys(names, 1))
     succeed(leader, "service", "create", *SERVICE, "--name", "all", "--mode", "global", IMAGE, "/docker-swarm-test")
-    wait_places(leader, "all", dict.fromkeys(names, 1))
+    wait_for_placement(leader, "all", dict.fromkeys(names, 1))
     succeed(leader, "node", "update", "--availability", "drain", names[-1])
-    wait_places(leader, "all", dict.fromkeys(names[:-1], 1))
+    wait_for_placement(leader, "all", dict.fromkeys(names[:-1], 1))
     succeed(leader, "node", "update", "--availability", "active", names[-1])
-    wait_places(leader, "all", dict.fromkeys(names, 1))
+    wait_for_placement(leader, "all", dict.fromkeys(names, 1))
 
 
 def test_jobs_run_to_completion_and_again(swarm: Cluster, leader: Node) -> None:

@@ -96,7 +96,7 @@ def test_only_the_use_after_the_migration_counts(start: Start, tmp_path: Path, d
     assert "after the old version" in found["t_unused", "constraint-added"].reason
 
 
-def test_counts_that_an_idle_connection_holds_back_are_not_taken_for_no_use(start: Start, tmp_path: Path) -> None:
+def test_unflushed_statistics_of_an_idle_connection_do_not_count_as_unused(start: Start, tmp_path: Path) -> None:
     container, run_sql = serve(start, tmp_path, POSTGRES)
     schemas = Schemas(lambda: [container], ())
     schemas.read_before()

@@ -1,6 +1,6 @@
-"""What the stock CLI is told when a request cannot be met: the very words and codes of Docker 26.1.5.
+"""Rejected requests return the exact messages and status codes of Docker 26.1.5.
 
-Each row was recorded from Docker's own swarm mode, in the same node image.
+Each case was recorded from Docker's own swarm mode, in the same node image.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ NOT_A_MANAGER = (
 ALREADY_MEMBER = (
     'This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.'
 )
-# One request to a registry that nobody answers takes far longer than all that is asked here.
-MISSED_SECONDS = 4.0
+# A single request to an unresponsive registry would take far longer than this.
+FAIL_FAST_SECONDS = 4.0
 SPEC = {"Name": "new", "TaskTemplate": {"ContainerSpec": {"Image": IMAGE}}, "Mode": {"Replicated": {"Replicas": 1}}}
 
 CREATIONS = {
@@ -123,64 +123,64 @@ def manager(swarm: Cluster) -> Iterator[Node]:
 
 @pytest.mark.parametrize("arguments", CREATIONS)
 def test_creation_is_refused(manager: Node, arguments: str) -> None:
-    # The flag's last value counts: a name among the arguments overrides the first one.
-    answer = docker(manager, "service", "create", "-d", "--name", "new", *arguments.split(), IMAGE)
-    assert (answer.status, answer.error.strip()) == (1, CREATIONS[arguments])
+    # The last value of a flag wins, so a name in the arguments overrides the first one.
+    result = docker(manager, "service", "create", "-d", "--name", "new", *arguments.split(), IMAGE)
+    assert (result.status, result.error.strip()) == (1, CREATIONS[arguments])
 
 
 @pytest.mark.parametrize("arguments", COMMANDS)
 def test_command_is_refused(manager: Node, arguments: str) -> None:
-    answer = docker(manager, *arguments.split())
-    assert (answer.status, (answer.error.strip() or answer.lines[-1])) == (1, COMMANDS[arguments])
+    result = docker(manager, *arguments.split())
+    assert (result.status, (result.error.strip() or result.lines[-1])) == (1, COMMANDS[arguments])
 
 
 @pytest.mark.parametrize(("method", "path", "body", "status", "message"), REQUESTS)
 def test_request_is_refused(manager: Node, method: str, path: str, body: object, status: int, message: str) -> None:
     text = None if body is None else json.dumps(body)
-    answered, answer = request(manager, method, path, text)
-    assert answered == status
-    assert message in json.loads(answer)["message"]
+    actual_status, response = request(manager, method, path, text)
+    assert actual_status == status
+    assert message in json.loads(response)["message"]
 
 
 def test_malformed_json_is_refused(manager: Node) -> None:
-    status, answer = request(manager, "POST", "/services/create", "{bad")
+    status, response = request(manager, "POST", "/services/create", "{bad")
     assert status == 400
-    assert json.loads(answer)["message"].startswith("invalid JSON: ")
+    assert json.loads(response)["message"].startswith("invalid JSON: ")
 
 
 @pytest.mark.parametrize("publish", ["9000:8080", "mode=host,published=9000,target=8080"])
 def test_published_port_is_refused_to_a_second_service(manager: Node, publish: str) -> None:
     taken = succeed(manager, "service", "inspect", "--format", "{{.ID}}", "taken")
-    answer = docker(manager, "service", "create", "-d", "--name", "new", "--publish", publish, IMAGE)
+    result = docker(manager, "service", "create", "-d", "--name", "new", "--publish", publish, IMAGE)
     text = f"{INVALID}port '9000' is already in use by service 'taken' ({taken}) as an ingress port"
-    assert (answer.status, answer.error.strip()) == (1, text)
+    assert (result.status, result.error.strip()) == (1, text)
 
 
 def test_leaving_needs_force_and_a_ready_node_is_not_removed(swarm: Cluster, manager: Node) -> None:
-    answer = docker(manager, "swarm", "leave")
-    assert answer.status == 1
-    assert answer.error.startswith(f"{DAEMON}You are attempting to leave the swarm on a node that is participating")
+    result = docker(manager, "swarm", "leave")
+    assert result.status == 1
+    assert result.error.startswith(f"{DAEMON}You are attempting to leave the swarm on a node that is participating")
     last = swarm.nodes[-1].name
-    answer = docker(manager, "node", "rm", last)
-    assert answer.status == 1
-    assert "FailedPrecondition" in answer.error
+    result = docker(manager, "node", "rm", last)
+    assert result.status == 1
+    assert "FailedPrecondition" in result.error
 
 
 @pytest.mark.parametrize(
     "arguments", ["node ls", "service ls", "service rm taken", "swarm join-token worker", f"service create {IMAGE}"]
 )
-def test_worker_refuses_a_manager_s_work(swarm: Cluster, arguments: str) -> None:
+def test_worker_refuses_manager_commands(swarm: Cluster, arguments: str) -> None:
     if len(swarm.nodes) == swarm.managers:
         pytest.skip("every node is a manager")
-    answer = docker(swarm.nodes[-1], *arguments.split())
-    assert (answer.status, answer.error.strip()) == (1, f"{DAEMON}{NOT_A_MANAGER}")
+    result = docker(swarm.nodes[-1], *arguments.split())
+    assert (result.status, result.error.strip()) == (1, f"{DAEMON}{NOT_A_MANAGER}")
 
 
-def test_worker_answers_503(swarm: Cluster) -> None:
+def test_worker_responds_with_503(swarm: Cluster) -> None:
     if len(swarm.nodes) == swarm.managers:
         pytest.skip("every node is a manager")
-    status, answer = request(swarm.nodes[-1], "GET", "/services")
-    assert (status, json.loads(answer)) == (503, {"message": NOT_A_MANAGER})
+    status, response = request(swarm.nodes[-1], "GET", "/services")
+    assert (status, json.loads(response)) == (503, {"message": NOT_A_MANAGER})
 
 
 @pytest.mark.parametrize(
@@ -198,7 +198,7 @@ def test_worker_answers_503(swarm: Cluster) -> None:
         ("--reserve-memory 9000g", IMAGE, "Pending", '"no suitable node (insufficient resources on '),
     ],
 )
-def test_task_says_why_it_does_not_run(manager: Node, arguments: str, image: str, state: str, error: str) -> None:
+def test_task_reports_why_it_does_not_run(manager: Node, arguments: str, image: str, state: str, error: str) -> None:
     options = ["--name", "stuck", "--restart-condition", "none", *arguments.split()]
     succeed(manager, "service", "create", "-d", *options, image)
 
@@ -214,17 +214,17 @@ def test_task_says_why_it_does_not_run(manager: Node, arguments: str, image: str
         succeed(manager, "service", "rm", "stuck")
 
 
-def test_missing_image_is_missed_at_once(manager: Node) -> None:
+def test_missing_image_fails_fast(manager: Node) -> None:
     started = time.monotonic()
-    answer = docker(manager, "pull", "nowhere:9")
-    assert answer.status == 1
-    assert "connection refused" in answer.error
+    result = docker(manager, "pull", "nowhere:9")
+    assert result.status == 1
+    assert "connection refused" in result.error
     succeed(manager, "service", "create", "-d", "--name", "stuck", "--replicas", "0", "nowhere:9")
-    assert time.monotonic() - started < MISSED_SECONDS
+    assert time.monotonic() - started < FAIL_FAST_SECONDS
     succeed(manager, "service", "rm", "stuck")
 
 
-def test_tasks_know_nothing_of_the_engine_s_proxy(swarm: Cluster, manager: Node) -> None:
+def test_tasks_do_not_inherit_the_engines_proxy_settings(swarm: Cluster, manager: Node) -> None:
     succeed(manager, "service", "create", "--quiet", "--name", "plain", IMAGE, "/docker-swarm-test")
     try:
         (task,) = containers_of(list(swarm.nodes), "plain")

@@ -1,4 +1,4 @@
-"""What a real load leaves in the report folder."""
+"""The summary and result files of a real load."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The article's experiment: requests go on while three replicas of a service that dies at once are updated."""
+"""The article's experiment: update three replicas of a service without graceful shutdown, under load."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.cluster
 
 
 def test_the_article_loses_nothing(deploy: Callable[..., Service], load: Load) -> None:
-    """As the article did it: Docker's default order, everything sent to one node. It lost 8 of 500."""
+    """The article's setup, which lost 8 of 500: Docker's default order, and all requests sent to one node."""
     web = deploy(replicas=3)
 
     with load(web, users=10, requests=500, targets="one-node") as run:

@@ -41,7 +41,7 @@ configs:
 """
 
 
-def test_a_stack_s_life(swarm: Cluster) -> None:
+def test_stack_lifecycle(swarm: Cluster) -> None:
     node = swarm.nodes[0]
     for name, text in (("stack.yml", COMPOSE), ("token", "t0ken"), ("settings", "color=red")):
         node.run_command(["sh", "-c", f"cat >/run/{name} <<'END'\n{text}\nEND"])
@@ -55,7 +55,7 @@ def test_a_stack_s_life(swarm: Cluster) -> None:
         (row,) = rows(node, kind, "ls", "--filter", "label=com.docker.stack.namespace=app")
         assert row["Name"] == {"secret": "app_token", "config": "app_settings"}[kind]
 
-    # Again, unchanged: no task is replaced.
+    # Redeploying the unchanged stack replaces no task.
     before = succeed(node, "stack", "ps", "-q", "app").split()
     succeed(node, *deploy)
     assert sorted(succeed(node, "stack", "ps", "-q", "app").split()) == sorted(before)

@@ -1,4 +1,4 @@
-"""The rest of the CLI's commands for a swarm: its settings and events, what networks can be told, what is refused."""
+"""The CLI's other swarm commands: settings, events, network options and unsupported features."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ def manager(swarm: Cluster) -> Iterator[Node]:
 
 
 def wait_running(node: Node, service: str, count: int) -> list[dict[str, str]]:
-    """Wait until so many tasks of the service run, and no more are wanted; returns them."""
+    """Wait until exactly `count` tasks of the service are desired and running, and return them."""
 
-    def look() -> Done[list[dict[str, str]]] | NotYet:
+    def attempt() -> Done[list[dict[str, str]]] | NotYet:
         tasks = [task for task in tasks_of(node, service) if task["DesiredState"] == "Running"]
         running = [task for task in tasks if task["CurrentState"].startswith("Running")]
         return Done(running) if len(running) == len(tasks) == count else NotYet(str(tasks))
 
-    return wait_until(look, what=f"{count} tasks of {service}", timeout=SETTLE_SECONDS)
+    return wait_until(attempt, what=f"{count} tasks of {service}", timeout=SETTLE_SECONDS)
 
 
 def test_swarm_ca_prints_the_root(manager: Node) -> None:
@@ -49,7 +49,7 @@ def test_swarm_ca_prints_the_root(manager: Node) -> None:
     assert shown["TrustRoot"].strip() == printed
 
 
-def test_swarm_update_changes_what_it_names_and_the_history_obeys(manager: Node) -> None:
+def test_swarm_update_changes_only_the_given_settings_and_prunes_task_history(manager: Node) -> None:
     cluster = "{{json .Swarm.Cluster.Spec}}"
     before = json.loads(succeed(manager, "info", "--format", cluster))
     options = ("--task-history-limit", str(HISTORY), "--dispatcher-heartbeat", "3s", "--cert-expiry", "720h")
@@ -67,46 +67,49 @@ def test_swarm_update_changes_what_it_names_and_the_history_obeys(manager: Node)
         for _ in range(HISTORY + 1):
             succeed(manager, "service", "update", "--force", "--no-resolve-image", "--update-monitor", "1s", "web")
 
-        def forgotten() -> Done[None] | NotYet:
+        def pruned_history() -> Done[None] | NotYet:
             tasks = tasks_of(manager, "web")
             return Done(None) if len(tasks) == HISTORY else NotYet(f"{len(tasks)} tasks")
 
-        wait_until(forgotten, what="the oldest tasks to be forgotten", timeout=SETTLE_SECONDS)
+        wait_until(pruned_history, what="the oldest tasks to be pruned", timeout=SETTLE_SECONDS)
     finally:
         limit = before["Orchestration"]["TaskHistoryRetentionLimit"]
         restored = ("--task-history-limit", str(limit), "--dispatcher-heartbeat", "5s", "--cert-expiry", "2160h")
         succeed(manager, "swarm", "update", *restored)
 
 
-def test_events_tell_of_everything_the_swarm_has(manager: Node) -> None:
+def test_events_are_reported_for_every_object_type(manager: Node) -> None:
     since = time.time()
-    succeed(manager, "network", "create", "-d", "overlay", "told-net")
+    succeed(manager, "network", "create", "-d", "overlay", "logged-net")
     for kind in ("secret", "config"):
-        assert command(manager, "sh", "-c", PUT, "put", "content", kind, f"told-{kind}").status == 0
-    succeed(manager, "service", "create", *SERVE, "--name", "told", "--network", "told-net", IMAGE, "/bin/sleep", "600")
-    succeed(manager, "service", "scale", "--detach", "told=2")
-    succeed(manager, "node", "update", "--label-add", "told=yes", manager.name)
-    succeed(manager, "node", "update", "--label-rm", "told", manager.name)
-    succeed(manager, "service", "rm", "told")
+        assert command(manager, "sh", "-c", PUT, "put", "content", kind, f"logged-{kind}").status == 0
+    succeed(
+        manager, "service", "create", *SERVE, "--name", "logged", "--network", "logged-net", IMAGE, "/bin/sleep", "600"
+    )
+    succeed(manager, "service", "scale", "--detach", "logged=2")
+    succeed(manager, "node", "update", "--label-add", "logged=yes", manager.name)
+    succeed(manager, "node", "update", "--label-rm", "logged", manager.name)
+    succeed(manager, "service", "rm", "logged")
     for kind in ("secret", "config", "network"):
-        succeed(manager, kind, "rm", "told-net" if kind == "network" else f"told-{kind}")
+        succeed(manager, kind, "rm", "logged-net" if kind == "network" else f"logged-{kind}")
 
     window = ("--since", f"{since:.6f}", "--until", f"{time.time() + 1:.6f}")
     text = succeed(manager, "events", *window, "--filter", "scope=swarm", "--format", "{{json .}}")
     events = [json.loads(line) for line in text.splitlines()]
-    told = [
+    reported = [
         (event["Type"], event["Action"])
         for event in events
-        if event["Actor"]["Attributes"]["name"] in ("told", "told-net", "told-secret", "told-config", manager.name)
+        if event["Actor"]["Attributes"]["name"]
+        in ("logged", "logged-net", "logged-secret", "logged-config", manager.name)
     ]
     for kind in ("network", "secret", "config", "service"):
-        assert Counter(told)[(kind, "create")] == Counter(told)[(kind, "remove")] == 1, kind
-    assert ("node", "update") in told
+        assert Counter(reported)[(kind, "create")] == Counter(reported)[(kind, "remove")] == 1, kind
+    assert ("node", "update") in reported
     scaled = [event for event in events if "replicas.new" in event["Actor"]["Attributes"]]
     assert [event["Actor"]["Attributes"]["replicas.new"] for event in scaled] == ["2"]
 
 
-def test_a_network_of_chosen_addresses(manager: Node) -> None:
+def test_network_with_custom_ipam_settings(manager: Node) -> None:
     subnet, part = ip_network("10.77.0.0/24"), ip_network("10.77.0.128/25")
     addresses = ["--subnet", str(subnet), "--gateway", "10.77.0.9", "--ip-range", str(part)]
     addresses += ["--aux-address", "nas=10.77.0.129"]
@@ -135,9 +138,9 @@ def test_a_network_of_chosen_addresses(manager: Node) -> None:
         assert ip_interface(given).ip in part
 
         service_id = succeed(manager, "service", "inspect", "--format", "{{.ID}}", "web")
-        answer = docker(manager, "network", "rm", "chosen")
-        assert answer.status == 1
-        assert f"network {network_id} is in use by service {service_id}" in answer.error
+        result = docker(manager, "network", "rm", "chosen")
+        assert result.status == 1
+        assert f"network {network_id} is in use by service {service_id}" in result.error
         overlapping = docker(manager, "network", "create", "-d", "overlay", "--subnet", "10.77.0.0/16", "other")
         assert "Pool overlaps with other one on this address space" in overlapping.error
         succeed(manager, "service", "rm", "web")
@@ -146,7 +149,7 @@ def test_a_network_of_chosen_addresses(manager: Node) -> None:
         assert succeed(manager, "network", "rm", "chosen") == "chosen"
 
 
-def test_prune_takes_what_nothing_uses(manager: Node) -> None:
+def test_prune_removes_only_unused_networks(manager: Node) -> None:
     for name in ("used", "unused"):
         succeed(manager, "network", "create", "-d", "overlay", name)
     succeed(manager, "service", "create", *SERVE, "--name", "web", "--network", "used", IMAGE, "/bin/sleep", "600")
@@ -165,8 +168,8 @@ def test_tasks_are_spread_over_the_values_of_a_label(swarm: Cluster, manager: No
     try:
         spread = ("--replicas", "6", "--placement-pref", "spread=node.labels.rack")
         succeed(manager, "service", "create", *SERVE, "--name", "web", *spread, IMAGE, "/bin/sleep", "600")
-        places = Counter(task["Node"] == alone for task in wait_running(manager, "web", 6))
-        assert places == {True: 3, False: 3}
+        placement = Counter(task["Node"] == alone for task in wait_running(manager, "web", 6))
+        assert placement == {True: 3, False: 3}
     finally:
         for name in (alone, *others):
             succeed(manager, "node", "update", "--label-rm", "rack", name)
@@ -185,9 +188,9 @@ def test_tasks_are_spread_over_the_values_of_a_label(swarm: Cluster, manager: No
     ],
 )
 def test_constraints(manager: Node, constraint: str, runs: bool | None) -> None:
-    """`runs`: on this node; None: on any; False: not on this one, or nowhere."""
-    identity = succeed(manager, "info", "--format", "{{.Swarm.NodeID}}")
-    rule = constraint.format(name=manager.name, id=identity)
+    """`runs` is True for this node, None for any node, and False for another node or none."""
+    node_id = succeed(manager, "info", "--format", "{{.Swarm.NodeID}}")
+    rule = constraint.format(name=manager.name, id=node_id)
     succeed(manager, "service", "create", *SERVE, "--name", "web", "--constraint", rule, IMAGE, "/bin/sleep", "600")
 
     def placed() -> Done[str] | NotYet:
@@ -195,13 +198,13 @@ def test_constraints(manager: Node, constraint: str, runs: bool | None) -> None:
         is_settled = task["CurrentState"].startswith("Running") or "scheduling constraints not" in task["Error"]
         return Done(task["Node"]) if is_settled else NotYet(str(task))
 
-    node = wait_until(placed, what="the task to run or to say why not", timeout=SETTLE_SECONDS)
+    node = wait_until(placed, what="the task to run or report an error", timeout=SETTLE_SECONDS)
     assert {True: node == manager.name, False: node != manager.name, None: bool(node)}[runs], node
 
 
-def test_a_generic_resource_nobody_has_is_waited_for(swarm: Cluster, manager: Node) -> None:
-    wanted = ("--name", "web", "--generic-resource", "gpu=1")
-    succeed(manager, "service", "create", *SERVE, *wanted, IMAGE, "/bin/sleep", "600")
+def test_task_with_an_unavailable_generic_resource_stays_pending(swarm: Cluster, manager: Node) -> None:
+    options = ("--name", "web", "--generic-resource", "gpu=1")
+    succeed(manager, "service", "create", *SERVE, *options, IMAGE, "/bin/sleep", "600")
 
     def explained() -> Done[str] | NotYet:
         (task,) = tasks_of(manager, "web")
@@ -224,7 +227,7 @@ def test_a_generic_resource_nobody_has_is_waited_for(swarm: Cluster, manager: No
         ("config create --template-driver jinja c /etc/hostname", "config templating driver 'jinja' is not supported"),
     ],
 )
-def test_what_cannot_be_honoured_is_refused(manager: Node, line: str, reason: str) -> None:
-    answer = docker(manager, *line.split())
-    assert answer.status == 1, answer.output
-    assert reason in answer.error
+def test_unsupported_options_are_refused(manager: Node, line: str, reason: str) -> None:
+    result = docker(manager, *line.split())
+    assert result.status == 1, result.output
+    assert reason in result.error

@@ -1,4 +1,4 @@
-"""An update loses nothing of other shapes of traffic: bodies that are sent slowly, answers that stream."""
+"""An update loses no requests with slow uploads or streaming responses."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SHAPES: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-def test_an_update_loses_nothing_of(deploy: Callable[..., Service], load: Load, shape: str) -> None:
+def test_an_update_loses_nothing_for_each_traffic_shape(deploy: Callable[..., Service], load: Load, shape: str) -> None:
     web = deploy(replicas=2, order="start-first")
 
     with load(web, users=8, requests=None, targets="all-nodes", **SHAPES[shape]) as run:

@@ -1,4 +1,4 @@
-"""The nodes have their images without loading them. If that fails they load them, so nothing but time would tell."""
+"""Nodes share pre-unpacked image layers. The fallback is to load them, so only boot time would reveal a failure."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def test_the_layers_of_all_nodes_are_the_same_files(
     request: pytest.FixtureRequest, swarm: Cluster, swarm_images: Mapping[str, Path]
 ) -> None:
     if session_of(request.config).options.reuse is not None:
-        pytest.skip("a cluster that is used again gets its images while it runs")
+        pytest.skip("a cluster that is reused loads its images while it runs")
 
     layers = ["find", "/var/lib/docker/overlay2", "-maxdepth", "2", "-name", "diff", "-type", "l", "-printf", "%l\n"]
     first, *others = [sorted(read(node, *layers).split()) for node in swarm.nodes]

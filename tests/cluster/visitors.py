@@ -1,4 +1,4 @@
-"""A Locust file as anybody would write it, knowing nothing of this project."""
+"""An ordinary Locust file, written without this project in mind."""
 
 from __future__ import annotations
 

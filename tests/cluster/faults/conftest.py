@@ -1,4 +1,4 @@
-"""A cluster that is broken on purpose belongs to the module that breaks it."""
+"""Each module that injects faults gets its own cluster."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from pytest_swarm.providers.local import Cluster
 
 @pytest.fixture(scope="module")
 def swarm(fresh_swarm: Cluster) -> Cluster:
-    """The cluster of the module that asks."""
+    """The requesting module's own cluster."""
     return fresh_swarm
 
 
 @pytest.fixture
 def three_own_managers(swarm: Cluster) -> None:
-    """Skip what is about this project's managers, and about a majority of them, where it cannot be seen."""
+    """Skip the test unless the cluster has at least three managers of this project's orchestrator."""
     if swarm.engine.name == "docker":
-        pytest.skip("this is about our managers")
+        pytest.skip("requires this project's managers")
     if swarm.managers < 3:
-        pytest.skip("this takes three managers")
+        pytest.skip("requires three managers")

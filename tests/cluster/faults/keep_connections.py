@@ -1,8 +1,8 @@
-"""A client that keeps connections, run inside a node with host, port, how many, and the file that lets it go on.
+"""A keep-alive client that runs inside a node. Arguments: host, port, connection count, and a trigger file.
 
-It has one request answered on each connection and waits for the file; then it sends another on each, all at once.
-Prints, as JSON, for each connection: the node that answered first, how the second request ended, and after how many
-seconds.
+It completes one request on each connection and waits for the file, then sends a second request on all connections
+concurrently. For each connection it prints, as JSON, the node that served the first request, the outcome of the second,
+and its duration in seconds.
 """
 
 import http.client
@@ -12,38 +12,37 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-GO_SECONDS = 60.0
-ANSWER_SECONDS = 90.0
+TRIGGER_TIMEOUT_S = 60.0
+RESPONSE_TIMEOUT_S = 90.0
 
 
-def ask(connection: http.client.HTTPConnection) -> str:
-    """The name of the node that answered."""
+def send_request(connection: http.client.HTTPConnection) -> str:
+    """Send a request and return the name of the node that served it."""
     connection.request("GET", "/")
-    answer = connection.getresponse()
-    answer.read()
-    return str(answer.headers["X-Node"])
+    response = connection.getresponse()
+    response.read()
+    return str(response.headers["X-Node"])
 
 
-def ask_again(connection: http.client.HTTPConnection) -> tuple[str, float]:
-    """How that ended, and after how many seconds."""
+def timed_request(connection: http.client.HTTPConnection) -> tuple[str, float]:
+    """Send another request and return its outcome and duration in seconds."""
     began = time.monotonic()
     try:
-        ask(connection)
+        send_request(connection)
     except (OSError, http.client.HTTPException) as error:
         return type(error).__name__, time.monotonic() - began
     return "answered", time.monotonic() - began
 
 
-def main(host: str, port: int, count: int, go: Path) -> None:
-    """Does it all."""
-    connections = [http.client.HTTPConnection(host, port, timeout=ANSWER_SECONDS) for _ in range(count)]
+def main(host: str, port: int, count: int, trigger: Path) -> None:
+    connections = [http.client.HTTPConnection(host, port, timeout=RESPONSE_TIMEOUT_S) for _ in range(count)]
     with ThreadPoolExecutor(count) as pool:
-        names = list(pool.map(ask, connections))
-        go.with_suffix(".ready").touch()
-        deadline = time.monotonic() + GO_SECONDS
-        while not go.exists() and time.monotonic() < deadline:
+        names = list(pool.map(send_request, connections))
+        trigger.with_suffix(".ready").touch()
+        deadline = time.monotonic() + TRIGGER_TIMEOUT_S
+        while not trigger.exists() and time.monotonic() < deadline:
             time.sleep(0.05)
-        print(json.dumps([(name, *end) for name, end in zip(names, pool.map(ask_again, connections))]))  # noqa: B905, T201
+        print(json.dumps([(name, *end) for name, end in zip(names, pool.map(timed_request, connections))]))  # noqa: B905, T201
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""What a node can reach, asked from inside the node."""
+"""Connectivity probes that run inside a node."""
 
 from __future__ import annotations
 
@@ -36,24 +36,24 @@ def connects(node: Node, other: Node, port: int = MANAGEMENT_PORT) -> bool:
 
 
 def echoes(node: Node, other: Node, count: int) -> int:
-    """How many of so many echo requests are answered."""
+    """Send `count` echo requests and return the number of replies."""
     _, output = node.container.exec_run(["ping", "-q", "-i", "0.02", "-W", "1", "-c", str(count), other.address])
     return int(re.search(rb"(\d+) received", output)[1])  # type: ignore[index]
 
 
 def datagram_arrives(node: Node, other: Node, port: int = 9000) -> bool:
-    """Whether a datagram from one node reaches another, whatever the way back is like."""
+    """Whether a datagram from one node reaches another, regardless of the return path."""
     api = other.container.client.api
     receiver = api.exec_create(other.container.id, ["python3", "-c", _RECEIVE, str(port), str(RECEIVE_SECONDS)])["Id"]
     api.exec_start(receiver, detach=True)
     listening = ["grep", "-q", f":{port:04X} ", "/proc/net/udp"]
 
     def listens() -> Done[None] | NotYet:
-        return Done(None) if other.container.exec_run(listening)[0] == 0 else NotYet("nobody listens")
+        return Done(None) if other.container.exec_run(listening)[0] == 0 else NotYet("the port is not bound")
 
     def ended() -> Done[int] | NotYet:
         state = api.exec_inspect(receiver)
-        return NotYet("it waits") if state["Running"] else Done(state["ExitCode"])
+        return NotYet("the receiver is still running") if state["Running"] else Done(state["ExitCode"])
 
     wait_until(listens, what=f"the receiver on {other.name}", timeout=20)
     node.run_command(["python3", "-c", _SEND, other.address, str(port)])
@@ -61,5 +61,5 @@ def datagram_arrives(node: Node, other: Node, port: int = 9000) -> bool:
 
 
 def process(node: Node, *pattern: str) -> str:
-    """The id of a process that the node itself has started."""
+    """The PID of a child of the node's init process."""
     return read(node, "pgrep", "--parent", "1", *pattern).strip()

@@ -1,4 +1,4 @@
-"""Each fault does to a real cluster what it says, and nothing of it is left when it is healed."""
+"""Each fault has its documented effect on a real cluster, and healing removes it completely."""
 
 from __future__ import annotations
 
@@ -18,22 +18,20 @@ pytestmark = pytest.mark.cluster
 
 
 def node_id(node: Node) -> str:
-    """The node's identity in the swarm."""
     return str(node.client.info()["Swarm"]["NodeID"])
 
 
 def has_table(node: Node) -> bool:
-    """Whether any rules of a fault are in the node."""
+    """Whether the node has the nftables table of the injected faults."""
     return "swarm_faults" in read(node, "nft", "list", "tables")
 
 
 def followers(swarm: Cluster) -> list[Node]:
-    """The managers that do not lead."""
     leader = swarm.leader
     return [node for node in swarm.nodes[: swarm.managers] if node is not leader]
 
 
-def test_a_killed_node_comes_back_as_it_was(swarm: Cluster) -> None:
+def test_killed_node_returns_with_the_same_id_and_address(swarm: Cluster) -> None:
     node = swarm.nodes[-1]
     before = node_id(node)
 
@@ -47,10 +45,10 @@ def test_a_killed_node_comes_back_as_it_was(swarm: Cluster) -> None:
     (network,) = node.container.attrs["NetworkSettings"]["Networks"].values()
     assert network["IPAddress"] == node.address
     assert len(swarm.api.nodes()) == len(swarm.nodes)
-    print(f"{node.name} was killed and answered again after {fault.seconds:.1f} s")  # noqa: T201
+    print(f"{node.name} was killed and responded again after {fault.seconds:.1f} s")  # noqa: T201
 
 
-def test_a_paused_node_does_not_answer(swarm: Cluster) -> None:
+def test_paused_node_does_not_respond(swarm: Cluster) -> None:
     node = swarm.nodes[-1]
     swarm.pause(node)
 
@@ -63,7 +61,7 @@ def test_a_paused_node_does_not_answer(swarm: Cluster) -> None:
     assert node.client.ping()
 
 
-def test_a_partition_cuts_every_port_and_both_ways(swarm: Cluster) -> None:
+def test_partition_blocks_every_port_in_both_directions(swarm: Cluster) -> None:
     one, other = followers(swarm)
     third = swarm.leader
     assert connects(one, other)
@@ -82,7 +80,7 @@ def test_a_partition_cuts_every_port_and_both_ways(swarm: Cluster) -> None:
     assert not has_table(other)
 
 
-def test_a_one_way_partition_lets_the_other_way_pass(swarm: Cluster) -> None:
+def test_one_way_partition_blocks_only_one_direction(swarm: Cluster) -> None:
     one, other = followers(swarm)
 
     with swarm.partition(one, other, one_way=True):
@@ -92,7 +90,7 @@ def test_a_one_way_partition_lets_the_other_way_pass(swarm: Cluster) -> None:
     assert datagram_arrives(one, other)
 
 
-def test_the_majority_goes_on_without_an_isolated_leader(swarm: Cluster) -> None:
+def test_majority_elects_a_new_leader_when_the_leader_is_isolated(swarm: Cluster) -> None:
     leader = swarm.leader
 
     with swarm.isolate(leader):
@@ -103,19 +101,19 @@ def test_the_majority_goes_on_without_an_isolated_leader(swarm: Cluster) -> None
     assert sum((each.get("ManagerStatus") or {}).get("Leader", False) for each in leader.client.api.nodes()) == 1
 
 
-def test_packets_are_lost_by_chance(swarm: Cluster) -> None:
+def test_packet_loss_matches_the_configured_rate(swarm: Cluster) -> None:
     one, other = followers(swarm)
     assert echoes(one, other, 20) == 20
 
     with swarm.drop(30, one, other):
-        answered = echoes(one, other, 100)
+        received = echoes(one, other, 100)
 
-    # Each echo passes two lossy ways: 49 of 100 on the average; beyond these bounds once in a million times.
-    assert 25 <= answered <= 74
+    # Each echo crosses the lossy link twice: 49 of 100 on average, and outside these bounds once in a million runs.
+    assert 25 <= received <= 74
     assert echoes(one, other, 20) == 20
 
 
-def test_rules_outlive_a_restart_of_the_node(swarm: Cluster) -> None:
+def test_partition_survives_a_node_restart(swarm: Cluster) -> None:
     one, other = followers(swarm)
 
     with swarm.partition(one, other):
@@ -128,7 +126,7 @@ def test_rules_outlive_a_restart_of_the_node(swarm: Cluster) -> None:
     assert not has_table(one)
 
 
-def test_a_killed_leader_has_a_successor(swarm: Cluster) -> None:
+def test_killed_leader_is_replaced(swarm: Cluster) -> None:
     with swarm.kill_leader() as fault:
         print(f"failover: {swarm.failover_seconds(fault):.2f} s")  # noqa: T201
         assert swarm.leader is not fault.node
@@ -136,7 +134,7 @@ def test_a_killed_leader_has_a_successor(swarm: Cluster) -> None:
     assert all((node.get("ManagerStatus") or {}).get("Reachability") != "unreachable" for node in swarm.api.nodes())
 
 
-def test_a_killed_daemon_is_started_again(swarm: Cluster) -> None:
+def test_killed_daemon_is_restarted(swarm: Cluster) -> None:
     if swarm.engine.name == "docker":
         pytest.skip("Docker's swarm mode has no daemon of its own")
     node = swarm.nodes[1]
@@ -150,7 +148,7 @@ def test_a_killed_daemon_is_started_again(swarm: Cluster) -> None:
     assert process(node, "-x", "dockerd") == engine
 
 
-def test_a_killed_engine_is_started_again(swarm: Cluster) -> None:
+def test_killed_engine_is_restarted(swarm: Cluster) -> None:
     node = swarm.nodes[1]
     before = process(node, "-x", "dockerd")
 
@@ -161,18 +159,18 @@ def test_a_killed_engine_is_started_again(swarm: Cluster) -> None:
     assert node.client.info()["Swarm"]["LocalNodeState"] == "active"
 
 
-def test_a_fault_ends_at_its_limit(swarm: Cluster) -> None:
+def test_fault_ends_at_its_time_limit(swarm: Cluster) -> None:
     node = swarm.nodes[-1]
     fault = swarm.isolate(node, limit=1.0)
     assert has_table(node)
 
-    wait_until(lambda: NotYet("it is in force") if fault.is_active else Done(None), what="the limit", timeout=10)
+    wait_until(lambda: NotYet("the fault is active") if fault.is_active else Done(None), what="the limit", timeout=10)
 
     assert not has_table(node)
     assert 1.0 <= fault.seconds < 10.0
 
 
-def test_everything_is_healed_at_once(swarm: Cluster) -> None:
+def test_heal_ends_all_faults(swarm: Cluster) -> None:
     swarm.kill(swarm.nodes[-1])
     swarm.pause(swarm.nodes[1])
     swarm.partition(swarm.nodes[0], swarm.nodes[2])
@@ -187,7 +185,7 @@ def test_everything_is_healed_at_once(swarm: Cluster) -> None:
     assert not any(has_table(node) for node in swarm.nodes)
 
 
-def test_a_full_disk_holds_nothing_more(swarm: Cluster) -> None:
+def test_full_disk_rejects_writes(swarm: Cluster) -> None:
     node = swarm.nodes[-1]
     directory = swarm.engine.state_directory
     if node.container.exec_run(["mountpoint", "-q", directory])[0] != 0:
@@ -198,7 +196,7 @@ def test_a_full_disk_holds_nothing_more(swarm: Cluster) -> None:
         status, output = node.container.exec_run(write)
         assert status != 0
         assert b"No space left on device" in output
-        # The machine's disk and the engine's are not touched.
+        # The host's disk and the engine's disk are unaffected.
         node.run_command(["dd", "if=/dev/zero", "of=/var/lib/docker/probe", "bs=4096", "count=1"])
 
     node.run_command(write)
@@ -206,36 +204,36 @@ def test_a_full_disk_holds_nothing_more(swarm: Cluster) -> None:
     print(node.run_command(["df", "-h", directory]))  # noqa: T201
 
 
-def test_clocks_that_jump_move_the_clusters_time_slowly(swarm: Cluster) -> None:
+def test_cluster_clock_slews_after_a_wall_clock_jump(swarm: Cluster) -> None:
     if swarm.engine.name == "docker":
         pytest.skip("an engine in Go reads the machine's own clock")
     managers = swarm.nodes[: swarm.managers]
     faults = [swarm.skew_clock(node, 3600) for node in managers]
     before = [process(node, "-f", "^python3 -m orchestrator$") for node in managers]
-    assert 0.2 < gained_in(10.0, swarm) < 2.0, "half a second is meant: five per cent of the time"
+    assert 0.2 < clock_gain(10.0, swarm) < 2.0, "expected 0.5 s: the slew rate is 5 %"
     for fault in faults:
         fault.heal()
 
     for node in managers:
         swarm.skew_clock(node, -600)
-    assert -2.0 < gained_in(10.0, swarm) < -0.2
+    assert -2.0 < clock_gain(10.0, swarm) < -0.2
     assert [process(node, "-f", "^python3 -m orchestrator$") for node in managers] == before
 
 
-def gained_in(seconds: float, swarm: Cluster) -> float:
-    """How much more than these seconds the cluster's time has advanced in them."""
-    before = ahead(swarm)
+def clock_gain(seconds: float, swarm: Cluster) -> float:
+    """How much the cluster clock gains on real time within this many seconds."""
+    before = clock_offset(swarm)
     time.sleep(seconds)
-    gained = ahead(swarm) - before
+    gained = clock_offset(swarm) - before
     print(f"the cluster's time gained {gained:.3f} s in {seconds:g} s")  # noqa: T201
     return gained
 
 
-def ahead(swarm: Cluster) -> float:
-    """How many seconds the cluster's time is ahead, by what it gives to an object that is made now."""
-    asked = time.time()
-    made = swarm.api.create_config("clock", b"x")
-    answered = time.time()
-    created = parse_timestamp(swarm.api.inspect_config(made["ID"])["CreatedAt"])
-    swarm.api.remove_config(made["ID"])
-    return created - (asked + answered) / 2
+def clock_offset(swarm: Cluster) -> float:
+    """The cluster clock's offset in seconds, measured with the timestamp of a new object."""
+    sent_at = time.time()
+    config = swarm.api.create_config("clock", b"x")
+    received_at = time.time()
+    created = parse_timestamp(swarm.api.inspect_config(config["ID"])["CreatedAt"])
+    swarm.api.remove_config(config["ID"])
+    return created - (sent_at + received_at) / 2

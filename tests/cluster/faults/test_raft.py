@@ -1,4 +1,4 @@
-"""Managers die, stand still, lose their log or all of it: what real nodes say, keep and recover from."""
+"""Raft on real nodes: errors, durability and recovery when managers are killed, paused or lose their log."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ NO_LEADER = (
     "online. Make sure more than half of the managers are online."
 )
 LOST_LEADER = "rpc error: code = Unknown desc = raft: failed to process the request: node lost leader status"
-ANSWER_SECONDS_MAX = 5.0
+RESPONSE_SECONDS_MAX = 5.0
 LEADERLESS_SECONDS = 3.0
-"""Longer than a leader without followers believes in itself, and than a request waits for an election."""
+"""Longer than a leader keeps its role without a quorum, and than a request waits for an election."""
 JOURNAL = "/var/lib/swarm/raft/journal"
 
 
-def refused(node: Node, *arguments: str) -> tuple[str, float]:
-    """What the CLI says when the command fails, as it must, and after how many seconds."""
+def expect_failure(node: Node, *arguments: str) -> tuple[str, float]:
+    """Run a command that must fail; return its output and its duration in seconds."""
     began = time.monotonic()
     status, output = node.container.exec_run(["docker", *arguments])
     assert status != 0, output
@@ -48,7 +48,7 @@ def managers_of(swarm: Cluster) -> tuple[Node, list[Node]]:
     return leader, [node for node in swarm.nodes[: swarm.managers] if node is not leader]
 
 
-def test_without_a_majority_all_is_refused_at_once_and_running_tasks_stay(
+def test_without_a_quorum_commands_fail_fast_and_tasks_keep_running(
     swarm: Cluster, deploy: Callable[..., Service]
 ) -> None:
     deploy(replicas=3)
@@ -58,41 +58,41 @@ def test_without_a_majority_all_is_refused_at_once_and_running_tasks_stay(
     with swarm.kill(leader), swarm.kill(others[1]):
         time.sleep(LEADERLESS_SECONDS)
         for command in (("node", "ls"), ("service", "ls"), ("config", "create", "late", "/etc/hostname")):
-            said, seconds = refused(survivor, *command)
-            assert said.endswith(NO_LEADER), said
-            assert seconds < ANSWER_SECONDS_MAX
+            message, seconds = expect_failure(survivor, *command)
+            assert message.endswith(NO_LEADER), message
+            assert seconds < RESPONSE_SECONDS_MAX
         assert f"Error: {NO_LEADER}" in succeed(survivor, "info")
         assert containers(survivor) == running
     succeed(survivor, "config", "create", "afterwards", "/etc/hostname")
     succeed(survivor, "config", "rm", "afterwards")
 
 
-def test_a_leader_that_is_cut_off_answers_its_clients_in_time(swarm: Cluster) -> None:
+def test_leader_without_a_quorum_fails_requests_quickly(swarm: Cluster) -> None:
     leader, others = managers_of(swarm)
     commands = [("node", "ls"), ("config", "create", "cut-off", "/etc/hostname")] * 3
     with swarm.pause(others[0]), swarm.pause(others[1]):
         for command in commands:
-            said, seconds = refused(leader, *command)
-            assert said.endswith((NO_LEADER, LOST_LEADER)), said
-            assert seconds < ANSWER_SECONDS_MAX, command
-        assert refused(leader, "node", "ls")[0].endswith(NO_LEADER)
+            message, seconds = expect_failure(leader, *command)
+            assert message.endswith((NO_LEADER, LOST_LEADER)), message
+            assert seconds < RESPONSE_SECONDS_MAX, command
+        assert expect_failure(leader, "node", "ls")[0].endswith(NO_LEADER)
 
 
-def test_clients_of_the_others_hardly_notice_a_leader_that_stands_still(swarm: Cluster) -> None:
+def test_followers_keep_serving_when_the_leader_is_paused(swarm: Cluster) -> None:
     leader, others = managers_of(swarm)
     pause = swarm.pause(leader)
     for node in others:
         began = time.monotonic()
         succeed(node, "node", "ls")
-        assert time.monotonic() - began < ANSWER_SECONDS_MAX
+        assert time.monotonic() - began < RESPONSE_SECONDS_MAX
     succeed(others[0], "config", "create", "meanwhile", "/etc/hostname")
     pause.end()
-    # What a deposed leader still believes is not answered from.
+    # The deposed leader does not serve stale reads.
     assert "meanwhile" in succeed(leader, "config", "ls")
     succeed(leader, "config", "rm", "meanwhile")
 
 
-def test_what_one_manager_acknowledged_all_others_show(swarm: Cluster) -> None:
+def test_acknowledged_write_is_visible_on_every_manager(swarm: Cluster) -> None:
     managers = swarm.nodes[: swarm.managers]
     for number in range(20):
         writer, *readers = (*managers[number % 3 :], *managers[: number % 3])
@@ -104,9 +104,7 @@ def test_what_one_manager_acknowledged_all_others_show(swarm: Cluster) -> None:
         readers[0].client.api.remove_config(f"seen-{number}")
 
 
-def test_a_torn_log_is_named_and_a_demotion_makes_the_node_sound(
-    swarm: Cluster, deploy: Callable[..., Service]
-) -> None:
+def test_torn_log_is_reported_and_demotion_repairs_the_node(swarm: Cluster, deploy: Callable[..., Service]) -> None:
     web = deploy(replicas=3)
     _, (node, other) = managers_of(swarm)
     node.run_command(["sh", "-c", f"cp {JOURNAL} /tmp/journal && truncate -s 4200 /tmp/journal"])
@@ -114,13 +112,13 @@ def test_a_torn_log_is_named_and_a_demotion_makes_the_node_sound(
     node.run_command(["mv", "/tmp/journal", JOURNAL])
     node.run_command(["pkill", "--signal", "KILL", "--parent", "1", "--full", "orchestrator"])
 
-    def is_named() -> Done[None] | NotYet:
+    def is_reported() -> Done[None] | NotYet:
         _, output = node.container.exec_run(["docker", "info"])
         text = output.decode(errors="replace")
-        told = "Swarm: error" in text and f"the journal {JOURNAL} is damaged" in text
-        return Done(None) if told else NotYet(text[-300:])
+        reported = "Swarm: error" in text and f"the journal {JOURNAL} is damaged" in text
+        return Done(None) if reported else NotYet(text[-300:])
 
-    wait_until(is_named, what="the damage to be named", timeout=30.0)
+    wait_until(is_reported, what="the damage to be reported", timeout=30.0)
     assert running <= containers(node)
     succeed(other, "node", "demote", node.name)
     wait_status(other, node.name, ("",))
@@ -130,48 +128,48 @@ def test_a_torn_log_is_named_and_a_demotion_makes_the_node_sound(
     web.wait_converged()
 
 
-def test_one_manager_goes_on_alone_by_force(swarm: Cluster, deploy: Callable[..., Service]) -> None:
-    """Last: it takes the cluster apart, and puts it together again.
+def test_force_new_cluster_recovers_from_a_single_manager(swarm: Cluster, deploy: Callable[..., Service]) -> None:
+    """This test runs last, because it dismantles the cluster and rebuilds it.
 
-    The one has not heard the last that the others did, while the worker has.
+    The surviving manager has missed the latest changes, which the worker has seen.
     """
     web = deploy(replicas=3)
     succeed(swarm.nodes[0], "network", "create", "-d", "overlay", "kept-net")
     succeed(swarm.nodes[0], "secret", "create", "kept-secret", "/etc/hostname")
     leader, others = managers_of(swarm)
-    alone, lost = others[0], [leader, others[1]]
-    nodes = {row.split()[0] for row in succeed(alone, "node", "ls", "-q").splitlines()}
-    with swarm.partition(alone, lost):
+    survivor, lost = others[0], [leader, others[1]]
+    nodes = {row.split()[0] for row in succeed(survivor, "node", "ls", "-q").splitlines()}
+    with swarm.partition(survivor, lost):
         web.scale(5)
         kills = [swarm.kill(node) for node in lost]
     time.sleep(LEADERLESS_SECONDS)
-    succeed(alone, "swarm", "init", "--force-new-cluster", "--advertise-addr", alone.address)
-    assert manager_status(alone, alone.name) == "Leader"
-    assert [manager_status(alone, node.name) for node in lost] == ["", ""]
-    assert {row.split()[0] for row in succeed(alone, "node", "ls", "-q").splitlines()} == nodes
-    assert "kept-net" in succeed(alone, "network", "ls")
-    assert "kept-secret" in succeed(alone, "secret", "ls")
-    assert web.name in succeed(alone, "service", "ls")
+    succeed(survivor, "swarm", "init", "--force-new-cluster", "--advertise-addr", survivor.address)
+    assert manager_status(survivor, survivor.name) == "Leader"
+    assert [manager_status(survivor, node.name) for node in lost] == ["", ""]
+    assert {row.split()[0] for row in succeed(survivor, "node", "ls", "-q").splitlines()} == nodes
+    assert "kept-net" in succeed(survivor, "network", "ls")
+    assert "kept-secret" in succeed(survivor, "secret", "ls")
+    assert web.name in succeed(survivor, "service", "ls")
     for kill in kills:
         kill.end()
 
-    # The lost ones come back as workers, and may be promoted anew.
+    # The lost managers return as workers, and can be promoted again.
     for node in lost:
         _wait_worker(node)
-        succeed(alone, "node", "promote", node.name)
-        wait_status(alone, node.name, ("Reachable",))
+        succeed(survivor, "node", "promote", node.name)
+        wait_status(survivor, node.name, ("Reachable",))
     swarm.wait_ready()
-    # Each replaced task waits for every node to say that it has heard.
+    # Each replaced task waits for every node to acknowledge the network revision.
     web.scale(4)
     web.update(force=True)
-    succeed(alone, "network", "rm", "kept-net")
-    succeed(alone, "secret", "rm", "kept-secret")
+    succeed(survivor, "network", "rm", "kept-net")
+    succeed(survivor, "secret", "rm", "kept-secret")
 
 
 def _wait_worker(node: Node) -> None:
-    def look() -> Done[None] | NotYet:
+    def attempt() -> Done[None] | NotYet:
         _, output = node.container.exec_run(["docker", "info"])
         text = output.decode(errors="replace")
         return Done(None) if "Is Manager: false" in text and "Swarm: active" in text else NotYet(text[-300:])
 
-    wait_until(look, what=f"{node.name} to be a worker", timeout=60.0)
+    wait_until(attempt, what=f"{node.name} to be a worker", timeout=60.0)

@@ -1,7 +1,7 @@
 #!/usr/bin/python3 -ISB
-"""The shop: answers after a moment. In version bad, every fifth customer is told off and every seventh hung up on."""
+"""A shop server. Version "bad" fails every fifth request with 500, and drops the connection of every seventh."""
 
-import encodings.idna  # noqa: F401 - the server looks it up by name, which does not show what to pack
+import encodings.idna  # noqa: F401 - the server loads it dynamically, so it would not be packed otherwise
 import http.server
 import itertools
 import json
@@ -14,13 +14,13 @@ VERSION = pathlib.Path(__file__).with_name("version").read_text().strip()
 NUMBERS = itertools.count(1)
 
 
-class Counter(http.server.BaseHTTPRequestHandler):
+class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         number = next(NUMBERS)
         self.log("received")
         time.sleep(0.05)
         if VERSION == "bad" and number % 7 == 0:
-            return  # without a word
+            return  # close without a response
         self.send_response(500 if VERSION == "bad" and number % 5 == 0 else 200)
         self.send_header("X-Version", VERSION)
         self.send_header("Content-Length", "5")
@@ -30,7 +30,7 @@ class Counter(http.server.BaseHTTPRequestHandler):
 
     def log(self, event):
         line = {"event": event, "id": self.headers.get("X-Request-Id", ""), "time": time.time()}
-        os.write(1, f"{json.dumps(line)}\n".encode())  # at once, and whole whatever other threads write
+        os.write(1, f"{json.dumps(line)}\n".encode())  # one unbuffered write, so that threads do not interleave
 
     def log_message(self, *_):
         pass
@@ -38,4 +38,4 @@ class Counter(http.server.BaseHTTPRequestHandler):
 
 if __name__ == "__main__":
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
-    http.server.ThreadingHTTPServer(("", 8080), Counter).serve_forever()
+    http.server.ThreadingHTTPServer(("", 8080), Handler).serve_forever()

@@ -1,4 +1,4 @@
-"""Our customers."""
+"""The shop's Locust users."""
 
 from locust import HttpUser, constant, task
 

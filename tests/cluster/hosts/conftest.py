@@ -1,4 +1,4 @@
-"""Plain machines, the package for them, and visitors whose requests are counted."""
+"""Fixtures for plain Debian hosts: the hosts, the package, and a client that counts its requests."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from tests.cluster.hosts.plain_hosts import Host, Hosts, plain_hosts, visitors
 if TYPE_CHECKING:
     import docker
 
-WAYS = {8080: "routing mesh", 8081: "HTTP ingress"}
-MIN_SHARE = 0.8
-"""Of the requests that were due during a change. With fewer, the client may have missed a part of it."""
+INGRESS_MODES = {8080: "routing mesh", 8081: "HTTP ingress"}
+MIN_SENT_RATIO = 0.8
+"""The fraction of scheduled requests that must be sent. With fewer, the client may have missed part of the change."""
 
-Visits = Callable[..., AbstractContextManager[dict[str, Any]]]
+LoadContext = Callable[..., AbstractContextManager[dict[str, Any]]]
 
 
 @pytest.fixture
@@ -31,37 +31,37 @@ def hosts(
 ) -> Iterator[Hosts]:
     with (
         owned_resources(swarm_host, session_of(request.config).progress) as (owner, _),
-        plain_hosts(swarm_host, owner, swarm_images) as made,
+        plain_hosts(swarm_host, owner, swarm_images) as created,
     ):
-        yield made
+        yield created
 
 
 @pytest.fixture(scope="session")
 def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """What `make package` builds."""
+    """The package that `make package` builds."""
     return build(tmp_path_factory.mktemp("package"))
 
 
 @pytest.fixture
-def no_visit_fails(request: pytest.FixtureRequest, record_property: Callable[[str, object], None]) -> Visits:
-    """A block during which a machine asks others by both ways. Says how many requests there were, and were lost.
+def no_request_lost(request: pytest.FixtureRequest, record_property: Callable[[str, object], None]) -> LoadContext:
+    """A context manager in which a host sends requests through both ingress modes; none may be lost.
 
-    It gives what `visitors` gives.
+    It reports the numbers of sent and lost requests, and yields the result of `visitors`.
     """
 
     @contextmanager
-    def visit(what: str, outside: Host, *asked: Host, rate: int = 50) -> Iterator[dict[str, Any]]:
-        urls = [f"http://{host.address}:{port}/" for host in asked for port in WAYS]
+    def under_load(change: str, outside: Host, *targets: Host, rate: int = 50) -> Iterator[dict[str, Any]]:
+        urls = [f"http://{host.address}:{port}/" for host in targets for port in INGRESS_MODES]
         with visitors(outside, *urls, rate=rate) as seen:
             started = time.monotonic()
             yield seen
-            due = rate * (time.monotonic() - started) / len(WAYS)
-        for port, way in WAYS.items():
+            scheduled = rate * (time.monotonic() - started) / len(INGRESS_MODES)
+        for port, mode in INGRESS_MODES.items():
             sent = sum(count for url, count in seen["sent"].items() if f":{port}/" in url)
             lost = sum(f":{port}/" in error for error in seen["errors"])
-            session_of(request.config).progress(f"{what}, by the {way}: {sent} requests, {lost} lost")
-            record_property(f"{what}, {way}", f"{lost} of {sent} lost")
-            assert sent >= MIN_SHARE * due
+            session_of(request.config).progress(f"{change}, through the {mode}: {sent} requests, {lost} lost")
+            record_property(f"{change}, {mode}", f"{lost} of {sent} lost")
+            assert sent >= MIN_SENT_RATIO * scheduled
         assert seen["errors"] == []
 
-    return visit
+    return under_load

@@ -1,4 +1,4 @@
-"""Others use the nodes, too: ordinary containers, compose projects, firewalls, and administrators."""
+"""Coexistence with other users of the nodes: plain containers, compose projects, firewalls and administrators."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.cluster.hosts.plain_hosts import Host, Hosts, answers, commands, unti
 pytestmark = [pytest.mark.soak, pytest.mark.cluster]
 
 HEAL_SECONDS = 30.0
-"""Ten times what it takes on a quiet machine."""
+"""Ten times the duration on an idle machine."""
 COMPOSE = """\
 name: shop
 services:
@@ -26,21 +26,21 @@ REACH_BY_NAME = "/usr/bin/python3 -ISB -c 'import socket; socket.create_connecti
 PORTS = {8000: "an ordinary container", 8001: "a compose project", 8080: "the mesh", 8081: "the HTTP ingress"}
 
 
-def until_all_works(when: str, outside: Host, *nodes: Host) -> None:
-    """Every published port answers on every node, and tasks reach each other by name."""
+def wait_all_reachable(when: str, outside: Host, *nodes: Host) -> None:
+    """Wait until every published port responds on every node, and tasks reach each other by name."""
 
     def attempt() -> Done[None] | NotYet:
-        asked = [(node, port, what) for node in nodes for port, what in PORTS.items()]
-        found = [f"{what} on {node.address}" for node, port, what in asked if not answers(outside, node, port)]
+        targets = [(node, port, what) for node in nodes for port, what in PORTS.items()]
+        failing = [f"{what} on {node.address}" for node, port, what in targets if not answers(outside, node, port)]
         reach = f"docker exec $(docker ps --quiet --filter name=web. | head --lines=1) {REACH_BY_NAME}"
-        found += [f"names on {node.address}" for node in nodes if not node.succeeds(reach)]
-        return NotYet(f"these do not: {', '.join(found)}") if found else Done(None)
+        failing += [f"DNS on {node.address}" for node in nodes if not node.succeeds(reach)]
+        return NotYet(f"not responding: {', '.join(failing)}") if failing else Done(None)
 
-    wait_until(attempt, what=f"everything to answer {when}", timeout=HEAL_SECONDS)
+    wait_until(attempt, what=f"everything to respond {when}", timeout=HEAL_SECONDS)
 
 
-def use_and_install(node: Host, package: Path) -> None:
-    """Others have come first."""
+def install_on_used_host(node: Host, package: Path) -> None:
+    """Install the package on a host that already runs a plain container and a compose project."""
     node.run("docker run --detach --publish 8000:8080 --env BLOCK_SECONDS=0.05 docker-swarm-test:1")
     node.run(f"cat > compose.yaml << 'end'\n{COMPOSE}end\ndocker compose up --detach")
     node.install(package)
@@ -56,44 +56,44 @@ def serve(first: Host, second: Host) -> None:
 
 
 def open_ports(node: Host, firewall: str) -> None:
-    """Type what the page says for this firewall."""
+    """Run the documented commands for this firewall."""
     for rule in commands("Ports between the nodes"):
         if rule.startswith(firewall):
             node.run(rule.replace("192.168.7.0/24", f"{node.address}/24"))
 
 
-def test_the_swarm_and_others_get_on(hosts: Hosts, package: Path) -> None:
+def test_swarm_coexists_with_containers_compose_and_ufw(hosts: Hosts, package: Path) -> None:
     first, second, outside = (hosts.make(number) for number in range(10, 13))
     for node in (first, second):
-        use_and_install(node, package)
-    further, _ = hosts.add_card(first), hosts.add_card(outside)
+        install_on_used_host(node, package)
+    second_address, _ = hosts.add_card(first), hosts.add_card(outside)
     assert not first.succeeds("docker swarm init")
     first.run(commands("Others on the machine")[0])
     serve(first, second)
-    until_all_works("after the installation", outside, first, second)
-    assert outside.succeeds(f"curl --silent --fail --max-time 3 http://{further}:8080/")
+    wait_all_reachable("after the installation", outside, first, second)
+    assert outside.succeeds(f"curl --silent --fail --max-time 3 http://{second_address}:8080/")
 
     first.run("docker compose down && docker compose up --detach")
-    until_all_works("after docker compose", outside, first, second)
+    wait_all_reachable("after docker compose", outside, first, second)
     first.run("nft flush ruleset && systemctl restart docker")
-    until_all_works("after a flush", outside, first, second)
+    wait_all_reachable("after a flush", outside, first, second)
     for node in (first, second):
         open_ports(node, "ufw")
         node.run("ufw --force enable")
-    until_all_works("behind ufw", outside, first, second)
+    wait_all_reachable("behind ufw", outside, first, second)
     until_ready(first, 2)
 
 
-def test_firewalld_a_new_name_and_a_lost_majority(hosts: Hosts, package: Path) -> None:
+def test_firewalld_hostname_change_and_quorum_loss(hosts: Hosts, package: Path) -> None:
     first, second, outside = (hosts.make(number) for number in range(14, 17))
     for node in (first, second):
-        use_and_install(node, package)
+        install_on_used_host(node, package)
     first.run(commands("Install")[-1])
     serve(first, second)
     for node in (first, second):
         node.run("systemctl start firewalld")
         open_ports(node, "firewall-cmd")
-    until_all_works("behind firewalld", outside, first, second)
+    wait_all_reachable("behind firewalld", outside, first, second)
     until_ready(first, 2)
 
     second.run("hostname renamed")
@@ -105,4 +105,4 @@ def test_firewalld_a_new_name_and_a_lost_majority(hosts: Hosts, package: Path) -
     for command in commands("Most managers are lost"):
         second.run(command)
     until_running(second, 2)
-    until_all_works("alone", outside, second)
+    wait_all_reachable("alone", outside, second)

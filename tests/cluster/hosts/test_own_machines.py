@@ -1,4 +1,4 @@
-"""docs/own-machines.md on plain Debian hosts, its commands as they stand there."""
+"""Runs the commands of docs/own-machines.md verbatim on plain Debian hosts."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ from tests.cluster.hosts.plain_hosts import (
 from tests.earlier_code import unpack
 
 if TYPE_CHECKING:
-    from tests.cluster.hosts.conftest import Visits
+    from tests.cluster.hosts.conftest import LoadContext
 
 pytestmark = [pytest.mark.soak, pytest.mark.cluster]
 
-MACHINE = """
+HOST_STATE = """
 find /etc /run /usr /var -path /var/lib/docker -prune -o -name '*swarm*' -print -o -name daemon.json -print
 ls -d /run/engine; systemctl list-unit-files --no-legend; systemctl --failed --no-legend
 sysctl --all --pattern '^net.*(ip_forward|all.send_redirects|tcp_be_liberal|time_wait|call-iptables)$'
 iptables-save | grep -v '^[#:]' | sort; nft list tables; ip route; ip -brief link | sed '/^veth/d; s/ .*//'
 """
-"""All that `swarmd` could leave behind."""
+"""Lists everything that `swarmd` could leave behind."""
 EARLIER = "9211c75"
-"""The first version that can be installed by the page, and runs with the Python packages of the present one."""
+"""The first version that can be installed as documented and runs with the current Python dependencies."""
 PLAIN = "docker run --detach --name plain --publish 8000:8080 --env BLOCK_SECONDS=0.05 docker-swarm-test:1"
 STARTED = "docker inspect --format '{{.State.StartedAt}}' plain"
 CREATE = "docker service create --quiet --replicas 3 --env BLOCK_SECONDS=0.2"
@@ -43,15 +43,15 @@ READ_KEY = """/usr/bin/python3 -ISB -c 'print(open("/run/secrets/key").read(), e
 """The sample's image has no shell and no cat."""
 
 
-def test_updates_and_restarts_lose_nothing(hosts: Hosts, package: Path, no_visit_fails: Visits) -> None:
+def test_updates_and_restarts_lose_nothing(hosts: Hosts, package: Path, no_request_lost: LoadContext) -> None:
     first, second, third, outside = (hosts.make(number) for number in range(4))
     first.run(PLAIN)
     started = first.run(STARTED)
     for host in (first, second, third):
         host.install(package)
     assert first.run(STARTED) == started
-    told = first.run(commands("Install")[-1])
-    join = next(line.strip() for line in told.splitlines() if "docker swarm join --token" in line)
+    output = first.run(commands("Install")[-1])
+    join = next(line.strip() for line in output.splitlines() if "docker swarm join --token" in line)
     for host in (second, third):
         assert "is reachable, and the clocks agree" in host.run(f"swarmd check {first.address}")
         host.run(join)
@@ -59,18 +59,18 @@ def test_updates_and_restarts_lose_nothing(hosts: Hosts, package: Path, no_visit
     first.run(f"{SERVICE} docker-swarm-test:1")
     first.run(f"{HTTP_SERVICE} docker-swarm-test:1")
 
-    with no_visit_fails("update", outside, first, second, third):
+    with no_request_lost("update", outside, first, second, third):
         for service in ("web", "api"):
             first.run(f"docker service update --quiet --image docker-swarm-test:2 {service}")
     for daemon in ("swarmd", "docker"):
-        with no_visit_fails(f"restart of {daemon}", outside, first, second, third):
+        with no_request_lost(f"restart of {daemon}", outside, first, second, third):
             for host in (first, second, third):
                 host.run(f"systemctl restart {daemon}")
                 until_ready(first, 3)
-    # The clients of the machine itself go to the others.
+    # Clients of the rebooted machine use the other nodes.
     drain, activate = (command.replace("NAME", "host2") for command in commands("Reboot a machine"))
     tasks = "docker node ps --format '{{.CurrentState}}' host2"
-    with no_visit_fails("reboot", outside, first, second):
+    with no_request_lost("reboot", outside, first, second):
         first.run(drain)
         until(lambda: "Running" not in first.run(tasks), "the tasks to move", WAIT_SECONDS)
         third.container.restart(timeout=60)
@@ -82,7 +82,7 @@ def test_updates_and_restarts_lose_nothing(hosts: Hosts, package: Path, no_visit
     assert first.run(STARTED) == started
 
 
-def test_an_upgrade_loses_nothing(hosts: Hosts, package: Path, no_visit_fails: Visits, tmp_path: Path) -> None:
+def test_an_upgrade_loses_nothing(hosts: Hosts, package: Path, no_request_lost: LoadContext, tmp_path: Path) -> None:
     earlier = build(tmp_path, unpack(EARLIER, tmp_path) / "orchestrator", version="0.0.1")
     first, second, outside = (hosts.make(number) for number in range(7, 10))
     for host in (first, second):
@@ -93,7 +93,7 @@ def test_an_upgrade_loses_nothing(hosts: Hosts, package: Path, no_visit_fails: V
         first.run(f"{service} docker-swarm-test:1")
     until_running(first, 3)
     (upgrade,) = commands("Upgrade")
-    with no_visit_fails("upgrade", outside, first, second):
+    with no_request_lost("upgrade", outside, first, second):
         for host in (first, second):
             copy(host.container, package)
             assert "docker swarm init" not in host.run(upgrade)
@@ -103,8 +103,8 @@ def test_an_upgrade_loses_nothing(hosts: Hosts, package: Path, no_visit_fails: V
     assert package.name.split("_")[1] == first.run(versions) == second.run(versions)
 
 
-def test_a_backup_opens_on_a_new_machine(hosts: Hosts, package: Path, tmp_path: Path) -> None:
-    """The worker knows more than the backup."""
+def test_backup_restores_on_a_new_machine(hosts: Hosts, package: Path, tmp_path: Path) -> None:
+    """The worker has seen newer state than the backup contains."""
     old, worker = hosts.make(5), hosts.make(4)
     for host in (old, worker):
         host.install(package)
@@ -128,7 +128,7 @@ def test_a_backup_opens_on_a_new_machine(hosts: Hosts, package: Path, tmp_path: 
     new.container.put_archive("/root", copied)
     new.run(f"mv swarm.tar.gz /var/lib/swarm && cd /var/lib/swarm && {restore}")
     until_ready(new, 2)
-    # Each task that is replaced waits for every node to say that it has heard.
+    # Each replaced task waits for every node to acknowledge the network revision.
     new.run("docker service update --quiet --force web")
     until_running(new, 3)
     assert new.succeeds("test -e /var/lib/swarm/swarm.tar.gz")
@@ -139,11 +139,11 @@ def test_a_backup_opens_on_a_new_machine(hosts: Hosts, package: Path, tmp_path: 
         assert answers(new, host, 8080)
 
 
-def test_plain_docker_is_left_behind(hosts: Hosts, package: Path) -> None:
+def test_uninstall_restores_plain_docker(hosts: Hosts, package: Path) -> None:
     host = hosts.make(6)
     host.run(PLAIN)
     host.run("sysctl net.netfilter.nf_conntrack_tcp_timeout_time_wait=90")
-    started, machine = host.run(STARTED), host.run(MACHINE)
+    started, host_state = host.run(STARTED), host.run(HOST_STATE)
     host.run("echo SWARM_LOG_LEVEL=DEBUG > /etc/default/swarmd")
     host.install(package)
     host.run(commands("Install")[-1])
@@ -154,19 +154,19 @@ def test_plain_docker_is_left_behind(hosts: Hosts, package: Path) -> None:
     assert host.run(STARTED) == started
     assert answers(host, host, 8000)
     assert host.info()["Swarm"]["LocalNodeState"] == "inactive"
-    assert host.run(MACHINE).splitlines() == machine.splitlines()
+    assert host.run(HOST_STATE).splitlines() == host_state.splitlines()
 
 
-def test_an_install_that_fails_changes_nothing(hosts: Hosts, package: Path) -> None:
+def test_failed_install_changes_nothing(hosts: Hosts, package: Path) -> None:
     host = hosts.make(13)
     host.run(PLAIN)
     copy(host.container, package)
     host.run(commands("Install")[1])
-    # Another program has the address, so `swarmd` cannot start.
+    # Another program uses the address, so `swarmd` cannot start.
     host.run("echo SWARM_METRICS_ADDR=127.0.0.1:8000 > /etc/default/swarmd")
-    started, machine = host.run(STARTED), host.run(MACHINE)
+    started, host_state = host.run(STARTED), host.run(HOST_STATE)
     assert not host.succeeds("swarmd install")
-    assert host.run(MACHINE).splitlines() == machine.splitlines()
+    assert host.run(HOST_STATE).splitlines() == host_state.splitlines()
     assert host.run(STARTED) == started
 
     host.run("docker swarm init")

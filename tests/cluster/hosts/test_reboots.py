@@ -1,4 +1,4 @@
-"""Machines are rebooted without a drain: other nodes take over first."""
+"""Machines are rebooted without a manual drain; their tasks move to other nodes first."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 from tests.cluster.hosts.plain_hosts import WAIT_SECONDS, Host, Hosts, commands, until, until_ready, until_running
 
 if TYPE_CHECKING:
-    from tests.cluster.hosts.conftest import Visits
+    from tests.cluster.hosts.conftest import LoadContext
 
 pytestmark = [pytest.mark.soak, pytest.mark.cluster]
 
@@ -22,22 +22,22 @@ SERVICES = (
     f"{CREATE} --name api --publish 8081:8080 --label swarm.ingress=http docker-swarm-test:1",
 )
 TASKS = "docker ps --quiet --filter name=web. --filter name=api."
-SPREAD = "docker service update --quiet --force web && docker service update --quiet --force api"
+REBALANCE = "docker service update --quiet --force web && docker service update --quiet --force api"
 LEADER = "docker node ls --format '{{.Hostname}} {{.ManagerStatus}}' | sed --quiet 's/ Leader//p'"
 AVAILABILITY = "docker node ls --format '{{.Availability}}' | sort --unique"
 RATE = 100
-LEAST_REQUESTS, LEAST_REBOOTS = 10_000, 4
+MIN_REQUESTS, MIN_REBOOTS = 10_000, 4
 STOP_SECONDS = 90
-"""What a machine may take to shut down. Then it loses its power."""
+"""The time that a machine may take to shut down before it is powered off."""
 
 
 def has_tasks(manager: Host, node: Host) -> bool:
-    """Whether there is something to lose on the node, after the tasks were spread again if need be."""
-    return bool(node.run(TASKS)) or (manager.succeeds(SPREAD) and bool(node.run(TASKS)))
+    """Whether the node runs tasks, after rebalancing them if necessary."""
+    return bool(node.run(TASKS)) or (manager.succeeds(REBALANCE) and bool(node.run(TASKS)))
 
 
-def test_reboots_lose_nothing(hosts: Hosts, package: Path, no_visit_fails: Visits) -> None:
-    """First of a worker, then of the only manager, then again and again of the leader of three."""
+def test_reboots_lose_nothing(hosts: Hosts, package: Path, no_request_lost: LoadContext) -> None:
+    """Reboot a worker, then the only manager, then repeatedly the leader of three managers."""
     first, second, third = nodes = [hosts.make(number) for number in range(14, 17)]
     outside = hosts.make(17)
     for host in nodes:
@@ -51,13 +51,13 @@ def test_reboots_lose_nothing(hosts: Hosts, package: Path, no_visit_fails: Visit
 
     sent = 0
     for number in count(1):
-        if sent >= LEAST_REQUESTS and number > LEAST_REBOOTS:
+        if sent >= MIN_REQUESTS and number > MIN_REBOOTS:
             break
         if number == 3:
             first.run("docker node promote host15 host16")
         rebooted = third if number == 1 else nodes[int(first.run(LEADER).removeprefix("host")) - 14]
         others = [host for host in nodes if host is not rebooted]
-        with no_visit_fails(f"reboot {number}", outside, *others, rate=RATE) as seen:
+        with no_request_lost(f"reboot {number}", outside, *others, rate=RATE) as seen:
             until(partial(has_tasks, first, rebooted), "a task on the machine", WAIT_SECONDS)
             rebooted.container.restart(timeout=STOP_SECONDS)
             rebooted.wait_up()

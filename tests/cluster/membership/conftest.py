@@ -1,4 +1,4 @@
-"""A cluster whose managers, locks and roots change belongs to the module that changes them."""
+"""Each module that changes managers, autolock or root certificates gets its own cluster."""
 
 from __future__ import annotations
 
@@ -9,5 +9,5 @@ from pytest_swarm.providers.local import Cluster
 
 @pytest.fixture(scope="module")
 def swarm(fresh_swarm: Cluster) -> Cluster:
-    """The cluster of the module that asks."""
+    """The requesting module's own cluster."""
     return fresh_swarm

@@ -1,4 +1,4 @@
-"""Roles that are changed back and forth without a pause."""
+"""Rapid demotions and promotions."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.cluster
 ROUNDS = 4
 
 
-def test_demoted_and_promoted_at_once(swarm: Cluster) -> None:
+def test_promotion_immediately_after_demotion(swarm: Cluster) -> None:
     leader = swarm.leader
     others = [node.name for node in swarm.nodes if node is not leader]
     succeed(leader, "node", "promote", *others)

@@ -1,4 +1,4 @@
-"""Clients on the rig's network that ask its tasks again and again."""
+"""Clients on the rig's network that send requests to its tasks continuously."""
 
 import collections
 import socket
@@ -13,8 +13,8 @@ from tests.cluster.network.rig import CONNECT_DEADLINE_S, PUBLISHED_PORT, read_a
 CLIENTS = 8
 
 
-def ask_here(address: str, port: int = PUBLISHED_PORT) -> str:
-    """The id of the task that answers a connection from the thread's own namespace."""
+def query_task_here(address: str, port: int = PUBLISHED_PORT) -> str:
+    """Connect from the current thread's namespace and return the ID of the task that responds."""
     with socket.socket() as client:
         client.settimeout(CONNECT_DEADLINE_S)
         client.connect((address, port))
@@ -23,21 +23,21 @@ def ask_here(address: str, port: int = PUBLISHED_PORT) -> str:
 
 
 class Clients:
-    """So many ask from a namespace, each time by a fresh connection, until the end of the `with` block."""
+    """`CLIENTS` clients in a namespace, which send requests on new connections until the `with` block ends."""
 
     def __init__(self, namespace: str, address: str, port: int = PUBLISHED_PORT) -> None:
         self._namespace = namespace
         self._target = (address, port)
         self._ended = threading.Event()
         self.outcomes: collections.Counter[str] = collections.Counter()
-        """How often each task answered, and how often each error came instead."""
+        """The number of responses by task ID, and of failures by error."""
         self.slowest = 0.0
         self.last_from: dict[str, float] = {}
-        """When a task last answered."""
+        """The time of each task's last response."""
 
     def __enter__(self) -> "Clients":
         self._pool = ThreadPoolExecutor(CLIENTS, initializer=setns, initargs=(self._namespace,))
-        self._futures = [self._pool.submit(self._ask_on) for _ in range(CLIENTS)]
+        self._futures = [self._pool.submit(self._run) for _ in range(CLIENTS)]
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -46,16 +46,16 @@ class Clients:
         for future in self._futures:
             future.result()
 
-    def _ask_on(self) -> None:
+    def _run(self) -> None:
         while not self._ended.wait(0.02):
             began = time.monotonic()
-            outcome = self._ask()
+            outcome = self._send()
             self.outcomes[outcome] += 1
             self.last_from[outcome] = time.monotonic()
             self.slowest = max(self.slowest, time.monotonic() - began)
 
-    def _ask(self) -> str:
+    def _send(self) -> str:
         try:
-            return ask_here(*self._target)
+            return query_task_here(*self._target)
         except OSError as error:
             return repr(error)

@@ -1,4 +1,4 @@
-"""The rig that the tests of a module share."""
+"""The rig shared by the tests of a module."""
 
 from collections.abc import Iterator
 
@@ -15,6 +15,6 @@ def built_rig() -> Iterator[Rig]:
 
 @pytest.fixture
 def cluster(built_rig: Rig) -> Rig:
-    """Three nodes, a client, and tasks that all serve when the test begins."""
+    """Three nodes, a client, and tasks that are all serving at the start of the test."""
     built_rig.serve_all()
     return built_rig

@@ -1,4 +1,4 @@
-"""Commands, and calls inside a network namespace of this machine."""
+"""Helpers that run commands, and call functions inside a local network namespace."""
 
 import subprocess
 from collections.abc import Callable
@@ -23,6 +23,6 @@ def ip(*arguments: str) -> str:
 
 
 def in_namespace(name: str, call: Callable[[], Result]) -> Result:
-    """What `call` returns when run by a thread inside the namespace."""
+    """Run `call` in a thread inside the namespace and return its result."""
     with ThreadPoolExecutor(1, initializer=setns, initargs=(name,)) as executor:
         return executor.submit(call).result(CALL_DEADLINE_S)

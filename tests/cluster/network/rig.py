@@ -1,7 +1,7 @@
-"""Three nodes, a client and tasks as network namespaces of this machine: the data plane on a real kernel, no Docker.
+"""Three nodes, a client and tasks as local network namespaces: the data plane on a real kernel, without Docker.
 
-A thread that has entered a namespace opens its sockets there, and sockets stay where they were opened. So the whole
-rig lives in the test's own process: nodes are threads with an event loop, tasks are servers, clients are sockets.
+A socket stays in the namespace of the thread that opened it, so the whole rig runs in the test process: nodes are
+threads with an event loop, tasks are servers, and clients are sockets.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ CONNECT_DEADLINE_S = 5.0
 
 
 def eventually(condition: Callable[[], bool]) -> bool:
-    """Whether the condition comes true within the deadline."""
+    """Whether the condition becomes true before the deadline."""
     deadline = time.monotonic() + CALL_DEADLINE_S
     while not (holds := condition()) and time.monotonic() < deadline:
         time.sleep(0.01)
@@ -40,14 +40,14 @@ def eventually(condition: Callable[[], bool]) -> bool:
 
 
 class LinkBridgeNetworks:
-    """`interfaces.BridgeNetworks` by plain bridge devices: what the engine's networks amount to."""
+    """Implements `interfaces.BridgeNetworks` with plain bridge devices, as the engine's networks do."""
 
     def __init__(self) -> None:
         self.created: list[str] = []
         self._names: dict[str, str] = {}
 
     async def ensure(self, network: AttachedNetwork, bridge_name: str) -> bool:
-        """Make the bridge and give it the gateway's address."""
+        """Create the bridge and assign it the gateway address."""
         if network.network_id in self._names:
             return True
         ip("link", "add", bridge_name, "type", "bridge")
@@ -63,12 +63,12 @@ class LinkBridgeNetworks:
             ip("link", "delete", self._names.pop(network_id))
 
     async def names(self) -> Mapping[str, str]:
-        """Network id -> bridge name."""
+        """Network ID -> bridge name."""
         return dict(self._names)
 
 
 class Node:
-    """One node: a namespace, a thread inside it, and the data plane running there."""
+    """A node: a namespace, and a thread inside it that runs the data plane."""
 
     def __init__(self, name: str, address: str, gateway: str) -> None:
         self.name = name
@@ -85,34 +85,33 @@ class Node:
         self._loop.run_forever()
 
     def apply(self, configuration: NetworkConfiguration) -> None:
-        """Apply the configuration."""
         asyncio.run_coroutine_threadsafe(self.data_plane.apply(configuration), self._loop).result(CALL_DEADLINE_S)
 
     def avoid(self, *names: str) -> None:
-        """Hold exactly these nodes dead."""
+        """Treat exactly these nodes as dead."""
         future = asyncio.run_coroutine_threadsafe(self.data_plane.avoid(frozenset(names)), self._loop)
         future.result(CALL_DEADLINE_S)
 
     def flows(self, configuration: NetworkConfiguration) -> dict[str, int]:
-        """Open flows by task id."""
+        """Open flows by task ID."""
         future = asyncio.run_coroutine_threadsafe(self.data_plane.flows(configuration), self._loop)
         return dict(future.result(CALL_DEADLINE_S))
 
     def submit(self, work: Coroutine[Any, Any, Result]) -> "Future[Result]":
-        """Run the work on the node's loop, inside its namespace."""
+        """Run the coroutine on the node's event loop, inside its namespace."""
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 
     def restart(self) -> None:
-        """Begin a new life that remembers nothing, as a restarted `swarmd` does."""
+        """Replace the data plane with a new instance, as a restart of `swarmd` does."""
         self.submit(self.data_plane.close()).result(CALL_DEADLINE_S)
         self.data_plane = KernelDataPlane(self.bridge_networks)
 
     def remove(self) -> None:
-        """Take everything of ours out of the kernel."""
+        """Remove all of the data plane's kernel state."""
         asyncio.run_coroutine_threadsafe(self.data_plane.remove(), self._loop).result(CALL_DEADLINE_S)
 
     def close(self) -> None:
-        """End the thread."""
+        """Stop the thread."""
 
         async def end() -> None:
             await self.data_plane.close()
@@ -147,8 +146,8 @@ class Rig:
         self._stack.close()
 
     @contextlib.contextmanager
-    def lone_node(self) -> Iterator[Node]:
-        """A node that is joined to nothing."""
+    def standalone_node(self) -> Iterator[Node]:
+        """A node that is not connected to the LAN."""
         name = f"{self.prefix}lone"
         ip("netns", "add", name)
         try:
@@ -159,7 +158,7 @@ class Rig:
 
     @contextlib.contextmanager
     def unplugged(self, namespace: str) -> Iterator[None]:
-        """Nothing passes between the namespace and the others."""
+        """Take the namespace's link down inside the block."""
         switch, port = self._ports[namespace]
         ip("-n", switch, "link", "set", port, "down")
         try:
@@ -185,13 +184,13 @@ class Rig:
             self._stack.callback(node.close)
             self.nodes.append(node)
             node.apply(self.configuration(node, ()))
-            # What the engine does: drop what is forwarded, but ask our chain first.
+            # As the engine does, drop forwarded packets after consulting DOCKER-USER.
             in_namespace(name, drop_forwarding)
         for number, node in enumerate((self.nodes[0], self.nodes[1], self.nodes[2], self.nodes[1])):
             self._add_task(f"t{number}", node, f"10.0.1.{11 + number}")
 
     def _plug(self, namespace: str, address: str, switch: str, bridge: str) -> None:
-        """Join the namespace's `eth0` to a bridge of another namespace."""
+        """Attach the namespace's `eth0` to a bridge in another namespace."""
         port = f"p{address.partition('/')[0].replace('.', '')}"
         ip("-n", switch, "link", "add", port, "type", "veth", "peer", "eth0", "netns", namespace)
         self._ports[namespace] = (switch, port)
@@ -203,12 +202,12 @@ class Rig:
         self.tasks.append(self.add_member(task_id, node, address, NETWORK_ID, node.gateway))
 
     def add_member(self, task_id: str, node: Node, address: str, network_id: str, gateway: str) -> TaskServer:
-        """A task on a network that the node carries already; its way out is the gateway."""
-        task = self.add_neighbour(task_id, node, address, bridge_name(network_id))
+        """Add a task to a network that the node already has, with a default route through the gateway."""
+        task = self.add_server(task_id, node, address, bridge_name(network_id))
         ip("-n", task.namespace, "route", "add", "default", "via", gateway)
         return task
 
-    def add_neighbour(self, task_id: str, node: Node, address: str, bridge: str) -> TaskServer:
+    def add_server(self, task_id: str, node: Node, address: str, bridge: str) -> TaskServer:
         """A server on any bridge of the node, without a default route."""
         namespace = self._namespace(f"{self.prefix}{task_id}")
         self._plug(namespace, f"{address}/24", node.name, bridge)
@@ -223,7 +222,7 @@ class Rig:
         draining: Sequence[TaskServer] = (),
         lingering: Sequence[TaskServer] = (),
     ) -> NetworkConfiguration:
-        """The next revision for the node, with one service on those tasks."""
+        """The node's next revision, with one service that has these tasks as endpoints."""
         self._revision += 1
         service = BalancedService(
             service_id="service",
@@ -244,12 +243,12 @@ class Rig:
         )
 
     def apply(self, serving: Sequence[TaskServer], draining: Sequence[TaskServer] = ()) -> None:
-        """Make all nodes balance to those tasks."""
+        """Make all nodes load-balance to these tasks."""
         for node in self.nodes:
             node.apply(self.configuration(node, serving, draining))
 
     def serve_all(self) -> None:
-        """Begin afresh: all tasks serve, and hold requests again."""
+        """Reset the rig: all tasks serve, and "hold" requests block again."""
         self.apply(self.tasks)
         for task in self.tasks:
             task.release.clear()
@@ -280,15 +279,15 @@ def connect(namespace: str, address: str, source_port: int = 0) -> socket.socket
 
 
 def read_all(client: socket.socket) -> str:
-    """What the server says until it closes."""
+    """Read until the server closes the connection."""
     parts = []
     while part := client.recv(64):
         parts.append(part)
     return b"".join(parts).decode()
 
 
-def ask(namespace: str, address: str, source_port: int = 0) -> str:
-    """The id of the task that answers a connection from the namespace."""
+def query_task(namespace: str, address: str, source_port: int = 0) -> str:
+    """Connect from the namespace and return the ID of the task that responds."""
     with connect(namespace, address, source_port) as client:
         client.sendall(b"who")
         return read_all(client)
@@ -296,14 +295,14 @@ def ask(namespace: str, address: str, source_port: int = 0) -> str:
 
 @contextlib.contextmanager
 def rig() -> Iterator[Rig]:
-    """A rig whose namespaces carry this process's id in their names; removed at the end."""
+    """A rig whose namespace names include this process's PID; removed on exit."""
     _remove_leftovers()
     with Rig(f"{PREFIX}{os.getpid()}-") as built:
         yield built
 
 
 def _remove_leftovers() -> None:
-    """Delete the namespaces of processes that were killed before they could."""
+    """Delete the namespaces left behind by killed processes."""
     for name in [line.split()[0] for line in ip("netns", "list").splitlines()]:
         owner = re.match(rf"{PREFIX}(\d+)-", name)
         if owner is not None and not Path("/proc", owner[1]).exists():
@@ -311,7 +310,7 @@ def _remove_leftovers() -> None:
 
 
 def missing_for_rig() -> str:
-    """Why the rig cannot be built here; empty when it can."""
+    """The missing prerequisite of the rig; empty if there is none."""
     if os.geteuid() != 0:
         return "needs root, to make network namespaces"
     for tool in ("ip", "nft", "iptables"):

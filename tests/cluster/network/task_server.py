@@ -1,4 +1,4 @@
-"""A task of the rig: a server in a network namespace of its own."""
+"""A task of the rig: a server in its own network namespace."""
 
 import contextlib
 import socket
@@ -11,9 +11,9 @@ TARGET_PORT = 80
 
 
 class TaskServer:
-    """A task: a namespace on a node's bridge, with a server that says its name and closes.
+    """A namespace on a node's bridge, with a server that sends its task ID and closes the connection.
 
-    The request "hold" is answered only when `release` is set; "reset" is answered by a reset.
+    The response to "hold" is delayed until `release` is set; the response to "reset" is a TCP reset.
     """
 
     def __init__(self, namespace: str, task_id: str, node_id: str, address: str) -> None:
@@ -21,10 +21,10 @@ class TaskServer:
         self.namespace = namespace
         self.release = threading.Event()
         self._listener = in_namespace(namespace, self._listen)
-        self._datagrams = in_namespace(namespace, self._bind)
+        self._udp_socket = in_namespace(namespace, self._bind)
         self._threads = [
             threading.Thread(target=self._accept, name=task_id),
-            threading.Thread(target=self._answer_datagrams, name=f"{task_id}-udp"),
+            threading.Thread(target=self._serve_udp, name=f"{task_id}-udp"),
         ]
         for thread in self._threads:
             thread.start()
@@ -35,9 +35,9 @@ class TaskServer:
 
     @staticmethod
     def _bind() -> socket.socket:
-        datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        datagrams.bind(("", TARGET_PORT))
-        return datagrams
+        udp_socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        udp_socket.bind(("", TARGET_PORT))
+        return udp_socket
 
     def _accept(self) -> None:
         while True:
@@ -58,16 +58,16 @@ class TaskServer:
                 return
             connection.sendall(self.endpoint.task_id.encode())
 
-    def _answer_datagrams(self) -> None:
+    def _serve_udp(self) -> None:
         while True:
-            request, sender = self._datagrams.recvfrom(16)
+            request, sender = self._udp_socket.recvfrom(16)
             if request == b"end":
                 return
             if request == b"who":
-                self._datagrams.sendto(self.endpoint.task_id.encode(), sender)
+                self._udp_socket.sendto(self.endpoint.task_id.encode(), sender)
 
     def close(self) -> None:
-        """End the servers."""
+        """Stop the servers."""
         self.release.set()
         self._listener.shutdown(socket.SHUT_RDWR)
         self._listener.close()
@@ -75,4 +75,4 @@ class TaskServer:
             sender.sendto(b"end", (self.endpoint.address, TARGET_PORT))
         for thread in self._threads:
             thread.join(CALL_DEADLINE_S)
-        self._datagrams.close()
+        self._udp_socket.close()

@@ -1,4 +1,4 @@
-"""Which task a new connection gets, on a real kernel: three nodes as network namespaces, no Docker."""
+"""Load balancing of new connections on a real kernel, with three nodes as network namespaces and no Docker."""
 
 import collections
 import contextlib
@@ -13,16 +13,16 @@ from orchestrator.model.replacing import replace
 from orchestrator.network.balancing.conntrack import Conntrack
 from orchestrator.network.balancing.flow_rules import Flow
 from orchestrator.network.balancing.ingress_rules import MARK, MARK_MASK, endpoint_mark
-from tests.cluster.network.clients import Clients, ask_here
+from tests.cluster.network.clients import Clients, query_task_here
 from tests.cluster.network.namespaces import in_namespace, ip
 from tests.cluster.network.rig import (
     CONNECT_DEADLINE_S,
     PUBLISHED_PORT,
     Rig,
-    ask,
     connect,
     eventually,
     missing_for_rig,
+    query_task,
     read_all,
 )
 
@@ -30,36 +30,36 @@ MISSING = missing_for_rig()
 pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
 
 
-def ask_often(namespace: str, address: str, times: int) -> collections.Counter[str]:
+def count_responses(namespace: str, address: str, times: int) -> collections.Counter[str]:
     with ThreadPoolExecutor(1, initializer=setns, initargs=(namespace,)) as executor:
-        return executor.submit(lambda: collections.Counter(ask_here(address) for _ in range(times))).result(30)
+        return executor.submit(lambda: collections.Counter(query_task_here(address) for _ in range(times))).result(30)
 
 
 @pytest.mark.parametrize("node", [0, 1, 2])
 def test_every_node_balances_evenly_over_all_tasks(cluster: Rig, node: int) -> None:
-    answers = ask_often(cluster.client, cluster.nodes[node].address, 40)
-    assert answers == {"t0": 10, "t1": 10, "t2": 10, "t3": 10}
+    responses = count_responses(cluster.client, cluster.nodes[node].address, 40)
+    assert responses == {"t0": 10, "t1": 10, "t2": 10, "t3": 10}
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "10.99.0.1", "10.0.1.2"])
-def test_a_nodes_own_clients_reach_all_tasks(cluster: Rig, address: str) -> None:
-    answers = ask_often(cluster.nodes[0].name, address, 20)
-    assert answers == {"t0": 5, "t1": 5, "t2": 5, "t3": 5}
+def test_local_clients_of_a_node_reach_all_tasks(cluster: Rig, address: str) -> None:
+    responses = count_responses(cluster.nodes[0].name, address, 20)
+    assert responses == {"t0": 5, "t1": 5, "t2": 5, "t3": 5}
 
 
 def test_a_task_reaches_all_tasks_itself_included(cluster: Rig) -> None:
-    answers = ask_often(cluster.tasks[0].namespace, cluster.nodes[0].address, 20)
-    assert answers == {"t0": 5, "t1": 5, "t2": 5, "t3": 5}
+    responses = count_responses(cluster.tasks[0].namespace, cluster.nodes[0].address, 20)
+    assert responses == {"t0": 5, "t1": 5, "t2": 5, "t3": 5}
 
 
-def test_without_endpoints_a_connection_is_refused_and_leaves_nothing_behind(cluster: Rig) -> None:
+def test_connection_without_endpoints_is_refused_and_leaves_no_conntrack_entry(cluster: Rig) -> None:
     cluster.apply(())
     for namespace, address in ((cluster.client, "10.99.0.1"), (cluster.nodes[0].name, "127.0.0.1")):
         with pytest.raises(ConnectionRefusedError):
-            ask(namespace, address, 20000)
+            query_task(namespace, address, 20000)
     cluster.apply(cluster.tasks)
-    assert ask(cluster.client, "10.99.0.1", 20000)
-    assert ask(cluster.nodes[0].name, "127.0.0.1", 20000)
+    assert query_task(cluster.client, "10.99.0.1", 20000)
+    assert query_task(cluster.nodes[0].name, "127.0.0.1", 20000)
 
 
 def test_swapping_endpoints_under_load_loses_no_connection(cluster: Rig) -> None:
@@ -69,12 +69,12 @@ def test_swapping_endpoints_under_load_loses_no_connection(cluster: Rig) -> None
         for swap in range(30):
             serving, idle = ([first], [second]) if swap % 2 else ([second], [first])
             node.apply(cluster.configuration(node, serving, idle))
-    assert clients.outcomes.total() >= 200, "fewer prove nothing"
+    assert clients.outcomes.total() >= 200, "too few connections for a meaningful test"
     assert set(clients.outcomes) == {"t0", "t1"}
 
 
 @pytest.mark.parametrize("request_", [b"who", b"reset"])
-def test_a_reused_source_port_is_balanced_afresh(cluster: Rig, request_: bytes) -> None:
+def test_reused_source_port_is_rebalanced(cluster: Rig, request_: bytes) -> None:
     node, (old, new, *_) = cluster.nodes[0], cluster.tasks
     port = 21000 + len(request_)
     node.apply(cluster.configuration(node, [old]))
@@ -85,10 +85,10 @@ def test_a_reused_source_port_is_balanced_afresh(cluster: Rig, request_: bytes) 
     withdrawn = cluster.configuration(node, [new], [old])
     node.apply(withdrawn)
     assert node.flows(withdrawn) == {}
-    assert ask(cluster.client, node.address, port) == "t1"
+    assert query_task(cluster.client, node.address, port) == "t1"
 
 
-def test_a_source_port_whose_client_closed_first_is_balanced_afresh(cluster: Rig) -> None:
+def test_source_port_is_rebalanced_after_the_client_closed_first(cluster: Rig) -> None:
     node, (old, new, *_) = cluster.nodes[0], cluster.tasks
     node.apply(cluster.configuration(node, [old]))
     with connect(cluster.client, node.address, 22000) as client:
@@ -97,29 +97,29 @@ def test_a_source_port_whose_client_closed_first_is_balanced_afresh(cluster: Rig
     withdrawn = cluster.configuration(node, [new], [old])
     node.apply(withdrawn)
     assert node.flows(withdrawn) == {}
-    # The client's own TIME_WAIT forbids the port to it for a minute, so let the kernel forget that.
+    # The client's TIME_WAIT socket would block the port for a minute, so destroy it.
     ip("netns", "exec", cluster.client, "ss", "--kill", "state", "time-wait", "sport", "=", "22000")
-    assert ask(cluster.client, node.address, 22000) == "t1"
+    assert query_task(cluster.client, node.address, 22000) == "t1"
 
 
-def test_a_source_port_is_balanced_afresh_when_the_task_it_led_to_has_ended(cluster: Rig) -> None:
+def test_source_port_is_rebalanced_after_its_task_has_exited(cluster: Rig) -> None:
     node, (old, new, *_) = cluster.nodes[0], cluster.tasks
     node.apply(cluster.configuration(node, [old]))
     with connect(cluster.client, node.address, 23000):
         node.apply(cluster.configuration(node, [new], lingering=[old]))
-        # The client's host dies too, and comes back with the same address: nothing says that the connection is over.
+        # The client's host also dies and returns with the same address, so no FIN or RST ends the connection.
         with cluster.unplugged(cluster.client):
             ip("netns", "exec", cluster.client, "ss", "--kill", "state", "established", "sport", "=", "23000")
     with cluster.unplugged(old.namespace):
         node.apply(cluster.configuration(node, [new]))
-        assert ask(cluster.client, node.address, 23000) == "t1"
+        assert query_task(cluster.client, node.address, 23000) == "t1"
 
 
-def test_forgetting_a_connection_spares_the_next_one_from_the_same_port(cluster: Rig) -> None:
-    """Of 300 such pairs 6 had the same id, because the next one's entry had taken the first one's place in memory."""
+def test_deleting_a_conntrack_entry_spares_the_next_one_from_the_same_port(cluster: Rig) -> None:
+    """In 6 of 300 such pairs both entries had the same ID, because the second reused the first one's memory."""
     node, (old, new, *_) = cluster.nodes[0], cluster.tasks
     node.apply(cluster.configuration(node, [old]))
-    assert ask(cluster.client, node.address, 25000) == "t0"
+    assert query_task(cluster.client, node.address, 25000) == "t0"
     (before,) = flows_to(node.name, old.endpoint.address, 25000)
     node.apply(cluster.configuration(node, [new], lingering=[old]))
     with connect(cluster.client, node.address, 25000) as client:
@@ -134,7 +134,7 @@ def flows_to(namespace: str, address: str, source_port: int) -> list[Flow]:
     return [flow for flow in found if source_port.to_bytes(2, "big") in flow.reply_tuple]
 
 
-def test_datagrams_of_one_socket_move_to_a_live_endpoint(cluster: Rig) -> None:
+def test_udp_flow_moves_to_a_live_endpoint(cluster: Rig) -> None:
     node, (old, new, *_) = cluster.nodes[0], cluster.tasks
     node.apply(cluster.configuration(node, [old]))
     with in_namespace(cluster.client, lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM)) as client:
@@ -148,46 +148,46 @@ def test_datagrams_of_one_socket_move_to_a_live_endpoint(cluster: Rig) -> None:
         assert client.recv(16) == b"t1"
 
 
-def test_a_client_connecting_to_a_lost_task_reaches_a_live_one_with_its_next_try(cluster: Rig) -> None:
+def test_syn_retransmission_to_a_lost_task_reaches_a_live_one(cluster: Rig) -> None:
     node, live = cluster.nodes[0], cluster.tasks[1]
-    nobody = replace(live.endpoint, task_id="lost", address="10.0.1.99")
-    node.apply(with_endpoints(cluster.configuration(node, []), (nobody,)))
+    unreachable = replace(live.endpoint, task_id="lost", address="10.0.1.99")
+    node.apply(with_endpoints(cluster.configuration(node, []), (unreachable,)))
     with ThreadPoolExecutor(1, initializer=setns, initargs=(cluster.client,)) as client:
-        answer = client.submit(ask_here, node.address)
+        response = client.submit(query_task_here, node.address)
         assert eventually(lambda: bool(in_namespace(node.name, lambda: Conntrack().flows(MARK, MARK_MASK))))
         node.apply(cluster.configuration(node, [live]))
-        assert answer.result(CONNECT_DEADLINE_S) == "t1"
+        assert response.result(CONNECT_DEADLINE_S) == "t1"
 
 
-def test_a_client_connecting_to_a_node_held_dead_reaches_a_live_one_with_its_next_try(cluster: Rig) -> None:
+def test_syn_retransmission_to_a_dead_node_reaches_a_live_one(cluster: Rig) -> None:
     node, live, held = cluster.nodes[0], cluster.tasks[1], cluster.tasks[0]
-    nobody = replace(live.endpoint, task_id="lost", node_id="dead", address="10.0.1.99")
+    unreachable = replace(live.endpoint, task_id="lost", node_id="dead", address="10.0.1.99")
     rest = [task for task in cluster.tasks if task is not live]
-    both = with_endpoints(cluster.configuration(node, [], lingering=rest), (nobody, live.endpoint))
+    both = with_endpoints(cluster.configuration(node, [], lingering=rest), (unreachable, live.endpoint))
     with (
         connect(cluster.client, node.address) as before,
         ThreadPoolExecutor(2, initializer=setns, initargs=(cluster.client,)) as client,
     ):
         before.sendall(b"hold")
         node.apply(both)
-        # One of two in turn goes to each.
-        answers = [client.submit(ask_here, node.address) for _ in range(2)]
-        assert eventually(lambda: is_trying(node.name, nobody.address))
+        # Round-robin sends one connection to each endpoint.
+        responses = [client.submit(query_task_here, node.address) for _ in range(2)]
+        assert eventually(lambda: has_unreplied_flow(node.name, unreachable.address))
         node.avoid("dead")
-        assert [answer.result(CONNECT_DEADLINE_S) for answer in answers] == ["t1", "t1"]
-        assert ask_often(cluster.client, node.address, 6) == {"t1": 6}
+        assert [response.result(CONNECT_DEADLINE_S) for response in responses] == ["t1", "t1"]
+        assert count_responses(cluster.client, node.address, 6) == {"t1": 6}
         again = cluster.configuration(node, [], lingering=rest)
-        node.apply(with_endpoints(again, (nobody, live.endpoint)))
-        assert ask_often(cluster.client, node.address, 6) == {"t1": 6}
+        node.apply(with_endpoints(again, (unreachable, live.endpoint)))
+        assert count_responses(cluster.client, node.address, 6) == {"t1": 6}
         for task in cluster.tasks:
             task.release.set()
         assert read_all(before) in {task.endpoint.task_id for task in cluster.tasks}
     node.avoid()
     cluster.apply([live, held])
-    assert ask_often(cluster.client, node.address, 6) == {"t0": 3, "t1": 3}
+    assert count_responses(cluster.client, node.address, 6) == {"t0": 3, "t1": 3}
 
 
-def test_a_verdict_on_all_changes_nothing_and_what_drains_is_still_counted(cluster: Rig) -> None:
+def test_avoiding_all_nodes_changes_nothing_and_draining_flows_are_still_counted(cluster: Rig) -> None:
     node, old, new = cluster.nodes[0], cluster.tasks[0], cluster.tasks[1]
     node.apply(cluster.configuration(node, [old]))
     node.avoid(old.endpoint.node_id, new.endpoint.node_id)
@@ -196,7 +196,7 @@ def test_a_verdict_on_all_changes_nothing_and_what_drains_is_still_counted(clust
         withdrawn = cluster.configuration(node, [new], [old])
         node.apply(withdrawn)
         assert node.flows(withdrawn) == {"t0": 1}
-        assert ask_often(cluster.client, node.address, 3) == {"t1": 3}
+        assert count_responses(cluster.client, node.address, 3) == {"t1": 3}
         old.release.set()
         assert read_all(client) == "t0"
     node.avoid()
@@ -207,7 +207,7 @@ def with_endpoints(configuration: NetworkConfiguration, endpoints: tuple[Endpoin
     return replace(configuration, services=(replace(service, endpoints=endpoints),))
 
 
-def is_trying(namespace: str, address: str) -> bool:
-    """Whether a connection to the address has not been answered yet."""
+def has_unreplied_flow(namespace: str, address: str) -> bool:
+    """Whether a connection to the address is still unreplied in conntrack."""
     found = in_namespace(namespace, lambda: Conntrack().flows(MARK, MARK_MASK))
     return any(flow.endpoint == address and not flow.is_answered for flow in found)

@@ -1,4 +1,4 @@
-"""Filtering of bridged traffic is the machine's choice: other bridges keep it, and ours work with or without it."""
+"""Bridge netfilter is the host's setting: other bridges keep it, and the swarm's work with or without it."""
 
 import contextlib
 import json
@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from orchestrator.network import kernel_settings
-from tests.cluster.network.clients import Clients, ask_here
+from tests.cluster.network.clients import Clients, query_task_here
 from tests.cluster.network.namespaces import in_namespace, ip, run
-from tests.cluster.network.rig import Node, Rig, ask, eventually, missing_for_rig
+from tests.cluster.network.rig import Node, Rig, eventually, missing_for_rig, query_task
 from tests.cluster.network.task_server import TARGET_PORT
-from tests.cluster.network.test_virtual_addresses import ask_tcp
+from tests.cluster.network.test_virtual_addresses import query_tcp
 
 NAME = "bridge/bridge-nf-call-iptables"
 SETTING = Path("/proc/sys/net") / NAME
@@ -22,8 +22,8 @@ pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
 
 
 @pytest.fixture(autouse=True)
-def record(built_rig: Rig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The file with the machine's own settings. Every test begins with filtering enabled."""
+def saved_settings(built_rig: Rig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The file that records the host's original settings. Every test starts with filtering enabled."""
     monkeypatch.setattr(kernel_settings, "_FOUND", tmp_path / "found.json")
     for node in built_rig.nodes:
         set_filtering(node, "1")
@@ -40,12 +40,10 @@ def filtering(node: Node) -> str:
 
 @contextlib.contextmanager
 def other_bridge(rig: Rig, node: Node, name: str, prefix: str) -> Iterator[tuple[str, str]]:
-    """The namespace of a client and the address of a server, both on a bridge that is not the swarm's."""
+    """Yield a client's namespace and a server's address, both on a bridge that does not belong to the swarm."""
     ip("-n", node.name, "link", "add", name, "up", "type", "bridge")
     try:
-        client, server = (
-            rig.add_neighbour(f"{name}{number}", node, f"{prefix}.{number}", name) for number in (201, 202)
-        )
+        client, server = (rig.add_server(f"{name}{number}", node, f"{prefix}.{number}", name) for number in (201, 202))
         yield client.namespace, server.endpoint.address
     finally:
         ip("-n", node.name, "link", "delete", name)
@@ -53,14 +51,14 @@ def other_bridge(rig: Rig, node: Node, name: str, prefix: str) -> Iterator[tuple
 
 @pytest.mark.parametrize(("name", "prefix"), [("own", "172.30.0"), ("same", "10.0.1")], ids=["own", "overlay's subnet"])
 def test_the_firewall_still_filters_other_bridges(cluster: Rig, name: str, prefix: str) -> None:
-    """The node's policy drops them, as Docker does for `icc=false`. A stateful rule admits them."""
+    """The FORWARD policy drops bridged packets, as Docker does for `icc=false`; a stateful rule accepts them."""
     node = cluster.nodes[0]
     with other_bridge(cluster, node, name, prefix) as (client, server):
         with pytest.raises(TimeoutError):
-            in_namespace(client, lambda: ask_tcp(server, timeout=0.5))
+            in_namespace(client, lambda: query_tcp(server, timeout=0.5))
         rule = f"iptables -A FORWARD -i {name} -m conntrack --ctstate NEW,ESTABLISHED -j ACCEPT"
         in_namespace(node.name, lambda: run(*rule.split()))
-        assert in_namespace(client, lambda: ask_tcp(server)) == f"{name}202"
+        assert in_namespace(client, lambda: query_tcp(server)) == f"{name}202"
 
 
 @pytest.mark.parametrize("value", ["0", "1"])
@@ -69,12 +67,12 @@ def test_tasks_reach_all_tasks_directly_and_through_the_mesh(cluster: Rig, value
         set_filtering(node, value)
     cluster.serve_all()
     node, client = cluster.nodes[1], cluster.tasks[1]
-    everyone = {task.endpoint.task_id for task in cluster.tasks}
+    all_task_ids = {task.endpoint.task_id for task in cluster.tasks}
 
-    direct = [partial(ask_here, task.endpoint.address, TARGET_PORT) for task in cluster.tasks]
-    assert {in_namespace(client.namespace, request) for request in direct} == everyone
+    direct = [partial(query_task_here, task.endpoint.address, TARGET_PORT) for task in cluster.tasks]
+    assert {in_namespace(client.namespace, request) for request in direct} == all_task_ids
     for address in (node.address, node.gateway):
-        assert {ask(client.namespace, address) for _ in cluster.tasks} == everyone
+        assert {query_task(client.namespace, address) for _ in cluster.tasks} == all_task_ids
     assert filtering(node) == value
 
 
@@ -83,14 +81,14 @@ def test_switched_connections_are_not_tracked(cluster: Rig) -> None:
     count = Path("/proc/sys/net/netfilter/nf_conntrack_count")
     before = int(in_namespace(cluster.nodes[1].name, count.read_text))
     for _ in range(50):
-        in_namespace(client.namespace, lambda: ask_here(server.endpoint.address, TARGET_PORT))
+        in_namespace(client.namespace, lambda: query_task_here(server.endpoint.address, TARGET_PORT))
     assert int(in_namespace(cluster.nodes[1].name, count.read_text)) < before + 25
 
 
-def test_an_upgrade_restores_filtering_and_loses_no_connection(cluster: Rig, record: Path) -> None:
+def test_an_upgrade_restores_filtering_and_loses_no_connection(cluster: Rig, saved_settings: Path) -> None:
     node, client = cluster.nodes[0], cluster.tasks[0]
     set_filtering(node, "0")
-    record.write_text(json.dumps({NAME: "1"}))
+    saved_settings.write_text(json.dumps({NAME: "1"}))
     in_namespace(node.name, lambda: run("nft", "flush", "chain", "ip", "swarm", "switched"))
     ip("-n", node.name, "link", "set", "p100111", "type", "bridge_slave", "hairpin", "off")
     node.restart()

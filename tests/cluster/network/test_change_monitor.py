@@ -1,4 +1,4 @@
-"""The kernel's word that an interface, an address or a tunnel has changed."""
+"""Netlink notifications about changed links, addresses and tunnels."""
 
 import pytest
 
@@ -12,12 +12,12 @@ pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
 NAMESPACE = "swarm-rig-news"
 
 
-def test_every_change_is_told_once_and_a_lookup_is_none() -> None:
+def test_each_change_is_reported_once_and_neighbour_entries_are_ignored() -> None:
     ip("netns", "add", NAMESPACE)
-    news = ChangeMonitor()
+    monitor = ChangeMonitor()
     try:
-        assert in_namespace(NAMESPACE, news.has_changed)  # as nobody knows what was before
-        assert not news.has_changed()
+        assert in_namespace(NAMESPACE, monitor.has_changed)  # the previous state is unknown
+        assert not monitor.has_changed()
         for change in (
             "link add vx type vxlan id 7 dstport 4789",
             "link set vx up",
@@ -25,12 +25,12 @@ def test_every_change_is_told_once_and_a_lookup_is_none() -> None:
             "address delete 10.9.9.9/24 dev vx",
         ):
             ip("-n", NAMESPACE, *change.split())
-            assert news.has_changed(), change
-            assert not news.has_changed()
+            assert monitor.has_changed(), change
+            assert not monitor.has_changed()
         run("bridge", "-n", NAMESPACE, *["fdb", "append", "00:00:00:00:00:00", "dev", "vx", "dst", "10.9.9.1"])
-        assert news.has_changed()
+        assert monitor.has_changed()
         ip("-n", NAMESPACE, *["neighbour", "add", "10.9.9.2", "lladdr", "02:00:00:00:00:01", "dev", "vx"])
-        assert not news.has_changed()
+        assert not monitor.has_changed()
     finally:
-        news.close()
+        monitor.close()
         ip("netns", "delete", NAMESPACE)

@@ -1,4 +1,4 @@
-"""What the data plane sets up in a real kernel: it outlives restarts, is mended, and can be taken away."""
+"""The data plane's kernel state survives restarts, is repaired after outside changes, and can be removed."""
 
 import pytest
 
@@ -7,11 +7,11 @@ from tests.cluster.network.namespaces import in_namespace, ip, run
 from tests.cluster.network.rig import (
     NETWORK_ID,
     Rig,
-    ask,
     connect,
     drop_forwarding,
     eventually,
     missing_for_rig,
+    query_task,
     read_all,
 )
 
@@ -27,7 +27,7 @@ def test_a_restart_disturbs_no_connection_and_no_device(cluster: Rig) -> None:
         node.restart()
         withdrawn = cluster.configuration(node, [cluster.tasks[1]], [old])
         node.apply(withdrawn)
-        # Only now: a slow machine takes seconds for the above, and a connection that is silent so long is not counted.
+        # Send only now: the steps above can take seconds, and a connection idle for that long is not counted.
         client.sendall(b"hold")
         assert node.flows(withdrawn) == {"t0": 1}
         old.release.set()
@@ -49,15 +49,15 @@ FLUSHED = "nft flush ruleset"
         f"ip link delete vx-{NETWORK_ID[:12]}",
     ],
 )
-def test_what_others_change_in_the_kernel_is_mended(cluster: Rig, change: str) -> None:
-    """As restarts of firewalls do, and tools that manage settings or interfaces."""
+def test_outside_changes_to_the_kernel_state_are_repaired(cluster: Rig, change: str) -> None:
+    """Firewall restarts, and tools that manage sysctls or interfaces, make such changes."""
     node, elsewhere = cluster.nodes[0], cluster.tasks[2]
     cluster.apply([elsewhere])
     in_namespace(node.name, lambda: run(*change.split()))
 
     def is_served() -> bool:
         try:
-            return ask(cluster.client, node.address) == elsewhere.endpoint.task_id
+            return query_task(cluster.client, node.address) == elsewhere.endpoint.task_id
         except OSError:
             return False
 
@@ -66,8 +66,8 @@ def test_what_others_change_in_the_kernel_is_mended(cluster: Rig, change: str) -
         in_namespace(node.name, drop_forwarding)
 
 
-def test_a_network_that_left_the_configuration_is_taken_away(cluster: Rig) -> None:
-    with cluster.lone_node() as node:
+def test_network_removed_from_the_configuration_is_deleted(cluster: Rig) -> None:
+    with cluster.standalone_node() as node:
         both = cluster.configuration(node, cluster.tasks)
         second = replace(both.networks[0], network_id="second", subnet="10.0.2.0/24", gateway="10.0.2.9", vni=4097)
         node.apply(replace(both, networks=(*both.networks, second)))
@@ -84,14 +84,14 @@ def test_a_network_that_left_the_configuration_is_taken_away(cluster: Rig) -> No
 
 
 def test_removal_leaves_nothing(cluster: Rig) -> None:
-    with cluster.lone_node() as node:
+    with cluster.standalone_node() as node:
         node.apply(cluster.configuration(node, cluster.tasks))
         node.remove()
         node.remove()
         assert our_devices(node.name) == []
         rules = run("ip", "netns", "exec", node.name, "nft", "list", "ruleset")
         assert "swarm" not in rules
-        # The engine's own chains stay, empty, and so does its jump from one to the other.
+        # The engine's chains remain, empty except for its jump from one to the other.
         assert "accept" not in rules.replace("policy accept;", "")
 
 

@@ -1,4 +1,4 @@
-"""A node vanishes from under its tasks' clients: gossip, balancers and tracked connections on a real kernel."""
+"""A node fails under load: SWIM failure detection, load balancing and conntrack on a real kernel."""
 
 import asyncio
 import contextlib
@@ -30,18 +30,18 @@ def cluster() -> Iterator[Rig]:
 
 @contextlib.contextmanager
 def gossiping(cluster: Rig) -> Iterator[dict[str, GossipNode]]:
-    """Failure detection on every node, its verdicts carried out there."""
+    """Run the failure detector on every node, and apply its results to the data plane."""
     peers = tuple(Peer(node.name, node.address) for node in cluster.nodes)
     detectors = {node.name: GossipNode() for node in cluster.nodes}
 
-    async def take_part(node: Node) -> None:
+    async def run_detector(node: Node) -> None:
         detector = detectors[node.name]
         others = tuple(peer for peer in peers if peer.node_id != node.name)
         detector.follow(GossipConfiguration(node.name, node.address, KEYRING, others))
         follower = FailureFollower(detector, node.data_plane, held_dead=lambda _: None)
         await asyncio.gather(detector.run(), follower.run())
 
-    running = [node.submit(take_part(node)) for node in cluster.nodes]
+    running = [node.submit(run_detector(node)) for node in cluster.nodes]
     try:
         assert eventually(lambda: all(len(detector.heard) == len(peers) - 1 for detector in detectors.values()))
         yield detectors
@@ -52,7 +52,7 @@ def gossiping(cluster: Rig) -> Iterator[dict[str, GossipNode]]:
                 future.result(CONNECT_DEADLINE_S)
 
 
-def test_a_vanished_node_costs_what_was_in_flight_on_it(cluster: Rig) -> None:
+def test_node_failure_loses_only_its_in_flight_connections(cluster: Rig) -> None:
     first, _, last = cluster.nodes
     tasks = cluster.tasks[:3]
     cluster.apply(tasks)
@@ -63,7 +63,7 @@ def test_a_vanished_node_costs_what_was_in_flight_on_it(cluster: Rig) -> None:
         assert eventually(lambda: detectors[first.name].dead == {last.name})
         noticed = time.monotonic() - died
         served = clients.outcomes.total()
-        # Every client has come round again since.
+        # Wait until every client has sent further requests.
         assert eventually(lambda: clients.outcomes.total() > served + 20 * CLIENTS)
         lost = clients.outcomes.total() - sum(clients.outcomes[task] for task in ("t0", "t1", "t2"))
         print(  # noqa: T201
@@ -73,11 +73,11 @@ def test_a_vanished_node_costs_what_was_in_flight_on_it(cluster: Rig) -> None:
         assert lost <= CLIENTS / len(tasks) + 1, clients.outcomes
         ip("-n", last.name, "link", "set", "eth0", "up")
         assert eventually(lambda: not detectors[first.name].dead)
-        back = time.monotonic()
-        assert eventually(lambda: clients.last_from["t2"] > back)
+        recovered_at = time.monotonic()
+        assert eventually(lambda: clients.last_from["t2"] > recovered_at)
 
 
-def test_how_long_it_takes(cluster: Rig) -> None:
+def test_failure_detection_time(cluster: Rig) -> None:
     first, second, last = cluster.nodes
     seconds = []
     with gossiping(cluster) as detectors:
@@ -89,5 +89,5 @@ def test_how_long_it_takes(cluster: Rig) -> None:
             seconds.append(time.monotonic() - died)
             ip("-n", last.name, "link", "set", "eth0", "up")
             assert eventually(lambda: not any(detector.dead for detector in detectors.values()))
-    print(f"known everywhere after {statistics.median(seconds):.2f} s, at most {max(seconds):.2f} s")  # noqa: T201
+    print(f"detected by all nodes after {statistics.median(seconds):.2f} s, at most {max(seconds):.2f} s")  # noqa: T201
     assert statistics.median(seconds) < 2.0

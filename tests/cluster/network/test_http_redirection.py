@@ -1,4 +1,4 @@
-"""Connections to a port of the HTTP ingress reach haproxy on an ordinary machine, and nobody else does."""
+"""On a host with default settings, haproxy is reachable through an HTTP ingress port and not directly."""
 
 import contextlib
 import socket
@@ -13,12 +13,12 @@ from orchestrator.network.balancing.ingress import Ingress
 from orchestrator.network.balancing.ingress_rules import ingress_script
 from orchestrator.network.http.settings_rules import PORT
 from tests.cluster.network.namespaces import in_namespace, run
-from tests.cluster.network.rig import Rig, ask, missing_for_rig, rig
+from tests.cluster.network.rig import Rig, missing_for_rig, query_task, rig
 
 MISSING = missing_for_rig()
 pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
 
-ORDINARY = [f"net.ipv4.conf.{interface}.route_localnet=0" for interface in ("all", "default", "eth0")]
+DEFAULT_SYSCTLS = [f"net.ipv4.conf.{interface}.route_localnet=0" for interface in ("all", "default", "eth0")]
 CLOSED_FIREWALL = (
     "iptables -P INPUT DROP",
     "iptables -A INPUT -i lo -j ACCEPT",
@@ -34,10 +34,10 @@ def cluster() -> Iterator[Rig]:
 
 @contextlib.contextmanager
 def haproxy(namespace: str) -> Iterator[None]:
-    """Something that listens where haproxy does."""
+    """A fake server on haproxy's port."""
     listener = in_namespace(namespace, lambda: socket.create_server(("", PORT)))
 
-    def answer() -> None:
+    def serve() -> None:
         while True:
             try:
                 connection, _ = listener.accept()
@@ -47,19 +47,19 @@ def haproxy(namespace: str) -> Iterator[None]:
                 connection.recv(16)
                 connection.sendall(b"haproxy")
 
-    answering = threading.Thread(target=answer)
-    answering.start()
+    server_thread = threading.Thread(target=serve)
+    server_thread.start()
     try:
         yield
     finally:
         listener.shutdown(socket.SHUT_RDWR)
-        answering.join()
+        server_thread.join()
         listener.close()
 
 
-def test_clients_reach_haproxy_through_the_published_port_alone(cluster: Rig) -> None:
+def test_clients_reach_haproxy_only_through_the_published_port(cluster: Rig) -> None:
     node = cluster.nodes[0]
-    in_namespace(node.name, lambda: run("sysctl", "-qw", *ORDINARY))
+    in_namespace(node.name, lambda: run("sysctl", "-qw", *DEFAULT_SYSCTLS))
     configuration = cluster.configuration(node, cluster.tasks)
     [service] = configuration.services
     http = replace(configuration, services=(replace(service, http_ports=(HttpPort(service.ports[0].published_port),)),))
@@ -71,17 +71,17 @@ def test_clients_reach_haproxy_through_the_published_port_alone(cluster: Rig) ->
     with haproxy(node.name):
         script = ingress_script(http, {service.ports[0].published_port}, f":{PORT}")
         node.submit(ingress.apply(script, has_http=True)).result()
-        assert ask(cluster.client, node.address) == "haproxy"
-        assert ask(node.name, "127.0.0.1") == "haproxy"
+        assert query_task(cluster.client, node.address) == "haproxy"
+        assert query_task(node.name, "127.0.0.1") == "haproxy"
         with pytest.raises(ConnectionRefusedError):
             in_namespace(cluster.client, connect_directly)
 
         for command in CLOSED_FIREWALL:
             in_namespace(node.name, lambda command=command: run(*command.split()))
-        assert ask(cluster.client, node.address) == "haproxy"
+        assert query_task(cluster.client, node.address) == "haproxy"
         with pytest.raises(TimeoutError):
             in_namespace(cluster.client, lambda: connect_directly(PORT + 1))
-        # The firewall drops it, or our rule refuses it: either may be asked first.
+        # Either the firewall drops the packet or our rule rejects it, depending on the order of the chains.
         with pytest.raises((TimeoutError, ConnectionRefusedError)):
             in_namespace(cluster.client, connect_directly)
     node.submit(ingress.remove()).result()

@@ -1,4 +1,4 @@
-"""Connections to tasks that leave, on a real kernel: which count as open, and what becomes of them."""
+"""Connections to draining tasks on a real kernel: which ones count as open, and how they end."""
 
 import asyncio
 import socket
@@ -15,16 +15,16 @@ from orchestrator.network.balancing.conntrack import Conntrack
 from orchestrator.network.balancing.flow_rules import TcpState
 from orchestrator.network.balancing.ingress_rules import endpoint_mark
 from tests.cluster.network.namespaces import in_namespace, run
-from tests.cluster.network.rig import PUBLISHED_PORT, Rig, ask, connect, eventually, missing_for_rig, read_all
+from tests.cluster.network.rig import PUBLISHED_PORT, Rig, connect, eventually, missing_for_rig, query_task, read_all
 from tests.cluster.network.task_server import TARGET_PORT
 
-KEPT_PORT, STALLED_PORT = 81, 82
+KEEP_ALIVE_PORT, STALLED_PORT = 81, 82
 HELD_S = 0.5
 MISSING = missing_for_rig()
 pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
 
 
-def test_a_held_connection_counts_until_it_is_answered(cluster: Rig) -> None:
+def test_in_flight_request_counts_until_its_response(cluster: Rig) -> None:
     node, (old, new, *_) = cluster.nodes[0], cluster.tasks
     node.apply(cluster.configuration(node, [old]))
     with connect(cluster.client, node.address) as client:
@@ -32,7 +32,7 @@ def test_a_held_connection_counts_until_it_is_answered(cluster: Rig) -> None:
         withdrawn = cluster.configuration(node, [new], [old])
         node.apply(withdrawn)
         assert node.flows(withdrawn) == {"t0": 1}
-        assert ask(cluster.client, node.address) == "t1"
+        assert query_task(cluster.client, node.address) == "t1"
         old.release.set()
         assert read_all(client) == "t0"
     assert node.flows(withdrawn) == {}
@@ -52,7 +52,7 @@ def test_a_half_closed_connection_counts(cluster: Rig) -> None:
     assert node.flows(withdrawn) == {}
 
 
-def test_an_answered_connection_that_the_client_keeps_does_not_count(cluster: Rig) -> None:
+def test_connection_closed_by_the_server_does_not_count(cluster: Rig) -> None:
     node, (old, new, *_) = cluster.nodes[0], cluster.tasks
     node.apply(cluster.configuration(node, [old]))
     with connect(cluster.client, node.address) as client:
@@ -63,7 +63,7 @@ def test_an_answered_connection_that_the_client_keeps_does_not_count(cluster: Ri
         assert eventually(lambda: node.flows(withdrawn) == {})
 
 
-def test_attempts_at_a_full_backlog_do_not_count_and_move_to_another_task(cluster: Rig) -> None:
+def test_syns_to_a_full_backlog_do_not_count_and_move_to_another_task(cluster: Rig) -> None:
     node, (old, new, *_) = cluster.nodes[0], cluster.tasks
     stalled = cluster.configuration(node, [old])
     service = replace(stalled.services[0], ports=(PortConfig(STALLED_PORT, PUBLISHED_PORT),))
@@ -80,7 +80,7 @@ def test_attempts_at_a_full_backlog_do_not_count_and_move_to_another_task(cluste
     ):
         with pytest.raises(TimeoutError):
             in_namespace(cluster.client, lambda: socket.create_connection((node.address, PUBLISHED_PORT), 0.1))
-        waiting = threads.submit(ask, cluster.client, node.address)
+        waiting = threads.submit(query_task, cluster.client, node.address)
         assert eventually(lambda: attempts() == 2)
         withdrawn = cluster.configuration(node, [new], [old])
         node.apply(withdrawn)
@@ -88,7 +88,7 @@ def test_attempts_at_a_full_backlog_do_not_count_and_move_to_another_task(cluste
         assert waiting.result() == "t1"
 
 
-def test_what_lingers_answers_on(cluster: Rig) -> None:
+def test_lingering_task_completes_its_requests(cluster: Rig) -> None:
     node, (old, new, *_) = cluster.nodes[0], cluster.tasks
     node.apply(cluster.configuration(node, [old]))
     with connect(cluster.client, node.address) as client:
@@ -98,7 +98,7 @@ def test_what_lingers_answers_on(cluster: Rig) -> None:
         assert read_all(client) == "t0"
 
 
-def test_a_connection_to_a_task_that_has_ended_is_reset_when_it_is_used(cluster: Rig) -> None:
+def test_connection_to_an_exited_task_is_reset_on_use(cluster: Rig) -> None:
     node, (old, new, *_) = cluster.nodes[0], cluster.tasks
     node.apply(cluster.configuration(node, [old]))
     with connect(cluster.client, node.address) as client, cluster.unplugged(old.namespace):
@@ -109,12 +109,12 @@ def test_a_connection_to_a_task_that_has_ended_is_reset_when_it_is_used(cluster:
 
 
 @pytest.mark.parametrize("namespace", ["client", "node"])
-def test_it_is_reset_though_the_same_ports_were_used_with_the_next_task_before(cluster: Rig, namespace: str) -> None:
-    """That task's kernel keeps the older connection in TIME_WAIT, and would acknowledge whatever comes for it."""
+def test_connection_is_reset_even_if_the_next_task_has_seen_the_same_ports(cluster: Rig, namespace: str) -> None:
+    """The next task's kernel has the older connection in TIME_WAIT, and would acknowledge its segments."""
     node, (old, new, *_) = cluster.nodes[0], cluster.tasks
     source = cluster.client if namespace == "client" else node.name
     node.apply(cluster.configuration(node, [new]))
-    assert ask(source, node.address, 24000) == "t1"
+    assert query_task(source, node.address, 24000) == "t1"
     assert ":24000" in run("ip", "netns", "exec", new.namespace, "ss", "-Htan", "state", "time-wait")
     node.apply(cluster.configuration(node, [old]))
     with connect(source, node.address, 24000) as client, cluster.unplugged(old.namespace):
@@ -124,8 +124,8 @@ def test_it_is_reset_though_the_same_ports_were_used_with_the_next_task_before(c
             client.recv(16)
 
 
-def test_the_sockets_of_a_task_are_seen_through_any_process_of_it(cluster: Rig) -> None:
-    # Other tests cut clients off from the first two, whose kernels then keep such connections for some time.
+def test_sockets_of_a_task_are_visible_through_any_of_its_processes(cluster: Rig) -> None:
+    # Other tests disconnect clients from the first two tasks, whose kernels keep those connections for a while.
     node, task = cluster.nodes[0], cluster.tasks[2]
     node.apply(cluster.configuration(node, [task]))
     connections = NamespaceConnections()
@@ -143,13 +143,15 @@ def test_the_sockets_of_a_task_are_seen_through_any_process_of_it(cluster: Rig) 
             process.kill()
 
 
-def test_what_a_client_asks_after_an_answer_can_be_held_back(cluster: Rig) -> None:
+def test_next_request_on_a_keep_alive_connection_can_be_held_back(cluster: Rig) -> None:
     node, task = cluster.nodes[0], cluster.tasks[0]
     connections = NamespaceConnections()
     with (
         subprocess.Popen(("ip", "netns", "exec", task.namespace, "sleep", "60")) as process,
-        in_namespace(task.namespace, lambda: socket.create_server(("", KEPT_PORT))) as listener,
-        in_namespace(node.name, lambda: socket.create_connection((task.endpoint.address, KEPT_PORT), 5)) as client,
+        in_namespace(task.namespace, lambda: socket.create_server(("", KEEP_ALIVE_PORT))) as listener,
+        in_namespace(
+            node.name, lambda: socket.create_connection((task.endpoint.address, KEEP_ALIVE_PORT), 5)
+        ) as client,
     ):
         server, _ = listener.accept()
         try:
@@ -159,8 +161,8 @@ def test_what_a_client_asks_after_an_answer_can_be_held_back(cluster: Rig) -> No
             client.sendall(b"two")
             time.sleep(HELD_S)
             assert server.recv(9) == b"onetwo"
-            server.sendall(b"answer")
-            assert client.recv(9) == b"answer"
+            server.sendall(b"result")
+            assert client.recv(9) == b"result"
             client.sendall(b"three")
             server.settimeout(HELD_S)
             with pytest.raises(TimeoutError):

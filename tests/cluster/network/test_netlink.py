@@ -1,4 +1,4 @@
-"""The kernel's lists while interfaces come and go: whole, every time."""
+"""Netlink dumps are complete while interfaces are added and deleted concurrently."""
 
 import threading
 
@@ -12,38 +12,38 @@ MISSING = missing_for_rig()
 pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
 
 NAMESPACE = "swarm-rig-lists"
-STANDING = 40
-"""More interfaces than one part of the kernel's answer holds."""
+PERMANENT_LINKS = 40
+"""More interfaces than fit into one message of a dump."""
 LISTINGS = 10
 
 
-def test_no_list_lacks_an_interface_while_others_come_and_go() -> None:
+def test_dump_is_complete_during_interface_churn() -> None:
     ip("netns", "add", NAMESPACE)
-    over = threading.Event()
+    stop = threading.Event()
     try:
-        in_namespace(NAMESPACE, _make_standing)
-        churn = threading.Thread(target=in_namespace, args=(NAMESPACE, lambda: _come_and_go(over)))
+        in_namespace(NAMESPACE, _add_permanent_links)
+        churn = threading.Thread(target=in_namespace, args=(NAMESPACE, lambda: _churn(stop)))
         churn.start()
         try:
-            counts = in_namespace(NAMESPACE, lambda: {_standing() for _ in range(LISTINGS)})
+            counts = in_namespace(NAMESPACE, lambda: {_count_permanent_links() for _ in range(LISTINGS)})
         finally:
-            over.set()
+            stop.set()
             churn.join()
-        assert counts == {STANDING}
+        assert counts == {PERMANENT_LINKS}
     finally:
         ip("netns", "delete", NAMESPACE)
 
 
-def _make_standing() -> None:
-    for number in range(STANDING):
+def _add_permanent_links() -> None:
+    for number in range(PERMANENT_LINKS):
         ip("link", "add", f"stays{number}", "type", "bridge")
 
 
-def _standing() -> int:
+def _count_permanent_links() -> int:
     return len(indexes(BRIDGE, "stays"))
 
 
-def _come_and_go(over: threading.Event) -> None:
-    while not over.wait(0.05):
+def _churn(stop: threading.Event) -> None:
+    while not stop.wait(0.05):
         ip("link", "add", "passes", "type", "bridge")
         ip("link", "delete", "passes")

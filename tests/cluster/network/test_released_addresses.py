@@ -1,4 +1,4 @@
-"""Addresses of tasks that have ended, on a real kernel: an answer at once, whatever neighbours remember."""
+"""Connections to the address of an exited task complete or fail immediately, despite stale ARP entries."""
 
 import socket
 import time
@@ -18,7 +18,7 @@ from tests.until import wait_until
 
 MISSING = missing_for_rig()
 pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
-AT_ONCE_S = 0.5
+IMMEDIATE_S = 0.5
 
 
 @pytest.fixture(scope="module")
@@ -27,14 +27,16 @@ def networks() -> Iterator[Networks]:
         yield Networks(built)
 
 
-def ask(address: str, timeout: float = 10.0) -> str:
+def query_tcp(address: str, timeout: float = 10.0) -> str:
     with socket.create_connection((address, TARGET_PORT), timeout) as client:
         client.sendall(b"who")
         return client.recv(64).decode()
 
 
-def test_an_ended_task_is_succeeded_or_refused_at_once(networks: Networks, monkeypatch: pytest.MonkeyPatch) -> None:
-    gone, client, stranger = networks.members[FRONT]
+def test_address_of_an_exited_task_is_redirected_or_refused_immediately(
+    networks: Networks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    gone, client, other_client = networks.members[FRONT]
     address = gone.endpoint.address
 
     def configure(serving: Sequence[TaskServer], draining: Sequence[TaskServer], named: Sequence[str] = ()) -> None:
@@ -42,46 +44,46 @@ def test_an_ended_task_is_succeeded_or_refused_at_once(networks: Networks, monke
         for node in networks.rig.nodes:
             node.apply(with_names(networks.configuration(node, {FRONT: serving}, {FRONT: draining}), names))
 
-    def answers_soon() -> bool:
+    def responds() -> bool:
         try:
-            return bool(ask(address, timeout=1.0))
+            return bool(query_tcp(address, timeout=1.0))
         except TimeoutError:
             return False
 
     def with_names(configuration: NetworkConfiguration, names: NetworkNames) -> NetworkConfiguration:
         return replace(configuration, names=(names,))
 
-    def keep_in_mind(node: Node) -> None:
+    def record_idle_client(node: Node) -> None:
         node.data_plane.note_idle_clients({address: frozenset({client.endpoint.address})})
 
-    configure([client, stranger], [gone])
-    for task in (client, stranger):
-        # So both know the hardware address of a container that will not be there any more.
-        assert in_namespace(task.namespace, lambda: ask(address)) == gone.endpoint.task_id
-    keep_in_mind(networks.rig.nodes[1])
+    configure([client, other_client], [gone])
+    for task in (client, other_client):
+        # Both tasks now cache the MAC address of a container that is about to disappear.
+        assert in_namespace(task.namespace, lambda: query_tcp(address)) == gone.endpoint.task_id
+    record_idle_client(networks.rig.nodes[1])
     ip("-n", gone.namespace, "link", "set", "eth0", "down")
-    configure([client, stranger], [])
+    configure([client, other_client], [])
 
     began = time.monotonic()
-    answers = {in_namespace(client.namespace, lambda: ask(address)) for _ in range(4)}
-    assert answers == {client.endpoint.task_id, stranger.endpoint.task_id}
+    responses = {in_namespace(client.namespace, lambda: query_tcp(address)) for _ in range(4)}
+    assert responses == {client.endpoint.task_id, other_client.endpoint.task_id}
     with pytest.raises(ConnectionRefusedError):
-        in_namespace(stranger.namespace, lambda: ask(address))
-    assert time.monotonic() - began < AT_ONCE_S
+        in_namespace(other_client.namespace, lambda: query_tcp(address))
+    assert time.monotonic() - began < IMMEDIATE_S
 
     ip("-n", gone.namespace, "link", "set", "eth0", "up")
-    configure([client, stranger], [], [address])
-    configure([client, stranger, gone], [])
-    for task in (client, stranger):
-        assert in_namespace(task.namespace, lambda: ask(address)) == gone.endpoint.task_id
+    configure([client, other_client], [], [address])
+    configure([client, other_client, gone], [])
+    for task in (client, other_client):
+        assert in_namespace(task.namespace, lambda: query_tcp(address)) == gone.endpoint.task_id
 
     monkeypatch.setattr(released_addresses_rules, "ANSWERED_FOR_S", 1.0)
-    configure([client, stranger], [gone])
-    keep_in_mind(networks.rig.nodes[1])
+    configure([client, other_client], [gone])
+    record_idle_client(networks.rig.nodes[1])
     ip("-n", gone.namespace, "link", "set", "eth0", "down")
-    configure([client, stranger], [])
-    with in_namespace(client.namespace, lambda: socket.create_connection((address, TARGET_PORT), 5.0)) as lasting:
+    configure([client, other_client], [])
+    with in_namespace(client.namespace, lambda: socket.create_connection((address, TARGET_PORT), 5.0)) as connection:
         # The client's neighbour entry outlives the address, and so does its connection.
-        wait_until(lambda: not in_namespace(client.namespace, answers_soon))
-        lasting.sendall(b"who")
-        assert lasting.recv(64).decode() in answers
+        wait_until(lambda: not in_namespace(client.namespace, responds))
+        connection.sendall(b"who")
+        assert connection.recv(64).decode() in responses

@@ -1,4 +1,4 @@
-"""Real proxies in front of the sample service, as people set them up, each with its default settings.
+"""Real reverse proxies with their default settings, in front of the sample service.
 
 To add one, describe it in `PROXIES`.
 """
@@ -25,11 +25,11 @@ from tests.cluster.proxies.haproxy import ensure_haproxy
 from tests.cluster.proxies.images import TRAEFIK, NoBinary, Wheel, ensure_archive
 
 HOST = "web.test"
-"""The name by which visitors ask the proxy for the service."""
+"""The Host header that the proxy routes to the service."""
 NETWORK = "proxied"
 PORT = 80
 ROUTE_SECONDS = 60.0
-"""How long a proxy may take to find the service."""
+"""The time that a proxy may take to discover the service."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -39,9 +39,9 @@ class Proxy:
     wheel: Wheel
     command: tuple[str, ...]
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    """Those of `web` that it reads."""
+    """The labels of `web` that the proxy reads."""
     options: tuple[str, ...] = ()
-    """Of `docker service create`."""
+    """Options of `docker service create`."""
 
 
 PROXIES = {
@@ -54,7 +54,7 @@ PROXIES = {
         },
         (
             *("--mount", "type=bind,source=/var/run/docker.sock,target=/var/run/docker.sock,readonly"),
-            # It is no service of its own.
+            # The proxy must not route to itself.
             *("--label", "traefik.enable=false"),
         ),
     )
@@ -64,28 +64,28 @@ DeployBehind = Callable[..., tuple[Service, str]]
 
 
 def proxy_name(proxy: Proxy) -> str:
-    """That of its service, too."""
+    """The proxy's name, which is also its service's name."""
     return next(name for name, each in PROXIES.items() if each is proxy)
 
 
 def on_first_manager(swarm: Cluster) -> tuple[str, ...]:
-    """The options that place a proxy there and publish its port, as the engine can."""
+    """The options that place a proxy on the first manager and publish its port in the engine's mode."""
     port = f"mode={swarm.engine.publish_mode()},published={PORT},target={PORT}"
     return ("--constraint", f"node.hostname=={swarm.nodes[0].name}", "--publish", port)
 
 
 def wait_for_route(swarm: Cluster, path: str = "/") -> str:
-    """Wait until the proxy has found the service. Returns the URL to ask for."""
+    """Wait until the proxy has discovered the service, and return the URL."""
     url = f"http://{swarm.nodes[0].address}:{PORT}{path}"
 
-    def is_found() -> Done[None] | NotYet:
+    def is_routed() -> Done[None] | NotYet:
         try:
             with urllib.request.urlopen(urllib.request.Request(url, headers={"Host": HOST}), timeout=5):
                 return Done(None)
         except (URLError, OSError) as error:
             return NotYet(str(error))
 
-    wait_until(is_found, what="an answer through the proxy", timeout=ROUTE_SECONDS)
+    wait_until(is_routed, what="a response through the proxy", timeout=ROUTE_SECONDS)
     return url
 
 
@@ -98,11 +98,11 @@ def proxied(request: pytest.FixtureRequest, swarm: Cluster) -> Iterator[str]:
 
 @pytest.fixture(params=PROXIES)
 def proxy(request: pytest.FixtureRequest, swarm: Cluster, proxied: str) -> Iterator[Proxy]:
-    """The proxy, which runs on the first manager once there is a service behind it.
+    """The proxy, which starts on the first manager once a service is deployed behind it.
 
-    The test is skipped when the package index does not have it. A parameter may add words to the proxy's command.
+    The test is skipped if the package index does not have it. The parameter may append arguments to its command.
     """
-    name, *more_words = request.param.split()
+    name, *extra_arguments = request.param.split()
     chosen = PROXIES[name]
     image = chosen.wheel.image
     if not swarm.nodes[0].client.images.list(image):
@@ -112,19 +112,19 @@ def proxy(request: pytest.FixtureRequest, swarm: Cluster, proxied: str) -> Itera
             pytest.skip(str(reason))
         load_archive(swarm.nodes[0].client, image, Archive(archive, is_saved=False))
     options = (*on_first_manager(swarm), "--network", proxied, "--replicas", "0", *chosen.options)
-    words = (*chosen.command, *more_words)
-    succeed(swarm.leader, "service", "create", "--quiet", "--name", name, *options, image, *words)
+    argv = (*chosen.command, *extra_arguments)
+    succeed(swarm.leader, "service", "create", "--quiet", "--name", name, *options, image, *argv)
     yield chosen
     succeed(swarm.leader, "service", "rm", name)
 
 
 @pytest.fixture
 def deploy_behind(swarm: Cluster, deploy: Callable[..., Service], proxied: str, proxy: Proxy) -> DeployBehind:
-    """Deploy `web` behind the proxy; arguments as for `deploy`. Returns the service, and the URL to ask for."""
+    """Deploy `web` behind the proxy, with the arguments of `deploy`. Returns the service and its URL."""
 
     def deploy_both(*, labels: Mapping[str, str] | None = None, **arguments: object) -> tuple[Service, str]:
         web = deploy(networks=[proxied], publish={}, labels=dict(proxy.labels) | dict(labels or {}), **arguments)
-        # Only now: a proxy that had looked before would take its time until it looks again.
+        # Start the proxy last: otherwise it would find the service only at its next polling interval.
         succeed(swarm.leader, "service", "scale", "--detach", f"{proxy_name(proxy)}=1")
         url = wait_for_route(swarm)
         return web, url
@@ -134,7 +134,7 @@ def deploy_behind(swarm: Cluster, deploy: Callable[..., Service], proxied: str, 
 
 @pytest.fixture(scope="module")
 def images(request: pytest.FixtureRequest, swarm: Cluster) -> Mapping[str, str]:
-    """Those of all proxies, in every node."""
+    """Load the images of all proxies into every node."""
     from pytest_swarm.plugin.stash import session_of
     from tests.cluster.proxies.edge import ensure_edge_image
 
@@ -162,16 +162,16 @@ def start(swarm: Cluster, proxied: str, images: Mapping[str, str]) -> Iterator[C
     """Start a proxy on the first manager."""
     configurations: list[str] = []
 
-    def start_proxy(name: str, words: list[str], configuration: str = "", options: tuple[str, ...] = ()) -> Service:
-        place = on_first_manager(swarm)
+    def start_proxy(name: str, argv: list[str], configuration: str = "", options: tuple[str, ...] = ()) -> Service:
+        placement = on_first_manager(swarm)
         if configuration:
             configurations.append(f"{name}-{len(configurations)}")
             create = f"printf %s {shlex.quote(configuration)} | docker config create {configurations[-1]} -"
-            answer = command(swarm.leader, "sh", "-c", create)
-            assert answer.status == 0, answer.error
+            result = command(swarm.leader, "sh", "-c", create)
+            assert result.status == 0, result.error
             options = (*options, "--config", f"source={configurations[-1]},target={CONFIGURATION}")
-        create_it = ("service", "create", "--quiet", "--name", name, *place, "--network", proxied, *options)
-        succeed(swarm.leader, *create_it, images[name], *words)
+        create_command = ("service", "create", "--quiet", "--name", name, *placement, "--network", proxied, *options)
+        succeed(swarm.leader, *create_command, images[name], *argv)
         return swarm.service(name)
 
     yield start_proxy

@@ -1,7 +1,7 @@
-"""The edge's image, `edge:1`: a small archive that is brought in with `docker import`.
+"""The edge proxy's image, `edge:1`, as a small archive for `docker import`.
 
-No registry is needed: nginx comes out of its Debian package, its libraries from a Debian that is there already. Kept
-under a hash of what it is made from, so it is built once.
+No registry is needed: nginx comes from its Debian package, and its libraries from the existing Debian base image. The
+archive is cached under a hash of its inputs, so it is built once.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ TAG = "edge:1"
 COMMAND = "/edge"
 
 MODULE = "workloads.edge.root_file_system"
-# Imported as what they are here, so no __init__.py of ours may come along and ask for more.
+# These files keep their module paths. No __init__.py is copied, because it would import further modules.
 SOURCES = (
     "blocking/root_file_system.py",
     "edge/nginx.conf",
@@ -34,7 +34,7 @@ SOURCES = (
 
 
 def ensure_edge_image(client: docker.DockerClient, *, progress: Callable[[str], None]) -> dict[str, Path]:
-    """Return the archive of the nginx that finds tasks by name, by the name it is imported under."""
+    """Return {image name: archive} for the nginx that resolves tasks through DNS."""
     with build_lock(progress):
         tags = layer_tags(client)
         ensure_base(client, tags, progress)
@@ -44,9 +44,9 @@ def ensure_edge_image(client: docker.DockerClient, *, progress: Callable[[str], 
 def build_archive(
     client: docker.DockerClient, debian_image: str, cache: Path, labels: dict[str, str], progress: Callable[[str], None]
 ) -> Path:
-    """The archive of the edge's image in the cache, made with the Debian of `debian_image` when it is missing.
+    """The cached archive of the edge image, built from `debian_image` if it is missing.
 
-    Packing needs that Debian's mirror. Raises ServiceImageError when it cannot be reached.
+    Building needs that image's Debian mirror. Raises ServiceImageError if it is unreachable.
     """
     files = {f"workloads/{name}": (ROOT / "workloads" / name).read_bytes() for name in SOURCES}
     digest = hashlib.sha256(debian_image.encode())
@@ -56,7 +56,7 @@ def build_archive(
     if archive.exists():
         return archive
     progress("packing the edge's image")
-    # The host's network, because a bridge may lead nowhere on a machine that builds; nothing listens in there.
+    # Use the host network, because a bridge may have no connectivity on a build machine. The build opens no port.
     packed = pack(client, debian_image, ["python3", "-m", MODULE, PACKED], files, labels, network_mode="host")
     archive.parent.mkdir(parents=True, exist_ok=True)
     partial = archive.with_suffix(".partial")

@@ -1,4 +1,4 @@
-"""Proxies that are set up with a configuration file, and find the service by its name."""
+"""Proxies that use a configuration file and discover the service through DNS."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ CONFIGURATION = "/front.conf"
 
 @dataclasses.dataclass(frozen=True)
 class Front:
-    """A proxy with a configuration file, in which `%s` is how it finds the service: `usual`, or as advised."""
+    """A proxy whose configuration has `%s` in place of its upstream settings: `usual`, or the advised ones."""
 
     proxy: Proxy
     command: str

@@ -1,4 +1,4 @@
-"""An image with the haproxy that the nodes have, for `docker import`. Run inside one of them, it packs the image."""
+"""An image of the nodes' haproxy, for `docker import`. Run inside the node image, this module packs it."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ SOURCES = ("workloads/blocking/root_file_system.py", "tests/cluster/proxies/hapr
 
 
 def ensure_haproxy(client: docker.DockerClient, node_image: str, cache: Path, labels: dict[str, str]) -> Path:
-    """The archive in the cache, made from the node's image when it is missing."""
+    """The cached archive, built from the node image if it is missing."""
     from pytest_swarm.images.sample_service import PACKED, pack
     from pytest_swarm.sources import ROOT
 

@@ -1,9 +1,9 @@
-"""Stops each of the usual servers while it answers a request, and tells whether the answer was complete.
+"""Signals common web servers during a request, and reports whether the response was complete.
 
-Run with root's rights in a Debian that can reach its mirror, it writes a line for each server and signal, such as
-`nginx SIGQUIT True`:
+Run it as root on a Debian system with access to its mirror. It writes a line for each server and signal, such as `nginx
+SIGQUIT True`. Usage:
 
-    python3 -m tests.cluster.proxies.stops stops.txt nginx=SIGQUIT nginx=SIGTERM
+python3 -m tests.cluster.proxies.stops stops.txt nginx=SIGQUIT nginx=SIGTERM
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from signal import Signals
 
 PACKAGES = ("nginx", "apache2-bin", "lighttpd", "haproxy", "php-fpm")
 SIZE = 300_000
-"""Bytes of a page that takes three seconds."""
+"""The size in bytes of a page that takes three seconds to download."""
 FOLDER = Path("/srv")
 SECONDS = 30.0
 
 
 @dataclasses.dataclass(frozen=True)
 class Sample:
-    """A server, and its command with `%s` for the configuration's file. SLOW is the port of `SlowPage`."""
+    """A server. In its command, `%s` is the configuration file; in that file, SLOW is the port of `SlowPage`."""
 
     name: str
     command: str
@@ -40,7 +40,7 @@ class Sample:
 
 
 class SlowPage(BaseHTTPRequestHandler):
-    """What a proxy gets its page from."""
+    """The slow upstream of a proxy."""
 
     def do_GET(self) -> None:
         time.sleep(2)
@@ -51,31 +51,31 @@ class SlowPage(BaseHTTPRequestHandler):
 
 
 def reads_page(port: int) -> bool:
-    """Ask by HTTP for the page that takes its time."""
+    """Request the slow page over HTTP; return whether the response is complete."""
     try:
-        with urllib.request.urlopen(f"http://127.0.0.1:{port}/page", timeout=SECONDS) as answer:
-            return len(answer.read()) == SIZE
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/page", timeout=SECONDS) as response:
+            return len(response.read()) == SIZE
     except (OSError, HTTPException):
         return False
 
 
 def reads_script(port: int) -> bool:
-    """Ask by FastCGI for a script that takes two seconds."""
+    """Request a two-second script over FastCGI; return whether the response is complete."""
 
     def record(kind: int, content: bytes) -> bytes:
         return bytes((1, kind, 0, 1)) + len(content).to_bytes(2, "big") + b"\0\0" + content
 
     variables = {"SCRIPT_FILENAME": f"{FOLDER}/page.php", "REQUEST_METHOD": "GET"}
     encoded = b"".join(bytes((len(key), len(value))) + f"{key}{value}".encode() for key, value in variables.items())
-    answer = b""
+    response = b""
     try:
         with socket.create_connection(("127.0.0.1", port), SECONDS) as connection:
             connection.sendall(record(1, b"\0\1" + bytes(6)) + record(4, encoded) + record(4, b"") + record(5, b""))
             while block := connection.recv(SIZE):
-                answer += block
+                response += block
     except OSError:
         return False
-    return b"complete" in answer
+    return b"complete" in response
 
 
 SAMPLES = (
@@ -120,8 +120,8 @@ SAMPLES = (
 )
 
 
-def finishes(sample: Sample, signal: Signals, slow: int) -> bool:
-    """Whether the server completes its answer when it gets this signal meanwhile."""
+def shuts_down_gracefully(sample: Sample, signal: Signals, slow: int) -> bool:
+    """Whether the server completes an in-flight request when it receives the signal."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     configuration = FOLDER / "configuration"
@@ -129,12 +129,12 @@ def finishes(sample: Sample, signal: Signals, slow: int) -> bool:
     server = subprocess.Popen((sample.command % configuration).split())
     try:
         wait_for(port)
-        asker = os.fork()
-        if not asker:
+        client_pid = os.fork()
+        if not client_pid:
             os._exit(0 if sample.is_complete(port) else 1)
         time.sleep(1)
         server.send_signal(signal)
-        return os.waitpid(asker, 0)[1] == 0
+        return os.waitpid(client_pid, 0)[1] == 0
     finally:
         server.kill()
         server.wait()
@@ -153,9 +153,9 @@ def wait_for(port: int) -> None:
             return
 
 
-def main(result: Path, tries: list[str]) -> None:
+def main(result: Path, cases: list[str]) -> None:
     options = {"check": True, "stdout": subprocess.DEVNULL, "env": {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}}
-    # Their scripts would start them.
+    # Keep the packages' install scripts from starting the servers.
     Path("/usr/sbin/policy-rc.d").write_text("#!/bin/sh\nexit 101\n")
     Path("/usr/sbin/policy-rc.d").chmod(0o755)
     subprocess.run(["apt-get", "--quiet", "update"], **options)
@@ -168,8 +168,10 @@ def main(result: Path, tries: list[str]) -> None:
         threading.Thread(target=pages.serve_forever, daemon=True).start()
         samples = {sample.name: sample for sample in SAMPLES}
         lines = []
-        for name, _, signal in (each.partition("=") for each in tries):
-            lines.append(f"{name} {signal} {finishes(samples[name], Signals[signal], pages.server_port)}\n")
+        for name, _, signal in (each.partition("=") for each in cases):
+            lines.append(
+                f"{name} {signal} {shuts_down_gracefully(samples[name], Signals[signal], pages.server_port)}\n"
+            )
         pages.shutdown()
     result.write_text("".join(lines))
 

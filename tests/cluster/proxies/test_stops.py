@@ -1,4 +1,4 @@
-"""The signals that are advised for the usual servers, tried with the servers themselves."""
+"""Checks the advised stop signals against the real servers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 pytestmark = [pytest.mark.cluster, pytest.mark.weekly]
 
 
-def test_a_server_finishes_its_request_only_at_the_signal_that_is_advised(swarm_host: docker.DockerClient) -> None:
+def test_servers_shut_down_gracefully_only_with_the_advised_signal(swarm_host: docker.DockerClient) -> None:
     advised = {sample.name: server.signal for sample in stops.SAMPLES if (server := server_named(sample.name))}
     tries = [f"{name}={each}" for name, signal in advised.items() for each in (signal, "SIGTERM")]
     image = ensure_node_image(swarm_host, progress=print)

@@ -1,4 +1,4 @@
-"""Keeps texts by their names: `get NAME`, `set NAME TEXT`, and `add NAME WORD` for a word that is not in there yet."""
+"""A key-value store: `get NAME`, `set NAME TEXT`, and `add NAME WORD`, which appends a word unless it is present."""
 
 import os
 import signal

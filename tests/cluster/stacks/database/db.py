@@ -1,4 +1,4 @@
-"""A database of one number on a volume, for those who know the password."""
+"""A password-protected database that stores one counter on a volume."""
 
 import os
 import signal
@@ -11,20 +11,20 @@ with open("/run/secrets/db_password") as secret:
     PASSWORD = secret.read()
 
 
-def serve(port, answer):
-    """Answer each connection on a thread of its own, until SIGTERM; then finish those that are open."""
+def serve(port, handler):
+    """Handle each connection in a thread until SIGTERM, then shut down gracefully."""
     listener = socket.create_server(("", port), backlog=100)
-    is_over = threading.Event()
-    signal.signal(signal.SIGTERM, lambda *_: is_over.set())
+    stopping = threading.Event()
+    signal.signal(signal.SIGTERM, lambda *_: stopping.set())
     listener.settimeout(0.2)
     sessions = []
-    while not is_over.is_set():
+    while not stopping.is_set():
         try:
             connection, _ = listener.accept()
         except TimeoutError:
             continue
         sessions = [session for session in sessions if session.is_alive()]
-        sessions.append(threading.Thread(target=answer, args=(connection,)))
+        sessions.append(threading.Thread(target=handler, args=(connection,)))
         sessions[-1].start()
     for session in sessions:
         session.join()

@@ -1,4 +1,4 @@
-"""A container on the cluster's network that is no node: what it reaches, and what its garbage does."""
+"""A container on the cluster's network that is not a node: what it can reach, and the effect of its garbage input."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.cluster
 
-STRANGER = Path(__file__).with_name("stranger.py")
+PROBE_SCRIPT = Path(__file__).with_name("outsider_probe.py")
 SECONDS = 90
 MEMORY_GROWTH_BYTES = 64 * 2**20
 
 
 @pytest.fixture
-def stranger(swarm: Cluster, swarm_host: docker.DockerClient, swarm_node_image: str) -> Iterator[Any]:
-    """A container of the nodes' image on the nodes' network that runs nothing of ours."""
+def outsider(swarm: Cluster, swarm_host: docker.DockerClient, swarm_node_image: str) -> Iterator[Any]:
+    """An idle container of the node image on the nodes' network."""
     node = swarm.nodes[0].container
     node.reload()
     network = next(iter(node.attrs["NetworkSettings"]["Networks"]))
@@ -45,10 +45,10 @@ def stranger(swarm: Cluster, swarm_host: docker.DockerClient, swarm_node_image: 
         container.remove(force=True)
 
 
-def ask(stranger: Any, *arguments: str) -> Any:
-    """What the stranger's script found."""
-    words = ["timeout", str(SECONDS), "python3", "-c", STRANGER.read_text(), *arguments]
-    status, (output, error) = stranger.exec_run(words, demux=True)
+def run_probe(outsider: Any, *arguments: str) -> Any:
+    """Run outsider_probe.py in the container and return its result."""
+    argv = ["timeout", str(SECONDS), "python3", "-c", PROBE_SCRIPT.read_text(), *arguments]
+    status, (output, error) = outsider.exec_run(argv, demux=True)
     assert status == 0, (error or b"").decode()
     return json.loads(output)
 
@@ -58,7 +58,7 @@ def address_of(node: Node) -> str:
 
 
 def daemon(node: Node) -> tuple[str, int]:
-    """(process id, bytes of memory in use) of the node's swarmd."""
+    """(PID, resident memory in bytes) of the node's swarmd."""
     pid = read(node, "pgrep", "-f", "^python3 -m orchestrator").split()[0]
     status = read(node, "cat", f"/proc/{pid}/status")
     found = re.search(r"VmRSS:\s+(\d+) kB", status)
@@ -66,13 +66,13 @@ def daemon(node: Node) -> tuple[str, int]:
     return pid, int(found[1]) * 1024
 
 
-def test_it_reaches_nothing_but_the_root_certificate(swarm: Cluster, stranger: Any) -> None:
+def test_outsider_can_read_only_the_root_certificate(swarm: Cluster, outsider: Any) -> None:
     succeed(swarm.leader, "node", "ls")
     managers = 0
     for node in swarm.nodes:
-        found = ask(stranger, "explore", address_of(node))
-        # No engine's API, no name server, nobody's Docker API: whatever listens says nothing to a stranger.
-        assert found["answered"] == {}, found
+        found = run_probe(outsider, "scan", address_of(node))
+        # Neither a Docker API nor a DNS server responds to an outsider.
+        assert found["responses"] == {}, found
         if found["ca"] is None:
             assert not succeed(swarm.leader, "node", "inspect", "--format", "{{.ManagerStatus}}", node.name) or managers
             continue
@@ -83,12 +83,12 @@ def test_it_reaches_nothing_but_the_root_certificate(swarm: Cluster, stranger: A
     assert managers >= 1
 
 
-def test_its_garbage_harms_nobody(swarm: Cluster, stranger: Any, deploy: Any) -> None:
+def test_garbage_from_an_outsider_causes_no_crash_leak_or_election(swarm: Cluster, outsider: Any, deploy: Any) -> None:
     web: Service = deploy(replicas=2)
     before = {node.name: daemon(node) for node in swarm.nodes}
     leader = swarm.leader.name
     for seed, node in enumerate(swarm.nodes):
-        assert ask(stranger, "throw", address_of(node), str(seed))["thrown"] > 100
+        assert run_probe(outsider, "garbage", address_of(node), str(seed))["sent"] > 100
     for node in swarm.nodes:
         pid, memory = daemon(node)
         assert pid == before[node.name][0], f"swarmd of {node.name} was restarted"
@@ -100,8 +100,8 @@ def test_its_garbage_harms_nobody(swarm: Cluster, stranger: Any, deploy: Any) ->
     web.scale(3)
 
 
-def test_strangers_that_hold_connections_shut_nobody_out(swarm: Cluster, stranger: Any) -> None:
-    held = ask(stranger, "hold", address_of(swarm.leader))
+def test_idle_connections_of_an_outsider_do_not_block_the_nodes(swarm: Cluster, outsider: Any) -> None:
+    held = run_probe(outsider, "hold", address_of(swarm.leader))
     assert held["open"] < 200, held
     for node in swarm.nodes:
         succeed(node, "info")

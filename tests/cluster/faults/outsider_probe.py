@@ -1,4 +1,4 @@
-"""Runs inside a container that is no node, with nothing but the standard library: one JSON object on stdout."""
+"""Probes a node from a container outside the cluster, with only the standard library. Prints one JSON object."""
 
 import contextlib
 import json
@@ -19,7 +19,7 @@ DNS_QUERY = b"\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x03web\x00\x00\x0
 HTTP_QUERY = b"GET /v1.45/containers/json HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 
 
-def answer_of_tcp(address: str, port: int, data: bytes) -> bytes:
+def tcp_response(address: str, port: int, data: bytes) -> bytes:
     with contextlib.suppress(OSError), socket.create_connection((address, port), WAIT_S) as connection:
         connection.settimeout(WAIT_S)
         connection.sendall(data)
@@ -27,7 +27,7 @@ def answer_of_tcp(address: str, port: int, data: bytes) -> bytes:
     return b""
 
 
-def answer_of_udp(address: str, port: int, data: bytes) -> bytes:
+def udp_response(address: str, port: int, data: bytes) -> bytes:
     with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as datagrams:
         datagrams.settimeout(WAIT_S)
         datagrams.connect((address, port))
@@ -42,60 +42,60 @@ def https(address: str, path: str, data: bytes | None = None) -> tuple[int, str]
     context.verify_mode = ssl.CERT_NONE
     request = urllib.request.Request(f"https://{address}:2377{path}", data=data)
     try:
-        with urllib.request.urlopen(request, timeout=5, context=context) as answer:
-            return answer.status, answer.read().decode()
+        with urllib.request.urlopen(request, timeout=5, context=context) as response:
+            return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
     except OSError:
         return None
 
 
-def explore(address: str) -> dict[str, object]:
-    answered = {}
+def scan(address: str) -> dict[str, object]:
+    responses = {}
     for port in TCP_PORTS:
-        # A TLS alert is no answer: it says that this is not TLS.
-        reply = answer_of_tcp(address, port, HTTP_QUERY)
+        # A TLS alert does not count as a response: it only rejects the plaintext request.
+        reply = tcp_response(address, port, HTTP_QUERY)
         if reply and not reply.startswith(b"\x15\x03"):
-            answered[f"tcp/{port}"] = repr(reply)
+            responses[f"tcp/{port}"] = repr(reply)
     length = struct.pack(">H", len(DNS_QUERY))
-    if reply := answer_of_tcp(address, 53, length + DNS_QUERY):
-        answered["dns/tcp"] = repr(reply)
+    if reply := tcp_response(address, 53, length + DNS_QUERY):
+        responses["dns/tcp"] = repr(reply)
     for port in UDP_PORTS:
-        if reply := answer_of_udp(address, port, DNS_QUERY):
-            answered[f"udp/{port}"] = repr(reply)
+        if reply := udp_response(address, port, DNS_QUERY):
+            responses[f"udp/{port}"] = repr(reply)
     root = https(address, "/ca")
     token = "SWMTKN-1-" + "0" * 50 + "-" + "0" * 25
     description = {"hostname": "x"}
-    wanted = {"token": token, "certificate_request": "x", "description": description, "address": "10.0.0.1"}
-    join = https(address, "/join", json.dumps(wanted).encode())
+    join_request = {"token": token, "certificate_request": "x", "description": description, "address": "10.0.0.1"}
+    join = https(address, "/join", json.dumps(join_request).encode())
     refused = {path: https(address, path) for path in REFUSED} if root else {}
     return {
-        "answered": answered,
+        "responses": responses,
         "ca": root[1] if root else None,
         "join": join[0] if join else None,
         "refused": {path: reply[0] if reply else None for path, reply in refused.items()},
     }
 
 
-def throw(address: str, seed: int) -> dict[str, int]:
-    dice = random.Random(seed)
-    thrown = 0
+def send_garbage(address: str, seed: int) -> dict[str, int]:
+    rng = random.Random(seed)
+    sent = 0
     heads = (b"", b"\x16\x03\x01\x02\x00\x01", HTTP_QUERY, struct.pack("<i", 2**31 - 1), struct.pack("<i", -1), b"\x00")
     for port in TCP_PORTS:
         for head in heads:
             for size in (0, 10, 5000):
-                thrown += 1
-                answer_of_short_tcp(address, port, head + dice.randbytes(size))
-        flood(address, port, dice.randbytes(65536))
+                sent += 1
+                send_tcp(address, port, head + rng.randbytes(size))
+        flood(address, port, rng.randbytes(65536))
     for port in UDP_PORTS:
         for _ in range(200):
-            thrown += 1
+            sent += 1
             with contextlib.suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as datagrams:
-                datagrams.sendto(dice.randbytes(dice.choice((0, 1, 12, 50, 1400, 8000))), (address, port))
-    return {"thrown": thrown}
+                datagrams.sendto(rng.randbytes(rng.choice((0, 1, 12, 50, 1400, 8000))), (address, port))
+    return {"sent": sent}
 
 
-def answer_of_short_tcp(address: str, port: int, data: bytes) -> None:
+def send_tcp(address: str, port: int, data: bytes) -> None:
     with contextlib.suppress(OSError), socket.create_connection((address, port), WAIT_S) as connection:
         connection.settimeout(0.05)
         connection.sendall(data)
@@ -103,7 +103,7 @@ def answer_of_short_tcp(address: str, port: int, data: bytes) -> None:
 
 
 def flood(address: str, port: int, block: bytes) -> None:
-    """Send for two seconds at the most, or until the other end has had enough."""
+    """Send for at most two seconds, or until the peer closes the connection or stops reading."""
     end = time.monotonic() + 2
     with contextlib.suppress(OSError), socket.create_connection((address, port), WAIT_S) as connection:
         connection.settimeout(0.5)
@@ -113,7 +113,7 @@ def flood(address: str, port: int, block: bytes) -> None:
 
 
 def hold(address: str) -> dict[str, int]:
-    """Connect hundreds of times to both of the managers' ports; how many are still open after a while."""
+    """Open hundreds of connections to both manager ports, and count those still open after three seconds."""
     held = []
     for number in range(300):
         with contextlib.suppress(OSError):
@@ -132,5 +132,5 @@ def hold(address: str) -> dict[str, int]:
 
 
 action, target, *rest = sys.argv[1:]
-result = {"explore": explore, "hold": hold}[action](target) if action != "throw" else throw(target, int(rest[0]))
+result = {"scan": scan, "hold": hold}[action](target) if action != "garbage" else send_garbage(target, int(rest[0]))
 sys.stdout.write(json.dumps(result))
