@@ -82,7 +82,7 @@ def test_one_seed() -> None:
     assert failure_of_seed(int(os.environ["CONSISTENCY_SEED"])) == ""
 
 
-@pytest.mark.parametrize("seed", [22, pytest.param(28, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("seed", [22, pytest.param(23, marks=pytest.mark.soak)])
 def test_stale_reads_without_read_index_are_detected(seed: int) -> None:
     """An isolated leader keeps serving reads for `leader_fallback`, and its successor is elected sooner."""
     isolations = [fault for fault in FAULTS if fault.name == "isolate leader"]
