@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from orchestrator import __version__
-from orchestrator.api.held_sockets import refuse_all_waiting
+from orchestrator.api.held_sockets import reject_all_queued_clients
 from orchestrator.config import from_environment
 from orchestrator.model.errors import ClusterError, InvalidArgument
 from orchestrator.operation.subcommands import add_subcommands, run_subcommand
@@ -59,7 +59,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         check_machine()
     except ClusterError as error:
         # Clients that wait on a socket held by the service manager would otherwise wait forever.
-        refuse_all_waiting(config.handed_sockets, f"swarmd failed to start: {error}")
+        reject_all_queued_clients(config.inherited_sockets, f"swarmd failed to start: {error}")
         return _fail(str(error))
     try:
         lock = lock_state(config.state_directory)

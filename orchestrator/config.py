@@ -34,14 +34,14 @@ class Config(NamedTuple):
     """
     prefers_offline_images: bool = False
     """`DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1`, as in Docker's swarm mode: do not pull a tag that exists locally."""
-    handed_sockets: int = 0
+    inherited_sockets: int = 0
     """`LISTEN_FDS`, if `LISTEN_PID` is this process: how many listening sockets it inherited."""
     notify_socket: str = ""
     """`NOTIFY_SOCKET`: the service manager's socket for readiness notifications (sd_notify(3))."""
 
 
 _LAST_PORT = 65535
-FIRST_HANDED = 3
+SD_LISTEN_FDS_START = 3
 """Descriptor of the first inherited socket (sd_listen_fds(3))."""
 LOG_LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")
 
@@ -74,7 +74,7 @@ def from_environment(environment: Mapping[str, str] = os.environ) -> Config:
         metrics_address=metrics,
         shutdown_timeout=float(timeout),
         prefers_offline_images=environment.get("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE") == "1",
-        handed_sockets=int(listen_fds or 0),
+        inherited_sockets=int(listen_fds or 0),
         notify_socket=environment.get("NOTIFY_SOCKET", ""),
     )
 

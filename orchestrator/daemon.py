@@ -19,15 +19,14 @@ from aiohttp import web
 
 from orchestrator.api.app import create_app
 from orchestrator.api.engine_proxy import EngineProxy
-from orchestrator.api.errors import EngineRefusal
-from orchestrator.api.held_sockets import refuse_waiting, take_sockets
+from orchestrator.api.errors import EngineResponseError
+from orchestrator.api.held_sockets import reject_queued_clients, take_sockets
 from orchestrator.api.routes import is_swarm_path
 from orchestrator.config import Config
-from orchestrator.duties import CRASHED, FAILING, FailingDuties, end_duties
 from orchestrator.executor.bridge_networks import DockerBridgeNetworks
 from orchestrator.executor.container_rules import FILES_DIRECTORY
 from orchestrator.executor.docker_engine import DockerEngine
-from orchestrator.executor.engine_client import CALL_DEADLINE_S, EngineClient, EngineError
+from orchestrator.executor.engine_client import CALL_TIMEOUT_S, EngineClient, EngineError
 from orchestrator.executor.node_memory import NodeMemory
 from orchestrator.executor.task_files import MemoryTaskFiles, ResolverFiles
 from orchestrator.interfaces import Adapters
@@ -44,12 +43,13 @@ from orchestrator.node.resolver import NodeResolver
 from orchestrator.node.swarm_node import SwarmNode
 from orchestrator.operation.metrics import serving_metrics
 from orchestrator.service_manager import READY, STOPPING, extend_timeout, is_machine_shutting_down, notify
+from orchestrator.supervision import CRASHED, FAILING, FailingJobs, cancel_and_wait
 
 logger = logging.getLogger(__name__)
 
-ENGINE_DEADLINE_S = 30.0
+ENGINE_TIMEOUT_S = 30.0
 ENGINE_POLL_INTERVAL_S = 0.05
-SHUTDOWN_DEADLINE_S = 1.0
+SHUTDOWN_TIMEOUT_S = 1.0
 REQUEST_GRACE_S = 0.3
 """The grace period for in-flight requests at shutdown. Most take milliseconds, and followed logs never end."""
 CLOSE_MARGIN_S = 15.0
@@ -67,17 +67,17 @@ async def run(config: Config) -> int:
     loop = asyncio.get_running_loop()
     starting = asyncio.current_task()
     crashed: list[str] = []
-    failing = FailingDuties()
+    failing = FailingJobs()
 
     def request_stop() -> None:
         if not stop.is_set() and starting is not None:
-            # Startup may be waiting for the engine, for up to `ENGINE_DEADLINE_S`.
+            # Startup may be waiting for the engine, for up to `ENGINE_TIMEOUT_S`.
             starting.cancel()
         stop.set()
 
     def on_exception(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         if FAILING in context:
-            failing.note(context[FAILING], context["exception"])
+            failing.record(context[FAILING], context["exception"])
         if FAILING in context and isinstance(context["exception"], OSError):
             # The kernel, the engine or the disk failed. A traceback would not help, and this may happen often.
             logger.error("%s: %s", context["message"], context["exception"])
@@ -98,19 +98,19 @@ async def run(config: Config) -> int:
             notify(config.notify_socket, STOPPING)
             if not crashed and config.shutdown_timeout and await is_machine_shutting_down(config.notify_socket):
                 notify(config.notify_socket, extend_timeout(config.shutdown_timeout + CLOSE_MARGIN_S))
-                await node.move_tasks_away(config.shutdown_timeout)
+                await node.drain_for_shutdown(config.shutdown_timeout)
     logger.info("swarmd stopped")
     return 1 if crashed else 0
 
 
 @contextlib.asynccontextmanager
-async def serving(config: Config, failing: FailingDuties | None = None) -> AsyncIterator[SwarmNode]:
+async def serving(config: Config, failing: FailingJobs | None = None) -> AsyncIterator[SwarmNode]:
     """Run the daemon within this block. Tasks and their connections outlive it.
 
     Clients can connect before the daemon is ready: they wait, and get an error if it does not start.
     """
     config.run_directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-    listeners = take_sockets(config.api_sockets, config.handed_sockets)
+    listeners = take_sockets(config.api_sockets, config.inherited_sockets)
     async with contextlib.AsyncExitStack() as stack:
         for listener in listeners:
             stack.callback(listener.close)
@@ -118,7 +118,7 @@ async def serving(config: Config, failing: FailingDuties | None = None) -> Async
         client = EngineClient(str(config.engine_socket))
         stack.push_async_callback(client.close)
         engine_wait = asyncio.create_task(_wait_engine(client))
-        stack.push_async_callback(end_duties, engine_wait)
+        stack.push_async_callback(cancel_and_wait, engine_wait)
         resolver = NodeResolver()
         names = NameServer(Forwarder(lambda: resolver.settings().nameservers))
         stack.push_async_callback(names.close)
@@ -146,14 +146,16 @@ async def serving(config: Config, failing: FailingDuties | None = None) -> Async
             memory=NodeMemory(),
             files=MemoryTaskFiles(Path(FILES_DIRECTORY), lambda: engine.description),
         )
-        failing = failing or FailingDuties()
-        own_files = (FILES_DIRECTORY, str(resolvers))
-        gateway = _EngineGateway(client, resolver_files, own_files, lambda: [*failing.warnings(), *data_plane.warnings])
+        failing = failing or FailingJobs()
+        managed_mount_dirs = (FILES_DIRECTORY, str(resolvers))
+        gateway = _EngineGateway(
+            client, resolver_files, managed_mount_dirs, lambda: [*failing.warnings(), *data_plane.warnings]
+        )
         node = SwarmNode(config.state_directory, adapters, make_api=lambda node: _api(node, gateway, forwards=False))
         stack.push_async_callback(node.close)
         await node.start()
         await engine_wait
-        runner = web.AppRunner(_api(node, gateway), shutdown_timeout=SHUTDOWN_DEADLINE_S)
+        runner = web.AppRunner(_api(node, gateway), shutdown_timeout=SHUTDOWN_TIMEOUT_S)
         await runner.setup()
         stack.push_async_callback(runner.cleanup)
         await web.UnixSite(runner, str(config.run_directory / "api.sock")).start()
@@ -175,7 +177,7 @@ def _reject_waiting_clients(
     if isinstance(error, Exception):
         # A listener that was in use is closed by now.
         for listener in filter(lambda each: each.fileno() >= 0, listeners):
-            refuse_waiting(listener, f"swarmd failed to start: {error}")
+            reject_queued_clients(listener, f"swarmd failed to start: {error}")
 
 
 class _EngineGateway:
@@ -183,10 +185,10 @@ class _EngineGateway:
         self,
         client: EngineClient,
         resolver_files: ResolverFiles,
-        own_files: Sequence[str],
+        managed_mount_dirs: Sequence[str],
         warnings: Callable[[], list[str]],
     ) -> None:
-        self.own_files = own_files
+        self.managed_mount_dirs = managed_mount_dirs
         self._client = client
         self._resolver_files = resolver_files
         self._warnings = warnings
@@ -224,11 +226,11 @@ class _EngineGateway:
         path: str,
         params: Mapping[str, str] | None = None,
         body: Mapping[str, Any] | None = None,
-        deadline_s: float = CALL_DEADLINE_S,
+        timeout_s: float = CALL_TIMEOUT_S,
     ) -> Any:
-        """The engine's JSON response. Raises `EngineRefusal` with its message, or `Unavailable` without a response."""
+        """The engine's JSON response. Raises `EngineResponseError`, or `Unavailable` without a response."""
         with _translate_errors():
-            return await self._client.call(method, path.lstrip("/"), params, body, deadline_s)
+            return await self._client.call(method, path.lstrip("/"), params, body, timeout_s)
 
 
 @contextlib.contextmanager
@@ -238,7 +240,7 @@ def _translate_errors() -> Iterator[None]:
         yield
     except EngineError as error:
         if error.status:
-            raise EngineRefusal(HTTPStatus(error.status), str(error)) from error
+            raise EngineResponseError(HTTPStatus(error.status), str(error)) from error
         raise Unavailable(f"the node's engine is not responding: {error}") from error
 
 
@@ -249,11 +251,11 @@ def _api(node: SwarmNode, gateway: _EngineGateway, *, forwards: bool = True) -> 
 async def _wait_engine(client: EngineClient) -> None:
     """Wait until the engine responds, or until the timeout: the node can participate in the cluster without it."""
     try:
-        async with asyncio.timeout(ENGINE_DEADLINE_S):
+        async with asyncio.timeout(ENGINE_TIMEOUT_S):
             while True:
                 with contextlib.suppress(OSError):
                     await client.call("GET", "version")
                     return
                 await asyncio.sleep(ENGINE_POLL_INTERVAL_S)
     except TimeoutError:
-        logger.error("the node's engine has not responded for %g s: continuing without it", ENGINE_DEADLINE_S)
+        logger.error("the node's engine has not responded for %g s: continuing without it", ENGINE_TIMEOUT_S)

@@ -5,7 +5,7 @@ import stat
 from pathlib import Path
 
 
-def draft_of(path: Path) -> Path:
+def temporary_path(path: Path) -> Path:
     """The temporary file that is renamed to `path`."""
     return path.with_name(path.name + ".draft")
 
@@ -15,7 +15,7 @@ def write_atomically(path: Path, data: bytes, mode: int = 0o600, *, like: os.sta
 
     The file gets the mode and owner of `like`, or else `mode`.
     """
-    temporary = draft_of(path)
+    temporary = temporary_path(path)
     try:
         with os.fdopen(
             os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600 if like else mode), "wb"

@@ -1,4 +1,4 @@
-"""Functions kept for external callers, under the names in `pytest_swarm/old_names.py`.
+"""Functions kept for external callers, under the names in `pytest_swarm/compat/tables.py`.
 
 The orchestrator itself uses none of them.
 """
@@ -8,28 +8,28 @@ from functools import partial
 from pathlib import Path
 
 from orchestrator.api.convert.service import resources_to_wire
-from orchestrator.api.convert.units import counterpart, where_given
+from orchestrator.api.convert.units import convert_struct, map_optional
 from orchestrator.api.wire import common
 from orchestrator.api.wire.service import Limit, ResourceRequirements
-from orchestrator.assignments.names import names_of_service, with_clients
+from orchestrator.assignments.names import dns_records_of_service, zones_for_node
 from orchestrator.assignments.network_configuration import (
     balanced_service,
     down_nodes,
-    own_networks,
+    node_local_configuration,
     peers,
-    reached_services,
+    reachable_services,
 )
 from orchestrator.control.scheduler.filters import explain as explain
-from orchestrator.control.scheduler.filters import refused_by as refused_by
+from orchestrator.control.scheduler.filters import first_failing_filter as refused_by
 from orchestrator.control.scheduler.node_load import NodeLoad
-from orchestrator.control.scheduler.ranking import branches_of, emptiest
+from orchestrator.control.scheduler.ranking import branches_of, least_loaded_branch
 from orchestrator.control.scheduler.ranking import rank as rank
 from orchestrator.durable_files import sync_path
 from orchestrator.executor.container_rules import bridge_network_name
 from orchestrator.executor.engine_client import EngineClient
 from orchestrator.executor.image_puller import ImagePuller
-from orchestrator.model.names import NamedTask, NetworkNames
-from orchestrator.model.network import AttachedNetwork, BalancedService, Network, NetworkConfiguration, others
+from orchestrator.model.names import DnsZone, TaskRecords
+from orchestrator.model.network import AttachedNetwork, BalancedService, Network, NetworkConfiguration, other_peers
 from orchestrator.model.node import Node
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import LogDriver, NetworkReference, Resources
@@ -44,7 +44,7 @@ def admitted(loads: Iterable[NodeLoad], task: Task) -> list[NodeLoad]:
 
 def narrow_to_branch(loads: Sequence[NodeLoad], task: Task) -> Sequence[NodeLoad]:
     """Nodes of the label values that have the fewest of the service's tasks, level by level."""
-    branch = emptiest(branches_of(loads, task, now=0.0))
+    branch = least_loaded_branch(branches_of(loads, task, now=0.0))
     return [load for load in loads if branch is not None and branch.has(load)]
 
 
@@ -65,22 +65,22 @@ def make_durable(path: Path) -> None:
 
 
 NetworkWish = partial(Network, "", subnet="", vni=0)
-limits_from_wire = partial(counterpart, kind=Resources)
-log_driver_from_wire = partial(counterpart, kind=LogDriver)
-log_driver_to_wire = partial(counterpart, kind=common.Driver)
-network_from_wire = partial(counterpart, kind=NetworkReference)
-port_to_wire = partial(counterpart, kind=common.PortConfig)
+limits_from_wire = partial(convert_struct, kind=Resources)
+log_driver_from_wire = partial(convert_struct, kind=LogDriver)
+log_driver_to_wire = partial(convert_struct, kind=common.Driver)
+network_from_wire = partial(convert_struct, kind=NetworkReference)
+port_to_wire = partial(convert_struct, kind=common.PortConfig)
 
 
 def requirements_to_wire(limits: Resources | None, reservations: Resources | None) -> ResourceRequirements:
     """A task's limits and reservations."""
     return ResourceRequirements(
-        limits=where_given(partial(counterpart, kind=Limit), limits),
-        reservations=where_given(resources_to_wire, reservations),
+        limits=map_optional(partial(convert_struct, kind=Limit), limits),
+        reservations=map_optional(resources_to_wire, reservations),
     )
 
 
-CommonNames = Mapping[str, NetworkNames]
+CommonNames = Mapping[str, DnsZone]
 """By network id: the names that are the same on every node."""
 
 
@@ -97,9 +97,9 @@ def configuration_for(
     """
     node = state.nodes.get(node_id)
     return replace(
-        own_networks(state, node) if node else NetworkConfiguration(),
+        node_local_configuration(state, node) if node else NetworkConfiguration(),
         revision=state.network_revision,
-        peers=others(peers(state), node_id, node.address if node else ""),
+        peers=other_peers(peers(state), node_id, node.address if node else ""),
         services=balanced_services(state) if services is None else services,
         names=names_for(state, node, names) if node else (),
         down=down_nodes(state),
@@ -108,24 +108,24 @@ def configuration_for(
 
 def balanced_services(state: ClusterState) -> tuple[BalancedService, ...]:
     """Services that publish ports in the mesh, have a virtual address or still drain, by service id."""
-    found = (balanced_service(state, service.service_id) for service in reached_services(state))
+    found = (balanced_service(state, service.service_id) for service in reachable_services(state))
     return tuple(service for service in found if service is not None)
 
 
-def names_for(state: ClusterState, node: Node, common: CommonNames | None = None) -> tuple[NetworkNames, ...]:
+def names_for(state: ClusterState, node: Node, common: CommonNames | None = None) -> tuple[DnsZone, ...]:
     """Names of the networks the node carries, ordered by network id, with the node's own tasks as clients.
 
     `common` is `common_names(state)`: pass it to compute it only once for all nodes.
     """
-    return with_clients(state, node, common_names(state) if common is None else common)
+    return zones_for_node(state, node, common_names(state) if common is None else common)
 
 
 def common_names(state: ClusterState) -> CommonNames:
     """The services and tasks of every network but the mesh's own."""
-    names = {network.id: NetworkNames(network.id, network.name) for network in state.networks.values()}
-    tasks: dict[str, list[tuple[str, NamedTask]]] = {network_id: [] for network_id in names}
+    names = {network.id: DnsZone(network.id, network.name) for network in state.networks.values()}
+    tasks: dict[str, list[tuple[str, TaskRecords]]] = {network_id: [] for network_id in names}
     for service_id in dict.fromkeys((*state.services, *state.services_with_tasks())):
-        its_services, its_tasks = names_of_service(state, service_id)
+        its_services, its_tasks = dns_records_of_service(state, service_id)
         for network_id, service in its_services:
             names[network_id] = replace(names[network_id], services=(*names[network_id].services, service))
         for network_id, task_id, task in its_tasks:

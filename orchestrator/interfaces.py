@@ -31,7 +31,7 @@ class Store(Protocol):
         """Whether this manager believes that it is the leader. That may be stale, so act only on what was committed."""
 
     @property
-    def is_followed(self) -> bool:
+    def has_recent_quorum(self) -> bool:
         """Whether `is_leader` holds and a quorum has confirmed it recently. This is rarely stale, but can be."""
 
     @property
@@ -49,7 +49,7 @@ class Store(Protocol):
         since the leader's last heartbeat.
         """
 
-    async def catch_up(self) -> None:
+    async def read_barrier(self) -> None:
         """Wait until `state` has everything that any manager acknowledged before the call.
 
         Raises `NoLeader`, and `Unavailable` while this manager's copy of the state cannot be used.
@@ -89,7 +89,7 @@ class TaskFiles(Protocol):
         Idempotent. Raises `TaskRejected` when one is missing or cannot be written.
         """
 
-    def erase(self, task_id: str) -> None:
+    def remove(self, task_id: str) -> None:
         """Remove the task's files. A running container keeps those that it has open or mounted. Idempotent."""
 
     def task_ids(self) -> Sequence[str]:
@@ -187,7 +187,7 @@ class DataPlane(Protocol):
         when the kernel refuses; the previous configuration then stays.
         """
 
-    async def avoid(self, node_ids: frozenset[str]) -> None:
+    async def exclude_nodes(self, node_ids: frozenset[str]) -> None:
         """Send no new connections to tasks on these nodes, and leave them out of DNS responses.
 
         A service that has tasks only on these nodes keeps them. This holds until the next call, also when `apply` is
@@ -196,7 +196,7 @@ class DataPlane(Protocol):
         refuses: call again then.
         """
 
-    def note_idle_clients(self, clients: Mapping[str, frozenset[str]]) -> None:
+    def record_idle_clients(self, clients: Mapping[str, frozenset[str]]) -> None:
         """By address of a draining task: the addresses of this node's tasks that keep idle connections to it.
 
         After the task has stopped, they may reconnect to its address, and are redirected to another task of the service
@@ -226,7 +226,7 @@ class FailureDetector(Protocol):
     def dead(self) -> frozenset[str]:
         """Ids of the nodes that are declared dead. False positives are possible."""
 
-    def follow(self, configuration: GossipConfiguration) -> None:
+    def configure(self, configuration: GossipConfiguration) -> None:
         """Use this configuration from now on. It takes effect while `run` runs."""
 
     async def wait_changed(self) -> None:
@@ -250,26 +250,26 @@ class Connections(Protocol):
         process_id: int,
         idle_after: float = inf,
         known: Set[tuple[str, int]] = frozenset(),
-        in_hand_for: float = 0.0,
+        min_request_age: float = 0.0,
     ) -> int:
         """Count the open connections to servers in the process's namespace, including those with unread responses.
 
         A connection does not count if its last request got a response and it has been idle for `idle_after` seconds. At
         a `known` (address, port), the response alone is enough. A request counts once it has been in flight for
-        `in_hand_for` seconds.
+        `min_request_age` seconds.
         """
 
-    async def hold_back(self, process_id: int) -> None:
+    async def block_new_requests(self, process_id: int) -> None:
         """Block further requests on keep-alive connections on which the namespace's servers have already responded."""
 
-    async def kept(self, process_id: int) -> frozenset[tuple[str, str]]:
+    async def idle_keep_alives(self, process_id: int) -> frozenset[tuple[str, str]]:
         """(own address, server's address) of the idle keep-alive connections of clients in the process's namespace."""
 
 
 class Memory(Protocol):
     """The node's memory. Implemented by `executor`."""
 
-    async def look(self, process_ids: Mapping[str, int]) -> MemoryUse:
+    async def measure(self, process_ids: Mapping[str, int]) -> MemoryUse:
         """The free memory, and the usage of these tasks' processes. Processes that have exited are omitted.
 
         Raises `OSError`.

@@ -37,7 +37,7 @@ from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.levels import LEVEL
 
 
-def a_node(
+def make_node(
     node_id: str,
     *,
     role: NodeRole = NodeRole.WORKER,
@@ -67,7 +67,7 @@ def a_node(
     )
 
 
-def a_spec(
+def make_spec(
     name: str = "web",
     *,
     image: str = "web:1",
@@ -93,9 +93,9 @@ def a_spec(
     )
 
 
-def a_service(spec: ServiceSpec | None = None, service_id: str = "") -> Service:
+def make_service(spec: ServiceSpec | None = None, service_id: str = "") -> Service:
     """A service that has not been added to a cluster state."""
-    spec = spec or a_spec()
+    spec = spec or make_spec()
     return Service(service_id or f"{spec.name}-id", spec, spec_version=0)
 
 
@@ -116,7 +116,7 @@ class Scene:
 
     def create(self, spec: ServiceSpec) -> Service:
         """Create a service and return the stored object."""
-        service = a_service(spec)
+        service = make_service(spec)
         self.apply(CreateService(service))
         return self.state.service(service.id)
 
@@ -124,18 +124,18 @@ class Scene:
         """Report a task state, as the task's node would."""
         self.apply(ReportTaskStatus(task_id, TaskStatus(state, at=self.now, still_runs=still_runs)))
 
-    def report_up(self, task_id: str, node_id: str) -> None:
+    def start_task(self, task_id: str, node_id: str) -> None:
         """Bring a new task to RUNNING on the node."""
         self.apply(AllocateTask(task_id, ()), AssignTask(task_id, node_id))
         self.report(task_id, TaskState.RUNNING)
 
-    def hear(
+    def record_heartbeats(
         self,
         *node_ids: str,
         revision: int | None = None,
         flows: tuple[tuple[str, int], ...] = (),
-        counts_askers: bool = False,
-        counts_all_askers: bool = False,
+        tracks_dns_clients: bool = False,
+        tracks_all_dns_clients: bool = False,
         memory: MemoryUse | None = None,
     ) -> None:
         """Record a heartbeat that acknowledges `revision` (default: the latest) from these nodes (default: all)."""
@@ -145,8 +145,8 @@ class Scene:
                 self.now,
                 revision,
                 flows,
-                counts_askers=counts_askers,
-                counts_all_askers=counts_all_askers,
+                tracks_dns_clients=tracks_dns_clients,
+                tracks_all_dns_clients=tracks_all_dns_clients,
                 memory=memory,
             )
 
@@ -158,10 +158,10 @@ class Scene:
         )
 
 
-def a_task_running(scene: Scene, service_id: str, node_id: str, slot: int | str = 1) -> Task:
+def make_running_task(scene: Scene, service_id: str, node_id: str, slot: int | str = 1) -> Task:
     """Create a task of the service and bring it to RUNNING on the node."""
     service = scene.state.service(service_id)
     task = new_task(service, slot, scene.situation.new_id)
     scene.apply(CreateTask(task))
-    scene.report_up(task.id, node_id)
+    scene.start_task(task.id, node_id)
     return scene.state.task(task.id)

@@ -52,7 +52,7 @@ def _monotonic() -> float:
 
 
 @contextmanager
-def in_new_loops() -> Iterator[None]:
+def patch_event_loops() -> Iterator[None]:
     """Use this clock in `asyncio.run`, in the orchestrator and in PySyncObj."""
     pysyncobj_time = SimpleNamespace(CLOCK_MONOTONIC_RAW=None, clock_gettime=lambda _: _monotonic())
     with (

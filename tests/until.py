@@ -10,17 +10,17 @@ POLL_INTERVAL_S = 0.005
 
 
 async def until(
-    condition: Callable[[], object], limit_s: float = TIMEOUT_S, *, look_s: float = POLL_INTERVAL_S
+    condition: Callable[[], object], timeout_s: float = TIMEOUT_S, *, interval_s: float = POLL_INTERVAL_S
 ) -> None:
-    """Poll the condition every `look_s` seconds until it holds. Raises `TimeoutError`."""
-    async with asyncio.timeout(limit_s):
+    """Poll the condition every `interval_s` seconds until it holds. Raises `TimeoutError`."""
+    async with asyncio.timeout(timeout_s):
         while not condition():
-            await asyncio.sleep(look_s)
+            await asyncio.sleep(interval_s)
 
 
-def wait_until(condition: Callable[[], object], limit_s: float = TIMEOUT_S) -> None:
+def wait_until(condition: Callable[[], object], timeout_s: float = TIMEOUT_S) -> None:
     """The blocking equivalent of `until`, for tests without an event loop."""
-    deadline = time.monotonic() + limit_s
+    deadline = time.monotonic() + timeout_s
     while not condition():
         if time.monotonic() > deadline:
             raise TimeoutError

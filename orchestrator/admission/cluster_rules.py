@@ -52,7 +52,7 @@ def rotation_step(cluster: Cluster, spec: ClusterSpec, signing_key: str) -> Rota
     return RotationStep.NONE if chosen == cluster.issuer_certificate else RotationStep.BEGIN
 
 
-def leave_refusal(managers: Sequence[Node] | None) -> str:
+def leave_error_message(managers: Sequence[Node] | None) -> str:
     """The error for a manager that leaves without `--force`. `managers` is None if this manager is not running."""
     text = "You are attempting to leave the swarm on a node that is participating as a manager. "
     if managers is None:

@@ -93,7 +93,7 @@ def _reject_unsupported(container: ContainerSpec) -> None:
     """Reject swarm mode features that these nodes lack. Ignoring them would fail later or mislead the user."""
     if container.isolation:
         raise NotSupported(f"isolation '{container.isolation}' is not supported: the nodes run Linux")
-    if container.security.has_credential_spec or any(config.runtime for config in container.configs):
+    if container.parsed_privileges.has_credential_spec or any(config.runtime for config in container.configs):
         raise NotSupported("credential specs are not supported: the nodes run Linux")
     for mount in container.mounts:
         if mount.type == "cluster":

@@ -116,7 +116,7 @@ def _validate_resources(resources: Resources | None) -> None:
 def _validate_restart(policy: RestartPolicy | None) -> None:
     if policy is None:
         return
-    if policy.delay_in_force < 0:
+    if policy.effective_delay < 0:
         raise InvalidArgument("TaskSpec: restart-delay cannot be negative")
     if (policy.window or 0.0) < 0:
         raise InvalidArgument("TaskSpec: restart-window cannot be negative")
@@ -160,7 +160,7 @@ def _validate_update(config: UpdateConfig | None) -> None:
         raise InvalidArgument("TaskSpec: update-parallelism cannot be negative")
     if config.delay < 0:
         raise InvalidArgument("TaskSpec: update-delay cannot be negative")
-    if config.monitor_in_force < 0:
+    if config.effective_monitor < 0:
         raise InvalidArgument("TaskSpec: update-monitor cannot be negative")
     if not 0 <= config.max_failure_ratio <= 1:
         raise InvalidArgument("TaskSpec: update-maxfailureratio cannot be less than 0 or bigger than 1")

@@ -6,23 +6,23 @@ import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 
 from orchestrator import clock
-from orchestrator.agent.agent_rules import Departure, Fence, runs_or_routes_to_tasks
-from orchestrator.agent.certificate_keeper import CertificateKeeper
+from orchestrator.agent.agent_rules import Fence, ShutdownWait, runs_or_routes_to_tasks
+from orchestrator.agent.certificate_keeper import CertificateRenewer
 from orchestrator.agent.failure_follower import FailureFollower
 from orchestrator.agent.network_follower import NetworkFollower
 from orchestrator.agent.session import Session
 from orchestrator.agent.worker import Worker
-from orchestrator.duties import end_duties, start_duty
 from orchestrator.interfaces import Adapters
 from orchestrator.model.gossip import GossipConfiguration
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.node import NodeDescription
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import Assignments, Heartbeat, Hello, LogFrame, LogRequest
+from orchestrator.supervision import cancel_and_wait, start_supervised
 
 ENGINE_RETRY_INTERVAL_S = 1.0
 """Delay before reconnecting to an engine that has exited."""
-DEPARTURE_POLL_INTERVAL_S = 0.1
+SHUTDOWN_POLL_INTERVAL_S = 0.1
 
 logger = logging.getLogger(__name__)
 
@@ -38,11 +38,11 @@ class Agent:
         *,
         data_path: str = "",
         managers: Sequence[str],
-        remember_managers: Callable[[tuple[str, ...]], Awaitable[None]],
+        persist_managers: Callable[[tuple[str, ...]], Awaitable[None]],
         term: int,
-        remember_term: Callable[[int], Awaitable[None]],
+        persist_term: Callable[[int], Awaitable[None]],
         tls: Callable[[], ssl.SSLContext],
-        certificates: CertificateKeeper,
+        certificates: CertificateRenewer,
     ) -> None:
         self._certificates = certificates
         self._node_id = node_id
@@ -54,9 +54,9 @@ class Agent:
         self._managers = tuple(managers)
         self._fence = Fence(term)
         self._persisted_term = term
-        self._remember_term = remember_term
+        self._persist_term = persist_term
         self._description: NodeDescription | None = None
-        self._remember_managers = remember_managers
+        self._persist_managers = persist_managers
         self._session = Session(self, lambda: self._managers, tls)
         self._network = NetworkFollower(
             adapters.data_plane,
@@ -64,10 +64,10 @@ class Agent:
             adapters.memory,
             process_ids=lambda: self._worker.process_ids(),
             task=lambda task_id: self._worker.task(task_id),
-            report_progress=self._session.progressed,
+            report_progress=self._session.report_progress,
         )
         self._failures = FailureFollower(
-            adapters.failure_detector, adapters.data_plane, held_dead=self._avoid_dead_managers
+            adapters.failure_detector, adapters.data_plane, on_dead_changed=self._avoid_dead_managers
         )
         self._worker = Worker(
             adapters.engine,
@@ -89,41 +89,43 @@ class Agent:
     @property
     def network_configuration(self) -> NetworkConfiguration:
         """The latest network configuration received from the managers."""
-        return self._network.newest or NetworkConfiguration()
+        return self._network.desired or NetworkConfiguration()
 
     def start(self) -> None:
         self._background_tasks = [
-            start_duty(self._network.run, "network"),
-            start_duty(self._failure_detector.run, "failure detector"),
-            start_duty(self._failures.run, "failure follower"),
-            start_duty(self._session.run, "session"),
-            start_duty(self._watch_description, "node description"),
-            start_duty(lambda: self._certificates.run(self._session.report_trust), "certificate keeper"),
+            start_supervised(self._network.run, "network"),
+            start_supervised(self._failure_detector.run, "failure detector"),
+            start_supervised(self._failures.run, "failure follower"),
+            start_supervised(self._session.run, "session"),
+            start_supervised(self._watch_description, "node description"),
+            start_supervised(lambda: self._certificates.run(self._session.report_trust), "certificate renewer"),
         ]
 
     async def close(self) -> None:
         """Close the session. Containers and the data plane keep running."""
-        await end_duties(*self._background_tasks)
+        await cancel_and_wait(*self._background_tasks)
         await self._worker.close()
 
-    async def move_tasks_away(self, timeout: float) -> None:
+    async def drain_for_shutdown(self, timeout: float) -> None:
         """Let the managers reschedule this node's tasks before its machine shuts down.
 
-        Returns when the node has no task left, or earlier if waiting is pointless (`Departure`).
+        Returns when the node has no task left, or earlier if waiting is pointless (`ShutdownWait`).
         """
         self._is_shutting_down, self._assignments = True, None
-        departure = Departure(clock.monotonic(), timeout)
+        wait = ShutdownWait(clock.monotonic(), timeout)
         self._session.renew()
-        while not (end := departure.end(clock.monotonic(), self._assignments if self._session.connected_to else None)):
-            await asyncio.sleep(DEPARTURE_POLL_INTERVAL_S)
-        logger.info("machine shutdown can proceed: %s", end)
+        while not (
+            reason := wait.end_reason(clock.monotonic(), self._assignments if self._session.connected_to else None)
+        ):
+            await asyncio.sleep(SHUTDOWN_POLL_INTERVAL_S)
+        logger.info("machine shutdown can proceed: %s", reason)
 
     async def leave(self) -> None:
         """Close the session, and remove all of the swarm's containers and rules from this node.
 
         A network that a standalone container uses stays, and is removed when the node next joins a swarm.
         """
-        await end_duties(*self._background_tasks)
+        await cancel_and_wait(*self._background_tasks)
         await self._worker.remove_all()
         await self._worker.close()
         try:
@@ -144,8 +146,8 @@ class Agent:
             self._worker.statuses,
             subnets=await self._subnets(),
             is_shutting_down=self._is_shutting_down,
-            counts_askers=True,
-            counts_all_askers=True,
+            tracks_dns_clients=True,
+            tracks_all_dns_clients=True,
         )
 
     async def _subnets(self) -> tuple[str, ...]:
@@ -183,17 +185,17 @@ class Agent:
         peers = self.network_configuration.peers
         self._session.avoid(frozenset(peer.address for peer in peers if peer.node_id in node_ids))
 
-    async def obeys(self, term: int) -> bool:
+    async def accepts_leader(self, term: int) -> bool:
         """Whether to accept the leader of this term: no higher term is known, including from before a restart."""
         admits = self._fence.admits_leader(term)
         if self._fence.term != self._persisted_term:
-            await self._remember_term(self._fence.term)
+            await self._persist_term(self._fence.term)
             self._persisted_term = self._fence.term
         if not admits:
             logger.warning("rejected assignments from a stale leader term=%s newest=%s", term, self._fence.term)
         return admits
 
-    async def assigned(self, assignments: Assignments) -> None:
+    async def apply_assignments(self, assignments: Assignments) -> None:
         """Apply the assignments, unless they are stale."""
         self._assignments = assignments
         if not self._fence.admits(assignments):
@@ -201,14 +203,14 @@ class Agent:
             return
         if assignments.managers != self._managers:
             self._managers = assignments.managers
-            await self._remember_managers(assignments.managers)
+            await self._persist_managers(assignments.managers)
         self._certificates.set_desired(assignments.certified_role, assignments.role, assignments.trust)
-        self._network.follow(assignments.network)
+        self._network.set_desired(assignments.network)
         peers, in_use = assignments.network.peers, runs_or_routes_to_tasks(assignments)
-        self._failure_detector.follow(
+        self._failure_detector.configure(
             GossipConfiguration(self._node_id, self._address, assignments.keyring, peers, in_use)
         )
-        await self._worker.obey(assignments.tasks, (*assignments.secrets, *assignments.configs))
+        await self._worker.assign(assignments.tasks, (*assignments.secrets, *assignments.configs))
 
     async def logs(self, request: LogRequest) -> AsyncIterator[LogFrame]:
         """Yield the frames of a task's log; only the end frame if the task is not on this node."""

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 from msgspec import Struct
 
-from orchestrator.agent.task_rules import TaskLife, first_status
+from orchestrator.agent.task_rules import TaskStateMachine, first_status
 from orchestrator.model.session import Assignments
 from orchestrator.model.task import Task, TaskStatus
 
@@ -52,17 +52,17 @@ def runs_or_routes_to_tasks(assignments: Assignments) -> bool:
 class Changes(Struct, frozen=True):
     """The effect of new assignments on the node's tasks."""
 
-    ended: tuple[TaskLife, ...]
+    removed: tuple[TaskStateMachine, ...]
     """Tasks to cancel and remove. Call `TaskTable.forget` for each afterwards."""
-    begun: tuple[TaskLife, ...]
+    added: tuple[TaskStateMachine, ...]
     """Tasks to start."""
 
 
 class TaskTable:
-    """All tasks of a node. `now` and `report` are as in `TaskLife`, except that `report` also takes the task id."""
+    """All tasks of a node. `now` and `report` are as in `TaskStateMachine`, but `report` also takes the task id."""
 
     def __init__(self, now: Callable[[], float], report: Callable[[str, TaskStatus], None]) -> None:
-        self.lives: dict[str, TaskLife] = {}
+        self.machines: dict[str, TaskStateMachine] = {}
         """The assigned tasks, by id."""
         self._now = now
         self._report = report
@@ -73,7 +73,7 @@ class TaskTable:
     @property
     def statuses(self) -> tuple[tuple[str, TaskStatus], ...]:
         """(task id, status) of every assigned task."""
-        return tuple((task_id, life.status) for task_id, life in self.lives.items())
+        return tuple((task_id, machine.status) for task_id, machine in self.machines.items())
 
     @property
     def has_resumed(self) -> bool:
@@ -82,41 +82,41 @@ class TaskTable:
     def resume(self, found: Mapping[str, TaskStatus], assigned: Collection[str]) -> list[str]:
         """Record the engine's existing containers, and return the ids of orphaned tasks, which must be removed.
 
-        Call this before the first `obey`, with the ids of the tasks that `obey` will receive.
+        Call this before the first `assign`, with the ids of the tasks that `assign` will receive.
         """
         orphans = sorted(set(found) - set(assigned))
         self._existing = {task_id: status for task_id, status in found.items() if task_id in assigned}
         self._removing.update(dict.fromkeys(orphans))
         return orphans
 
-    def obey(self, tasks: Sequence[Task]) -> Changes:
+    def assign(self, tasks: Sequence[Task]) -> Changes:
         """Replace the node's set of tasks."""
         assigned = {task.id for task in tasks}
-        ended = [self.lives.pop(task_id) for task_id in list(self.lives) if task_id not in assigned]
-        self._removing.update((life.task.id, None) for life in ended)
-        begun = []
+        removed = [self.machines.pop(task_id) for task_id in list(self.machines) if task_id not in assigned]
+        self._removing.update((machine.task.id, None) for machine in removed)
+        added = []
         for task in tasks:
-            if task.id in self.lives:
-                self.lives[task.id].task = task
+            if task.id in self.machines:
+                self.machines[task.id].task = task
             elif task.id not in self._removing:
-                begun.append(self._begin(task))
-        return Changes(tuple(ended), tuple(begun))
+                added.append(self._begin(task))
+        return Changes(tuple(removed), tuple(added))
 
     def forget(self, task_id: str) -> None:
         """Record that the task's removal is complete. If the task is assigned again, it starts from scratch."""
         self._removing.pop(task_id, None)
 
-    def _begin(self, task: Task) -> TaskLife:
+    def _begin(self, task: Task) -> TaskStateMachine:
         found = (self._existing or {}).pop(task.id, None)
         status = first_status(task, found, self._now())
-        life = TaskLife(task, status, now=self._now, report=lambda reported: self._report(task.id, reported))
-        self.lives[task.id] = life
+        machine = TaskStateMachine(task, status, now=self._now, report=lambda reported: self._report(task.id, reported))
+        self.machines[task.id] = machine
         if (status.state, status.still_runs) != (task.status.state, task.status.still_runs):
             self._report(task.id, status)
-        return life
+        return machine
 
 
-class Departure:
+class ShutdownWait:
     """A machine shutdown that waits until the node's tasks have been rescheduled.
 
     The wait starts at `now` and lasts at most `timeout` seconds.
@@ -127,7 +127,7 @@ class Departure:
         self._deadline = now + timeout
         self._manager_deadline = now + MANAGER_TIMEOUT_S
 
-    def end(self, now: float, assignments: Assignments | None) -> str:
+    def end_reason(self, now: float, assignments: Assignments | None) -> str:
         """Return the reason to stop waiting, or "" to keep waiting.
 
         `assignments` are the latest of the current session, which must have started after the node announced its

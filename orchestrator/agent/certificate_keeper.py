@@ -11,10 +11,10 @@ from collections.abc import Callable
 from typing import Protocol
 
 from orchestrator import clock, identity
-from orchestrator.duties import wait_set
 from orchestrator.model.errors import ClusterError
 from orchestrator.model.node import NodeRole, NodeTrust
 from orchestrator.pki.authority import BACKDATE
+from orchestrator.supervision import wait_set
 
 logger = logging.getLogger(__name__)
 
@@ -27,8 +27,8 @@ CLOCK_CHECK_INTERVAL_S = 60.0
 JITTER_S = 0.5
 
 
-class HeldCertificate(Protocol):
-    """The node's certificate operations that `CertificateKeeper` uses."""
+class RenewableCertificate(Protocol):
+    """The node's certificate operations that `CertificateRenewer` uses."""
 
     @property
     def certified_role(self) -> NodeRole:
@@ -56,10 +56,10 @@ class HeldCertificate(Protocol):
         """Request to join the Raft group as a voter. Raises `ClusterError`."""
 
 
-class CertificateKeeper:
+class CertificateRenewer:
     """Renews one node's certificate. `set_desired` may be called at any time."""
 
-    def __init__(self, membership: HeldCertificate) -> None:
+    def __init__(self, membership: RenewableCertificate) -> None:
         self._membership = membership
         self._desired_role: NodeRole | None = None
         self._role: NodeRole | None = None

@@ -17,14 +17,14 @@ RETRY_INTERVAL_S = 0.5
 
 
 class FailureFollower:
-    """Passes the failure detector's set of dead nodes to the data plane and to `held_dead` whenever it changes."""
+    """Passes the failure detector's set of dead nodes to the data plane and to `on_dead_changed` when it changes."""
 
     def __init__(
-        self, detector: FailureDetector, data_plane: DataPlane, *, held_dead: Callable[[frozenset[str]], None]
+        self, detector: FailureDetector, data_plane: DataPlane, *, on_dead_changed: Callable[[frozenset[str]], None]
     ) -> None:
         self._detector = detector
         self._data_plane = data_plane
-        self._held_dead = held_dead
+        self._on_dead_changed = on_dead_changed
 
     async def run(self) -> None:
         avoided: frozenset[str] = frozenset()
@@ -35,9 +35,9 @@ class FailureFollower:
             if is_synced and dead == avoided:
                 await self._detector.wait_changed()
                 continue
-            self._held_dead(dead)
+            self._on_dead_changed(dead)
             try:
-                await self._data_plane.avoid(dead)
+                await self._data_plane.exclude_nodes(dead)
             except OSError as error:
                 logger.error("could not update the load balancers: %s", error)
                 await asyncio.sleep(RETRY_INTERVAL_S)

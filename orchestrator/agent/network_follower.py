@@ -1,4 +1,4 @@
-"""Applies the newest configuration to the node's data plane, following `network_rules`, and counts connections."""
+"""Applies the desired configuration to the node's data plane, following `network_rules`, and counts connections."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -16,16 +16,16 @@ from orchestrator.agent.client_rules import (
     reads_api,
 )
 from orchestrator.agent.network_rules import RETRY_INTERVAL_S, NetworkProgress, draining_in
-from orchestrator.duties import report_failure, wait_set
 from orchestrator.interfaces import Connections, DataPlane, Memory
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import Flows, Heartbeat, MemoryUse
 from orchestrator.model.task import Task
+from orchestrator.supervision import report_failure, wait_set
 
 
 class NetworkFollower:
-    """Applies the newest configuration, one at a time, and counts the flows to withdrawn tasks."""
+    """Applies the desired configuration, one at a time, and counts the flows to withdrawn tasks."""
 
     def __init__(
         self,
@@ -56,28 +56,28 @@ class NetworkFollower:
         self._applied = asyncio.Condition()
 
     @property
-    def newest(self) -> NetworkConfiguration | None:
+    def desired(self) -> NetworkConfiguration | None:
         """The desired configuration; None before the first assignments."""
-        return self._state.newest
+        return self._state.desired
 
     @property
     def progress(self) -> Heartbeat:
         """The applied revision, and the measurements taken after it took effect."""
-        return replace(self._state.said, memory=self._memory_use)
+        return replace(self._state.heartbeat, memory=self._memory_use)
 
-    def follow(self, configuration: NetworkConfiguration) -> None:
+    def set_desired(self, configuration: NetworkConfiguration) -> None:
         """Set the desired configuration."""
-        if self._state.follow(configuration):
+        if self._state.set_desired(configuration):
             self._wake.set()
 
     async def wait_networks_ready(self, task: Task) -> None:
-        """Wait until all of the task's networks are set up on this node; see `NetworkProgress.carries`."""
+        """Wait until all of the task's networks are set up on this node; see `NetworkProgress.are_networks_ready`."""
         async with self._applied:
-            await self._applied.wait_for(lambda: self._state.carries(task))
+            await self._applied.wait_for(lambda: self._state.are_networks_ready(task))
 
     async def wait_revision_applied(self, revision: int) -> None:
         """Wait until the kernel has at least this revision, and every configuration received so far."""
-        revision = max(revision, self._state.newest.revision if self._state.newest else 0)
+        revision = max(revision, self._state.desired.revision if self._state.desired else 0)
         async with self._applied:
             await self._applied.wait_for(lambda: self.progress.revision >= revision)
 
@@ -94,13 +94,13 @@ class NetworkFollower:
         if idle_s != 0:
             await wait_set(self._wake, idle_s)
         self._wake.clear()
-        newest = self._state.newest
-        if newest is None:
+        desired = self._state.desired
+        if desired is None:
             return
         if self._state.must_apply(clock.monotonic()):
-            self._state.note_refused(await self._data_plane.apply(newest), clock.monotonic())
-        flows = await self._measure(newest)
-        has_changed = self._state.note_measured(newest, flows, self._data_plane.recently_resolved(newest))
+            self._state.record_rejected(await self._data_plane.apply(desired), clock.monotonic())
+        flows = await self._measure(desired)
+        has_changed = self._state.record_applied(desired, flows, self._data_plane.recently_resolved(desired))
         async with self._applied:
             self._applied.notify_all()
         if has_changed:
@@ -130,17 +130,17 @@ class NetworkFollower:
         if not draining <= self._scanned or clock.monotonic() >= self._next_scan_at:
             await self._scan_clients(configuration, process_ids)
             local = {task_id: process_ids[task_id] for task_id in draining & process_ids.keys()}
-            self._memory_use = await self._memory.look(local)
+            self._memory_use = await self._memory.measure(local)
             self._scanned = draining
         return tuple(sorted((task_id, count) for task_id, count in counts.items() if count))
 
     async def _scan_clients(self, configuration: NetworkConfiguration, process_ids: Mapping[str, int]) -> None:
         self._next_scan_at = clock.monotonic() + SCAN_INTERVAL_S
         found = [
-            await self._connections.kept(process_ids[task_id])
+            await self._connections.idle_keep_alives(process_ids[task_id])
             for task_id in sorted(possible_clients(configuration) & process_ids.keys())
         ]
         readers = frozenset(task_id for task_id in process_ids if reads_api(self._task(task_id)))
         clients = clients_of_draining(configuration, chain.from_iterable(found), readers)
         if clients:
-            self._data_plane.note_idle_clients(clients)
+            self._data_plane.record_idle_clients(clients)

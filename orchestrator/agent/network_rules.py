@@ -21,7 +21,7 @@ class NetworkProgress:
     """The desired configuration, the applied configuration, and the flows to withdrawn tasks."""
 
     def __init__(self) -> None:
-        self.newest: NetworkConfiguration | None = None
+        self.desired: NetworkConfiguration | None = None
         """The desired configuration; None before the first assignments."""
         self._applied: NetworkConfiguration | None = None
         self._refused: frozenset[str] = frozenset()
@@ -33,20 +33,20 @@ class NetworkProgress:
         """Whether the applied configuration has withdrawn tasks. If so, the node polls flows ten times a second."""
 
     @property
-    def said(self) -> Heartbeat:
+    def heartbeat(self) -> Heartbeat:
         """The applied revision, and the flows measured after it took effect."""
         return Heartbeat(self._applied.revision if self._applied else 0, self._flows, resolved=self._resolved)
 
-    def follow(self, configuration: NetworkConfiguration) -> bool:
+    def set_desired(self, configuration: NetworkConfiguration) -> bool:
         """Set the desired configuration, and return whether it changed."""
-        if configuration == self.newest:
+        if configuration == self.desired:
             return False
-        self.newest = configuration
+        self.desired = configuration
         return True
 
     def idle_for(self, now: float) -> float | None:
         """Seconds until the next work is due, unless a new configuration arrives; None if no work is pending."""
-        if self.newest is not self._applied:
+        if self.desired is not self._applied:
             return 0.0
         if self._has_draining:
             return FLOW_POLL_INTERVAL_S
@@ -54,14 +54,14 @@ class NetworkProgress:
 
     def must_apply(self, now: float) -> bool:
         """Whether the desired configuration must be applied before the flows are measured."""
-        return self.newest is not self._applied or (bool(self._refused) and self._retry_at <= now)
+        return self.desired is not self._applied or (bool(self._refused) and self._retry_at <= now)
 
-    def note_refused(self, network_ids: frozenset[str], now: float) -> None:
+    def record_rejected(self, network_ids: frozenset[str], now: float) -> None:
         """Record that a configuration was applied, and which networks the engine rejected."""
         self._refused = network_ids
         self._retry_at = now + RETRY_INTERVAL_S
 
-    def note_measured(
+    def record_applied(
         self, configuration: NetworkConfiguration, flows: Flows, resolved: frozenset[str] | None = None
     ) -> bool:
         """Record the applied configuration and its flows, and return whether the managers must be notified.
@@ -69,22 +69,22 @@ class NetworkProgress:
         Both are recorded together, so a revision is only reported with flows measured after it took effect. `resolved`
         has the ids of the tasks that a recent DNS response named.
         """
-        before = self.said
+        before = self.heartbeat
         if configuration is not self._applied:
             self._has_draining = any(service.draining for service in configuration.services)
         self._applied, self._flows = configuration, flows
         self._resolved = tuple(sorted(resolved)) if flows and resolved is not None else None
-        return self.said != before
+        return self.heartbeat != before
 
-    def carries(self, task: Task) -> bool:
+    def are_networks_ready(self, task: Task) -> bool:
         """Whether all of the task's networks are set up on this node in their desired configuration.
 
         A node that has released a network may get it again with another gateway. A container attached to the old bridge
         would block the bridge's replacement indefinitely.
         """
-        if self._applied is None or self.newest is None:
+        if self._applied is None or self.desired is None:
             return not task.attachments
-        up_to_date = set(self._applied.networks) & set(self.newest.networks)
+        up_to_date = set(self._applied.networks) & set(self.desired.networks)
         ready = {network.network_id for network in up_to_date} - self._refused
         return {attachment.network_id for attachment in task.attachments} <= ready
 

@@ -23,10 +23,10 @@ import logging
 from collections.abc import AsyncIterator, Callable
 
 from orchestrator.agent.task_rules import format_ports
-from orchestrator.duties import Backoff
 from orchestrator.interfaces import Connections, Engine
 from orchestrator.model.task import Task, TaskStatus
 from orchestrator.model.zero_loss import ZeroLossSwitches, switches_of
+from orchestrator.supervision import Backoff
 
 logger = logging.getLogger(__name__)
 

@@ -13,8 +13,7 @@ from typing import Protocol
 import aiohttp
 from msgspec import Struct
 
-from orchestrator.duties import end_duties, first_ended, wait_set
-from orchestrator.model.assembly import Assembly, LostDifference
+from orchestrator.model.assembly import AssignmentAssembler, MissedDelta
 from orchestrator.model.limits import MAX_MANAGER_MESSAGE_BYTES
 from orchestrator.model.node import NodeTrust
 from orchestrator.model.replacing import replace
@@ -39,10 +38,11 @@ from orchestrator.model.session import (
 from orchestrator.model.task import TaskStatus
 from orchestrator.state.codec import decode_message, encode_message
 from orchestrator.state.levels import LEVEL
+from orchestrator.supervision import cancel_and_wait, first_completed, wait_set
 
 logger = logging.getLogger(__name__)
 
-CONNECT_DEADLINE_S = 5.0
+CONNECT_TIMEOUT_S = 5.0
 FIRST_BACKOFF_S = 0.05
 MAX_BACKOFF_S = 1.0
 """Short, because a new leader can do nothing until the agents have reconnected; swarmkit waits up to 8 s."""
@@ -64,10 +64,10 @@ class AgentParts(Protocol):
     def progress(self) -> Heartbeat:
         """Return the data plane's progress."""
 
-    async def obeys(self, term: int) -> bool:
+    async def accepts_leader(self, term: int) -> bool:
         """Whether to accept the leader of this term: no higher term is known."""
 
-    async def assigned(self, assignments: Assignments) -> None:
+    async def apply_assignments(self, assignments: Assignments) -> None:
         """Apply the assignments."""
 
     def logs(self, request: LogRequest) -> AsyncIterator[LogFrame]:
@@ -90,7 +90,7 @@ class _Attempt(Struct, frozen=True):
 
 
 class Session:
-    """Keeps a session open; `report` and `progressed` may be called at any time."""
+    """Keeps a session open; `report` and `report_progress` may be called at any time."""
 
     def __init__(
         self, parts: AgentParts, managers: Callable[[], Sequence[str]], tls: Callable[[], ssl.SSLContext]
@@ -105,7 +105,7 @@ class Session:
         self._period_changed = asyncio.Event()
         self._logs: dict[int, asyncio.Task[None]] = {}
         self._credits: dict[int, asyncio.Semaphore] = {}
-        self._assembly = Assembly("", "")
+        self._assembler = AssignmentAssembler("", "")
         self._attached_query: asyncio.Task[None] | None = None
         self._leader: str | None = None
         self._previous_manager: str | None = None
@@ -116,7 +116,7 @@ class Session:
         """Send a task's status; without a session the next `Hello` will carry it."""
         self._send(StatusReport(((task_id, status),)))
 
-    def progressed(self) -> None:
+    def report_progress(self) -> None:
         """Send the data plane's progress immediately."""
         self._send(self._parts.progress())
 
@@ -144,7 +144,7 @@ class Session:
     async def run(self) -> None:
         """Run sessions, reconnecting after each, until cancelled."""
         backoff = FIRST_BACKOFF_S
-        timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_DEADLINE_S)
+        timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S)
         async with aiohttp.ClientSession(timeout=timeout) as http:
             while True:
                 tried: dict[str, None] = {}
@@ -171,7 +171,7 @@ class Session:
         """Run a session with this manager, and return whether it was established."""
         was_established = False
         try:
-            async with asyncio.timeout(CONNECT_DEADLINE_S) as timeout_scope:
+            async with asyncio.timeout(CONNECT_TIMEOUT_S) as timeout_scope:
                 self._attempt = _Attempt(address, timeout_scope)
                 async with await self._connect(http, address) as socket:
                     timeout_scope.reschedule(None)
@@ -183,7 +183,7 @@ class Session:
             logger.debug("manager %s refused the session: %s", address, rejection.message)
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
             logger.debug("no session with %s: %s", address, error)
-        except LostDifference as error:
+        except MissedDelta as error:
             logger.warning("reconnecting to the manager: %s", error)
         except ValueError as error:
             logger.error("the manager at %s sent a message that this version cannot decode: %s", address, error)
@@ -202,11 +202,11 @@ class Session:
     async def _run_session(self, socket: aiohttp.ClientWebSocketResponse, address: str) -> None:
         self._outbox = asyncio.Queue(OUTBOX_SIZE)
         self.connected_to = address
-        hello = replace(await self._parts.hello(), takes_differences=True, level=LEVEL)
-        self._assembly = Assembly(hello.node_id, hello.address)
+        hello = replace(await self._parts.hello(), supports_deltas=True, level=LEVEL)
+        self._assembler = AssignmentAssembler(hello.node_id, hello.address)
         await socket.send_bytes(encode_message(hello))
         try:
-            for finished in await first_ended(
+            for finished in await first_completed(
                 self._send_loop(socket), self._heartbeat_loop(), self._receive_loop(socket)
             ):
                 if finished:
@@ -214,7 +214,7 @@ class Session:
         finally:
             self._outbox = None
             self.connected_to = None
-            await end_duties(*self._logs.values(), *([self._attached_query] if self._attached_query else []))
+            await cancel_and_wait(*self._logs.values(), *([self._attached_query] if self._attached_query else []))
             self._attached_query = None
             self._logs.clear()
 
@@ -227,7 +227,7 @@ class Session:
     async def _heartbeat_loop(self) -> None:
         while True:
             self._period_changed.clear()
-            self.progressed()
+            self.report_progress()
             await wait_set(self._period_changed, self._period)
 
     async def _receive_loop(self, socket: aiohttp.ClientWebSocketResponse) -> None:
@@ -237,16 +237,16 @@ class Session:
             if received.type not in (aiohttp.WSMsgType.BINARY, aiohttp.WSMsgType.TEXT):
                 return
             message = decode_message(received.data)
-            if isinstance(message, ManagerMessage) and not await self._parts.obeys(message.term):
+            if isinstance(message, ManagerMessage) and not await self._parts.accepts_leader(message.term):
                 return
             if isinstance(message, Difference):
-                message = self._assembly.take(message)
+                message = self._assembler.apply(message)
             if isinstance(message, Assignments):
                 if message.heartbeat_period != self._period:
                     # An immediate heartbeat shows the managers when the new period starts.
                     self._period = message.heartbeat_period
                     self._period_changed.set()
-                await self._parts.assigned(message)
+                await self._parts.apply_assignments(message)
             elif isinstance(message, LogRequest):
                 self._open_log(message)
             elif isinstance(message, LogCredit) and message.number in self._credits:

@@ -1,7 +1,8 @@
 """Decides a node's next step for one task, from assignment to exit, and which status to report.
 
-`next_step` is the table, in the shape of swarmkit's `agent/exec.Do`: each step moves a task by one state. `TaskLife`
-walks a task through it. `task_runner.py` does the work with the node's engine, the simulated node with a fake.
+`next_step` is the table, in the shape of swarmkit's `agent/exec.Do`: each step moves a task by one state.
+`TaskStateMachine` yields each step's operations. `task_runner.py` executes them with the node's engine, and the
+simulated node with a fake.
 
 Pure: no clock, no engine.
 """
@@ -15,11 +16,11 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.model.zero_loss import switches_of
 
-WITHDRAWAL_DEADLINE_S = 20.0
+WITHDRAWAL_TIMEOUT_S = 20.0
 """How long a stop waits for this node's own load balancers, which the managers no longer wait for."""
 LAST_RESPONSES_TIMEOUT_S = 10.0
 """The minimum timeout for requests that arrived after the managers found the task's connections idle."""
-NETWORK_DEADLINE_S = 30.0
+NETWORK_TIMEOUT_S = 30.0
 """How long a task waits for its networks to be set up on this node before it is rejected."""
 
 
@@ -49,7 +50,7 @@ class Step(StrEnum):
     """Watch the running container."""
     STOP = "stop"
     """Stop the container: stop signal, grace period, kill."""
-    REST = "rest"
+    IDLE = "idle"
     """Do nothing until the ordered state changes."""
 
 
@@ -66,14 +67,14 @@ TOWARDS_RUNNING: dict[TaskState, Step] = {
 
 
 def next_step(observed: TaskState, ordered: TaskState) -> Step:
-    """Return the step that moves a task from its observed state towards `Task.ordered_state`."""
+    """Return the step that moves a task from its observed state towards `Task.dispatched_state`."""
     if observed.is_terminal:
-        return Step.REST
+        return Step.IDLE
     # A job task's desired state is COMPLETE: it runs like any other task, but is not stopped.
     if ordered > _S.COMPLETE:
         return Step.STOP
     if observed is _S.READY and ordered is _S.READY:
-        return Step.REST
+        return Step.IDLE
     return TOWARDS_RUNNING[observed]
 
 
@@ -106,12 +107,12 @@ def first_status(task: Task, found: TaskStatus | None, now: float) -> TaskStatus
     return replace(known, state=state, error=task.status.error if state is _S.RUNNING else known.error)
 
 
-class Work(StrEnum):
+class OperationKind(StrEnum):
     """One operation or wait within a step."""
 
     AWAIT_NETWORKS = "await networks"
     """Wait until the task's networks are set up on the node."""
-    GATHER = "gather"
+    FETCH = "fetch"
     """Write the task's files and pull its image. This may take minutes."""
     CREATE = "create"
     """Create the container."""
@@ -125,21 +126,21 @@ class Work(StrEnum):
     """Wait until the container exits, regardless of its health."""
     AWAIT_WITHDRAWAL = "await withdrawal"
     """Wait until this node's load balancers no longer route to the task."""
-    AWAIT_ANSWERS = "await answers"
+    AWAIT_RESPONSES = "await responses"
     """Wait until no request is in flight."""
     STOP = "stop"
     """Stop the container."""
-    REST = "rest"
+    IDLE = "idle"
     """Wait until the ordered state changes."""
 
 
-class Todo(Struct, frozen=True):
+class Operation(Struct, frozen=True):
     """An operation for the caller to execute."""
 
-    work: Work
-    limit_s: float | None = None
+    kind: OperationKind
+    timeout_s: float | None = None
     """The operation's timeout, in seconds."""
-    is_moot: Callable[[], bool] | None = None
+    is_obsolete: Callable[[], bool] | None = None
     """Whether to cancel the operation, evaluated whenever the assignment changes. None: it is never cancelled."""
 
 
@@ -148,16 +149,16 @@ class Result(Struct, frozen=True):
 
     status: TaskStatus | None = None
     """The container's status afterwards, for operations on the container."""
-    is_moot: bool = False
-    is_late: bool = False
+    is_obsolete: bool = False
+    timed_out: bool = False
 
 
 DONE = Result()
-Todos = Generator[Todo, Result, None]
+Operations = Generator[Operation, Result, None]
 """Yields the operations of one step. The caller sends back the result of each."""
 
 
-class TaskLife:
+class TaskStateMachine:
     """One task's state machine. `now` returns seconds since the epoch; `report` receives every new status."""
 
     def __init__(
@@ -168,11 +169,11 @@ class TaskLife:
         self._now = now
         self._report = report
 
-    def step(self) -> Todos:
+    def step(self) -> Operations:
         """Return the next step. It is safe to cancel: the next call restarts it."""
         if self.status.still_runs:
             return self._stop_once_released()
-        step = next_step(self.status.state, self.task.ordered_state)
+        step = next_step(self.status.state, self.task.dispatched_state)
         if step is Step.PREPARE:
             return self._prepare()
         if step is Step.START:
@@ -183,13 +184,13 @@ class TaskLife:
             return self._await_exit()
         return self._stop() if step is Step.STOP else self._idle()
 
-    def explain(self, reason: str, is_late: bool) -> None:
-        """Report why the task is not ready. After the readiness timeout (`is_late`), its update stops."""
+    def report_not_ready(self, reason: str, timed_out: bool) -> None:
+        """Report why the task is not ready. After the readiness timeout (`timed_out`), its update stops."""
         status = self.status
         late, early = replace(status, error=reason), replace(status, message=f"starting: {reason}")
-        self._set_status(late if is_late else early)
+        self._set_status(late if timed_out else early)
 
-    def note_ports(self, ports: tuple[int, ...]) -> None:
+    def record_ports(self, ports: tuple[int, ...]) -> None:
         """Record the task's listening ports for later tasks, and report published ports without a listener."""
         status = self.status.listening_on(ports, [port for port in self.task.published_targets if port not in ports])
         status = replace(status, error=_unserved_ports_error(self.task, status))
@@ -206,69 +207,75 @@ class TaskLife:
         self.status = replace(self.status, error=error, still_runs=False)
         self._observe(state, "preparing" if state is _S.REJECTED else "starting")
 
-    def _prepare(self) -> Todos:
+    def _prepare(self) -> Operations:
         self._observe(_S.PREPARING, "preparing")
         # Slow operations are cancelled when the task must stop, because its replacement waits for that.
-        networks = yield Todo(Work.AWAIT_NETWORKS, NETWORK_DEADLINE_S, self._must_stop)
-        if networks.is_late:
-            self.fail(_S.REJECTED, f"the task's networks are not ready on the node after {NETWORK_DEADLINE_S:g}s")
-        if networks.is_late or networks.is_moot or (yield Todo(Work.GATHER, is_moot=self._must_stop)).is_moot:
+        networks = yield Operation(OperationKind.AWAIT_NETWORKS, NETWORK_TIMEOUT_S, self._must_stop)
+        if networks.timed_out:
+            self.fail(_S.REJECTED, f"the task's networks are not ready on the node after {NETWORK_TIMEOUT_S:g}s")
+        if (
+            networks.timed_out
+            or networks.is_obsolete
+            or (yield Operation(OperationKind.FETCH, is_obsolete=self._must_stop)).is_obsolete
+        ):
             return
-        created = (yield Todo(Work.CREATE)).status
+        created = (yield Operation(OperationKind.CREATE)).status
         self.status = replace(self.status, container_id=created.container_id if created else "")
         self._observe(_S.READY, "prepared")
 
-    def _start(self) -> Todos:
+    def _start(self) -> Operations:
         self._observe(_S.STARTING, "starting")
-        started = (yield Todo(Work.START)).status or self.status
+        started = (yield Operation(OperationKind.START)).status or self.status
         started = started.listening_on(self.status.listens_on, self.status.unserved)
         self._set_status(replace(started, state=_S.STARTING, message="starting", at=self._now()))
 
-    def _await_readiness(self) -> Todos:
-        result = yield Todo(Work.AWAIT_READINESS, is_moot=self._must_stop)
+    def _await_readiness(self) -> Operations:
+        result = yield Operation(OperationKind.AWAIT_READINESS, is_obsolete=self._must_stop)
         if result.status is not None:
             self._record_exit(result.status)
-        elif not result.is_moot:
+        elif not result.is_obsolete:
             self._observe(_S.RUNNING, "started")
 
-    def _await_exit(self) -> Todos:
-        result = yield Todo(Work.AWAIT_EXIT, is_moot=self._must_stop)
+    def _await_exit(self) -> Operations:
+        result = yield Operation(OperationKind.AWAIT_EXIT, is_obsolete=self._must_stop)
         if result.status is not None:
             self._record_exit(result.status)
 
-    def _stop(self) -> Todos:
+    def _stop(self) -> Operations:
         yield from self._drain_and_stop()
         self._observe(_S.SHUTDOWN, "shutdown")
 
-    def _stop_once_released(self) -> Todos:
+    def _stop_once_released(self) -> Operations:
         """Stop a task that failed its healthcheck. It may still serve requests, so it is drained like any other."""
-        timeout_s = WITHDRAWAL_DEADLINE_S + switches_of(self.task.labels).drain_timeout
-        yield Todo(Work.AWAIT_END, timeout_s, self._is_released)
+        timeout_s = WITHDRAWAL_TIMEOUT_S + switches_of(self.task.labels).drain_timeout
+        yield Operation(OperationKind.AWAIT_END, timeout_s, self._is_released)
         yield from self._drain_and_stop()
         self._set_status(replace(self.status.without_published_ports, still_runs=False, process_id=0))
 
-    def _drain_and_stop(self) -> Todos:
+    def _drain_and_stop(self) -> Operations:
         """Run the last step of a withdrawal; `control/withdrawal.py` has the earlier steps."""
         # After a manager outage, one message may bring both the stop and the change to this node's load balancers.
-        yield Todo(Work.AWAIT_WITHDRAWAL, WITHDRAWAL_DEADLINE_S)
+        yield Operation(OperationKind.AWAIT_WITHDRAWAL, WITHDRAWAL_TIMEOUT_S)
         # An idle connection may have received a request in the meantime. A deliberate cut-off skips this wait.
         switches = switches_of(self.task.labels)
         if self.status.process_id and not self.task.cut_off and switches.drain:
             # If clients retry, the managers have not waited for the most recent requests (`network_follower`).
             timeout_s = (
                 max(LAST_RESPONSES_TIMEOUT_S, switches.drain_timeout)
-                if switches.repeats_requests
+                if switches.clients_retry
                 else LAST_RESPONSES_TIMEOUT_S
             )
-            yield Todo(Work.AWAIT_ANSWERS, timeout_s)
-        yield Todo(Work.STOP)
+            yield Operation(OperationKind.AWAIT_RESPONSES, timeout_s)
+        yield Operation(OperationKind.STOP)
 
-    def _idle(self) -> Todos:
+    def _idle(self) -> Operations:
         state = self.status.state
-        yield Todo(Work.REST, is_moot=lambda: next_step(state, self.task.ordered_state) is not Step.REST)
+        yield Operation(
+            OperationKind.IDLE, is_obsolete=lambda: next_step(state, self.task.dispatched_state) is not Step.IDLE
+        )
 
     def _must_stop(self) -> bool:
-        return next_step(self.status.state, self.task.ordered_state) is Step.STOP
+        return next_step(self.status.state, self.task.dispatched_state) is Step.STOP
 
     def _is_released(self) -> bool:
         return self.task.is_released

@@ -8,12 +8,12 @@ from typing import Any
 from msgspec import Struct
 
 from orchestrator.agent.readiness import ReadinessGate
-from orchestrator.agent.task_rules import Result, TaskLife, Todo, Todos, Work
-from orchestrator.duties import Backoff, end_duties, first_ended
+from orchestrator.agent.task_rules import Operation, OperationKind, Operations, Result, TaskStateMachine
 from orchestrator.interfaces import Connections, Engine, TaskFailed, TaskFiles, TaskRejected
 from orchestrator.model.files import FilePayload
 from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.model.zero_loss import switches_of
+from orchestrator.supervision import Backoff, cancel_and_wait, first_completed
 
 logger = logging.getLogger(__name__)
 
@@ -37,27 +37,27 @@ class TaskEnvironment(Struct, frozen=True):
 class TaskRunner:
     """Runs one task. `run` ends only when cancelled; call `remove` after that. `notify_updated` is safe at any time."""
 
-    def __init__(self, life: TaskLife, node: TaskEnvironment) -> None:
-        self._life = life
+    def __init__(self, machine: TaskStateMachine, node: TaskEnvironment) -> None:
+        self._machine = machine
         self._node = node
         self._updated = asyncio.Event()
-        self._handlers: dict[Work, Callable[[], Coroutine[Any, Any, TaskStatus | None]]] = {
-            Work.AWAIT_NETWORKS: lambda: self._node.wait_networks_ready(self._task),
-            Work.GATHER: self._fetch,
-            Work.CREATE: self._create,
-            Work.START: lambda: self._node.engine.start(self._task),
-            Work.AWAIT_READINESS: self._await_readiness,
-            Work.AWAIT_EXIT: self._await_exit,
-            Work.AWAIT_END: lambda: self._node.engine.wait_exit(self._task, watch_health=False),
-            Work.AWAIT_WITHDRAWAL: lambda: self._node.wait_revision_applied(self._task.withdrawn_revision),
-            Work.AWAIT_ANSWERS: self._await_responses,
-            Work.STOP: lambda: self._node.engine.stop(self._task),
-            Work.REST: _wait_forever,
+        self._handlers: dict[OperationKind, Callable[[], Coroutine[Any, Any, TaskStatus | None]]] = {
+            OperationKind.AWAIT_NETWORKS: lambda: self._node.wait_networks_ready(self._task),
+            OperationKind.FETCH: self._fetch,
+            OperationKind.CREATE: self._create,
+            OperationKind.START: lambda: self._node.engine.start(self._task),
+            OperationKind.AWAIT_READINESS: self._await_readiness,
+            OperationKind.AWAIT_EXIT: self._await_exit,
+            OperationKind.AWAIT_END: lambda: self._node.engine.wait_exit(self._task, watch_health=False),
+            OperationKind.AWAIT_WITHDRAWAL: lambda: self._node.wait_revision_applied(self._task.withdrawn_revision),
+            OperationKind.AWAIT_RESPONSES: self._await_responses,
+            OperationKind.STOP: lambda: self._node.engine.stop(self._task),
+            OperationKind.IDLE: _wait_forever,
         }
 
     @property
     def _task(self) -> Task:
-        return self._life.task
+        return self._machine.task
 
     def notify_updated(self) -> None:
         """Signal that the assignment changed, which may cancel the current operation."""
@@ -67,7 +67,7 @@ class TaskRunner:
         backoff = Backoff(FIRST_RETRY_S, MAX_RETRY_S)
         while True:
             try:
-                await self._run_step(self._life.step())
+                await self._run_step(self._machine.step())
             except TaskFailed as failure:
                 await self._fail(failure)
             except OSError as error:
@@ -84,30 +84,32 @@ class TaskRunner:
     async def remove(self) -> None:
         """Stop and remove the container, whatever its state. Call this after `run` was cancelled."""
         await self._node.engine.stop(self._task)
-        self._node.files.erase(self._task.id)
+        self._node.files.remove(self._task.id)
         await self._node.engine.remove(self._task)
 
-    async def _run_step(self, todos: Todos) -> None:
+    async def _run_step(self, operations: Operations) -> None:
         try:
-            todo = next(todos)
+            operation = next(operations)
             while True:
-                todo = todos.send(await self._execute(todo))
+                operation = operations.send(await self._execute(operation))
         except StopIteration:
             return
 
-    async def _execute(self, todo: Todo) -> Result:
-        work = self._handlers[todo.work]
-        if todo.is_moot is None and todo.limit_s is None:
+    async def _execute(self, operation: Operation) -> Result:
+        work = self._handlers[operation.kind]
+        if operation.is_obsolete is None and operation.timeout_s is None:
             return Result(await work())
-        done, obsolete = await first_ended(work(), self._wait_obsolete(todo), timeout_s=todo.limit_s)
+        done, obsolete = await first_completed(work(), self._wait_obsolete(operation), timeout_s=operation.timeout_s)
         if done:
             return Result(done.result())
         if not obsolete:
-            logger.warning("timed out after %gs task=%s work=%s", todo.limit_s, self._task.id, todo.work)
-        return Result(is_moot=obsolete is not None, is_late=obsolete is None)
+            logger.warning(
+                "timed out after %gs task=%s operation=%s", operation.timeout_s, self._task.id, operation.kind
+            )
+        return Result(is_obsolete=obsolete is not None, timed_out=obsolete is None)
 
-    async def _wait_obsolete(self, todo: Todo) -> None:
-        while todo.is_moot is None or not todo.is_moot():
+    async def _wait_obsolete(self, operation: Operation) -> None:
+        while operation.is_obsolete is None or not operation.is_obsolete():
             self._updated.clear()
             await self._updated.wait()
 
@@ -119,7 +121,7 @@ class TaskRunner:
         return TaskStatus(container_id=await self._node.engine.prepare(self._task))
 
     async def _await_readiness(self) -> TaskStatus | None:
-        exited, ready = await first_ended(
+        exited, ready = await first_completed(
             self._node.engine.wait_exit(self._task),
             self._await_ready(),
         )
@@ -130,43 +132,43 @@ class TaskRunner:
         return None
 
     async def _await_ready(self) -> None:
-        ports = await self._node.readiness.wait(self._task, self._life.status, self._report_wait)
+        ports = await self._node.readiness.wait(self._task, self._machine.status, self._report_wait)
         if ports is not None:
-            self._life.note_ports(ports)
+            self._machine.record_ports(ports)
 
     async def _await_exit(self) -> TaskStatus:
         watcher = asyncio.create_task(self._watch_ports())
         try:
             return await self._node.engine.wait_exit(self._task)
         finally:
-            await end_duties(watcher)
+            await cancel_and_wait(watcher)
 
     async def _watch_ports(self) -> None:
-        async for ports in self._node.readiness.watch(self._task, self._life.status.process_id):
-            self._life.note_ports(ports)
+        async for ports in self._node.readiness.watch(self._task, self._machine.status.process_id):
+            self._machine.record_ports(ports)
 
     async def _await_responses(self) -> None:
-        process_id = self._life.status.process_id
-        must_block = switches_of(self._task.labels).repeats_requests
+        process_id = self._machine.status.process_id
+        must_block = switches_of(self._task.labels).clients_retry
         while await self._node.connections.open_count(process_id, idle_after=0.0):
             if must_block:
-                await self._node.connections.hold_back(process_id)
+                await self._node.connections.block_new_requests(process_id)
                 must_block = False
             await asyncio.sleep(IN_FLIGHT_POLL_INTERVAL_S)
 
-    def _report_wait(self, reason: str, is_late: bool) -> None:
+    def _report_wait(self, reason: str, timed_out: bool) -> None:
         logger.warning("a task is not ready task=%s reason=%s", self._task.id, reason)
-        self._life.explain(reason, is_late)
+        self._machine.report_not_ready(reason, timed_out)
 
     async def _fail(self, failure: TaskFailed) -> None:
         logger.warning("task failed task=%s error=%s", self._task.id, failure)
-        state = self._life.state_after_failure(is_rejection=isinstance(failure, TaskRejected))
+        state = self._machine.state_after_failure(is_rejection=isinstance(failure, TaskRejected))
         if state is TaskState.FAILED:
             try:
                 await self._node.engine.stop(self._task)
             except OSError as error:
                 logger.error("a failed task may still be running task=%s error=%s", self._task.id, error)
-        self._life.fail(state, str(failure))
+        self._machine.fail(state, str(failure))
 
 
 async def _wait_forever() -> None:

@@ -9,14 +9,14 @@ from typing import Any
 from orchestrator import clock
 from orchestrator.agent.agent_rules import TaskTable
 from orchestrator.agent.readiness import ReadinessGate
-from orchestrator.agent.task_rules import TaskLife
+from orchestrator.agent.task_rules import TaskStateMachine
 from orchestrator.agent.task_runner import TaskEnvironment, TaskRunner
-from orchestrator.duties import Backoff, end_duties, start_duty
 from orchestrator.interfaces import Connections, Engine, TaskFiles
 from orchestrator.model.container import ContainerSpec
 from orchestrator.model.files import FilePayload
 from orchestrator.model.service import TaskSpec
 from orchestrator.model.task import Task, TaskStatus
+from orchestrator.supervision import Backoff, cancel_and_wait, start_supervised
 
 logger = logging.getLogger(__name__)
 
@@ -70,43 +70,43 @@ class Worker:
 
     def task(self, task_id: str) -> Task | None:
         """Return the task if it is assigned to this node."""
-        life = self._table.lives.get(task_id)
-        return life.task if life else None
+        machine = self._table.machines.get(task_id)
+        return machine.task if machine else None
 
-    async def obey(self, tasks: Sequence[Task], files: Sequence[FilePayload] = ()) -> None:
+    async def assign(self, tasks: Sequence[Task], files: Sequence[FilePayload] = ()) -> None:
         """Replace the node's set of tasks. `files` has the secrets and configs of tasks that have yet to start."""
         self._payloads = {file.object_id: file for file in files}
         if not self._table.has_resumed:
             self._remove_orphans(self._table.resume(dict(await self._engine.tasks()), [task.id for task in tasks]))
             self._remove_orphaned_files(tasks)
-        changes = self._table.obey(tasks)
-        for life in changes.ended:
-            self._remove(life.task.id)
+        changes = self._table.assign(tasks)
+        for machine in changes.removed:
+            self._remove(machine.task.id)
         for runner in self._runners.values():
             runner.notify_updated()
-        for life in changes.begun:
-            self._start(life)
+        for machine in changes.added:
+            self._start(machine)
 
     async def close(self) -> None:
         """Stop managing the tasks. Their containers keep running."""
-        await end_duties(*self._running.values(), *self._removals.values())
+        await cancel_and_wait(*self._running.values(), *self._removals.values())
         self._running.clear()
         self._runners.clear()
 
     async def remove_all(self) -> None:
         """Stop and remove every task, because the node is leaving the swarm."""
-        for life in self._table.obey(()).ended:
-            self._remove(life.task.id)
+        for machine in self._table.assign(()).removed:
+            self._remove(machine.task.id)
         await asyncio.gather(*self._removals.values(), return_exceptions=True)
 
-    def _start(self, life: TaskLife) -> None:
-        runner = TaskRunner(life, self._environment)
-        self._runners[life.task.id] = runner
-        self._running[life.task.id] = start_duty(runner.run, f"task {life.task.id}")
+    def _start(self, machine: TaskStateMachine) -> None:
+        runner = TaskRunner(machine, self._environment)
+        self._runners[machine.task.id] = runner
+        self._running[machine.task.id] = start_supervised(runner.run, f"task {machine.task.id}")
 
     def _on_status(self, task_id: str, status: TaskStatus) -> None:
         if status.state.is_terminal:
-            self._files.erase(task_id)
+            self._files.remove(task_id)
         self._report(task_id, status)
 
     def _remove(self, task_id: str) -> None:
@@ -129,7 +129,7 @@ class Worker:
         live = {task.id for task in tasks if not task.status.state.is_terminal}
         for task_id in self._files.task_ids():
             if task_id not in live:
-                self._files.erase(task_id)
+                self._files.remove(task_id)
 
     async def _remove_orphan(self, task_id: str) -> None:
         # Only the task's id is known, which is enough for the engine to find the container.
@@ -155,7 +155,7 @@ class Worker:
         logger.error("gave up removing a container task=%s", task_id)
 
     def _track_removal(self, task_id: str, removal: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        future = start_duty(removal, f"removal of task {task_id}")
+        future = start_supervised(removal, f"removal of task {task_id}")
         self._removals[task_id] = future
         future.add_done_callback(lambda _: self._forget_removal(task_id))
 

@@ -8,7 +8,7 @@ from aiohttp import web
 
 from orchestrator.api.backend import ClusterBackend, EngineClient, Lifecycle
 from orchestrator.api.context import API_VERSION, CONTEXT, MIN_API_VERSION, Context, EngineNetworks, api_version
-from orchestrator.api.errors import BadRequest, RequestError, answer_to
+from orchestrator.api.errors import BadRequest, RequestError, status_and_message
 from orchestrator.api.requests import message_response
 from orchestrator.api.routes import add_routes
 from orchestrator.model.errors import ClusterError
@@ -32,7 +32,9 @@ def create_app(
     `cluster` returns the cluster while this node is a running manager, else None. `forwards` is False for the instance
     that serves other managers, so that a request is forwarded at most once.
     """
-    application = web.Application(middlewares=[refusals, versions], client_max_size=MAX_API_BODY_BYTES)
+    application = web.Application(
+        middlewares=[error_middleware, version_middleware], client_max_size=MAX_API_BODY_BYTES
+    )
     application[CONTEXT] = Context(lifecycle, cluster, engine, EngineNetworks(engine), forwards)
     application.on_response_prepare.append(_add_headers)
     add_routes(application)
@@ -40,12 +42,12 @@ def create_app(
 
 
 @web.middleware
-async def refusals(request: web.Request, handler: Handler) -> web.StreamResponse:
+async def error_middleware(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Convert errors to Docker's JSON. An unexpected exception yields a one-line response and a logged traceback."""
     try:
         return await handler(request)
     except (ClusterError, RequestError) as error:
-        status, message = answer_to(error)
+        status, message = status_and_message(error)
         # The message is escaped and truncated, because it may echo request data that is long or resembles log lines.
         _logger.info(
             "request rejected: %r", message[:_LOGGED_CHARACTERS], extra={"method": request.method, "status": status}
@@ -65,7 +67,7 @@ async def refusals(request: web.Request, handler: Handler) -> web.StreamResponse
 
 
 @web.middleware
-async def versions(request: web.Request, handler: Handler) -> web.StreamResponse:
+async def version_middleware(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Reject unsupported API versions."""
     version = api_version(request)
     if version > API_VERSION:

@@ -21,7 +21,7 @@ from orchestrator.model.session import LogFrame, LogRequest
 from orchestrator.state.actions import Action
 from orchestrator.state.cluster_state import ClusterState
 
-ENGINE_DEADLINE_S = 30.0
+ENGINE_TIMEOUT_S = 30.0
 """Timeout for calls that change only the engine's metadata."""
 
 
@@ -129,7 +129,7 @@ class ClusterBackend(Protocol):
         ...
 
     @property
-    def is_followed(self) -> bool:
+    def has_recent_quorum(self) -> bool:
         """Whether this manager is the leader and its followers recently confirmed that. The result may be stale."""
         ...
 
@@ -153,7 +153,7 @@ class ClusterBackend(Protocol):
         unsubscribes."""
         ...
 
-    async def find_leader(self, *, follower_reads: bool = False) -> bool:
+    async def confirm_leadership(self, *, follower_reads: bool = False) -> bool:
         """Return whether this manager is the leader. If so, `state` includes every write acknowledged before the call.
 
         With `follower_reads`, that guarantee also holds on a follower. During an election the call waits briefly.
@@ -194,7 +194,7 @@ class ClusterBackend(Protocol):
         """
         ...
 
-    async def ask_leader(self, method: str, path: str, params: Mapping[str, str]) -> Any:
+    async def request_leader(self, method: str, path: str, params: Mapping[str, str]) -> Any:
         """Send a request to the leader, and return the JSON response. Raises `Unavailable` on no leader or an error."""
         ...
 
@@ -205,7 +205,7 @@ class ClusterBackend(Protocol):
         """
         ...
 
-    async def attached(self, network_id: str) -> Mapping[str, str]:
+    async def standalone_containers(self, network_id: str) -> Mapping[str, str]:
         """Hostname -> name of a standalone container on the network, for each ready node that has one.
 
         Raises `Unavailable` if a ready node does not respond. Nodes that are down are skipped.
@@ -226,16 +226,16 @@ class EngineClient(Protocol):
         path: str,
         params: Mapping[str, str] | None = None,
         body: Mapping[str, Any] | None = None,
-        deadline_s: float = ENGINE_DEADLINE_S,
+        timeout_s: float = ENGINE_TIMEOUT_S,
     ) -> Any:
         """Return the engine's JSON response; None if its body is empty.
 
-        Raises `EngineRefusal` with the engine's message and status, and `Unavailable` if the engine does not respond.
+        Raises `EngineResponseError` with the engine's message and status, and `Unavailable` without a response.
         """
         ...
 
     @property
-    def own_files(self) -> Sequence[str]:
+    def managed_mount_dirs(self) -> Sequence[str]:
         """The directories of the files that `swarmd` itself mounts into containers."""
         ...
 

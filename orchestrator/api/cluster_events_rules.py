@@ -9,7 +9,7 @@ from orchestrator.model.files import ConfigObject, Secret
 from orchestrator.model.network import Network
 from orchestrator.model.node import Node
 from orchestrator.model.service import Service, ServiceMode
-from orchestrator.state.history import Changed, Followed
+from orchestrator.state.history import EventObject, ObjectChange
 
 _KINDS = {Node: "node", Service: "service", Network: "network", Secret: "secret", ConfigObject: "config"}
 
@@ -26,7 +26,7 @@ class ClusterEvent(Struct, frozen=True):
     """Seconds since the epoch."""
 
 
-def event_of(changed: Changed) -> ClusterEvent | None:
+def event_of(changed: ObjectChange) -> ClusterEvent | None:
     """The event for a change; None if the change is not visible to users."""
     before, after = _visible(changed.before), _visible(changed.after)
     if after is None:
@@ -37,20 +37,20 @@ def event_of(changed: Changed) -> ClusterEvent | None:
     return None if differences is None else _event("update", after, differences, changed.at)
 
 
-def _visible(item: Followed | None) -> Followed | None:
+def _visible(item: EventObject | None) -> EventObject | None:
     # Nodes keep a removed network until its last tasks have terminated, but users no longer see it.
     return None if isinstance(item, Network) and item.removing else item
 
 
-def _event(action: str, item: Followed, differences: tuple[tuple[str, str], ...], at: float) -> ClusterEvent:
+def _event(action: str, item: EventObject, differences: tuple[tuple[str, str], ...], at: float) -> ClusterEvent:
     return ClusterEvent(_KINDS[type(item)], action, item.id, (("name", _name(item)), *differences), at)
 
 
-def _name(item: Followed) -> str:
+def _name(item: EventObject) -> str:
     return item.spec.name or item.description.hostname if isinstance(item, Node) else item.name
 
 
-def _differences(before: Followed, after: Followed) -> tuple[tuple[str, str], ...] | None:
+def _differences(before: EventObject, after: EventObject) -> tuple[tuple[str, str], ...] | None:
     """The event attributes for an update; None if only internal bookkeeping changed.
 
     A no-op update is an event too, because a user requested it. A second `docker stack deploy` produces many.
@@ -68,7 +68,7 @@ def _node_differences(before: Node, after: Node) -> tuple[tuple[str, str], ...] 
     pairs = (
         ("availability", before.spec.availability.value, after.spec.availability.value),
         ("role", before.role.value, after.role.value),
-        ("state", before.shown_state.value, after.shown_state.value),
+        ("state", before.reported_state.value, after.reported_state.value),
         ("reachability", before.reachability.value, after.reachability.value),
     )
     if _visible_fields(before) == _visible_fields(after) and _internal_fields(before) != _internal_fields(after):
@@ -80,7 +80,7 @@ def _node_differences(before: Node, after: Node) -> tuple[tuple[str, str], ...] 
 
 
 def _visible_fields(node: Node) -> tuple[object, ...]:
-    return (node.spec, node.role, node.shown_state, node.message, node.reachability, node.description)
+    return (node.spec, node.role, node.reported_state, node.message, node.reachability, node.description)
 
 
 def _internal_fields(node: Node) -> tuple[object, ...]:

@@ -11,7 +11,7 @@ from msgspec import Struct, field
 
 from orchestrator.api import errors
 from orchestrator.api.backend import ClusterBackend, EngineClient, Lifecycle, LocalNodeState
-from orchestrator.api.container_answers_rules import BridgedNetwork, BridgedNetworks, carried_networks
+from orchestrator.api.container_response_rules import BridgedNetwork, BridgedNetworks, bridged_networks
 from orchestrator.model.docker import MANAGER_NOT_READY, NOT_A_MANAGER, NOT_IN_SWARM, SWARM_LOCKED
 from orchestrator.model.errors import NoLeader
 
@@ -25,7 +25,7 @@ DISCONNECT_CHECK_S = 5.0
 _logger = logging.getLogger(__name__)
 
 
-class Following(Struct):
+class StreamClients(Struct):
     """Counts the clients that follow logs and events. Each needs buffers here, and a stream from an engine."""
 
     count: int = 0
@@ -67,7 +67,7 @@ class EngineNetworks(Struct):
 
     async def refresh(self) -> BridgedNetworks:
         """Refresh the cache, and return the node's current and former cluster networks."""
-        found = carried_networks(await self.engine.request("GET", "/networks"))
+        found = bridged_networks(await self.engine.request("GET", "/networks"))
         if len(self._bridged) > MAX_CACHED_NETWORKS:
             self._bridged.clear()
         self._bridged |= found
@@ -85,7 +85,7 @@ class Context(Struct, frozen=True):
     """Maps the engine's networks to the cluster's."""
     forwards: bool = True
     """False for the application that serves other managers, so that a request is never forwarded twice."""
-    stream_clients: Following = field(default_factory=Following)
+    stream_clients: StreamClients = field(default_factory=StreamClients)
     """Counts the clients of unbounded streams."""
     background: set[asyncio.Task[None]] = field(default_factory=set)
     """References to the asyncio tasks that outlive their requests."""

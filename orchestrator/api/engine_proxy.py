@@ -58,7 +58,7 @@ class EngineProxy:
         serve_own: Callable[[], asyncio.Protocol],
         engine_socket: str,
         *,
-        head_deadline_s: float = HEAD_TIMEOUT_S,
+        head_timeout_s: float = HEAD_TIMEOUT_S,
         keep_alive_timeout_s: float = KEEP_ALIVE_TIMEOUT_S,
         linger_s: float = LINGER_S,
         max_connections: int = MAX_CONNECTIONS,
@@ -66,7 +66,7 @@ class EngineProxy:
         self.is_ours = is_ours
         self.serve_own = serve_own
         self.engine_socket = engine_socket
-        self.head_deadline_s = head_deadline_s
+        self.head_timeout_s = head_timeout_s
         self.keep_alive_timeout_s = keep_alive_timeout_s
         self.linger_s = linger_s
         self._max_connections = max_connections
@@ -158,7 +158,7 @@ class _ClientSide(Side):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         self._proxy.opened(self)
-        self._expect_head(self._proxy.head_deadline_s)
+        self._expect_head(self._proxy.head_timeout_s)
         if self._proxy.is_full:
             self._reject(HTTPStatus.SERVICE_UNAVAILABLE, "too many connections")
 
@@ -168,7 +168,7 @@ class _ClientSide(Side):
             return
         if self._phase is _Phase.HEAD and self.peer is not None and not self._buffer:
             # A later request on a keep-alive connection has the same header timeout as the first.
-            self._expect_head(self._proxy.head_deadline_s)
+            self._expect_head(self._proxy.head_timeout_s)
         searched = max(0, len(self._buffer) - len(END_OF_HEAD))
         self._buffer += data
         if self._phase is _Phase.HEAD:

@@ -37,7 +37,7 @@ class NotAllowed(RequestError):
     status = HTTPStatus.FORBIDDEN
 
 
-class EngineRefusal(RequestError):
+class EngineResponseError(RequestError):
     """The local engine rejected a forwarded request. The error has the engine's message and status."""
 
     def __init__(self, status: HTTPStatus, message: str) -> None:
@@ -73,7 +73,7 @@ _STATUS_BY_ERROR: tuple[tuple[type[errors.ClusterError], str, HTTPStatus], ...] 
 )
 
 
-def answer_to(error: errors.ClusterError | RequestError) -> tuple[HTTPStatus, str]:
+def status_and_message(error: errors.ClusterError | RequestError) -> tuple[HTTPStatus, str]:
     """The HTTP status and message for an error."""
     if isinstance(error, RequestError):
         return error.status, str(error)

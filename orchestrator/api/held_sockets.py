@@ -21,7 +21,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from orchestrator.config import FIRST_HANDED, from_environment
+from orchestrator.config import SD_LISTEN_FDS_START, from_environment
 from orchestrator.model.errors import InvalidArgument
 
 BACKLOG = 1024
@@ -74,12 +74,12 @@ def _remove_stale(path: str) -> None:
         )
 
 
-def take_sockets(paths: Sequence[Path], handed: int) -> list[socket.socket]:
+def take_sockets(paths: Sequence[Path], inherited: int) -> list[socket.socket]:
     """Return all inherited sockets, and a new socket for each path that none of them is bound to.
 
     Raises `InvalidArgument` for an unusable inherited socket, and `OSError`.
     """
-    listeners = _handed_sockets(handed)
+    listeners = _inherited_sockets(inherited)
     try:
         for listener in listeners:
             _check_inherited(listener)
@@ -90,7 +90,7 @@ def take_sockets(paths: Sequence[Path], handed: int) -> list[socket.socket]:
     except (InvalidArgument, OSError) as error:
         for listener in listeners:
             with listener, contextlib.suppress(OSError):
-                refuse_waiting(listener, f"swarmd failed to start: {error}")
+                reject_queued_clients(listener, f"swarmd failed to start: {error}")
         raise
     return listeners
 
@@ -112,15 +112,15 @@ def _is_same_file(name: str, path: Path) -> bool:
         return False
 
 
-def refuse_all_waiting(handed: int, reason: str) -> None:
+def reject_all_queued_clients(inherited: int, reason: str) -> None:
     """Send an error to the clients queued on the inherited sockets. Unusable descriptors are left untouched."""
     with contextlib.suppress(OSError, InvalidArgument):
-        for listener in _handed_sockets(handed):
+        for listener in _inherited_sockets(inherited):
             _check_inherited(listener)
-            refuse_waiting(listener, reason)
+            reject_queued_clients(listener, reason)
 
 
-def refuse_waiting(listener: socket.socket, reason: str) -> int:
+def reject_queued_clients(listener: socket.socket, reason: str) -> int:
     """Send an error in Docker's format to all queued clients, and return their number."""
     response = error_response("503 Service Unavailable", reason)
     listener.setblocking(False)
@@ -146,8 +146,8 @@ def error_response(status: str, message: str) -> bytes:
     return f"{head}\r\n\r\n{body}".encode()
 
 
-def _handed_sockets(count: int) -> list[socket.socket]:
-    return [socket.socket(fileno=FIRST_HANDED + number) for number in range(count)]
+def _inherited_sockets(count: int) -> list[socket.socket]:
+    return [socket.socket(fileno=SD_LISTEN_FDS_START + number) for number in range(count)]
 
 
 def hold(paths: Sequence[Path], command: list[str]) -> None:
@@ -155,7 +155,7 @@ def hold(paths: Sequence[Path], command: list[str]) -> None:
     # Move all sockets to high descriptors first, because one may occupy the descriptor that another needs.
     spares = [fcntl.fcntl(make_socket(str(path)).detach(), fcntl.F_DUPFD_CLOEXEC, _SPARE_DESCRIPTOR) for path in paths]
     for number, spare in enumerate(spares):
-        os.dup2(spare, FIRST_HANDED + number)
+        os.dup2(spare, SD_LISTEN_FDS_START + number)
     os.execvpe(command[0], command, os.environ | {"LISTEN_FDS": str(len(paths))})
 
 

@@ -12,17 +12,17 @@ from msgspec import Struct
 from orchestrator.api.backend import ClusterBackend, LocalNodeState
 from orchestrator.api.context import CONTEXT, Context
 from orchestrator.api.convert.network import network_from_attached, peers_of, resource_of, services_on
-from orchestrator.api.errors import BadRequest, EngineRefusal, NotAllowed, ObjectNotFound
+from orchestrator.api.errors import BadRequest, EngineResponseError, NotAllowed, ObjectNotFound
 from orchestrator.api.lookup import find_network_in
 from orchestrator.api.wire.common import JSONObject
-from orchestrator.assignments.network_configuration import reached_services
+from orchestrator.assignments.network_configuration import reachable_services
 from orchestrator.model.docker import LABEL_NETWORK_ID
 from orchestrator.model.errors import NotSupported, Unavailable
 from orchestrator.model.network import BalancedService, Network
 
 _NODE_LOCAL = ("bridge", "host")
 """The node-local networks that services may join in Docker's swarm mode."""
-CARRY_DEADLINE_S = 5.0
+ATTACH_TIMEOUT_S = 5.0
 """How long to wait for a known cluster network to appear in the local engine."""
 UNKNOWN_NETWORK_TIMEOUT_S = 2.0
 """How long to wait for a network that this node may not know yet, because it is not the leader."""
@@ -44,7 +44,7 @@ class KnownNetworks(Struct, frozen=True):
         cluster = context.cluster()
         if cluster is not None:
             try:
-                await cluster.find_leader(follower_reads=True)
+                await cluster.confirm_leadership(follower_reads=True)
             except Unavailable:
                 cluster = None
         if cluster is not None:
@@ -103,7 +103,7 @@ class KnownNetworks(Struct, frozen=True):
             return None
         try:
             found: JSONObject = await self.context.engine.request("GET", f"/networks/{text}")
-        except EngineRefusal as error:
+        except EngineResponseError as error:
             if error.status != ObjectNotFound.status:
                 raise
             return None
@@ -131,7 +131,7 @@ class KnownNetworks(Struct, frozen=True):
         if self.cluster is not None:
             state = self.cluster.state
             addresses = {node.id: node.address for node in state.nodes.values()}
-            services = reached_services(state)
+            services = reachable_services(state)
             if containers:
                 resource["Peers"] = peers_of(network.id, state)
         if verbose and (found := services_on(network.id, services, addresses)):
@@ -144,13 +144,13 @@ class KnownNetworks(Struct, frozen=True):
         return any(reference.network_id == network.id for s in services for reference in s.spec.task.networks)
 
 
-def refuse_nodes_own(text: str) -> None:
+def reject_node_local_network(text: str) -> None:
     """Raise `NotSupported` for a node-local network, which services can join in Docker but not here."""
     if text in _NODE_LOCAL:
         raise NotSupported(f"services on network {text} are not supported: publish ports with mode=host instead")
 
 
-async def names_when_carried(request: web.Request, requested: tuple[str, ...]) -> dict[str, str]:
+async def wait_for_networks(request: web.Request, requested: tuple[str, ...]) -> dict[str, str]:
     """Wait, with a timeout, until the engine has the requested cluster networks. Returns name or id -> name.
 
     Nodes attach to a new network quickly, but the user's next command may need it sooner. Without the wait, the engine
@@ -176,7 +176,7 @@ async def _wait_until_attached(request: web.Request, text: str) -> Network | Non
             if bridge is not None:
                 return network if bridge["Name"] == network.name else None
         waited = asyncio.get_running_loop().time() - began
-        if waited >= (CARRY_DEADLINE_S if network is not None else _unknown_network_timeout(known)):
+        if waited >= (ATTACH_TIMEOUT_S if network is not None else _unknown_network_timeout(known)):
             return network
         await asyncio.sleep(_POLL_INTERVAL_S)
 

@@ -132,7 +132,7 @@ def _handler(route: Route) -> NodeHandler:
     async def on_leader(request: web.Request) -> web.StreamResponse:
         context = request.app[CONTEXT]
         cluster = context.manager()
-        if is_write and cluster.is_followed:
+        if is_write and cluster.has_recent_quorum:
             # A successful commit proves leadership, so a write can skip the quorum check.
             try:
                 return await handle(request, cluster)
@@ -141,7 +141,7 @@ def _handler(route: Route) -> NodeHandler:
             except (ClusterError, RequestError):
                 # Nothing was committed, and the state may have been stale: retry after confirming leadership.
                 pass
-        if await cluster.find_leader():
+        if await cluster.confirm_leadership():
             return await handle(request, cluster)
         return await context.forward(request, cluster)
 

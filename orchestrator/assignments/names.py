@@ -9,7 +9,7 @@ before they can become healthy. The ingress network has no DNS names, as in swar
 from collections.abc import Iterable, Mapping
 
 from orchestrator.model.errors import InvalidArgument
-from orchestrator.model.names import NameClient, NamedService, NamedTask, NetworkNames
+from orchestrator.model.names import DnsClient, DnsZone, ServiceRecords, TaskRecords
 from orchestrator.model.node import Node
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import EndpointMode, Service
@@ -21,7 +21,7 @@ _SHORT_ID_LENGTH = 12
 """The length of a container's short id, which is also its default hostname (moby's `pkg/stringid`)."""
 
 
-def with_clients(state: ClusterState, node: Node, names: Mapping[str, NetworkNames]) -> tuple[NetworkNames, ...]:
+def zones_for_node(state: ClusterState, node: Node, names: Mapping[str, DnsZone]) -> tuple[DnsZone, ...]:
     """The DNS zones of the node's networks, ordered by network id, with the node's local tasks as their clients."""
     zones = [names[network_id] for network_id, _ in sorted(node.gateways) if network_id in names]
     if not zones:
@@ -33,9 +33,9 @@ def with_clients(state: ClusterState, node: Node, names: Mapping[str, NetworkNam
     return tuple(_with_local_clients(each, clients) for each in zones)
 
 
-def names_of_service(
+def dns_records_of_service(
     state: ClusterState, service_id: str
-) -> tuple[list[tuple[str, NamedService]], list[tuple[str, str, NamedTask]]]:
+) -> tuple[list[tuple[str, ServiceRecords]], list[tuple[str, str, TaskRecords]]]:
     """The service's DNS records outside the ingress network: (network id, service) and (network id, task id, task)."""
     service = state.services.get(service_id)
     services = _named_services(state, service) if service else []
@@ -54,10 +54,10 @@ def _has_names(state: ClusterState, network_id: str) -> bool:
     return network is not None and not network.ingress
 
 
-def _with_local_clients(names: NetworkNames, local: list[tuple[Task, bool]]) -> NetworkNames:
+def _with_local_clients(names: DnsZone, local: list[tuple[Task, bool]]) -> DnsZone:
     """Add the DNS clients to a zone. `local` pairs each local task with whether all its networks are internal."""
     clients = (
-        NameClient(task.id, attachment.address, _nameservers(task), is_confined)
+        DnsClient(task.id, attachment.address, _nameservers(task), is_confined)
         for task, is_confined in local
         for attachment in task.attachments
         if attachment.network_id == names.network_id
@@ -65,7 +65,7 @@ def _with_local_clients(names: NetworkNames, local: list[tuple[Task, bool]]) -> 
     return replace(names, clients=tuple(clients))
 
 
-def _named_services(state: ClusterState, service: Service) -> list[tuple[str, NamedService]]:
+def _named_services(state: ClusterState, service: Service) -> list[tuple[str, ServiceRecords]]:
     """(network id, DNS record) for each network that the spec references or that a serving task is still on."""
     tasks = sorted(state.tasks_of_service(service.id), key=lambda task: task.id)
     starting = _addresses(task for task in tasks if _is_starting(state, task))
@@ -76,7 +76,10 @@ def _named_services(state: ClusterState, service: Service) -> list[tuple[str, Na
     virtual = _virtual_addresses(service)
     aliases = _service_aliases(service)
     return [
-        (network_id, NamedService(service.name, virtual.get(network_id, ""), tuple(found), aliases.get(network_id, ())))
+        (
+            network_id,
+            ServiceRecords(service.name, virtual.get(network_id, ""), tuple(found), aliases.get(network_id, ())),
+        )
         for network_id, found in addresses.items()
     ]
 
@@ -90,14 +93,14 @@ def _addresses(tasks: Iterable[Task]) -> dict[str, list[str]]:
     return found
 
 
-def _named_task(state: ClusterState, task: Task, attachment: NetworkAttachment) -> NamedTask:
+def _named_task(state: ClusterState, task: Task, attachment: NetworkAttachment) -> TaskRecords:
     service = state.services.get(task.service_id)
     of_service = _service_aliases(service).get(attachment.network_id, ()) if service else ()
     aliases = (
         tuple(alias for alias in attachment.aliases if alias not in of_service) if _is_serving(state, task) else ()
     )
     hostnames = _hostnames(state, task)
-    return NamedTask(
+    return TaskRecords(
         task.container_name, attachment.address, aliases, hostnames, task.endpoint.is_leaving, task.node_id
     )
 

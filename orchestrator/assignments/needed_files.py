@@ -25,5 +25,5 @@ def _starting(state: ClusterState, node_id: str) -> list[ContainerSpec]:
     return [
         task.spec.container
         for task in state.tasks_on_node(node_id)
-        if task.is_wanted and TaskState.ASSIGNED <= task.status.state < TaskState.STARTING
+        if task.is_desired and TaskState.ASSIGNED <= task.status.state < TaskState.STARTING
     ]

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator, Sequence
 
-from orchestrator.assignments.names import with_clients
+from orchestrator.assignments.names import zones_for_node
 from orchestrator.model.errors import InvalidArgument
 from orchestrator.model.http_ingress import HttpPort, http_ports
-from orchestrator.model.names import NetworkNames
+from orchestrator.model.names import DnsZone
 from orchestrator.model.network import (
     DEFAULT_DATA_PATH_PORT,
     AttachedNetwork,
@@ -21,16 +21,16 @@ from orchestrator.model.task import EndpointState, Task, TaskState
 from orchestrator.state.cluster_state import ClusterState
 
 
-def own_networks(state: ClusterState, node: Node) -> NetworkConfiguration:
+def node_local_configuration(state: ClusterState, node: Node) -> NetworkConfiguration:
     """The node-specific part of the configuration: the node's networks, and its tasks as DNS clients."""
     networks = _networks_of(state, node)
-    named = {network.network_id: NetworkNames(network.network_id, network.name) for network in networks}
+    named = {network.network_id: DnsZone(network.network_id, network.name) for network in networks}
     for network in networks:
         if network.ingress:
             del named[network.network_id]
     return NetworkConfiguration(
         networks=networks,
-        names=with_clients(state, node, named),
+        names=zones_for_node(state, node, named),
         data_path_port=state.cluster.data_path_port if state.cluster else DEFAULT_DATA_PATH_PORT,
     )
 
@@ -51,9 +51,9 @@ def balanced_service(state: ClusterState, service_id: str) -> BalancedService | 
     return service if service and _is_balanced(service) else None
 
 
-def reached_services(state: ClusterState) -> Iterator[BalancedService]:
+def reachable_services(state: ClusterState) -> Iterator[BalancedService]:
     """All services, ordered by id, including those whose tasks are reachable only through DNS."""
-    leaving = (task.service_id for task in (*state.leaving_tasks, *state.stopping_tasks))
+    leaving = (task.service_id for task in (*state.withdrawn_tasks, *state.stopping_tasks))
     found = (_reachable_service(state, service_id) for service_id in sorted({*state.services, *leaving}))
     return (service for service in found if service is not None)
 

@@ -15,7 +15,7 @@ from orchestrator.control.scheduler.node_load import overcommitted_tasks
 from orchestrator.control.scheduler.scheduler import would_fit
 from orchestrator.control.slots import (
     Slot,
-    has_ended_by_itself,
+    has_self_terminated,
     is_lost,
     is_replicated,
     is_serving,
@@ -37,7 +37,7 @@ def reconcile(situation: Situation) -> Plan:
     return merged(
         _evict(situation, service, slot, task)
         for service in situation.services
-        if is_replicated(service) and (state.sheds_tasks or _has_placement_requirements(state, service))
+        if is_replicated(service) and (state.evicts_tasks or _has_placement_requirements(state, service))
         for slot in slots_of(state, service)
         for task in _to_evict(state, service, slot, overcommitted)
     )
@@ -77,7 +77,7 @@ def _evict(situation: Situation, service: Service, slot: Slot, task: Task) -> Pl
     if replacement is None and policy_of(task).condition is RestartCondition.NONE:
         return Plan((stop,))
     if replacement is None:
-        failed = (other for other in slot.tasks[slot.tasks.index(task) + 1 :] if has_ended_by_itself(other))
+        failed = (other for other in slot.tasks[slot.tasks.index(task) + 1 :] if has_self_terminated(other))
         ready_at = max(map(retry_at, failed), default=0.0)
         if ready_at > situation.now:
             return Plan(wake_at=ready_at)

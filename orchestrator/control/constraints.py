@@ -59,23 +59,23 @@ def node_matches(node: Node, texts: Sequence[str]) -> bool:
     return all(_matches(node, constraint) for constraint in parse_constraints(texts))
 
 
-def node_suits(node: Node | None, spec: TaskSpec) -> bool:
+def node_is_eligible(node: Node | None, spec: TaskSpec) -> bool:
     """Whether the node is eligible for the spec: it exists, is not drained, and meets the constraints."""
-    if node is None or node.sheds_tasks:
+    if node is None or node.evicts_tasks:
         return False
     return spec.placement is None or node_matches(node, spec.placement.constraints)
 
 
 def node_may_keep(node: Node | None, spec: TaskSpec) -> bool:
     """Whether a task with this spec may stay on its node. Relabelling a paused node evicts no task."""
-    if node is not None and node.spec.availability is Availability.PAUSE and not node.sheds_tasks:
+    if node is not None and node.spec.availability is Availability.PAUSE and not node.evicts_tasks:
         return True
-    return node_suits(node, spec)
+    return node_is_eligible(node, spec)
 
 
 def node_can_run(node: Node | None, spec: TaskSpec) -> bool:
     """Whether the node is eligible for the spec and is not down."""
-    return node is not None and node.state is not NodeState.DOWN and node_suits(node, spec)
+    return node is not None and node.state is not NodeState.DOWN and node_is_eligible(node, spec)
 
 
 def _matches(node: Node, constraint: Constraint) -> bool:

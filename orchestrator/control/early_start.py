@@ -69,7 +69,7 @@ class EarlyStarts:
 
 
 def _all_replacements(state: ClusterState) -> Mapping[str, list[SlotReplacement]]:
-    draining = {task.service_id: None for task in state.leaving_tasks if task.endpoint is EndpointState.DRAINING}
+    draining = {task.service_id: None for task in state.withdrawn_tasks if task.endpoint is EndpointState.DRAINING}
     services = [state.services[service_id] for service_id in draining if service_id in state.services]
     return {service.id: replacements_of(state, service) for service in services if _is_updated_stop_first(service)}
 
@@ -95,7 +95,7 @@ def _is_updated_stop_first(service: Service) -> bool:
     status = service.update_status
     if status is None or not status.state.is_active or service.spec.mode is not ServiceMode.REPLICATED:
         return False
-    return service.update_in_force.order is UpdateOrder.STOP_FIRST and service.spec.desired_replicas > 1
+    return service.effective_update_config.order is UpdateOrder.STOP_FIRST and service.spec.desired_replicas > 1
 
 
 def _memory_needed(situation: Situation, replacements: Iterable[SlotReplacement]) -> Mapping[str, float]:

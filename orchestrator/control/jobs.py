@@ -13,7 +13,7 @@ from orchestrator.control.overlap import blocked_slots, must_wait
 from orchestrator.control.placement import is_kept_by_pause
 from orchestrator.control.plan import Plan, Situation, merged
 from orchestrator.control.restart import meets_restart_condition, replacement, should_restart
-from orchestrator.control.slots import Slot, SlotKey, by_slot, has_ended_by_itself, is_lost, new_task
+from orchestrator.control.slots import Slot, SlotKey, by_slot, has_self_terminated, is_lost, new_task
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import Service, ServiceMode
 from orchestrator.model.task import Task, TaskState
@@ -35,7 +35,7 @@ def _reconcile_job(situation: Situation, service: Service) -> Plan:
 
 def _end_earlier_iterations(situation: Situation, service: Service) -> Iterator[Action]:
     for task in situation.state.tasks_of_service(service.id):
-        if task.job_iteration == service.job_iteration or not task.is_wanted:
+        if task.job_iteration == service.job_iteration or not task.is_desired:
             continue
         # Terminated tasks are kept as history.
         yield SetDesiredState(task.id, TaskState.SHUTDOWN if task.status.state.is_terminal else TaskState.REMOVE)
@@ -52,7 +52,7 @@ def _reconcile_slot(situation: Situation, service: Service, slot: Slot) -> Plan:
     is_global_job = service.spec.mode is ServiceMode.GLOBAL_JOB
     if task.status.state is TaskState.COMPLETE:
         return Plan()
-    if not task.is_wanted:
+    if not task.is_desired:
         return _remove_all(slot) if is_global_job and _was_evicted(task) and not _is_completed(slot) else Plan()
     if _is_completed(slot) and (task.desired_state is TaskState.READY or task.status.state.is_terminal):
         # The predecessor completed after all. It becomes the slot's latest task again, so the reaper keeps it.
@@ -89,7 +89,7 @@ def _was_evicted(task: Task) -> bool:
     An evicted task may also have failed, because a power loss kills its container. Like a task that was lost with its
     node, it does not count as a restart attempt.
     """
-    if has_ended_by_itself(task):
+    if has_self_terminated(task):
         was_withdrawn = 0 < task.withdrawn_at < task.state_since
         return meets_restart_condition(task) if was_withdrawn else should_restart(task, task.state_since)
     return task.status.state in (TaskState.SHUTDOWN, TaskState.ORPHANED)
@@ -136,7 +136,7 @@ def _is_active(slot: Slot) -> bool:
 
     A failed task counts while it is still desired, because this plan replaces it. Afterwards it is never replaced.
     """
-    return bool(slot.live) or (slot.latest.is_wanted and slot.latest.status.state is not TaskState.COMPLETE)
+    return bool(slot.live) or (slot.latest.is_desired and slot.latest.status.state is not TaskState.COMPLETE)
 
 
 def _for_job(service: Service, task: Task) -> Task:

@@ -11,7 +11,7 @@ from orchestrator.control.plan import NOTHING, Plan, Situation, earliest, merged
 from orchestrator.control.slots import missed_readiness_timeout
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.node import Node, NodeRole, NodeState, Reachability
-from orchestrator.model.session import Machine
+from orchestrator.model.session import HostProbe
 from orchestrator.model.task import EndpointState, Task, TaskState
 from orchestrator.state.actions import Action, LoseTask, SetNodeState, SetReachability
 from orchestrator.state.cluster_state import ClusterState
@@ -33,8 +33,8 @@ ORPHAN_AFTER_S = 24 * 3600.0
 
 def reconcile(situation: Situation) -> Plan:
     """Propose what has changed: nodes READY or DOWN, managers reachable or not, tasks lost with a node."""
-    withdrawing = [task for task in situation.state.leaving_tasks if task.endpoint is EndpointState.WITHDRAWING]
-    return merged(judge(situation, node, withdrawing) for node in situation.state.nodes.values())
+    withdrawing = [task for task in situation.state.withdrawn_tasks if task.endpoint is EndpointState.WITHDRAWING]
+    return merged(reconcile_node(situation, node, withdrawing) for node in situation.state.nodes.values())
 
 
 class NodeWatch:
@@ -56,7 +56,7 @@ class NodeWatch:
     def __call__(self, situation: Situation) -> Plan:
         """Return the same actions as `reconcile`; the wake-up time may be earlier."""
         state = situation.state
-        withdrawing = [task for task in state.leaving_tasks if task.endpoint is EndpointState.WITHDRAWING]
+        withdrawing = [task for task in state.withdrawn_tasks if task.endpoint is EndpointState.WITHDRAWING]
         due = acknowledge_deadline(situation, withdrawing)
         if situation.now >= due:
             # An acknowledgement is overdue, so every node's revision must be checked.
@@ -75,14 +75,14 @@ class NodeWatch:
             return plan
         # Emit the actions in node order, as `reconcile` does.
         checked = [node for node in state.nodes.values() if node.id in self._to_check]
-        return Plan(merged(judge(situation, node) for node in checked).actions, plan.wake_at)
+        return Plan(merged(reconcile_node(situation, node) for node in checked).actions, plan.wake_at)
 
     def _check_nodes(self, situation: Situation) -> Iterator[Plan]:
         for node_id in list(self._to_check):
             node = situation.state.nodes.get(node_id)
             deadline = None if node is None else healthy_until(situation, node)
             if node is not None and deadline is None:
-                yield judge(situation, node)
+                yield reconcile_node(situation, node)
                 continue
             if deadline is not None:
                 self._full_scan_at = min(self._full_scan_at, deadline)
@@ -91,7 +91,7 @@ class NodeWatch:
                 del self._to_check[node_id]
 
 
-def is_heard(situation: Situation, node_id: str) -> bool:
+def has_recent_heartbeat(situation: Situation, node_id: str) -> bool:
     """Whether the node's last heartbeat is within the grace period, regardless of the node's state."""
     node = situation.state.nodes.get(node_id)
     deadline = None if node is None else _heartbeat_deadline(situation, node)
@@ -101,19 +101,23 @@ def is_heard(situation: Situation, node_id: str) -> bool:
 def last_heartbeat_at(situation: Situation, node: Node) -> float | None:
     """When this leader received the node's last heartbeat; None if it has received none."""
     observation = situation.observations.get(node.id)
-    return None if observation is None or observation.last_heard < situation.leading_since else observation.last_heard
+    return None if observation is None or observation.last_seen < situation.leading_since else observation.last_seen
 
 
 def heartbeat_period_of(situation: Situation, node: Node) -> float:
     """The node's heartbeat period. A shorter setting applies from its next heartbeat: it may not have received it."""
     observation = situation.observations.get(node.id)
-    return (observation.period if observation else 0.0) or situation.state.settings.beat
+    return (observation.period if observation else 0.0) or situation.state.settings.effective_heartbeat_period
 
 
 def healthy_until(situation: Situation, node: Node) -> float | None:
     """A healthy node's heartbeat deadline for any probe result; None if the node needs a full check."""
     observation, cluster = situation.observations.get(node.id), situation.state.cluster
-    if observation is None or cluster is None or observation.period not in (0.0, cluster.spec.beat):
+    if (
+        observation is None
+        or cluster is None
+        or observation.period not in (0.0, cluster.spec.effective_heartbeat_period)
+    ):
         # The node may switch to a shorter period with its next heartbeat, which can make its deadline earlier.
         return None
     if not node.is_ready or node.is_shutting_down:
@@ -127,7 +131,7 @@ def healthy_until(situation: Situation, node: Node) -> float | None:
     return deadline if situation.now < deadline else None
 
 
-def judge(situation: Situation, node: Node, withdrawing: Sequence[Task] = ()) -> Plan:
+def reconcile_node(situation: Situation, node: Node, withdrawing: Sequence[Task] = ()) -> Plan:
     """The liveness actions for one node. `withdrawing` has the tasks whose withdrawal it may have to acknowledge."""
     if node.has_left:
         return _handle_departure(situation, node)
@@ -145,7 +149,7 @@ def judge(situation: Situation, node: Node, withdrawing: Sequence[Task] = ()) ->
     if node.is_ready and node.is_shutting_down and has_handed_over(situation.state, node):
         # Withdrawals do not wait for a DOWN node's acknowledgement, so the host may now shut down.
         return Plan((*actions, SetNodeState(node.id, NodeState.DOWN, node.message)), deadline)
-    overdue = _overdue(situation, node, withdrawing) if withdrawing else NOTHING
+    overdue = _check_acknowledgement(situation, node, withdrawing) if withdrawing else NOTHING
     if node.is_ready and overdue.actions:
         return Plan((*actions, *overdue.actions), deadline)
     if has_reported and not node.is_ready and not node.is_shutting_down and _is_caught_up(situation, node):
@@ -162,7 +166,7 @@ def _heartbeat_deadline(situation: Situation, node: Node) -> float | None:
 def _grace(situation: Situation, node: Node, minimum: float = 0.0) -> float:
     """The node's grace period. The minimum `minimum` applies only if its host responds or was not probed."""
     period, observation = heartbeat_period_of(situation, node), situation.observations.get(node.id)
-    if observation is not None and observation.machine is Machine.SILENT:
+    if observation is not None and observation.host_probe is HostProbe.NO_RESPONSE:
         return GRACE_PERIODS_HOST_DOWN * period
     return max(GRACE_PERIODS * period, minimum)
 
@@ -171,7 +175,7 @@ def _handle_timeout(situation: Situation, node: Node) -> Plan:
     observation = situation.observations.get(node.id)
     actions: list[Action] = []
     # Tasks keep serving while their daemon restarts; rescheduling them would only cause downtime.
-    if node.state is not NodeState.DOWN and not (observation and observation.lacks_daemon):
+    if node.state is not NodeState.DOWN and not (observation and observation.daemon_exited):
         actions.append(SetNodeState(node.id, NodeState.DOWN, "heartbeat failure"))
     if node.role is NodeRole.MANAGER and node.reachability is not Reachability.UNREACHABLE:
         actions.append(SetReachability(node.id, Reachability.UNREACHABLE))
@@ -195,7 +199,7 @@ def _may_run(state: TaskState) -> bool:
     return TaskState.ASSIGNED <= state <= TaskState.RUNNING
 
 
-def _overdue(situation: Situation, node: Node, withdrawing: Sequence[Task]) -> Plan:
+def _check_acknowledgement(situation: Situation, node: Node, withdrawing: Sequence[Task]) -> Plan:
     """Mark a node DOWN that sends heartbeats but does not apply the network revision that a withdrawal waits for."""
     observation = situation.observations.get(node.id)
     if observation is None or not node.is_ready:

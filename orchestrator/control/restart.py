@@ -37,13 +37,13 @@ def reconcile(situation: Situation) -> Plan:
 
 
 def _replace_ended(situation: Situation, service: Service, slot: Slot) -> Plan:
-    ended = [task for task in slot.wanted if task.status.state.is_terminal or is_lost(situation.state, task)]
+    ended = [task for task in slot.desired if task.status.state.is_terminal or is_lost(situation.state, task)]
     if not ended:
         return NOTHING
-    if len(ended) == len(slot.wanted) and _is_in_restart_delay(service, ended[-1], situation.now):
+    if len(ended) == len(slot.desired) and _is_in_restart_delay(service, ended[-1], situation.now):
         return Plan(wake_at=ended[-1].not_before)
     stops = tuple(SetDesiredState(task.id, TaskState.SHUTDOWN) for task in ended)
-    if len(ended) == len(slot.wanted) and should_restart(ended[-1], situation.now):
+    if len(ended) == len(slot.desired) and should_restart(ended[-1], situation.now):
         return Plan((CreateTask(replacement(situation, service, slot.key, ended[-1])), *stops))
     return Plan(stops)
 
@@ -98,12 +98,12 @@ def replacement(situation: Situation, service: Service, key: SlotKey, ended: Tas
     if not ended.status.state.is_terminal or not node_may_keep(situation.state.nodes.get(ended.node_id), ended.spec):
         # The task did not fail: its node is down, removed or drained. No delay applies, and no attempt is counted.
         return new_task(service, key, situation.new_id, desired, restarts=ended.restarts)
-    task = new_task(service, key, situation.new_id, desired, restarts=attempts_with(ended, situation.now))
+    task = new_task(service, key, situation.new_id, desired, restarts=restart_history_after(ended, situation.now))
     since = max(ended.state_since, ended.not_before) if ended.desired_state is TaskState.READY else ended.state_since
-    return replace(task, desired_state=TaskState.READY, not_before=since + restart_policy(ended).delay_in_force)
+    return replace(task, desired_state=TaskState.READY, not_before=since + restart_policy(ended).effective_delay)
 
 
-def attempts_with(ended: Task, now: float) -> tuple[float, ...]:
+def restart_history_after(ended: Task, now: float) -> tuple[float, ...]:
     """The restart history for the next task, including this attempt."""
     policy = restart_policy(ended)
     return (*_recent(ended.restarts, policy, now), now) if policy.max_attempts else ()
@@ -112,7 +112,7 @@ def attempts_with(ended: Task, now: float) -> tuple[float, ...]:
 def _promote(situation: Situation, service: Service, slot: Slot) -> Plan:
     """Set the slot's prepared task to RUNNING once nothing blocks it."""
     prepared = [task for task in slot.live if task.desired_state is TaskState.READY]
-    if not prepared or len(prepared) < len(slot.wanted):
+    if not prepared or len(prepared) < len(slot.desired):
         return NOTHING
     task = prepared[-1]
     if task.not_before > situation.now:
@@ -127,6 +127,6 @@ def _promote(situation: Situation, service: Service, slot: Slot) -> Plan:
 def _is_blocked_by_predecessor(situation: Situation, slot: Slot, task: Task) -> bool:
     """Stop-first: whether the old task has yet to terminate. A task on a lost node does not block."""
     return any(
-        not other.is_wanted and not other.status.state.is_terminal and not is_lost(situation.state, other)
+        not other.is_desired and not other.status.state.is_terminal and not is_lost(situation.state, other)
         for other in slot.tasks[: slot.tasks.index(task)]
     )

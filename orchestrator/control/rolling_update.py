@@ -15,11 +15,11 @@ from orchestrator.control import update_failures
 from orchestrator.control.overlap import must_wait
 from orchestrator.control.placement import is_current
 from orchestrator.control.plan import NOTHING, Plan, Situation, earliest, merged
-from orchestrator.control.restart import attempts_with, should_restart
+from orchestrator.control.restart import restart_history_after, should_restart
 from orchestrator.control.scheduler.scheduler import would_fit
 from orchestrator.control.slots import (
     Slot,
-    has_ended_by_itself,
+    has_self_terminated,
     is_global,
     is_lost,
     is_replicated,
@@ -28,7 +28,7 @@ from orchestrator.control.slots import (
     retry_at,
     slots_of,
 )
-from orchestrator.control.update_failures import Update, failed_attempt, is_made_during
+from orchestrator.control.update_failures import Update, failed_attempt, is_created_during
 from orchestrator.model.service import FailureAction, Service, UpdateOrder, UpdateState, UpdateStatus
 from orchestrator.model.task import Task, TaskState
 from orchestrator.state.actions import Action, CreateTask, SetDesiredState, SetUpdateStatus
@@ -101,14 +101,14 @@ def _had_exhausted_attempts(service: Service, slot: Slot) -> bool:
     last = service.update_status
     if last is None or last.completed_at is None:
         return False
-    tried = [task for task in slot.tasks if is_made_during(last, service, task)]
-    return bool(tried) and has_ended_by_itself(tried[-1]) and not should_restart(tried[-1], last.completed_at)
+    tried = [task for task in slot.tasks if is_created_during(last, service, task)]
+    return bool(tried) and has_self_terminated(tried[-1]) and not should_restart(tried[-1], last.completed_at)
 
 
 def _advance(situation: Situation, service: Service, status: UpdateStatus) -> Plan:
-    config = service.update_in_force
+    config = service.effective_update_config
     update = Update(service, status, config, tuple(slots_of(situation.state, service)))
-    failure_action = update_failures.judge(situation.state, update)
+    failure_action = update_failures.handle_failures(situation.state, update)
     if failure_action is not None:
         return Plan((failure_action,))
     slots = (classify(situation.state, update, slot) for slot in update.slots)
@@ -138,7 +138,7 @@ def _is_node_unavailable(state: ClusterState, service: Service, slot: Slot) -> b
 def classify(state: ClusterState, update: Update, slot: Slot) -> Progress:
     """Derive the slot's phase from its tasks, and from their nodes if only the placement has changed."""
     version = update.service.spec_version
-    old = tuple(task for task in slot.wanted if task.spec_version != version)
+    old = tuple(task for task in slot.desired if task.spec_version != version)
     new = next((task for task in reversed(slot.live) if task.spec_version == version), None)
     if new is None:
         # Only before there is a new task: a replacement that has begun continues even if the old task may stay.
@@ -298,7 +298,7 @@ def _new_task_for(situation: Situation, update: Update, item: Progress) -> Task:
     starts_after_old = starts_after_old or must_wait(situation.state, update.service, item.slot.key)
     desired = TaskState.READY if starts_after_old else TaskState.RUNNING
     failed = failed_attempt(update, item.slot)
-    attempts = attempts_with(failed, situation.now) if failed else ()
+    attempts = restart_history_after(failed, situation.now) if failed else ()
     return new_task(update.service, item.slot.key, situation.new_id, desired, restarts=attempts)
 
 
@@ -335,7 +335,7 @@ def _complete(situation: Situation, update: Update, progress: list[Progress]) ->
     exhausted = sum(_has_exhausted_attempts(situation, update, item) for item in progress)
     if sum(item.phase is not Phase.CURRENT for item in progress) > exhausted:
         return Plan()
-    monitor_ends_at = max((update_failures.watched_until(update, item.slot) for item in progress), default=0.0)
+    monitor_ends_at = max((update_failures.monitored_until(update, item.slot) for item in progress), default=0.0)
     if update.config.failure_action is not FailureAction.CONTINUE and monitor_ends_at > situation.now:
         return Plan(wake_at=monitor_ends_at)
     is_rollback = update.status.state is UpdateState.ROLLBACK_STARTED

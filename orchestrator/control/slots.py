@@ -31,9 +31,9 @@ class Slot(Struct, frozen=True):
         return self.tasks[-1]
 
     @property
-    def wanted(self) -> list[Task]:
+    def desired(self) -> list[Task]:
         """Tasks that are desired to run, including terminated ones that `restart` has not handled yet."""
-        return [task for task in self.tasks if task.is_wanted]
+        return [task for task in self.tasks if task.is_desired]
 
     @property
     def live(self) -> list[Task]:
@@ -43,7 +43,7 @@ class Slot(Struct, frozen=True):
     @property
     def is_finished(self) -> bool:
         """Whether the task terminated and will not be restarted: only then is the latest task desired SHUTDOWN."""
-        return not self.wanted and self.latest.desired_state is TaskState.SHUTDOWN
+        return not self.desired and self.latest.desired_state is TaskState.SHUTDOWN
 
 
 def by_slot(tasks: Iterable[Task]) -> list[Slot]:
@@ -57,7 +57,7 @@ def by_slot(tasks: Iterable[Task]) -> list[Slot]:
 
 def slots_of(state: ClusterState, service: Service) -> list[Slot]:
     """The service's occupied slots, lowest number first; for a global service, by the age of their oldest task."""
-    occupied = [slot for slot in by_slot(state.tasks_of_service(service.id)) if slot.wanted or slot.is_finished]
+    occupied = [slot for slot in by_slot(state.tasks_of_service(service.id)) if slot.desired or slot.is_finished]
     return sorted(occupied, key=lambda slot: slot.tasks[0].slot)
 
 
@@ -142,14 +142,14 @@ def missed_readiness_timeout(task: Task) -> bool:
     return task.status.state is TaskState.STARTING and bool(task.status.error)
 
 
-def has_ended_by_itself(task: Task) -> bool:
+def has_self_terminated(task: Task) -> bool:
     """Whether the task terminated without a stop request."""
     return task.status.state in (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
 
 
 def retry_at(failed: Task) -> float:
     """The earliest time of the next attempt after a failure, in seconds since the epoch."""
-    return failed.state_since + restart_policy(failed).delay_in_force
+    return failed.state_since + restart_policy(failed).effective_delay
 
 
 def is_replicated(service: Service) -> bool:

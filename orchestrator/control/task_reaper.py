@@ -22,7 +22,7 @@ def reconcile(situation: Situation) -> Plan:
 
 def _shut_down_unassigned(state: ClusterState) -> Iterator[Action]:
     for task in state.unassigned_tasks:
-        if not task.is_wanted:
+        if not task.is_desired:
             yield LoseTask(task.id, TaskState.SHUTDOWN, "task was stopped before it had a node")
 
 
@@ -43,7 +43,7 @@ def _reap(state: ClusterState, tasks: list[Task], limit: int) -> Iterator[Action
     """
 
     def is_removable(task: Task) -> bool:
-        return task.is_gone and not task.is_wanted and not may_still_run(state, task)
+        return task.is_reapable and not task.is_desired and not may_still_run(state, task)
 
     yield from (RemoveTask(task.id) for task in tasks if task.desired_state >= TaskState.REMOVE and is_removable(task))
     if limit < 0:

@@ -8,7 +8,7 @@ counted ids are in the replicated status, so that a new leader continues the cou
 from msgspec import Struct
 
 from orchestrator.control.placement import is_current
-from orchestrator.control.slots import Slot, has_ended_by_itself, missed_readiness_timeout, restart_policy
+from orchestrator.control.slots import Slot, has_self_terminated, missed_readiness_timeout, restart_policy
 from orchestrator.model.errors import ClusterError
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import (
@@ -36,10 +36,10 @@ class Update(Struct, frozen=True):
 
     def has_created(self, task: Task) -> bool:
         """Whether the task was created by, or during, this update."""
-        return is_made_during(self.status, self.service, task)
+        return is_created_during(self.status, self.service, task)
 
 
-def is_made_during(status: UpdateStatus, service: Service, task: Task) -> bool:
+def is_created_during(status: UpdateStatus, service: Service, task: Task) -> bool:
     """Whether the task has the service's current spec, and was created after the update with this status started."""
     return task.spec_version == service.spec_version and task.created_at >= status.started_at
 
@@ -60,7 +60,7 @@ def failed_attempt(update: Update, slot: Slot) -> Task | None:
     return None
 
 
-def judge(state: ClusterState, update: Update) -> SetUpdateStatus | RollbackService | None:
+def handle_failures(state: ClusterState, update: Update) -> SetUpdateStatus | RollbackService | None:
     """Record new failures, or pause or roll back the update. Returns None if there are no new failures.
 
     All are counted in one call, because `restart` replaces the failed tasks in the same plan.
@@ -76,10 +76,10 @@ def judge(state: ClusterState, update: Update) -> SetUpdateStatus | RollbackServ
     return _pause_or_roll_back(state, update, failed[-1], failed_ids)
 
 
-def watched_until(update: Update, slot: Slot) -> float:
+def monitored_until(update: Update, slot: Slot) -> float:
     """When the monitor period of the slot's new task ends, in seconds since the epoch; 0.0 without such a task."""
     # With a delay as long as `monitor`, the last slot's failures would go unnoticed. Swarmkit adds a second.
-    monitor, delay = update.config.monitor_in_force, update.config.delay
+    monitor, delay = update.config.effective_monitor, update.config.delay
     period = monitor if delay < monitor else delay + 1
     return max((task.running_since + period for task in slot.tasks if update.has_created(task)), default=0.0)
 
@@ -90,16 +90,16 @@ def _uncounted(update: Update, slot: Slot) -> list[Task]:
         return []
     return [
         task
-        for task in slot.wanted
+        for task in slot.desired
         if update.has_created(task) and (_ended_early(update, task) or missed_readiness_timeout(task))
     ][:1]
 
 
 def _ended_early(update: Update, task: Task) -> bool:
     """Whether the task terminated unexpectedly before it ran, or within `monitor` of running."""
-    if not has_ended_by_itself(task) or _is_completed_one_off(task):
+    if not has_self_terminated(task) or _is_completed_one_off(task):
         return False
-    return not task.running_since or task.state_since - task.running_since <= update.config.monitor_in_force
+    return not task.running_since or task.state_since - task.running_since <= update.config.effective_monitor
 
 
 def _is_completed_one_off(task: Task) -> bool:
@@ -115,7 +115,7 @@ def _is_completed_one_off(task: Task) -> bool:
 def _affected_slots(state: ClusterState, update: Update) -> int:
     return sum(
         any(
-            update.has_created(task) or (task.is_wanted and not is_current(state, update.service, task))
+            update.has_created(task) or (task.is_desired and not is_current(state, update.service, task))
             for task in slot.tasks
         )
         for slot in update.slots

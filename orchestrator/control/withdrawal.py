@@ -4,7 +4,7 @@ Four components take a step each, and each step waits for the one before it:
 
 1. `state/apply_task.py` begins the withdrawal, in the batch that makes the task undesired or unhealthy.
 2. This module decides when all live nodes have acknowledged it, and when the endpoint is released.
-3. `Task.ordered_state` withholds the stop order from the node until then.
+3. `Task.dispatched_state` withholds the stop order from the node until then.
 4. Only the node sees requests that arrived at the last moment: `agent/task_rules.py` (`_stop_unbalanced`) waits for
    their responses, and then stops the container.
 
@@ -25,12 +25,12 @@ from math import inf
 
 from msgspec import Struct, field
 
-from orchestrator.control.node_liveness import is_heard
+from orchestrator.control.node_liveness import has_recent_heartbeat
 from orchestrator.control.overlap import may_overlap
 from orchestrator.control.plan import Plan, Situation, merged
 from orchestrator.control.slots import restart_policy
 from orchestrator.model.errors import InvalidArgument
-from orchestrator.model.names import NAMES_REST_S
+from orchestrator.model.names import DNS_CACHE_WAIT_S
 from orchestrator.model.service import PublishMode
 from orchestrator.model.task import EndpointState, Task
 from orchestrator.model.zero_loss import ZeroLossSwitches, switches_of
@@ -54,10 +54,10 @@ class WithdrawalWatch:
 
     def __call__(self, situation: Situation) -> Plan:
         self._reports.reset(situation)
-        return merged(_advance(situation, task, self._reports) for task in situation.state.leaving_tasks)
+        return merged(_advance(situation, task, self._reports) for task in situation.state.withdrawn_tasks)
 
 
-class _Known(Struct):
+class _ReportSummary(Struct):
     """The nodes' aggregated reports: acknowledged revisions, and connections to withdrawn tasks."""
 
     live_revision: float = inf
@@ -71,31 +71,31 @@ class _Known(Struct):
     resolved: set[str] = field(default_factory=set)
     """Ids of the tasks that a client may just have resolved by DNS."""
     all_track_dns_clients: bool = True
-    """Whether every node counts clients with a cached DNS response for the task (`Hello.counts_askers`)."""
+    """Whether every node counts clients with a cached DNS response for the task (`Hello.tracks_dns_clients`)."""
     all_track_all_dns_clients: bool = True
-    """Whether every node also does so for services whose clients retry requests (`Hello.counts_all_askers`)."""
+    """Whether every node also does so for services whose clients retry requests (`Hello.tracks_all_dns_clients`)."""
 
 
-def _known_to(situation: Situation) -> _Known:
-    known = _Known()
+def _summarize_reports(situation: Situation) -> _ReportSummary:
+    summary = _ReportSummary()
     for node in situation.state.nodes.values():
         observation = situation.observations.get(node.id)
         if node.is_ready:
-            known.live_revision = min(known.live_revision, -1 if observation is None else observation.revision)
+            summary.live_revision = min(summary.live_revision, -1 if observation is None else observation.revision)
             # A silent node may have returned the task in a DNS response just before its heartbeats stopped.
-            known.all_track_dns_clients &= is_heard(situation, node.id)
-            known.all_track_all_dns_clients &= is_heard(situation, node.id)
-        if observation is not None and is_heard(situation, node.id):
-            known.all_track_dns_clients &= observation.counts_askers
-            known.all_track_all_dns_clients &= observation.counts_all_askers
-            known.reported_revision = min(known.reported_revision, observation.revision)
+            summary.all_track_dns_clients &= has_recent_heartbeat(situation, node.id)
+            summary.all_track_all_dns_clients &= has_recent_heartbeat(situation, node.id)
+        if observation is not None and has_recent_heartbeat(situation, node.id):
+            summary.all_track_dns_clients &= observation.tracks_dns_clients
+            summary.all_track_all_dns_clients &= observation.tracks_all_dns_clients
+            summary.reported_revision = min(summary.reported_revision, observation.revision)
             for task_id, count in observation.flows:
-                known.flows[task_id] = max(known.flows.get(task_id, (0, "")), (count, node.id))
+                summary.flows[task_id] = max(summary.flows.get(task_id, (0, "")), (count, node.id))
                 if count and (observation.resolved is None or task_id in observation.resolved):
-                    known.resolved.add(task_id)
-        elif observation is not None and observation.still_balances:
-            known.reported_revision = min(known.reported_revision, observation.revision)
-    return known
+                    summary.resolved.add(task_id)
+        elif observation is not None and observation.still_routes_traffic:
+            summary.reported_revision = min(summary.reported_revision, observation.revision)
+    return summary
 
 
 class _Reports:
@@ -107,31 +107,31 @@ class _Reports:
 
     def __init__(self) -> None:
         self._situation: Situation
-        self._known: _Known | None = None
+        self._summary: _ReportSummary | None = None
         self._behind: list[str] = []
         """Ids of the live nodes that had not acknowledged the most recently awaited revision."""
         self._flows: Mapping[str, tuple[int, str]] = {}
-        """`_Known.flows` as of the last full scan."""
+        """`_ReportSummary.flows` as of the last full scan."""
 
     def reset(self, situation: Situation) -> None:
         """Use this situation for subsequent queries."""
-        self._situation, self._known = situation, None
+        self._situation, self._summary = situation, None
 
     @property
-    def known(self) -> _Known:
+    def summary(self) -> _ReportSummary:
         """The aggregate over all nodes, computed on first use."""
-        if self._known is None:
-            self._known = _known_to(self._situation)
-            self._flows = self._known.flows
-        return self._known
+        if self._summary is None:
+            self._summary = _summarize_reports(self._situation)
+            self._flows = self._summary.flows
+        return self._summary
 
     def is_awaited(self, revision: int) -> bool:
         """Whether a live node has yet to acknowledge the revision."""
-        while self._behind and not _lacks(self._situation, self._behind[-1], revision):
+        while self._behind and not _is_behind(self._situation, self._behind[-1], revision):
             self._behind.pop()
-        if not self._behind and self.known.live_revision < revision:
+        if not self._behind and self.summary.live_revision < revision:
             nodes = self._situation.state.nodes
-            self._behind = [node_id for node_id in nodes if _lacks(self._situation, node_id, revision)]
+            self._behind = [node_id for node_id in nodes if _is_behind(self._situation, node_id, revision)]
             return True
         return bool(self._behind)
 
@@ -142,10 +142,10 @@ class _Reports:
 
     def connections(self, task_id: str) -> int:
         """The highest number of connections to the task that any node reports."""
-        return self.known.flows.get(task_id, (0, ""))[0]
+        return self.summary.flows.get(task_id, (0, ""))[0]
 
 
-def _lacks(situation: Situation, node_id: str, revision: int) -> bool:
+def _is_behind(situation: Situation, node_id: str, revision: int) -> bool:
     node, observation = situation.state.nodes.get(node_id), situation.observations.get(node_id)
     return node is not None and node.is_ready and (observation is None or observation.revision < revision)
 
@@ -156,7 +156,7 @@ def _reports_connection(situation: Situation, node_id: str, task_id: str) -> boo
     return (
         observation is not None
         and any(key == task_id and count for key, count in observation.flows)
-        and is_heard(situation, node_id)
+        and has_recent_heartbeat(situation, node_id)
     )
 
 
@@ -170,7 +170,7 @@ def switches_for(state: ClusterState, task: Task) -> ZeroLossSwitches:
         return ZeroLossSwitches()
 
 
-def longest_drain(state: ClusterState, task: Task) -> float:
+def effective_drain_timeout(state: ClusterState, task: Task) -> float:
     """The task's effective drain timeout, in seconds after the withdrawal.
 
     If an unhealthy task's replacement must wait for it to terminate, clients have no task in the meantime. The timeout
@@ -180,7 +180,7 @@ def longest_drain(state: ClusterState, task: Task) -> float:
     service = state.services.get(task.service_id)
     if not task.status.still_runs or service is None or may_overlap(service):
         return timeout
-    return min(timeout, restart_policy(task).delay_in_force)
+    return min(timeout, restart_policy(task).effective_delay)
 
 
 def _advance(situation: Situation, task: Task, reports: _Reports) -> Plan:
@@ -191,7 +191,7 @@ def _advance(situation: Situation, task: Task, reports: _Reports) -> Plan:
         return Plan((ReleaseEndpoint(task.id),))
     cut_off = 0
     if switches.drain and not _is_drained(situation, task, switches, reports):
-        deadline = task.withdrawn_at + longest_drain(situation.state, task)
+        deadline = task.withdrawn_at + effective_drain_timeout(situation.state, task)
         if situation.now < deadline:
             return Plan(wake_at=deadline)
         cut_off = reports.connections(task.id)
@@ -215,15 +215,19 @@ def _dns_expires_at(state: ClusterState, task: Task, switches: ZeroLossSwitches,
     """
     if not switches.withdraw or not state.is_on_named_network(task):
         return task.confirmed_at
-    if switches.drain and longest_drain(state, task) >= NAMES_REST_S and _has_no_dns_clients(task, switches, reports):
+    if (
+        switches.drain
+        and effective_drain_timeout(state, task) >= DNS_CACHE_WAIT_S
+        and _has_no_dns_clients(task, switches, reports)
+    ):
         return task.confirmed_at
-    return task.confirmed_at + NAMES_REST_S
+    return task.confirmed_at + DNS_CACHE_WAIT_S
 
 
 def _has_no_dns_clients(task: Task, switches: ZeroLossSwitches, reports: _Reports) -> bool:
-    if switches.repeats_requests:
-        return reports.known.all_track_all_dns_clients and task.id not in reports.known.resolved
-    return reports.known.all_track_dns_clients
+    if switches.clients_retry:
+        return reports.summary.all_track_all_dns_clients and task.id not in reports.summary.resolved
+    return reports.summary.all_track_dns_clients
 
 
 def _confirm(situation: Situation, task: Task, switches: ZeroLossSwitches, reports: _Reports) -> Plan:
@@ -231,7 +235,7 @@ def _confirm(situation: Situation, task: Task, switches: ZeroLossSwitches, repor
         return Plan((ConfirmWithdrawal(task.id),))
     if reports.is_awaited(task.withdrawn_revision):
         return Plan()
-    if reports.known.live_revision == inf and is_heard(situation, task.node_id):
+    if reports.summary.live_revision == inf and has_recent_heartbeat(situation, task.node_id):
         # No node is READY to acknowledge, but the task's node reports. Partitioned nodes may still serve clients.
         deadline = max(task.withdrawn_at, situation.leading_since) + switches.drain_timeout
         if situation.now < deadline:
@@ -250,11 +254,11 @@ def _is_drained(situation: Situation, task: Task, switches: ZeroLossSwitches, re
     """
     has_connections = (
         _reports_connection(situation, task.node_id, task.id)
-        if switches.repeats_requests
+        if switches.clients_retry
         else reports.is_connected(task.id)
     )
-    if has_connections or not is_heard(situation, task.node_id):
+    if has_connections or not has_recent_heartbeat(situation, task.node_id):
         return False
     if not switches.withdraw:
         return situation.observations[task.node_id].revision >= task.withdrawn_revision
-    return min(reports.known.live_revision, reports.known.reported_revision) >= task.withdrawn_revision
+    return min(reports.summary.live_revision, reports.summary.reported_revision) >= task.withdrawn_revision

@@ -16,7 +16,7 @@ from orchestrator.model.container import ContainerSpec, DNSConfig, HealthConfig,
 from orchestrator.model.container_options import Privileges, SELinuxContext, read_object
 from orchestrator.model.errors import InvalidArgument
 from orchestrator.model.node import NodeDescription
-from orchestrator.model.resolver_settings import ResolverSettings, passing_on
+from orchestrator.model.resolver_settings import ResolverSettings, forwarding_options
 from orchestrator.model.service import LogDriver, NetworkReference, PortConfig, PublishMode, TaskSpec
 from orchestrator.model.task import NetworkAttachment, Task
 from orchestrator.model.templates import expand_container
@@ -133,7 +133,7 @@ def _host_config(
         "ExtraHosts": _extra_hosts(container.hosts),
         "OomScoreAdj": container.oom_score_adj,
         "GroupAdd": list(container.groups),
-        "SecurityOpt": _security_options(container.security),
+        "SecurityOpt": _security_options(container.parsed_privileges),
         **_dns(container, nameservers),
         **_resources(task.spec),
         **_log_config(task.spec.log_driver),
@@ -208,7 +208,7 @@ def _dns(container: ContainerSpec, nameservers: tuple[str, ...]) -> JSONObject:
         "DnsSearch": list(dns.search),
         # The engine's embedded resolver forwards to the cluster's DNS server, so programs that query it directly also
         # resolve cluster names.
-        "DnsOptions": passing_on(dns.options) if nameservers else list(dns.options),
+        "DnsOptions": forwarding_options(dns.options) if nameservers else list(dns.options),
     }
 
 

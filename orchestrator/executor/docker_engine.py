@@ -16,14 +16,13 @@ import aiohttp
 from msgspec import Struct
 
 from orchestrator import clock
-from orchestrator.duties import first_ended
 from orchestrator.executor import status_rules
 from orchestrator.executor.container_rules import (
     bridge_network_name,
     create_body,
     endpoint_settings,
 )
-from orchestrator.executor.engine_client import CALL_DEADLINE_S, EngineClient, EngineError, ignore_not_found
+from orchestrator.executor.engine_client import CALL_TIMEOUT_S, EngineClient, EngineError, ignore_not_found
 from orchestrator.executor.image_puller import ImagePuller
 from orchestrator.executor.log_rules import MAX_FRAME_BYTES, Demultiplexer
 from orchestrator.executor.task_files import ResolverFiles
@@ -33,6 +32,7 @@ from orchestrator.model.errors import InvalidArgument
 from orchestrator.model.node import NodeDescription
 from orchestrator.model.session import LogFrame, LogRequest
 from orchestrator.model.task import NetworkAttachment, Task, TaskStatus
+from orchestrator.supervision import first_completed
 
 START_TIMEOUT_S = 120.0
 """This timeout only guards against a hung engine. Docker's CLI waits indefinitely."""
@@ -98,7 +98,7 @@ class DockerEngine(Engine):
         """Return the node's description, or the cached one if the engine fails. Raises `EngineError` without one."""
         cached = self._description
         try:
-            return await self._fetch_description(DESCRIBE_TIMEOUT_S if cached else CALL_DEADLINE_S)
+            return await self._fetch_description(DESCRIBE_TIMEOUT_S if cached else CALL_TIMEOUT_S)
         except EngineError:
             if cached is None:
                 raise
@@ -108,14 +108,14 @@ class DockerEngine(Engine):
         filters = json.dumps({"type": ["daemon", "plugin"]})
         async with self._client.stream("GET", "events", {"filters": filters}) as events:
             while True:
-                yield await self._fetch_description(CALL_DEADLINE_S)
+                yield await self._fetch_description(CALL_TIMEOUT_S)
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(DESCRIBE_PERIOD_S):
                         if not await events.readline():
                             return
 
-    async def _fetch_description(self, deadline_s: float) -> NodeDescription:
-        self._description = status_rules.node_description(await self._client.call("GET", "info", deadline_s=deadline_s))
+    async def _fetch_description(self, timeout_s: float) -> NodeDescription:
+        self._description = status_rules.node_description(await self._client.call("GET", "info", timeout_s=timeout_s))
         return self._description
 
     async def pull(self, task: Task) -> None:
@@ -137,9 +137,9 @@ class DockerEngine(Engine):
             cached = self._containers.get(task.id)
             if cached is None or cached.has_started:
                 found = await self._inspect(task)
-                if status_rules.has_ended(found):
+                if status_rules.has_exited(found):
                     # The engine would start it again, but a task runs only once.
-                    raise TaskFailed(status_rules.ended_status(found, clock.now()).error or "task: has already ended")
+                    raise TaskFailed(status_rules.exited_status(found, clock.now()).error or "task: has already ended")
             try:
                 await self._start(task)
             except EngineError as error:
@@ -151,7 +151,7 @@ class DockerEngine(Engine):
             raise TaskFailed(f"starting container failed: {error}") from error
 
     async def _start(self, task: Task) -> None:
-        await self._client.call("POST", f"{self._path(task)}/start", deadline_s=START_TIMEOUT_S)
+        await self._client.call("POST", f"{self._path(task)}/start", timeout_s=START_TIMEOUT_S)
 
     async def _recreate(self, task: Task) -> None:
         """Recreate a container that was removed before its start: `docker system prune` considers it unused.
@@ -199,27 +199,27 @@ class DockerEngine(Engine):
             if error.is_not_found:
                 raise TaskFailed(str(error)) from error
             raise
-        return status_rules.ended_status(container, clock.now(), cause)
+        return status_rules.exited_status(container, clock.now(), cause)
 
     async def stop(self, task: Task) -> None:
         # The engine takes whole seconds, so the grace period is rounded up.
-        grace_s = math.ceil(task.spec.container.stop_grace_period_in_force)
+        grace_s = math.ceil(task.spec.container.effective_stop_grace_period)
         with ignore_not_found():
             await self._client.call(
-                "POST", f"{self._path(task)}/stop", {"t": str(grace_s)}, deadline_s=grace_s + KILL_MARGIN_S
+                "POST", f"{self._path(task)}/stop", {"t": str(grace_s)}, timeout_s=grace_s + KILL_MARGIN_S
             )
 
     async def remove(self, task: Task) -> None:
         parameters = {"force": "1", "v": "1"}
         try:
-            await self._client.call("DELETE", self._path(task), parameters, deadline_s=START_TIMEOUT_S)
+            await self._client.call("DELETE", self._path(task), parameters, timeout_s=START_TIMEOUT_S)
         except EngineError as error:
             # A conflict means that the container's removal is already in progress.
             if not (error.is_not_found or error.is_conflict):
                 raise
         self._containers.pop(task.id, None)
         if self._resolver_files is not None:
-            await self._resolver_files.erase(task.id)
+            await self._resolver_files.remove(task.id)
 
     async def attached(self) -> Mapping[str, str]:
         filters = json.dumps({"label": [LABEL_NETWORK_ID]})
@@ -344,7 +344,7 @@ class DockerEngine(Engine):
     async def _wait_exit_or_unhealthy(self, task: Task, watch_health: bool) -> str:
         """Wait until the container exits (returns "") or becomes unhealthy (returns the reason)."""
         if watch_health:
-            end, health_watch = await first_ended(self._wait_exit(task), self._wait_health(task, "unhealthy"))
+            end, health_watch = await first_completed(self._wait_exit(task), self._wait_health(task, "unhealthy"))
             if end:
                 return end.result()
             if health_watch and _became_unhealthy(health_watch, task):
@@ -353,7 +353,7 @@ class DockerEngine(Engine):
         return await self._wait_exit(task)
 
     async def _wait_exit(self, task: Task) -> str:
-        await self._client.call("POST", f"{self._path(task)}/wait", deadline_s=None)
+        await self._client.call("POST", f"{self._path(task)}/wait", timeout_s=None)
         return ""
 
     async def _wait_health(self, task: Task, expected: str) -> None:

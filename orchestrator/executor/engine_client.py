@@ -16,9 +16,9 @@ from typing import Any
 import aiohttp
 
 from orchestrator import clock
-from orchestrator.duties import first_ended
+from orchestrator.supervision import first_completed
 
-CALL_DEADLINE_S = 30.0
+CALL_TIMEOUT_S = 30.0
 """Timeout for calls that only change the engine's metadata."""
 
 UNRESPONSIVE_AFTER_S = 60.0
@@ -82,14 +82,14 @@ class EngineClient:
         path: str,
         params: Mapping[str, str] | None = None,
         body: Mapping[str, Any] | None = None,
-        deadline_s: float | None = CALL_DEADLINE_S,
+        timeout_s: float | None = CALL_TIMEOUT_S,
     ) -> Any:
-        """Return the response's JSON value, or None for an empty body. Pass `deadline_s=None` for blocking calls.
+        """Return the response's JSON value, or None for an empty body. Pass `timeout_s=None` for blocking calls.
 
         Raises `EngineError`.
         """
-        async with self._response(method, path, params, body, deadline_s) as response:
-            async with asyncio.timeout(deadline_s):
+        async with self._response(method, path, params, body, timeout_s) as response:
+            async with asyncio.timeout(timeout_s):
                 content = await response.read()
             return json.loads(content) if content.strip() else None
 
@@ -97,7 +97,7 @@ class EngineClient:
         self, method: str, path: str, params: Mapping[str, str] | None = None, body: Mapping[str, Any] | None = None
     ) -> Any:
         """Like `call`, but without a timeout: fails only if the engine stops responding to other calls too."""
-        finished, _ = await first_ended(self.call(method, path, params, body, None), self._wait_unresponsive())
+        finished, _ = await first_completed(self.call(method, path, params, body, None), self._wait_unresponsive())
         if finished is None:
             raise EngineError(
                 0,
@@ -111,7 +111,7 @@ class EngineClient:
         while clock.monotonic() - responded_at < UNRESPONSIVE_AFTER_S:
             await asyncio.sleep(LIVENESS_CHECK_INTERVAL_S)
             with contextlib.suppress(EngineError):
-                await self.call("GET", "version", deadline_s=LIVENESS_CHECK_INTERVAL_S)
+                await self.call("GET", "version", timeout_s=LIVENESS_CHECK_INTERVAL_S)
                 responded_at = clock.monotonic()
 
     @asynccontextmanager
@@ -121,10 +121,10 @@ class EngineClient:
         path: str,
         params: Mapping[str, str] | None = None,
         headers: Mapping[str, str] | None = None,
-        deadline_s: float = CALL_DEADLINE_S,
+        timeout_s: float = CALL_TIMEOUT_S,
     ) -> AsyncIterator[aiohttp.StreamReader]:
-        """Yield a streamed response body. `deadline_s` applies only to the response headers. Raises `EngineError`."""
-        async with self._response(method, path, params, None, deadline_s, headers) as response:
+        """Yield a streamed response body. `timeout_s` applies only to the response headers. Raises `EngineError`."""
+        async with self._response(method, path, params, None, timeout_s, headers) as response:
             yield response.content
 
     @asynccontextmanager
@@ -134,11 +134,11 @@ class EngineClient:
         path: str,
         params: Mapping[str, str] | None,
         body: Mapping[str, Any] | None,
-        deadline_s: float | None,
+        timeout_s: float | None,
         headers: Mapping[str, str] | None = None,
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         try:
-            async with asyncio.timeout(deadline_s):
+            async with asyncio.timeout(timeout_s):
                 if not self._version and not _VERSION_PREFIX.match(path):
                     version = await self._request("GET", "version")
                     self._version = f"v{json.loads(await version.read())['ApiVersion']}/"
@@ -151,7 +151,7 @@ class EngineClient:
                 # After a complete body the connection is already back in the pool. An unfinished stream is aborted.
                 response.close()
         except TimeoutError as error:
-            raise EngineError(0, f"the engine did not respond to {method} {path} within {deadline_s:g} s") from error
+            raise EngineError(0, f"the engine did not respond to {method} {path} within {timeout_s:g} s") from error
         except aiohttp.ClientError as error:
             raise EngineError(
                 0, f"the connection to the engine on {self._socket_path} failed during {method} {path}: {error}"

@@ -17,7 +17,7 @@ class NodeMemory(Memory):
     def __init__(self, proc: Path = Path("/proc")) -> None:
         self._proc = proc
 
-    async def look(self, process_ids: Mapping[str, int]) -> MemoryUse:
+    async def measure(self, process_ids: Mapping[str, int]) -> MemoryUse:
         return await asyncio.to_thread(self._measure, process_ids)
 
     def _measure(self, process_ids: Mapping[str, int]) -> MemoryUse:

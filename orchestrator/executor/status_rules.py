@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from orchestrator.model.node import NodeDescription
-from orchestrator.model.service import Resources, added_up
+from orchestrator.model.service import Resources, sum_by_kind
 from orchestrator.model.task import TaskState, TaskStatus
 
 UNHEALTHY = "dockerexec: unhealthy container"
@@ -23,7 +23,7 @@ def exit_error(exit_code: int, cause: str = "") -> str:
     return f"task: non-zero exit ({exit_code})" + (f": {cause}" if cause else "")
 
 
-def ended_status(container: Mapping[str, Any], now: float, cause: str = "") -> TaskStatus:
+def exited_status(container: Mapping[str, Any], now: float, cause: str = "") -> TaskStatus:
     """COMPLETE or FAILED for the inspected container. With a `cause`, exit code 0 is a failure, too."""
     state = container["State"]
     exit_code = int(state.get("ExitCode", 0))
@@ -58,14 +58,14 @@ def observed_status(container: Mapping[str, Any], now: float) -> TaskStatus:
         return running_status(container, now)
     if state == "created":
         return TaskStatus(state=TaskState.READY, message="prepared", at=now, container_id=container["Id"])
-    return ended_status(container, now)
+    return exited_status(container, now)
 
 
 def has_started(container: Mapping[str, Any]) -> bool:
     return bool(container["State"]["Status"] != "created")
 
 
-def has_ended(container: Mapping[str, Any]) -> bool:
+def has_exited(container: Mapping[str, Any]) -> bool:
     """Whether the inspected container has started and exited."""
     return has_started(container) and container["State"]["Status"] not in _LIVE_STATES
 
@@ -130,6 +130,6 @@ def _resources(info: Mapping[str, Any]) -> Resources:
     return Resources(
         nano_cpus=int(info["NCPU"]) * 1_000_000_000,
         memory_bytes=int(info["MemTotal"]),
-        generic=added_up((amount["Kind"], int(amount["Value"])) for amount in amounts),
+        generic=sum_by_kind((amount["Kind"], int(amount["Value"])) for amount in amounts),
         named=tuple(sorted((name["Kind"], name["Value"]) for name in names)),
     )

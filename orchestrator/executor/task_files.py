@@ -53,7 +53,7 @@ class ResolverFiles:
         """Write a file with these settings, and return its path. Equal settings share a file. Raises `OSError`."""
         return await asyncio.to_thread(self._write, None, settings)
 
-    async def erase(self, task_id: str) -> None:
+    async def remove(self, task_id: str) -> None:
         """Remove the task's file. Idempotent. Raises `OSError`."""
         await asyncio.to_thread((self._directory / task_id).unlink, missing_ok=True)
 
@@ -107,10 +107,10 @@ class MemoryTaskFiles(TaskFiles):
         try:
             self._write(task.id, files, contents)
         except OSError as error:
-            self.erase(task.id)
+            self.remove(task.id)
             raise TaskRejected(f"secrets and configs cannot be written: {error}") from error
 
-    def erase(self, task_id: str) -> None:
+    def remove(self, task_id: str) -> None:
         shutil.rmtree(self._directory / task_id, ignore_errors=True)
 
     def task_ids(self) -> Sequence[str]:

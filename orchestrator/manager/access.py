@@ -15,11 +15,11 @@ NO_CERTIFICATE = "a swarm certificate is required"
 
 
 class Access:
-    """One manager's authorization middleware. For `find_leader`, see `LeaderWatch.catch_up`."""
+    """One manager's authorization middleware. For `confirm_leadership`, see `LeaderWatch.catch_up`."""
 
-    def __init__(self, store: Store, find_leader: Callable[[], Awaitable[bool]]) -> None:
+    def __init__(self, store: Store, confirm_leadership: Callable[[], Awaitable[bool]]) -> None:
         self._store = store
-        self._find_leader = find_leader
+        self._confirm_leadership = confirm_leadership
 
     @web.middleware
     async def check(self, request: web.Request, handler: Handler) -> web.StreamResponse:
@@ -43,12 +43,12 @@ class Access:
         try:
             # A deposed leader must not issue a manager certificate to a demoted node. Sessions skip the quorum check,
             # which matters when all agents reconnect at once: each session message carries the leader's term.
-            leads = self._store.is_leader if path == "/session" else await self._find_leader()
+            is_leader = self._store.is_leader if path == "/session" else await self._confirm_leadership()
             leader = self._store.leader_address
         except Unavailable:
             # Without a leader's address, the node retries with other managers.
-            leads, leader = False, None
-        if leads:
+            is_leader, leader = False, None
+        if is_leader:
             return None
         headers = {REDIRECT_HEADER: self._store.state.management_address_at(leader)} if leader else {}
         return web.Response(status=421, text="this manager is not the leader", headers=headers)

@@ -11,8 +11,8 @@ from msgspec.structs import fields
 
 from orchestrator.assignments.network_configuration import tasks_for
 from orchestrator.manager.catalog_rules import Catalog, CatalogService
-from orchestrator.model.assembly import Assembly
-from orchestrator.model.differences import ServiceChange
+from orchestrator.model.assembly import AssignmentAssembler
+from orchestrator.model.deltas import ServiceChange
 from orchestrator.model.session import Assignments, Difference, Hello
 from orchestrator.model.task import Task
 from orchestrator.state.cluster_state import ClusterState
@@ -26,7 +26,7 @@ class AgentSession(Struct, eq=False):
     """The agent's view of its assignments, once it has read every message sent so far."""
 
     node_id: str
-    assembly: Assembly | None = None
+    assembler: AssignmentAssembler | None = None
     """For an older agent that does not support deltas: assembles the full assignments that it is sent instead."""
     _version: int = 0
     """`Catalog.version` at the last update."""
@@ -40,12 +40,14 @@ class AgentSession(Struct, eq=False):
     _rest: Assignments | None = None
 
     @staticmethod
-    def begun_with(hello: Hello) -> "AgentSession":
+    def from_hello(hello: Hello) -> "AgentSession":
         """Create the session that `hello` opens."""
-        return AgentSession(hello.node_id, None if hello.takes_differences else Assembly(hello.node_id, hello.address))
+        return AgentSession(
+            hello.node_id, None if hello.supports_deltas else AssignmentAssembler(hello.node_id, hello.address)
+        )
 
     def next(
-        self, catalog: Catalog, state: ClusterState, rest_for: Callable[[str], Assignments], *, is_period_over: bool
+        self, catalog: Catalog, state: ClusterState, rest_for: Callable[[str], Assignments], *, is_heartbeat_due: bool
     ) -> Difference | None:
         """The next delta; None if nothing has changed and no heartbeat is due.
 
@@ -76,7 +78,7 @@ class AgentSession(Struct, eq=False):
             return Difference(catalog.revision, self._checksum, services, nodes, tasks, removed, rest)
         self.unchanged = (since, catalog.revision)
         # A heartbeat repeats the revision that the agent has, so that it need not reprogram the kernel.
-        return Difference(since, self._checksum) if is_period_over else None
+        return Difference(since, self._checksum) if is_heartbeat_due else None
 
     @property
     def _checksum(self) -> int:

@@ -11,13 +11,13 @@ from itertools import takewhile
 
 from msgspec import Struct, field
 
-from orchestrator.assignments.names import names_of_service
+from orchestrator.assignments.names import dns_records_of_service
 from orchestrator.assignments.network_configuration import balanced_service, down_nodes, peers
 from orchestrator.model.cluster import Cluster
-from orchestrator.model.differences import Facts, NodesChange, ServiceChange, difference, facts_of, networks_of
+from orchestrator.model.deltas import NodesChange, Records, ServiceChange, compute_delta, networks_of, service_records
 from orchestrator.model.network import Network, Peer
 from orchestrator.model.node import Node
-from orchestrator.model.replacing import STAMPS, same_but
+from orchestrator.model.replacing import VERSION_FIELDS, equal_except
 from orchestrator.model.service import Service
 from orchestrator.model.task import Task
 from orchestrator.state.cluster_state import ClusterState
@@ -33,28 +33,30 @@ class CatalogService(Struct):
 
     service_id: str
     version: int = 0
-    facts: Facts = field(default_factory=dict)
+    records: Records = field(default_factory=dict)
     is_published: bool = False
     """Whether the service publishes ingress ports, and so is sent to every node."""
     networks: frozenset[str] = frozenset()
     _previous_version: int = 0
     _change: ServiceChange | None = None
-    _whole: ServiceChange | None = None
+    _full: ServiceChange | None = None
 
-    def update(self, facts: Facts, version: int, *, is_published: bool) -> None:
-        """Store `facts` as this version."""
-        self._previous_version, self._whole = self.version, None
-        self._change = difference(self.service_id, version, facts, self.facts, self.version) if self.version else None
-        self.version, self.facts = version, facts
-        self.is_published, self.networks = is_published, networks_of(facts)
+    def update(self, records: Records, version: int, *, is_published: bool) -> None:
+        """Store `records` as this version."""
+        self._previous_version, self._full = self.version, None
+        self._change = (
+            compute_delta(self.service_id, version, records, self.records, self.version) if self.version else None
+        )
+        self.version, self.records = version, records
+        self.is_published, self.networks = is_published, networks_of(records)
 
     def change_since(self, version: int) -> ServiceChange:
         """The change for a session that has this version; 0 means that it has none."""
         if version and version == self._previous_version and self._change is not None:
             return self._change
-        if self._whole is None:
-            self._whole = difference(self.service_id, self.version, self.facts)
-        return self._whole
+        if self._full is None:
+            self._full = compute_delta(self.service_id, self.version, self.records)
+        return self._full
 
 
 class CatalogNodes(Struct):
@@ -64,7 +66,7 @@ class CatalogNodes(Struct):
     peers: dict[str, Peer] = field(default_factory=dict)
     down: tuple[str, ...] = ()
     _change: NodesChange = field(default_factory=lambda: NodesChange(0))
-    _whole: NodesChange | None = None
+    _full: NodesChange | None = None
 
     def update(self, found: dict[str, Peer], down: tuple[str, ...], version: int) -> bool:
         """Store the peers as this version if they have changed; returns whether they have."""
@@ -72,20 +74,20 @@ class CatalogNodes(Struct):
             return False
         updated = tuple(peer for node_id, peer in found.items() if self.peers.get(node_id) != peer)
         removed = tuple(node_id for node_id in self.peers if node_id not in found)
-        self._change, self._whole = NodesChange(version, self.version, updated, removed, down), None
+        self._change, self._full = NodesChange(version, self.version, updated, removed, down), None
         self.version, self.peers, self.down = version, found, down
         return True
 
     def change_since(self, version: int) -> NodesChange:
         if version and version == self._change.since:
             return self._change
-        if self._whole is None:
-            self._whole = NodesChange(self.version, 0, tuple(self.peers.values()), (), self.down)
-        return self._whole
+        if self._full is None:
+            self._full = NodesChange(self.version, 0, tuple(self.peers.values()), (), self.down)
+        return self._full
 
 
 class Catalog:
-    """The data that all nodes share, as of the last `follow` that returned True."""
+    """The data that all nodes share, as of the last `sync` that returned True."""
 
     def __init__(self) -> None:
         self.revision = 0
@@ -117,7 +119,7 @@ class Catalog:
     def is_consistent(self) -> bool:
         """Whether the catalog is consistent and may be sent.
 
-        It is not between two chunks of `follow`: an agent would receive a service's change with the preceding revision.
+        It is not between two chunks of `sync`: an agent would receive a service's change with the preceding revision.
         Having acknowledged that revision, it would seem to have applied the change already.
         """
         return self._is_synced and not self._dirty
@@ -131,11 +133,11 @@ class Catalog:
     def has_node_changed_since(self, node_id: str, version: int) -> bool:
         """Whether the node, one of its tasks or the shared settings have changed after `version`.
 
-        The result is as of the last `follow`: otherwise a change could be sent with an already acknowledged revision.
+        The result is as of the last `sync`: otherwise a change could be sent with an already acknowledged revision.
         """
         return max(self._node_versions.get(node_id, 0), self._settings_version) > version
 
-    def follow(self, state: ClusterState) -> bool:
+    def sync(self, state: ClusterState) -> bool:
         """Process one chunk of state changes. Returns True when caught up; otherwise call it again soon."""
         if state is not self._state:
             self._reset(state)
@@ -191,7 +193,7 @@ class Catalog:
     def _find_network_changes(self, state: ClusterState) -> None:
         known, self._known_networks = self._known_networks, dict(state.networks)
         both = ((network, state.networks.get(key)) for key, network in known.items())
-        changed = [before for before, after in both if not same_but(before, after, "last_address", *STAMPS)]
+        changed = [before for before, after in both if not equal_except(before, after, "last_address", *VERSION_FIELDS)]
         if changed:
             self._settings_version = self.version
         fresh = [network for key, network in state.networks.items() if key not in known]
@@ -207,15 +209,15 @@ class Catalog:
         if service is None and not tasks:
             del self._known[service_id]
         balanced = balanced_service(state, service_id)
-        facts = facts_of(balanced, *names_of_service(state, service_id))
+        records = service_records(balanced, *dns_records_of_service(state, service_id))
         shared = self.services.get(service_id) or CatalogService(service_id)
-        if facts != shared.facts:
+        if records != shared.records:
             self.version += 1
             self._changed.pop(service_id, None)
             self._changed[service_id] = self.version
             self.services[service_id] = shared
-            shared.update(facts, self.version, is_published=balanced is not None and bool(balanced.ports))
-            if not facts:
+            shared.update(records, self.version, is_published=balanced is not None and bool(balanced.ports))
+            if not records:
                 del self.services[service_id]
                 self._compact_tombstones()
         return len(tasks)

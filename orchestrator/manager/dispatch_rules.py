@@ -8,7 +8,7 @@ Pure: no clock, no sockets.
 
 from collections.abc import Callable, Iterator, Sequence
 
-from orchestrator.assignments.network_configuration import own_networks
+from orchestrator.assignments.network_configuration import node_local_configuration
 from orchestrator.control.gossip_keys import keyring
 from orchestrator.manager.agent_session_rules import AgentSession
 from orchestrator.manager.catalog_rules import Catalog
@@ -22,14 +22,14 @@ from orchestrator.model.session import (
     Difference,
     Heartbeat,
     Hello,
-    Machine,
+    HostProbe,
     NodeObservation,
     StatusReport,
 )
 from orchestrator.model.task import TaskStatus
 from orchestrator.state.actions import Action, DescribeNode, NoteShutdown, ReportTaskStatus
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import SHUTDOWNS
+from orchestrator.state.levels import SHUTDOWN_LEVEL
 
 UNKNOWN = -1
 """A network revision before the first one."""
@@ -55,7 +55,7 @@ class Observations:
         """The node's feature level; None if it has not opened a session yet."""
         return self._levels.get(node_id)
 
-    def heard(self, node_id: str, heartbeat: Heartbeat, now: float, period: float = 0.0) -> bool:
+    def record_heartbeat(self, node_id: str, heartbeat: Heartbeat, now: float, period: float = 0.0) -> bool:
         """Record a heartbeat; returns whether anything but its time differs from the previous one.
 
         The next heartbeat is due within `period` seconds. A new period also counts as a change, because a decider's
@@ -64,14 +64,14 @@ class Observations:
         before = self.by_node.get(node_id)
         self.by_node[node_id] = replace(
             before or NodeObservation(now),
-            last_heard=now,
+            last_seen=now,
             revision=heartbeat.revision,
             flows=heartbeat.flows,
             period=period,
             memory=heartbeat.memory,
             resolved=heartbeat.resolved,
-            machine=None,
-            lacks_daemon=False,
+            host_probe=None,
+            daemon_exited=False,
         )
         if before is None or before.resolved != heartbeat.resolved:
             return True
@@ -83,20 +83,22 @@ class Observations:
         self.by_node[node_id] = replace(
             self.by_node[node_id],
             subnets=hello.subnets,
-            counts_askers=hello.counts_askers,
-            counts_all_askers=hello.counts_all_askers,
+            tracks_dns_clients=hello.tracks_dns_clients,
+            tracks_all_dns_clients=hello.tracks_all_dns_clients,
         )
 
-    def note_machine(self, node_id: str, probed_at: float, machine: Machine | None) -> bool:
+    def record_host_probe(self, node_id: str, probed_at: float, host_probe: HostProbe | None) -> bool:
         """Record the result of probing a silent node's host, or None if not probed; returns whether it has changed.
 
         The node's next heartbeat clears the result.
         """
         observation = self.by_node.get(node_id) or NodeObservation(0.0)
         # A daemon that listens again counts as restarting until its first heartbeat.
-        lacks_daemon = machine is Machine.REFUSES or (machine is Machine.CONNECTS and observation.lacks_daemon)
-        updated = replace(observation, machine=machine, lacks_daemon=lacks_daemon)
-        if observation.last_heard >= probed_at or updated == observation:
+        daemon_exited = host_probe is HostProbe.REFUSED or (
+            host_probe is HostProbe.CONNECTED and observation.daemon_exited
+        )
+        updated = replace(observation, host_probe=host_probe, daemon_exited=daemon_exited)
+        if observation.last_seen >= probed_at or updated == observation:
             return False
         self.by_node[node_id] = updated
         return True
@@ -112,7 +114,7 @@ class Observations:
         self.by_node[node_id] = replace(observation, revision=unchanged[1])
         return True
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Discard all observations at the start of a new term."""
         self.by_node.clear()
         self._levels.clear()
@@ -145,26 +147,26 @@ class Dispatch:
     @property
     def heartbeat_period(self) -> float:
         """The maximum interval between messages in each direction of a session, in seconds."""
-        return self._state().settings.beat
+        return self._state().settings.effective_heartbeat_period
 
-    def follow(self) -> bool:
+    def sync_catalog(self) -> bool:
         """Update the catalog that all sessions share. Call this until it returns True before sending assignments.
 
         Each call processes one chunk, so that the caller can yield to the event loop in between.
         """
-        return self._catalog.follow(self._state())
+        return self._catalog.sync(self._state())
 
-    def next_assignments(self, session: AgentSession, *, is_period_over: bool) -> Assignments | Difference | None:
+    def next_assignments(self, session: AgentSession, *, is_heartbeat_due: bool) -> Assignments | Difference | None:
         """The message to send now: the changes, or a heartbeat once per period. None if nothing is due."""
-        difference = session.next(self._catalog, self._state(), self._rest_for, is_period_over=is_period_over)
+        difference = session.next(self._catalog, self._state(), self._rest_for, is_heartbeat_due=is_heartbeat_due)
         self._unchanged[session.node_id] = session.unchanged
         if self._observations.fast_forward(session.node_id, session.unchanged):
             self._wake_deciders()
-        if difference is None or session.assembly is None:
+        if difference is None or session.assembler is None:
             return difference
-        return session.assembly.take(difference)
+        return session.assembler.apply(difference)
 
-    def greet(self, node_id: str, hello: Hello) -> Proposals:
+    def register(self, node_id: str, hello: Hello) -> Proposals:
         """Register a session from its first message, which `is_valid_hello` has validated."""
         self._observations.record_level(node_id, hello.level)
         yield (DescribeNode(node_id, hello.description, hello.address),)
@@ -190,7 +192,7 @@ class Dispatch:
         since, until = self._unchanged.get(node_id, (0, 0))
         if since <= heartbeat.revision < until:
             heartbeat = replace(heartbeat, revision=until)
-        has_changed = self._observations.heard(node_id, heartbeat, self._now(), self.heartbeat_period)
+        has_changed = self._observations.record_heartbeat(node_id, heartbeat, self._now(), self.heartbeat_period)
         node = self._state().nodes.get(node_id)
         if has_changed or node is None or not node.is_ready:
             self._wake_deciders()
@@ -209,7 +211,7 @@ class Dispatch:
         """Record the shutdown flag. The first hello after a boot clears it, so the node accepts tasks again."""
         state = self._state()
         node = state.nodes.get(node_id)
-        if state.level >= SHUTDOWNS and node is not None and node.is_shutting_down != is_shutting_down:
+        if state.level >= SHUTDOWN_LEVEL and node is not None and node.is_shutting_down != is_shutting_down:
             yield (NoteShutdown(node_id, is_shutting_down, SHUTTING_DOWN if is_shutting_down else ""),)
 
     def _record_trust(self, node_id: str, trust: NodeTrust) -> Proposals:
@@ -223,13 +225,13 @@ class Dispatch:
         node = state.nodes.get(node_id)
         assignments = Assignments(
             tasks=(),
-            network=own_networks(state, node) if node else NetworkConfiguration(),
+            network=node_local_configuration(state, node) if node else NetworkConfiguration(),
             heartbeat_period=self.heartbeat_period,
             managers=(),
             certified_role=node.certified_role if node else None,
             role=node.role if node else None,
             keyring=keyring(state),
-            may_shut_down=_may_shut_down(state, node) if state.level >= SHUTDOWNS else None,
+            may_shut_down=_may_shut_down(state, node) if state.level >= SHUTDOWN_LEVEL else None,
         )
         return self._complete(node_id, assignments)
 
@@ -238,7 +240,7 @@ def _may_shut_down(state: ClusterState, node: Node | None) -> bool:
     return node is not None and node.is_shutting_down and not node.is_ready and not state.has_active_tasks(node.id)
 
 
-def merged(messages: Sequence[AgentMessage]) -> tuple[AgentMessage, ...]:
+def coalesce_reports(messages: Sequence[AgentMessage]) -> tuple[AgentMessage, ...]:
     """Coalesce consecutive status reports, keeping each task's last status. Message order is preserved."""
     found: list[AgentMessage] = []
     for message in messages:

@@ -14,12 +14,11 @@ from aiohttp import WSMsgType, web
 from msgspec import Struct, field
 
 from orchestrator import clock
-from orchestrator.duties import end_duties
 from orchestrator.interfaces import SecretVault, Store
 from orchestrator.manager.access import node_id_of
 from orchestrator.manager.agent_session_rules import AgentSession
 from orchestrator.manager.attachment_broker import AttachmentBroker
-from orchestrator.manager.dispatch_rules import Dispatch, Observations, Proposals, is_valid_hello, merged
+from orchestrator.manager.dispatch_rules import Dispatch, Observations, Proposals, coalesce_reports, is_valid_hello
 from orchestrator.manager.group_commit import GroupCommit
 from orchestrator.manager.log_broker import LogBroker
 from orchestrator.manager.node_settings import NodeSettings
@@ -29,12 +28,13 @@ from orchestrator.model.limits import MAX_AGENT_MESSAGE_BYTES
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import AgentMessage, Attached, Heartbeat, Hello, LogFrame, ManagerMessage
 from orchestrator.state.codec import MessageEncoder, decode_message
+from orchestrator.supervision import cancel_and_wait
 
 logger = logging.getLogger(__name__)
 
 SEND_FAILED = "cannot send assignments node=%s"
 
-HELLO_DEADLINE_S = 5.0
+HELLO_TIMEOUT_S = 5.0
 OPENING_MAX = 4
 REPORTS_MAX = 1000
 """The queue limit for one agent's uncommitted reports. A full queue applies backpressure to its socket."""
@@ -72,7 +72,7 @@ class Dispatcher:
             complete=NodeSettings(store, vault, manager_addresses).complete,
             wake_deciders=wake_leader_loop,
         )
-        self._rounds = Rounds(self._dispatch.follow, self._update_callbacks)
+        self._rounds = Rounds(self._dispatch.sync_catalog, self._update_callbacks)
         self._commits = GroupCommit(store)
         self._encoder = MessageEncoder()
         self._connections: dict[str, _Connection] = {}
@@ -100,7 +100,7 @@ class Dispatcher:
         await socket.prepare(request)
         hello = await self._receive_hello(node_id, socket)
         if hello is not None:
-            await self._serve(_Connection(AgentSession.begun_with(hello), socket), hello)
+            await self._serve(_Connection(AgentSession.from_hello(hello), socket), hello)
         return socket
 
     async def _serve(self, connection: _Connection, hello: Hello) -> None:
@@ -113,7 +113,7 @@ class Dispatcher:
         logger.info("session opened node=%s", node_id)
         tasks = [asyncio.create_task(loop(connection)) for loop in (self._send_loop, self._commit_loop)]
         try:
-            await self._commit(self._dispatch.greet(node_id, hello))
+            await self._commit(self._dispatch.register(node_id, hello))
             self._rounds.request()
             await self._receive_loop(connection)
         except (Unavailable, ValueError) as error:
@@ -121,7 +121,7 @@ class Dispatcher:
             logger.warning("session aborted node=%s error=%s", node_id, error)
             await connection.socket.close()
         finally:
-            await end_duties(*tasks)
+            await cancel_and_wait(*tasks)
             if self._connections.get(node_id) is connection:
                 del self._connections[node_id]
             self.log_broker.node_disconnected(node_id)
@@ -130,7 +130,7 @@ class Dispatcher:
     async def _receive_hello(self, node_id: str, socket: web.WebSocketResponse) -> Hello | None:
         self._opening[node_id] = self._opening.get(node_id, 0) + 1
         try:
-            received = await socket.receive(timeout=HELLO_DEADLINE_S)
+            received = await socket.receive(timeout=HELLO_TIMEOUT_S)
             if received.type not in (WSMsgType.BINARY, WSMsgType.TEXT):
                 return None
             hello = decode_message(received.data)
@@ -169,7 +169,7 @@ class Dispatcher:
                 reports = [await connection.reports.get()]
                 while not connection.reports.empty():
                     reports.append(connection.reports.get_nowait())
-                for message in merged(reports):
+                for message in coalesce_reports(reports):
                     await self._commit(self._dispatch.receive(connection.node_id, message))
         except Unavailable as error:
             # The agent should reconnect: its next hello contains all statuses.
@@ -195,8 +195,8 @@ class Dispatcher:
             due_at = sent_at + self._dispatch.heartbeat_period
             update = await connection.outbox.next(due_at)
             if update is None:
-                is_period_over = clock.monotonic() >= due_at
-                update = self._dispatch.next_assignments(connection.session, is_period_over=is_period_over)
+                is_heartbeat_due = clock.monotonic() >= due_at
+                update = self._dispatch.next_assignments(connection.session, is_heartbeat_due=is_heartbeat_due)
             if update is None:
                 continue
             with connection.outbox.sending():
@@ -220,7 +220,7 @@ class Dispatcher:
         """Queue the agent's pending update. Most changes affect few nodes, so the other sessions are not woken."""
         try:
             return connection.outbox.fill(
-                lambda: self._dispatch.next_assignments(connection.session, is_period_over=False)
+                lambda: self._dispatch.next_assignments(connection.session, is_heartbeat_due=False)
             )
         except Exception:
             logger.exception(SEND_FAILED, connection.node_id)

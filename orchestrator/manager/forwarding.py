@@ -14,9 +14,9 @@ import aiohttp
 from aiohttp import web
 
 from orchestrator import clock
-from orchestrator.duties import first_ended, wait_set
 from orchestrator.interfaces import Store
 from orchestrator.model.errors import LostLeadership, NoLeader, Unavailable
+from orchestrator.supervision import first_completed, wait_set
 
 FORWARD_PREFIX = "/api"
 CONNECT_TIMEOUT_S = 2.0
@@ -61,7 +61,8 @@ class LeaderWatch:
     async def catch_up(self, *, follower_reads: bool = False) -> bool:
         """Find the leader and, if it is this manager, wait for a read barrier. Returns whether this manager leads.
 
-        With `follower_reads`, a follower waits for the barrier too. Raises `NoLeader` and `Store.catch_up`'s errors.
+        With `follower_reads`, a follower also waits for the barrier.
+        Raises `NoLeader` and `Store.read_barrier`'s errors.
         """
         try:
             async with asyncio.timeout(FIND_LEADER_TIMEOUT_S):
@@ -71,7 +72,7 @@ class LeaderWatch:
                         return False
                     try:
                         # A leader that does not know yet that it was deposed must not serve stale reads.
-                        await self._store.catch_up()
+                        await self._store.read_barrier()
                     except NoLeader:
                         # The leader was deposed before the request had any effect, so its successor can serve it.
                         await asyncio.sleep(DEPOSED_RETRY_DELAY_S)
@@ -172,7 +173,7 @@ class Forwarder:
             await self._leaders.wait_for_change(leader)
             await asyncio.sleep(grace_s)
 
-        forwarded, _ = await first_ended(exchange, deposed())
+        forwarded, _ = await first_completed(exchange, deposed())
         if not forwarded:
             raise _Deposed
         response: web.StreamResponse = forwarded.result()

@@ -10,12 +10,12 @@ from collections.abc import Callable
 
 from orchestrator import identity
 from orchestrator.control.plan import Plan, Situation
-from orchestrator.duties import Backoff, wait_set
 from orchestrator.interfaces import Store
 from orchestrator.manager.dispatch_rules import Observations
 from orchestrator.model.errors import ClusterError, Unavailable
 from orchestrator.state.actions import Action, Batch
 from orchestrator.state.codec import encode_batch
+from orchestrator.supervision import Backoff, wait_set
 
 logger = logging.getLogger(__name__)
 
@@ -77,23 +77,23 @@ class LeaderLoop:
 
     def situation(self) -> Situation | None:
         """The deciders' current input; None unless this manager leads an initialized cluster."""
-        if self._leading_since is None or not self._leads:
+        if self._leading_since is None or not self._is_leader:
             return None
         state, now = self._store.state, self._store.now()
         return Situation(state, now, identity.new_id, self._observations.by_node, self._leading_since)
 
     @property
-    def _leads(self) -> bool:
+    def _is_leader(self) -> bool:
         return self._store.is_leader and self._store.state.cluster is not None
 
     def _track_leadership(self) -> None:
         """Track when this manager gains and loses leadership."""
-        if not self._leads:
+        if not self._is_leader:
             self._leading_since = None
         elif self._leading_since is None:
             logger.info("leading")
             self._leading_since = self._store.now()
-            self._observations.forget()
+            self._observations.clear()
 
     async def _propose(self, plan: Plan, decided_at: float) -> float:
         try:

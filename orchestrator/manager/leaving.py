@@ -6,11 +6,11 @@ Runs on the leader, at the request of the leaving node. The node stops any tasks
 import logging
 from collections.abc import Awaitable, Callable
 
-from orchestrator.duties import wait_until
 from orchestrator.interfaces import Store
 from orchestrator.model.errors import InvalidArgument
 from orchestrator.model.node import Node, NodeRole, NodeState
 from orchestrator.state.actions import BeginLeaving, SetNodeState
+from orchestrator.supervision import wait_until
 
 logger = logging.getLogger(__name__)
 

@@ -11,14 +11,14 @@ from collections.abc import Callable
 from typing import cast
 
 from orchestrator import clock
-from orchestrator.duties import end_duties
 from orchestrator.manager.connection_limit_rules import ConnectionLimits
 from orchestrator.pki.authority import peer_identity
+from orchestrator.supervision import cancel_and_wait
 
 logger = logging.getLogger(__name__)
 
 BACKLOG = 128
-HANDSHAKE_DEADLINE_S = 5.0
+HANDSHAKE_TIMEOUT_S = 5.0
 CONCURRENT_HANDSHAKES_MAX = 16
 """When a leader fails, all agents connect to its successor at once. Half a second spent only on TLS handshakes would
 cost the successor its leadership."""
@@ -70,7 +70,7 @@ class Listener:
         if self._pause is not None:
             self._pause.cancel()
         asyncio.get_running_loop().remove_reader(self._socket)
-        await end_duties(*self._handshakes)
+        await cancel_and_wait(*self._handshakes)
         self._socket.close()
 
     def _resume(self) -> None:
@@ -113,13 +113,13 @@ class Listener:
         async with self._handshake_slots:
             handshake = asyncio.create_task(
                 loop.connect_accepted_socket(
-                    lambda: counted, raw, ssl=self._tls(), ssl_handshake_timeout=HANDSHAKE_DEADLINE_S
+                    lambda: counted, raw, ssl=self._tls(), ssl_handshake_timeout=HANDSHAKE_TIMEOUT_S
                 )
             )
             try:
                 await asyncio.wait([handshake], timeout=HANDSHAKE_STALL_S)
             except asyncio.CancelledError:
-                await end_duties(handshake)
+                await cancel_and_wait(handshake)
                 raise
         try:
             transport, _ = await handshake

@@ -10,7 +10,6 @@ from aiohttp import web
 from orchestrator import clock, identity
 from orchestrator.control.allocator.networks import subnets_of_nodes
 from orchestrator.control.loop import Reconciler
-from orchestrator.duties import end_duties, start_duty
 from orchestrator.interfaces import SecretVault, Store
 from orchestrator.manager.access import Access
 from orchestrator.manager.dispatch_rules import Observations
@@ -21,7 +20,7 @@ from orchestrator.manager.leader_loop import LeaderLoop
 from orchestrator.manager.leaving import Leaving
 from orchestrator.manager.listener import Listener
 from orchestrator.manager.node_updates import NodeUpdates
-from orchestrator.manager.roles import RoleKeeper
+from orchestrator.manager.roles import RoleManager
 from orchestrator.manager.secret_vault import AesGcmVault
 from orchestrator.manager.silent_nodes import SilentNodeWatch
 from orchestrator.model.cluster import RootRotation
@@ -32,6 +31,7 @@ from orchestrator.pki import roots
 from orchestrator.pki.key_locker import new_unlock_key
 from orchestrator.state.actions import Action
 from orchestrator.state.cluster_state import ClusterState
+from orchestrator.supervision import cancel_and_wait, start_supervised
 
 SHUTDOWN_TIMEOUT_S = 1.0
 
@@ -67,7 +67,7 @@ class Manager:
             manager_addresses=self.manager_addresses,
         )
         self._updates = NodeUpdates(store, voters, self._observations.level_of)
-        self._roles = RoleKeeper(store, remove_raft_member, voters)
+        self._roles = RoleManager(store, remove_raft_member, voters)
         self._joining = Joining(
             store,
             add_raft_member=add_raft_member,
@@ -90,8 +90,8 @@ class Manager:
         return self._store.is_leader
 
     @property
-    def is_followed(self) -> bool:
-        return self._store.is_followed
+    def has_recent_quorum(self) -> bool:
+        return self._store.has_recent_quorum
 
     @property
     def leader_node_id(self) -> str | None:
@@ -111,7 +111,7 @@ class Manager:
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
         return self._store.subscribe(callback)
 
-    async def find_leader(self, *, follower_reads: bool = False) -> bool:
+    async def confirm_leadership(self, *, follower_reads: bool = False) -> bool:
         return await self._leaders.catch_up(follower_reads=follower_reads)
 
     async def propose(self, actions: Sequence[Action]) -> None:
@@ -121,7 +121,7 @@ class Manager:
     async def forward(self, request: web.Request) -> web.StreamResponse:
         return await self._forwarder.forward(request)
 
-    async def ask_leader(self, method: str, path: str, params: Mapping[str, str]) -> Any:
+    async def request_leader(self, method: str, path: str, params: Mapping[str, str]) -> Any:
         return await self._forwarder.query(method, path, params)
 
     def logs(self, requests: Sequence[LogRequest]) -> AsyncIterator[LogFrame]:
@@ -129,7 +129,7 @@ class Manager:
         located = [(tasks[request.task_id].node_id, request) for request in requests if request.task_id in tasks]
         return self._dispatcher.log_broker.logs(located)
 
-    async def attached(self, network_id: str) -> Mapping[str, str]:
+    async def standalone_containers(self, network_id: str) -> Mapping[str, str]:
         ready = [node for node in self._store.state.nodes.values() if node.is_ready]
         responses = await asyncio.gather(*(self._dispatcher.attachment_broker.query(node.id) for node in ready))
         found = ((node, response.get(network_id)) for node, response in zip(ready, responses, strict=True))
@@ -167,10 +167,10 @@ class Manager:
         self._listener = Listener(self._runner.server, self._server_tls, is_node=self._is_node)
         self._listener.start(address, port)
         self._background_tasks = [
-            start_duty(self._leader_loop.run, "leader loop"),
-            start_duty(self._dispatcher.run, "dispatcher"),
-            start_duty(self._silent_nodes.run, "silent node monitor"),
-            start_duty(self._roles.run, "role keeper"),
+            start_supervised(self._leader_loop.run, "leader loop"),
+            start_supervised(self._dispatcher.run, "dispatcher"),
+            start_supervised(self._silent_nodes.run, "silent node monitor"),
+            start_supervised(self._roles.run, "role manager"),
         ]
 
     @property
@@ -180,7 +180,7 @@ class Manager:
 
     async def close(self) -> None:
         """Stop the background tasks and the server. The caller owns the store and closes it."""
-        await end_duties(*self._background_tasks)
+        await cancel_and_wait(*self._background_tasks)
         if self._listener is not None:
             await self._listener.close()
         await self._runner.cleanup()
@@ -189,7 +189,7 @@ class Manager:
         self._updates.close()
 
     def _application(self, api: web.Application) -> web.Application:
-        access = Access(self._store, self.find_leader)
+        access = Access(self._store, self.confirm_leadership)
         application = web.Application(middlewares=[access.check], client_max_size=MAX_API_BODY_BYTES)
         application.router.add_get("/ca", self._handle_ca)
         application.router.add_post("/join", self._joining.handle_join)

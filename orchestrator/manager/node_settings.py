@@ -58,7 +58,7 @@ class NodeSettings:
 def _trust(cluster: Cluster | None) -> NodeTrust | None:
     if cluster is None or not cluster.ca_certificate:
         return None
-    return roots.wanted_trust(cluster.ca_certificate, cluster.issuer_certificate)
+    return roots.desired_trust(cluster.ca_certificate, cluster.issuer_certificate)
 
 
 def fitting(files: Sequence[FilePayload], node_id: str) -> tuple[FilePayload, ...]:

@@ -8,13 +8,13 @@ the node's current version, unless another operator has changed the node since t
 
 from collections.abc import Callable, Collection, Sequence
 
-from orchestrator.duties import wait_until
 from orchestrator.interfaces import Store
 from orchestrator.manager.access_rules import check_version
 from orchestrator.model.errors import OutOfSequence
 from orchestrator.model.node import Node, NodeRole, NodeSpec
 from orchestrator.model.replacing import replace
 from orchestrator.state.actions import Action, UpdateNodeSpec
+from orchestrator.supervision import wait_until
 
 ATTEMPTS_MAX = 10
 """The cluster may change the node again before the proposal is committed."""

@@ -20,7 +20,7 @@ RETRY_INTERVAL_S = 1.0
 """Retry interval after a failed removal: there was no quorum, or this manager must transfer leadership first."""
 
 
-class RoleKeeper:
+class RoleManager:
     """Reconciles the set of managers with the nodes' desired roles, while this manager leads."""
 
     def __init__(

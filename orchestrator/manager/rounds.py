@@ -10,25 +10,25 @@ import contextlib
 from collections.abc import Callable, Iterable, Iterator
 
 from orchestrator import clock
-from orchestrator.duties import wait_set
 from orchestrator.model.session import Assignments, Difference
+from orchestrator.supervision import wait_set
 
 SENDS_PER_YIELD = 5
 """Agents notified before yielding to the event loop. The first message of a session may be megabytes in size."""
 CHECKS_PER_YIELD = 100
 """Agents checked before yielding to the event loop: about a millisecond of work."""
 PAUSE_PER_AGENT_S = 0.001
-LONGEST_PAUSE_S = 0.2
+MAX_PAUSE_S = 0.2
 
 
 class Rounds:
-    """Runs the rounds. `follow` processes state changes in chunks until it returns True.
+    """Runs the rounds. `sync_catalog` processes state changes in chunks until it returns True.
 
     `agents` returns one callback per agent, which queues the agent's pending update and returns whether there was one.
     """
 
-    def __init__(self, follow: Callable[[], bool], agents: Callable[[], Iterable[Callable[[], bool]]]) -> None:
-        self._follow = follow
+    def __init__(self, sync_catalog: Callable[[], bool], agents: Callable[[], Iterable[Callable[[], bool]]]) -> None:
+        self._sync_catalog = sync_catalog
         self._agents = agents
         self._due = asyncio.Event()
 
@@ -41,7 +41,7 @@ class Rounds:
             await self._due.wait()
             self._due.clear()
             began = clock.monotonic()
-            while not self._follow():
+            while not self._sync_catalog():
                 await asyncio.sleep(0)
             agents = list(self._agents())
             notified = 0
@@ -57,7 +57,7 @@ class Rounds:
 
 def pause_after(took: float, agents: int) -> float:
     """Seconds until the next round may start, given this round's duration and number of agents."""
-    return min(took, agents * PAUSE_PER_AGENT_S, LONGEST_PAUSE_S)
+    return min(took, agents * PAUSE_PER_AGENT_S, MAX_PAUSE_S)
 
 
 AgentUpdate = Assignments | Difference

@@ -15,12 +15,12 @@ from orchestrator.control.plan import Situation
 from orchestrator.manager.dispatch_rules import Observations
 from orchestrator.model.gossip import GOSSIP_PORT
 from orchestrator.model.node import Node, NodeState
-from orchestrator.model.session import Machine
+from orchestrator.model.session import HostProbe
 
-LOOK_EVERY_S = 1.0
+PROBE_INTERVAL_S = 1.0
 MISSED_HEARTBEATS = 1.5
 """Missed heartbeat periods after which a node is probed: well before it is marked down."""
-PATIENCE_S = 30.0
+PROBE_WINDOW_S = 30.0
 """How long probing lasts. A daemon that is down longer is unlikely to return soon, and must not block updates."""
 PROBE_TIMEOUT_S = 1.0
 ATTEMPTS = 3
@@ -29,7 +29,7 @@ CONCURRENT_PROBES_MAX = 250
 _UNREACHABLE = (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.EHOSTDOWN, errno.ETIMEDOUT)
 
 
-def is_asked(situation: Situation, node: Node) -> bool:
+def should_probe(situation: Situation, node: Node) -> bool:
     """Whether the node has missed a heartbeat and is still within the probe window. Pure."""
     if node.is_leaving or node.is_shutting_down:
         return False  # the node has removed its load balancers, or loses them when its host shuts down
@@ -39,7 +39,7 @@ def is_asked(situation: Situation, node: Node) -> bool:
     else:
         period = heartbeat_period_of(situation, node)
         silent_since = (heartbeat_at or situation.leading_since) + MISSED_HEARTBEATS * period
-    return silent_since <= situation.now < silent_since + PATIENCE_S
+    return silent_since <= situation.now < silent_since + PROBE_WINDOW_S
 
 
 class SilentNodeWatch:
@@ -50,7 +50,7 @@ class SilentNodeWatch:
         situation: Callable[[], Situation | None],
         observations: Observations,
         wake_deciders: Callable[[], None],
-        probe: Callable[[str], Awaitable[Machine | None]] | None = None,
+        probe: Callable[[str], Awaitable[HostProbe | None]] | None = None,
     ) -> None:
         """`situation` returns None while another manager leads. `probe` defaults to `probe_host`."""
         self._situation = situation
@@ -61,7 +61,7 @@ class SilentNodeWatch:
     async def run(self) -> None:
         while True:
             await self.probe_all()
-            await asyncio.sleep(LOOK_EVERY_S)
+            await asyncio.sleep(PROBE_INTERVAL_S)
 
     async def probe_all(self) -> None:
         """Probe each silent node once."""
@@ -77,18 +77,18 @@ class SilentNodeWatch:
 
         silent = []
         for node in situation.state.nodes.values():
-            if is_asked(situation, node):
+            if should_probe(situation, node):
                 silent.append(node)
             elif node.id in situation.observations:
                 self._record(node, situation.now, None)
         await asyncio.gather(*map(probe, silent))
 
-    def _record(self, node: Node, probed_at: float, result: Machine | None) -> None:
-        if self._observations.note_machine(node.id, probed_at, result):
+    def _record(self, node: Node, probed_at: float, result: HostProbe | None) -> None:
+        if self._observations.record_host_probe(node.id, probed_at, result):
             self._wake_deciders()
 
 
-async def probe_host(address: str) -> Machine | None:
+async def probe_host(address: str) -> HostProbe | None:
     """Probe the host with a TCP connection to the gossip port, on which the daemon listens.
 
     Returns None if the probe failed for a local reason.
@@ -98,11 +98,11 @@ async def probe_host(address: str) -> Machine | None:
             async with asyncio.timeout(PROBE_TIMEOUT_S):
                 _, writer = await asyncio.open_connection(address, GOSSIP_PORT)
         except ConnectionRefusedError:
-            return Machine.REFUSES
+            return HostProbe.REFUSED
         except TimeoutError:
             continue
         except OSError as error:
-            return Machine.SILENT if error.errno in _UNREACHABLE else None
+            return HostProbe.NO_RESPONSE if error.errno in _UNREACHABLE else None
         writer.close()
-        return Machine.CONNECTS
-    return Machine.SILENT
+        return HostProbe.CONNECTED
+    return HostProbe.NO_RESPONSE

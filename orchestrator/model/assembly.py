@@ -7,35 +7,35 @@ from collections.abc import Mapping
 
 from msgspec import Struct, field
 
-from orchestrator.model.differences import NAME, TASK, Facts, NodesChange, ServiceChange, applied, balanced_in
-from orchestrator.model.names import NamedService, NamedTask, NetworkNames
-from orchestrator.model.network import BalancedService, NetworkConfiguration, Peer, others
+from orchestrator.model.deltas import NAME, TASK, NodesChange, Records, ServiceChange, apply_delta, balanced_service_of
+from orchestrator.model.names import DnsZone, ServiceRecords, TaskRecords
+from orchestrator.model.network import BalancedService, NetworkConfiguration, Peer, other_peers
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import Assignments, Difference
 from orchestrator.model.task import Task
 
 
-class LostDifference(Exception):
+class MissedDelta(Exception):
     """The agent has missed a delta that the leader sent."""
 
 
 class _Names(Struct):
     """The DNS records of one service on one network."""
 
-    services: list[NamedService] = field(default_factory=list)
-    tasks: list[tuple[str, NamedTask]] = field(default_factory=list)
+    services: list[ServiceRecords] = field(default_factory=list)
+    tasks: list[tuple[str, TaskRecords]] = field(default_factory=list)
     """(task id, DNS record) pairs."""
 
 
 class _Service(Struct):
     version: int
-    facts: Facts
+    records: Records
     balanced: BalancedService | None
     names: Mapping[str, _Names]
     """Keyed by network id."""
 
 
-class Assembly(Struct, eq=False):
+class AssignmentAssembler(Struct, eq=False):
     """The assignments that one agent has accumulated during a session."""
 
     node_id: str
@@ -46,12 +46,12 @@ class Assembly(Struct, eq=False):
     _others: tuple[Peer, ...] = ()
     _down: tuple[str, ...] = ()
     _tasks: dict[str, Task] = field(default_factory=dict)
-    _names: dict[str, NetworkNames] = field(default_factory=dict)
+    _names: dict[str, DnsZone] = field(default_factory=dict)
     """Cache of DNS zones by network id, without clients. An entry is invalidated when one of its services changes."""
     _rest: Assignments | None = None
 
-    def take(self, difference: Difference) -> Assignments:
-        """Apply a delta and return the complete assignments. Raises `LostDifference`, which requires a new session."""
+    def apply(self, difference: Difference) -> Assignments:
+        """Apply a delta and return the complete assignments. Raises `MissedDelta`, which requires a new session."""
         for change in difference.services:
             self._apply_service(change)
         if difference.nodes is not None:
@@ -61,7 +61,7 @@ class Assembly(Struct, eq=False):
         self._tasks.update((task.id, task) for task in difference.tasks)
         self._rest = difference.rest or self._rest
         if self._rest is None or self._checksum != difference.checksum:
-            raise LostDifference(f"the assignments of revision {difference.revision} are incomplete")
+            raise MissedDelta(f"the assignments of revision {difference.revision} are incomplete")
         return replace(
             self._rest,
             tasks=tuple(self._tasks.values()),
@@ -77,18 +77,18 @@ class Assembly(Struct, eq=False):
     def _apply_service(self, change: ServiceChange) -> None:
         known = self._services.pop(change.service_id, None)
         if change.since and (known is None or known.version != change.since):
-            raise LostDifference(f"an earlier change of service {change.service_id} is missing")
+            raise MissedDelta(f"an earlier change of service {change.service_id} is missing")
         names: Mapping[str, _Names] = {}
         if change.version:
-            facts = applied(change, known.facts if known else {})
-            names = _names_in(facts)
-            self._services[change.service_id] = _Service(change.version, facts, balanced_in(facts), names)
+            records = apply_delta(change, known.records if known else {})
+            names = _names_in(records)
+            self._services[change.service_id] = _Service(change.version, records, balanced_service_of(records), names)
         for network_id in (*names, *(known.names if known else ())):
             self._names.pop(network_id, None)
 
     def _apply_nodes(self, change: NodesChange) -> None:
         if change.since not in (0, self._nodes):
-            raise LostDifference("an earlier change of the nodes is missing")
+            raise MissedDelta("an earlier change of the nodes is missing")
         if not change.since:
             self._peers.clear()
         for node_id in change.gone:
@@ -96,7 +96,7 @@ class Assembly(Struct, eq=False):
         self._peers.update((peer.node_id, peer) for peer in change.peers)
         self._nodes, self._down = change.version, change.down
         ordered = sorted(self._peers.values(), key=lambda peer: peer.node_id)
-        self._others = others(ordered, self.node_id, self.address)
+        self._others = other_peers(ordered, self.node_id, self.address)
 
     def _network(self, revision: int, own: NetworkConfiguration) -> NetworkConfiguration:
         balanced = [service.balanced for _, service in sorted(self._services.items())]
@@ -109,7 +109,7 @@ class Assembly(Struct, eq=False):
             down=self._down,
         )
 
-    def _zone_of(self, names: NetworkNames) -> NetworkNames:
+    def _zone_of(self, names: DnsZone) -> DnsZone:
         if names.network_id not in self._names:
             on_network = [found for each in self._services.values() if (found := each.names.get(names.network_id))]
             services = [named for found in on_network for named in found.services]
@@ -123,11 +123,11 @@ class Assembly(Struct, eq=False):
         return self._names[names.network_id]
 
 
-def _names_in(facts: Facts) -> dict[str, _Names]:
+def _names_in(records: Records) -> dict[str, _Names]:
     found: dict[str, _Names] = {}
-    for key, fact in facts.items():
-        if key[0] == NAME and isinstance(fact, NamedService):
+    for key, fact in records.items():
+        if key[0] == NAME and isinstance(fact, ServiceRecords):
             found.setdefault(key[1], _Names()).services.append(fact)
-        elif key[0] == TASK and isinstance(fact, NamedTask):
+        elif key[0] == TASK and isinstance(fact, TaskRecords):
             found.setdefault(key[1], _Names()).tasks.append((key[2], fact))
     return found

@@ -3,14 +3,14 @@
 from msgspec import Struct, field
 
 from orchestrator.model.gossip import GossipKey
-from orchestrator.model.hiding import shown_without
 from orchestrator.model.labels import Labels
 from orchestrator.model.network import DEFAULT_DATA_PATH_PORT
+from orchestrator.model.redaction import redacted_repr
 
 DEFAULT_ADDRESS_POOLS = ("10.0.0.0/8",)
 DEFAULT_SUBNET_SIZE = 24
 """Prefix length of the subnets that are allocated from the address pools."""
-SHORTEST_HEARTBEAT_S = 0.1
+MIN_HEARTBEAT_PERIOD_S = 0.1
 
 
 class ClusterSpec(Struct, frozen=True):
@@ -36,15 +36,15 @@ class ClusterSpec(Struct, frozen=True):
     """PEM of the root CA certificate that the user supplied. Its key is stored only in `Cluster`."""
 
     @property
-    def beat(self) -> float:
+    def effective_heartbeat_period(self) -> float:
         """Seconds between heartbeats. Docker accepts periods of nanoseconds, so a usable minimum is enforced."""
-        return max(self.heartbeat_period, SHORTEST_HEARTBEAT_S)
+        return max(self.heartbeat_period, MIN_HEARTBEAT_PERIOD_S)
 
 
 class RootRotation(Struct, frozen=True):
     """A pending root CA rotation. It completes once every node has a certificate issued by the new root."""
 
-    __repr__ = shown_without("ca_key")
+    __repr__ = redacted_repr("ca_key")
 
     ca_certificate: str
     """PEM."""
@@ -61,7 +61,7 @@ class RootRotation(Struct, frozen=True):
 class Cluster(Struct, frozen=True):
     """The singleton cluster object."""
 
-    __repr__ = shown_without("ca_key", "unlock_key")
+    __repr__ = redacted_repr("ca_key", "unlock_key")
 
     id: str
     spec: ClusterSpec = field(default_factory=ClusterSpec)

@@ -1,6 +1,6 @@
 """A manager's Raft status, for troubleshooting."""
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 
 class PeerStatus(Struct, frozen=True):
@@ -9,7 +9,7 @@ class PeerStatus(Struct, frozen=True):
     address: str
     """The peer's Raft address, as "address:port"."""
     connected: bool
-    answered: bool
+    recently_active: bool = field(name="answered")
     """Leader only: whether the peer has responded recently enough to count towards the quorum."""
     next_index: int
     """Leader only: the index of the next entry to send to the peer."""

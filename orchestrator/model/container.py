@@ -90,7 +90,7 @@ class ContainerSpec(Struct, frozen=True):
     user: str = ""
     groups: tuple[str, ...] = ()
     privileges: str = ""
-    """Docker's Privileges as JSON text. `security` has the parsed form."""
+    """Docker's Privileges as JSON text. `parsed_privileges` has the parsed form."""
     tty: bool = False
     open_stdin: bool = False
     read_only: bool = False
@@ -114,11 +114,11 @@ class ContainerSpec(Struct, frozen=True):
     """The client's X-Registry-Auth header, for pulling the image. It is a credential, so the API never returns it."""
 
     @property
-    def security(self) -> Privileges:
+    def parsed_privileges(self) -> Privileges:
         """The parsed `privileges`. Raises `InvalidArgument`."""
         return read_privileges(self.privileges)
 
     @property
-    def stop_grace_period_in_force(self) -> float:
+    def effective_stop_grace_period(self) -> float:
         """The effective grace period: swarm mode's default unless the user set one."""
         return DEFAULT_STOP_GRACE_PERIOD_S if self.stop_grace_period is None else self.stop_grace_period

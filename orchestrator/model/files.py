@@ -8,8 +8,8 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from orchestrator.model.hiding import shown_without
 from orchestrator.model.labels import Labels
+from orchestrator.model.redaction import redacted_repr
 
 TEMPLATING_DRIVER = "golang"
 """The only templating driver that swarm mode supports."""
@@ -27,7 +27,7 @@ class FileKind(StrEnum):
 class Secret(Struct, frozen=True):
     """A file whose content is visible only to the tasks that reference it."""
 
-    __repr__ = shown_without("sealed")
+    __repr__ = redacted_repr("sealed")
 
     id: str
     name: str
@@ -44,7 +44,7 @@ class Secret(Struct, frozen=True):
 class ConfigObject(Struct, frozen=True):
     """A file whose content is visible to every API client."""
 
-    __repr__ = shown_without("data")
+    __repr__ = redacted_repr("data")
 
     id: str
     name: str
@@ -60,7 +60,7 @@ class ConfigObject(Struct, frozen=True):
 class FilePayload(Struct, frozen=True):
     """The content of a secret or config, sent to a node that is about to start a task that references it."""
 
-    __repr__ = shown_without("data")
+    __repr__ = redacted_repr("data")
 
     object_id: str
     data: bytes

@@ -7,12 +7,12 @@ TTL_S = 1
 _WHOLE_SECOND_S = 1.0
 """Resolvers with a one-second clock may cache a response this much longer than its TTL: nginx stores time() + TTL and
 uses the response until time() exceeds that value (ngx_resolver.c)."""
-NAMES_REST_S = TTL_S + _WHOLE_SECOND_S + 0.5
+DNS_CACHE_WAIT_S = TTL_S + _WHOLE_SECOND_S + 0.5
 """How long a withdrawn task must keep running after the last DNS response with its address. The extra half second lets
 its node detect and report a client that has just connected (`agent/network_rules.FLOW_POLL_INTERVAL_S`)."""
 
 
-class NamedService(Struct, frozen=True):
+class ServiceRecords(Struct, frozen=True):
     """The DNS records of a service on one network."""
 
     name: str
@@ -25,7 +25,7 @@ class NamedService(Struct, frozen=True):
     """Additional names of the service on this network."""
 
 
-class NamedTask(Struct, frozen=True):
+class TaskRecords(Struct, frozen=True):
     """The DNS records of a task on one network."""
 
     name: str
@@ -40,7 +40,7 @@ class NamedTask(Struct, frozen=True):
     node_id: str = ""
 
 
-class NameClient(Struct, frozen=True):
+class DnsClient(Struct, frozen=True):
     """A local task, as a client of the node's DNS server."""
 
     task_id: str
@@ -52,14 +52,14 @@ class NameClient(Struct, frozen=True):
     """Whether all of the task's networks are internal, so that it can neither reach nor resolve external hosts."""
 
 
-class NetworkNames(Struct, frozen=True):
+class DnsZone(Struct, frozen=True):
     """The DNS zone of one network, for one node."""
 
     network_id: str
     network_name: str
-    services: tuple[NamedService, ...] = ()
+    services: tuple[ServiceRecords, ...] = ()
     """Ordered by name."""
-    tasks: tuple[NamedTask, ...] = ()
+    tasks: tuple[TaskRecords, ...] = ()
     """Ordered by task id."""
-    clients: tuple[NameClient, ...] = ()
+    clients: tuple[DnsClient, ...] = ()
     """The node's local tasks on the network, ordered by task id."""

@@ -8,7 +8,7 @@ from msgspec import Struct, field
 
 from orchestrator.model.http_ingress import HttpPort
 from orchestrator.model.labels import Labels
-from orchestrator.model.names import NetworkNames
+from orchestrator.model.names import DnsZone
 from orchestrator.model.service import PortConfig
 
 # Arithmetic on IPv4 subnets in CIDR notation: "10.0.1.0/24". Pure.
@@ -17,13 +17,13 @@ _CACHE_SIZE = 4096
 
 
 @lru_cache(_CACHE_SIZE)
-def subnet_of(text: str) -> IPv4Network:
+def parse_subnet(text: str) -> IPv4Network:
     """Parse a subnet in CIDR notation. Raises `ValueError` if the text is malformed."""
     return IPv4Network(text)
 
 
 def overlaps(one: str, other: str) -> bool:
-    return subnet_of(one).overlaps(subnet_of(other))
+    return parse_subnet(one).overlaps(parse_subnet(other))
 
 
 def is_ipv4(text: str) -> bool:
@@ -156,7 +156,7 @@ class Peer(Struct, frozen=True):
     """The peer's data path address, which tunnels use; empty = `address`."""
 
 
-def others(peers: Iterable[Peer], node_id: str, address: str) -> tuple[Peer, ...]:
+def other_peers(peers: Iterable[Peer], node_id: str, address: str) -> tuple[Peer, ...]:
     """The peers without the node that has this id and address, and without its entries under earlier ids."""
     return tuple(peer for peer in peers if peer.node_id != node_id and peer.address != address)
 
@@ -169,7 +169,7 @@ class NetworkConfiguration(Struct, frozen=True):
     peers: tuple[Peer, ...] = ()
     """All other nodes of the cluster, ordered by node id."""
     services: tuple[BalancedService, ...] = field(default=())
-    names: tuple[NetworkNames, ...] = ()
+    names: tuple[DnsZone, ...] = ()
     """The DNS zones of the node's networks, except the ingress network, ordered by network id."""
     data_path_port: int = DEFAULT_DATA_PATH_PORT
     """UDP port of the tunnels, the same on every node."""

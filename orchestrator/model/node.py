@@ -137,12 +137,12 @@ class Node(Struct, frozen=True):
         return self.is_ready and stays and self.spec.availability is Availability.ACTIVE
 
     @property
-    def sheds_tasks(self) -> bool:
+    def evicts_tasks(self) -> bool:
         """Whether the node's tasks must be rescheduled on other nodes."""
         return self.is_leaving or self.is_shutting_down or self.spec.availability is Availability.DRAIN
 
     @property
-    def shown_state(self) -> NodeState:
+    def reported_state(self) -> NodeState:
         """The state that the API reports: down while the host shuts down, although the node still serves traffic."""
         return NodeState.DOWN if self.is_shutting_down else self.state
 

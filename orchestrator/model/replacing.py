@@ -8,13 +8,13 @@ if TYPE_CHECKING:
 else:
     from msgspec.structs import replace
 
-__all__ = ["STAMPS", "replace", "same_but"]
+__all__ = ["VERSION_FIELDS", "equal_except", "replace"]
 
-STAMPS = ("version", "updated_at")
+VERSION_FIELDS = ("version", "updated_at")
 """The fields that change on every write of a cluster object."""
 
 
-def same_but(before: object | None, after: object | None, *names: str) -> bool:
+def equal_except(before: object | None, after: object | None, *names: str) -> bool:
     """Whether both objects exist and are equal except for the named fields."""
     if before is None or after is None:
         return False

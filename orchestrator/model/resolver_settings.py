@@ -52,7 +52,7 @@ def resolver_file(own: ResolverSettings, node: ResolverSettings) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def passing_on(options: Iterable[str]) -> list[str]:
+def forwarding_options(options: Iterable[str]) -> list[str]:
     """The options with which the engine's embedded resolver, 127.0.0.11, forwards single-label names.
 
     If `ndots` is set, that resolver returns an empty response for them (moby's `libnetwork/resolver.go`). Without any

@@ -109,7 +109,7 @@ class EndpointSpec(Struct, frozen=True):
     ports: tuple[PortConfig, ...] = ()
 
 
-def added_up(amounts: Iterable[tuple[str, int]]) -> tuple[tuple[str, int], ...]:
+def sum_by_kind(amounts: Iterable[tuple[str, int]]) -> tuple[tuple[str, int], ...]:
     """Sum the amounts of each kind of generic resource."""
     totals: Counter[str] = Counter()
     for kind, amount in amounts:
@@ -145,7 +145,7 @@ class RestartPolicy(Struct, frozen=True):
     """The window in which attempts are counted, in seconds; 0 and None = unbounded."""
 
     @property
-    def delay_in_force(self) -> float:
+    def effective_delay(self) -> float:
         """The effective delay: swarm mode's default unless the user set one."""
         return DEFAULT_RESTART_DELAY_S if self.delay is None else self.delay
 
@@ -203,7 +203,7 @@ class UpdateConfig(Struct, frozen=True):
     order: UpdateOrder = UpdateOrder.STOP_FIRST
 
     @property
-    def monitor_in_force(self) -> float:
+    def effective_monitor(self) -> float:
         """The effective monitoring period: swarm mode's default unless the user set one."""
         return DEFAULT_MONITOR_S if self.monitor is None else self.monitor
 
@@ -283,7 +283,7 @@ class Service(Struct, frozen=True):
         return self.spec.name
 
     @property
-    def held_ports(self) -> list[PortConfig]:
+    def reserved_ports(self) -> list[PortConfig]:
         """The published ports that the spec requests explicitly, and those allocated for its dynamic ports.
 
         A spec reserves its ports as soon as it is committed; ports allocated for an earlier spec are not included.
@@ -293,7 +293,7 @@ class Service(Struct, frozen=True):
         return [port for port in (*self.spec.ports, *allocated) if port.published_port]
 
     @property
-    def update_in_force(self) -> UpdateConfig:
+    def effective_update_config(self) -> UpdateConfig:
         """The config that governs the current update or rollback."""
         is_rollback = self.update_status is not None and self.update_status.state is UpdateState.ROLLBACK_STARTED
         return default_update_config(self.spec.rollback if is_rollback else self.spec.update)
@@ -323,7 +323,7 @@ def with_defaults(spec: ServiceSpec) -> ServiceSpec:
     """The spec with every section filled in."""
     task = spec.task
     container = task.container
-    grace = container.stop_grace_period_in_force
+    grace = container.effective_stop_grace_period
     restart = default_restart_policy(task.restart)
     update, rollback = default_update_config(spec.update), default_update_config(spec.rollback)
     return replace(
@@ -333,9 +333,9 @@ def with_defaults(spec: ServiceSpec) -> ServiceSpec:
             container=replace(container, stop_grace_period=grace, dns=container.dns or DNSConfig()),
             limits=task.limits or Resources(),
             reservations=task.reservations or Resources(),
-            restart=replace(restart, delay=restart.delay_in_force),
+            restart=replace(restart, delay=restart.effective_delay),
             placement=task.placement or Placement(),
         ),
-        update=replace(update, monitor=update.monitor_in_force),
-        rollback=replace(rollback, monitor=rollback.monitor_in_force),
+        update=replace(update, monitor=update.effective_monitor),
+        rollback=replace(rollback, monitor=rollback.effective_monitor),
     )

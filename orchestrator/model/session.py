@@ -4,12 +4,12 @@ from enum import Enum, auto
 
 from msgspec import Struct, field
 
-from orchestrator.model.differences import NodesChange, ServiceChange
+from orchestrator.model.deltas import NodesChange, ServiceChange
 from orchestrator.model.files import FilePayload
 from orchestrator.model.gossip import Keyring
-from orchestrator.model.hiding import shown_without
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.node import MANAGEMENT_PORT, Availability, NodeDescription, NodeRole, NodeTrust
+from orchestrator.model.redaction import redacted_repr
 from orchestrator.model.task import Task, TaskStatus
 
 # The messages between a manager and a joining node.
@@ -37,7 +37,7 @@ class JoinRequest(Struct, frozen=True):
 class JoinReply(Struct, frozen=True):
     """The response to a successful join or renewal."""
 
-    __repr__ = shown_without("secrets_key")
+    __repr__ = redacted_repr("secrets_key")
 
     node_id: str
     cluster_id: str
@@ -86,7 +86,7 @@ class Hello(Struct, frozen=True):
     flows: Flows = ()
     statuses: tuple[tuple[str, TaskStatus], ...] = ()
     """(task id, status) of all tasks that the agent still tracks, because a new leader may have missed reports."""
-    takes_differences: bool = False
+    supports_deltas: bool = field(default=False, name="takes_differences")
     """Whether the agent supports deltas (`Difference`). Older agents receive only full `Assignments`."""
     subnets: tuple[str, ...] = ()
     """The subnets of the node's interfaces, excluding cluster networks: "192.168.1.0/24"."""
@@ -94,10 +94,10 @@ class Hello(Struct, frozen=True):
     """The feature level, as in `JoinRequest`, in case the node becomes a manager."""
     is_shutting_down: bool = False
     """Whether the node's host is shutting down, so that its tasks must be rescheduled first."""
-    counts_askers: bool = False
+    tracks_dns_clients: bool = field(default=False, name="counts_askers")
     """Whether `flows` includes tasks whose address a client may have cached from the node's DNS server."""
-    counts_all_askers: bool = False
-    """Whether `counts_askers` also covers tasks whose clients retry their requests (`swarm.drain-idle=0s`)."""
+    tracks_all_dns_clients: bool = field(default=False, name="counts_all_askers")
+    """Whether `tracks_dns_clients` also covers tasks whose clients retry their requests (`swarm.drain-idle=0s`)."""
 
 
 class Heartbeat(Struct, frozen=True):
@@ -132,7 +132,7 @@ class Assignments(Struct, frozen=True):
     """All tasks and networks of a node."""
 
     tasks: tuple[Task, ...]
-    """Every task of the node. The agent follows each task's `ordered_state`, and removes tasks that are absent."""
+    """Every task of the node. The agent follows each task's `dispatched_state`, and removes tasks that are absent."""
     network: NetworkConfiguration
     heartbeat_period: float
     managers: tuple[str, ...]
@@ -246,35 +246,35 @@ AgentMessage = Hello | Heartbeat | StatusReport | Certified | LogFrame | Attache
 ManagerMessage = Assignments | Difference | LogRequest | LogCredit | LogCancel | AttachedRequest
 
 
-class Machine(Enum):
+class HostProbe(Enum):
     """The result of a TCP probe of an unresponsive node's host."""
 
-    SILENT = auto()
+    NO_RESPONSE = auto()
     """No response: the host is down or partitioned."""
-    CONNECTS = auto()
+    CONNECTED = auto()
     """The daemon accepts connections, but may be hung."""
-    REFUSES = auto()
+    REFUSED = auto()
     """Connection refused: the host is up, but the daemon is not running."""
 
 
 class NodeObservation(Struct, frozen=True):
     """The leader's in-memory view of a node. It is not replicated: each new leader rebuilds it."""
 
-    last_heard: float
+    last_seen: float
     """When the node's last message arrived, in seconds since the epoch by the leader's clock."""
     revision: int = 0
     flows: Flows = field(default=())
     period: float = 0.0
     """The node's heartbeat period at that time, in seconds; 0 = the cluster's current setting."""
-    machine: Machine | None = None
+    host_probe: HostProbe | None = None
     """The result of probing the host since the node became unresponsive; None if it is not being probed."""
-    lacks_daemon: bool = False
+    daemon_exited: bool = False
     """Whether the node's daemon has exited and has not reconnected. Its containers keep running."""
     subnets: tuple[str, ...] = ()
     """The subnets of the node's interfaces, from its last `Hello`."""
-    counts_askers: bool = False
+    tracks_dns_clients: bool = False
     """From the node's last `Hello`."""
-    counts_all_askers: bool = False
+    tracks_all_dns_clients: bool = False
     """From the node's last `Hello`."""
     memory: MemoryUse | None = None
     """From the node's last heartbeat."""
@@ -282,6 +282,6 @@ class NodeObservation(Struct, frozen=True):
     """From the node's last heartbeat."""
 
     @property
-    def still_balances(self) -> bool:
+    def still_routes_traffic(self) -> bool:
         """Whether the node is unresponsive but its host is up, so its load balancers still route to stale endpoints."""
-        return self.machine in (Machine.CONNECTS, Machine.REFUSES)
+        return self.host_probe in (HostProbe.CONNECTED, HostProbe.REFUSED)

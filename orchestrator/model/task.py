@@ -97,7 +97,7 @@ class TaskStatus(Struct, frozen=True):
         return self.state is TaskState.RUNNING or self.still_runs
 
     @property
-    def is_in_hand(self) -> bool:
+    def is_active_on_node(self) -> bool:
         """Whether the node has yet to stop the task. An unhealthy task has failed, but may have in-flight requests."""
         return self.still_runs or TaskState.ASSIGNED <= self.state <= TaskState.RUNNING
 
@@ -188,12 +188,12 @@ class Task(Struct, frozen=True):
         return self.endpoint is EndpointState.RELEASED
 
     @property
-    def ordered_state(self) -> TaskState:
+    def dispatched_state(self) -> TaskState:
         """The desired state that is sent to the node. A shutdown is withheld until the endpoint is released."""
-        return self.desired_state if self.is_wanted or self.is_released else TaskState.RUNNING
+        return self.desired_state if self.is_desired or self.is_released else TaskState.RUNNING
 
     @property
-    def is_gone(self) -> bool:
+    def is_reapable(self) -> bool:
         """Whether the task is terminal and its endpoint released. Its addresses are then free, and it may be
         removed."""
         return self.status.state.is_terminal and self.is_released
@@ -214,11 +214,11 @@ class Task(Struct, frozen=True):
         return sorted({port.target_port for port in self.ports if port.protocol == "tcp"})
 
     @property
-    def is_wanted(self) -> bool:
+    def is_desired(self) -> bool:
         """Whether the task's desired state is ready, running or (for jobs) complete."""
         return self.desired_state <= TaskState.COMPLETE
 
     @property
     def is_live(self) -> bool:
         """Whether the task is desired to run and has not terminated."""
-        return self.is_wanted and not self.status.state.is_terminal
+        return self.is_desired and not self.status.state.is_terminal

@@ -113,7 +113,7 @@ class _Evaluator(Struct):
         return self.tokens[self.position : self.position + 1] == (("sign", sign),)
 
 
-def pieces(text: str) -> Iterator[tuple[str, Placeholder | None]]:
+def split_template(text: str) -> Iterator[tuple[str, Placeholder | None]]:
     """Yield (literal text, following placeholder) pairs. Raises `InvalidArgument`.
 
     The placeholder is None for a comment and in the last pair. `{{- ` and ` -}}` trim adjacent whitespace. The text is

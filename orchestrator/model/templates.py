@@ -13,7 +13,7 @@ from orchestrator.model.labels import Labels
 from orchestrator.model.node import NodeDescription
 from orchestrator.model.replacing import replace
 from orchestrator.model.task import Task
-from orchestrator.model.template_expressions import Function, Value, pieces
+from orchestrator.model.template_expressions import Function, Value, split_template
 
 MAX_HOSTNAME_BYTES = 64
 """Linux's `__NEW_UTS_LEN`."""
@@ -32,7 +32,8 @@ def expand_template(text: str, task: Task, node: NodeDescription, lookups: Mappi
     values = _template_values(task, node)
     functions = {**_FUNCTIONS, **{name: _unary_function(name, lookup) for name, lookup in (lookups or {}).items()}}
     return "".join(
-        literal + (placeholder.value(values, functions) if placeholder else "") for literal, placeholder in pieces(text)
+        literal + (placeholder.value(values, functions) if placeholder else "")
+        for literal, placeholder in split_template(text)
     )
 
 

@@ -40,7 +40,7 @@ class ZeroLossSwitches(Struct, frozen=True):
     """`swarm.early-start`: a stop-first update may start a task while the old one is only waiting for its clients."""
 
     @property
-    def repeats_requests(self) -> bool:
+    def clients_retry(self) -> bool:
         """Whether the service's clients retry a request whose connection was closed without a response."""
         return not self.drain_idle
 

@@ -20,7 +20,6 @@ import logging
 from collections.abc import Mapping
 from itertools import count
 
-from orchestrator.duties import end_duties, start_duty
 from orchestrator.interfaces import BridgeNetworks, DataPlane
 from orchestrator.model.network import Endpoint, NetworkConfiguration
 from orchestrator.model.session import Flows
@@ -38,6 +37,7 @@ from orchestrator.network.overlay.overlay import Overlay
 from orchestrator.network.overlay.released_addresses_rules import ReleasedAddresses
 from orchestrator.network.own_subnets import explain_overlaps, own_subnets
 from orchestrator.network.rtnetlink import ChangeMonitor
+from orchestrator.supervision import cancel_and_wait, start_supervised
 
 logger = logging.getLogger(__name__)
 
@@ -95,7 +95,7 @@ class KernelDataPlane(DataPlane):
 
     async def apply(self, configuration: NetworkConfiguration) -> frozenset[str]:
         if self._monitor is None:
-            self._monitor = start_duty(self._repair_drift, "network watch")
+            self._monitor = start_supervised(self._repair_drift, "network watch")
         async with self._lock:
             return await self._apply(configuration)
 
@@ -103,7 +103,7 @@ class KernelDataPlane(DataPlane):
         endpoints = (endpoint for service in configuration.services for endpoint in service.endpoints)
         serving = frozenset(address for endpoint in endpoints for address in endpoint.all_addresses)
         desired = virtual_addresses(configuration)
-        released = self._released.follow(configuration, asyncio.get_running_loop().time())
+        released = self._released.update(configuration, asyncio.get_running_loop().time())
         await asyncio.to_thread(kernel_settings.set_node_settings)
         await self._tunnel_guard.load(guard_rules.tunnels_script(configuration))
         self._refused = await self._overlay.apply(configuration)
@@ -120,14 +120,14 @@ class KernelDataPlane(DataPlane):
         await self._name_firewall.load(guard_rules.names_script(configuration))
         if self._name_server is not None:
             await self._name_server.apply(alive, unavailable=self._refused)
-        await self._flows.follow(alive)
+        await self._flows.sync(alive)
         if self._applied is None:
             # This comes last, because the rules of an earlier version depend on these sysctls.
             await asyncio.to_thread(kernel_settings.restore_retired_settings)
         self._applied = configuration
         return self._refused
 
-    async def avoid(self, node_ids: frozenset[str]) -> None:
+    async def exclude_nodes(self, node_ids: frozenset[str]) -> None:
         async with self._lock:
             self._avoided = node_ids
             if self._applied is None:
@@ -137,10 +137,10 @@ class KernelDataPlane(DataPlane):
             if self._name_server is not None:
                 await self._name_server.apply(alive, unavailable=self._refused)
             # This deletes no established connection: until the managers agree, the detection may be a false positive.
-            await self._flows.follow(alive)
+            await self._flows.sync(alive)
 
-    def note_idle_clients(self, clients: Mapping[str, frozenset[str]]) -> None:
-        self._released.note_idle_clients(clients)
+    def record_idle_clients(self, clients: Mapping[str, frozenset[str]]) -> None:
+        self._released.record_idle_clients(clients)
 
     async def flows(self, configuration: NetworkConfiguration) -> Flows:
         async with self._lock:
@@ -250,7 +250,7 @@ class KernelDataPlane(DataPlane):
     async def close(self) -> None:
         """Stop monitoring. The kernel keeps its configuration."""
         if self._monitor is not None:
-            await end_duties(self._monitor)
+            await cancel_and_wait(self._monitor)
             self._monitor = None
         self._devices.close()
 

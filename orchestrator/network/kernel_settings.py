@@ -10,7 +10,7 @@ from pathlib import Path
 from orchestrator.durable_files import write_atomically
 
 _NET = Path("/proc/sys/net")
-_FOUND = Path("/run/swarm/kernel-settings.json")
+_ORIGINALS_FILE = Path("/run/swarm/kernel-settings.json")
 """The original values, by name. A reboot empties /run and also resets the sysctls."""
 
 _FORWARDING = "ipv4/ip_forward"
@@ -46,9 +46,9 @@ def set_node_settings() -> None:
         if current != value and name != _FORWARDING:
             originals[name] = current
     if originals:
-        _FOUND.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        _ORIGINALS_FILE.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         # Save the originals first, so that they survive a crash between the two steps.
-        write_atomically(_FOUND, json.dumps(_read_originals() | originals).encode())
+        write_atomically(_ORIGINALS_FILE, json.dumps(_read_originals() | originals).encode())
     for name, value in _NODE_SETTINGS.items():
         _write(_NET / name, value)
 
@@ -56,7 +56,7 @@ def set_node_settings() -> None:
 def restore_node_settings() -> None:
     """Restore the original values, except where another program has since changed them. Raises `OSError`."""
     _restore(_NODE_SETTINGS | _RETIRED_SETTINGS, _read_originals())
-    _FOUND.unlink(missing_ok=True)
+    _ORIGINALS_FILE.unlink(missing_ok=True)
 
 
 def restore_retired_settings() -> None:
@@ -65,7 +65,7 @@ def restore_retired_settings() -> None:
     remaining = {name: original for name, original in originals.items() if name not in _RETIRED_SETTINGS}
     if remaining != originals:
         _restore(_RETIRED_SETTINGS, originals)
-        write_atomically(_FOUND, json.dumps(remaining).encode())
+        write_atomically(_ORIGINALS_FILE, json.dumps(remaining).encode())
 
 
 def has_node_settings() -> bool:
@@ -87,7 +87,7 @@ def _restore(settings: Mapping[str, str], originals: Mapping[str, str]) -> None:
 
 
 def _read_originals() -> dict[str, str]:
-    return dict(json.loads(_FOUND.read_bytes())) if _FOUND.exists() else {}
+    return dict(json.loads(_ORIGINALS_FILE.read_bytes())) if _ORIGINALS_FILE.exists() else {}
 
 
 def _write(path: Path, value: str) -> None:

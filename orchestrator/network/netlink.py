@@ -14,7 +14,7 @@ import struct
 import time
 from collections.abc import Iterator
 
-from orchestrator.duties import Backoff
+from orchestrator.supervision import Backoff
 
 ROUTE = 0
 """NETLINK_ROUTE: interfaces, addresses and neighbours."""

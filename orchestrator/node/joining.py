@@ -17,9 +17,9 @@ from orchestrator.state.levels import LEVEL
 
 logger = logging.getLogger(__name__)
 
-ATTEMPT_DEADLINE_S = 15.0
+ATTEMPT_TIMEOUT_S = 15.0
 RETRY_INTERVAL_S = 0.2
-CONNECT_DEADLINE_S = 2.0
+CONNECT_TIMEOUT_S = 2.0
 ROOT_ATTEMPT_TIMEOUT_S = 5.0
 LEAVE_ATTEMPTS = 8
 
@@ -55,7 +55,7 @@ async def leave(managers: Sequence[str], tls: ssl.SSLContext, timeout_s: float) 
     first.
     """
     addresses = list(managers)
-    timeout = aiohttp.ClientTimeout(total=timeout_s, sock_connect=CONNECT_DEADLINE_S)
+    timeout = aiohttp.ClientTimeout(total=timeout_s, sock_connect=CONNECT_TIMEOUT_S)
     async with aiohttp.ClientSession(timeout=timeout) as http:
         for attempt in range(LEAVE_ATTEMPTS):
             if not addresses:
@@ -107,7 +107,7 @@ def _move_to_front(address: str, addresses: Sequence[str]) -> list[str]:
 
 async def _post_once(http: aiohttp.ClientSession, url: str, body: bytes, tls: ssl.SSLContext) -> bytes | str | None:
     """The response body, the leader's address for a redirect, or None if this manager is unavailable."""
-    timeout = aiohttp.ClientTimeout(total=ATTEMPT_DEADLINE_S)
+    timeout = aiohttp.ClientTimeout(total=ATTEMPT_TIMEOUT_S)
     try:
         async with http.post(url, data=body, ssl=tls, timeout=timeout) as response:
             if response.ok:

@@ -16,18 +16,18 @@ from orchestrator.model.node import NodeRole, NodeTrust
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import SWARM_CONNECT_TIMEOUT_S, RenewRequest
 from orchestrator.node import joining, store_waits
-from orchestrator.node.kept_membership import KeptMembership, Remembered
-from orchestrator.node.parts import NodeParts
+from orchestrator.node.membership_storage import MemberSettings, MembershipStorage
+from orchestrator.node.parts import NodeComponents
 from orchestrator.pki import authority, roots
 from orchestrator.pki.authority import NodeIdentity
 
 logger = logging.getLogger(__name__)
 
 
-class OwnCertificate:
+class NodeCertificate:
     """The certificate that `agent/certificate_keeper.py` monitors and renews."""
 
-    def __init__(self, storage: KeptMembership, parts: NodeParts, membership_lock: asyncio.Lock) -> None:
+    def __init__(self, storage: MembershipStorage, parts: NodeComponents, membership_lock: asyncio.Lock) -> None:
         self._storage = storage
         self._parts = parts
         self._membership_lock = membership_lock
@@ -119,7 +119,7 @@ class OwnCertificate:
             return None
         return store.state.cluster
 
-    async def _install(self, identity: NodeIdentity, change: Callable[[Remembered], Remembered]) -> None:
+    async def _install(self, identity: NodeIdentity, change: Callable[[MemberSettings], MemberSettings]) -> None:
         before, _ = self._storage.pair
         await self._storage.renew(identity, change)
         if identity.role is NodeRole.WORKER:

@@ -15,17 +15,17 @@ from aiohttp import web
 from msgspec import Struct
 
 from orchestrator.agent.agent import Agent
-from orchestrator.agent.certificate_keeper import CertificateKeeper
-from orchestrator.duties import CRASHED
+from orchestrator.agent.certificate_keeper import CertificateRenewer
 from orchestrator.interfaces import Adapters
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.node import NodeRole
 from orchestrator.model.replacing import replace
 from orchestrator.node import store_waits
-from orchestrator.node.kept_membership import LOG, KeptMembership, Remembered
+from orchestrator.node.membership_storage import LOG, MemberSettings, MembershipStorage
 from orchestrator.pki import authority
 from orchestrator.pki.authority import NodeIdentity
 from orchestrator.state.actions import LeapRevisions
+from orchestrator.supervision import CRASHED
 
 if TYPE_CHECKING:
     from orchestrator.manager.manager import Manager
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-HAND_OVER_DEADLINE_S = 1.0
+LEADERSHIP_TRANSFER_TIMEOUT_S = 1.0
 SEAL_TIMEOUT_S = 30.0
 """How long a stopping manager waits until its keys are sealed. The disk may be busy."""
 
@@ -46,17 +46,17 @@ class _Contexts(Struct, frozen=True):
     consensus: ssl.SSLContext
 
 
-class NodeParts:
+class NodeComponents:
     """One node's agent, store and manager. To change them, hold the node's lock."""
 
     def __init__(
         self,
         directory: Path,
-        storage: KeptMembership,
+        storage: MembershipStorage,
         adapters: Adapters,
         *,
         make_api: Callable[[], web.Application],
-        make_renewer: Callable[[], CertificateKeeper],
+        make_renewer: Callable[[], CertificateRenewer],
     ) -> None:
         self.raft_directory = directory / LOG
         self._storage = storage
@@ -94,7 +94,7 @@ class NodeParts:
             await agent.close()
         await self.stop_manager()
 
-    def make_agent(self, node_id: str, settings: Remembered) -> Agent:
+    def make_agent(self, node_id: str, settings: MemberSettings) -> Agent:
         """A new agent, not started yet."""
         return Agent(
             node_id,
@@ -102,9 +102,9 @@ class NodeParts:
             self._adapters,
             data_path=settings.data_path,
             managers=settings.managers,
-            remember_managers=self._storage.save_managers,
+            persist_managers=self._storage.save_managers,
             term=settings.term,
-            remember_term=self._storage.save_term,
+            persist_term=self._storage.save_term,
             tls=self.client_context,
             certificates=self._make_renewer(),
         )
@@ -114,14 +114,14 @@ class NodeParts:
         self._contexts = _Contexts(
             authority.client_context(identity),
             authority.server_context(identity),
-            authority.consensus_context(identity),
+            authority.raft_server_context(identity),
         )
 
     def client_context(self) -> ssl.SSLContext:
         """The TLS context, with this node's certificate, for requests to other nodes."""
         return self._contexts.client
 
-    async def change_role(self, role: NodeRole, settings: Remembered) -> None:
+    async def change_role(self, role: NodeRole, settings: MemberSettings) -> None:
         """Start or stop being a manager. Tasks and the data path are not affected."""
         self.damage = ""
         try:
@@ -138,7 +138,7 @@ class NodeParts:
             _exit_daemon("role of the node", error)
             raise
 
-    async def start_manager(self, settings: Remembered) -> None:
+    async def start_manager(self, settings: MemberSettings) -> None:
         """Start the store and the manager, or neither. Raises `DamagedData` and `OSError`."""
         from orchestrator.manager.manager import Manager
         from orchestrator.raft import recovery
@@ -220,7 +220,7 @@ class NodeParts:
         from orchestrator.raft.voters import Voters
 
         try:
-            await Voters(self.store).transfer_leadership(timeout=HAND_OVER_DEADLINE_S)
+            await Voters(self.store).transfer_leadership(timeout=LEADERSHIP_TRANSFER_TIMEOUT_S)
         except Unavailable as error:
             logger.info("no manager took over: %s", error)
 

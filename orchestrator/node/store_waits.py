@@ -3,27 +3,27 @@
 import logging
 from typing import TYPE_CHECKING
 
-from orchestrator.duties import wait_until
 from orchestrator.interfaces import Store
 from orchestrator.model.errors import Unavailable
+from orchestrator.supervision import wait_until
 
 if TYPE_CHECKING:
     from orchestrator.raft.node import RaftStore
 
 logger = logging.getLogger(__name__)
 
-LEADER_DEADLINE_S = 10.0
+LEADER_TIMEOUT_S = 10.0
 RECOVERY_TIMEOUT_S = 300.0
 """A manager replays its whole log before it becomes leader, and a retry would replay it again. `TimeoutStartSec` in
 `swarmd.service` is longer."""
-SETTLE_DEADLINE_S = 5.0
+INIT_TIMEOUT_S = 5.0
 REPLAY_TIMEOUT_S = 5.0
 
 
-async def wait_leading(store: Store) -> None:
-    """Wait until this manager is the leader. Raises `Unavailable` after `LEADER_DEADLINE_S`."""
-    if not await wait_until(lambda: store.is_leader, store.subscribe, LEADER_DEADLINE_S):
-        raise Unavailable(f"the first manager did not become leader within {LEADER_DEADLINE_S:g}s")
+async def wait_leader(store: Store) -> None:
+    """Wait until this manager is the leader. Raises `Unavailable` after `LEADER_TIMEOUT_S`."""
+    if not await wait_until(lambda: store.is_leader, store.subscribe, LEADER_TIMEOUT_S):
+        raise Unavailable(f"the first manager did not become leader within {LEADER_TIMEOUT_S:g}s")
 
 
 async def wait_recovered_leader(store: "RaftStore") -> None:
@@ -37,7 +37,7 @@ async def wait_recovered_leader(store: "RaftStore") -> None:
         raise Unavailable(store.damage)
 
 
-async def wait_settled(store: Store, node_id: str) -> None:
+async def wait_initialized(store: Store, node_id: str) -> None:
     """Wait until the node is ready and attached to the ingress network; a timeout is only logged.
 
     The node's version is then stable for a while, so a client can read it right after `swarm init` and update it
@@ -49,7 +49,7 @@ async def wait_settled(store: Store, node_id: str) -> None:
         node, ingress = state.nodes.get(node_id), state.ingress
         return node is not None and node.is_ready and ingress is not None and ingress.id in dict(node.gateways)
 
-    if not await wait_until(is_initialized, store.subscribe, SETTLE_DEADLINE_S):
+    if not await wait_until(is_initialized, store.subscribe, INIT_TIMEOUT_S):
         logger.warning("the cluster is initialized, but its first node is not ready yet")
 
 

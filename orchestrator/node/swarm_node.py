@@ -9,9 +9,8 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from orchestrator import clock, identity
-from orchestrator.agent.certificate_keeper import CertificateKeeper
+from orchestrator.agent.certificate_keeper import CertificateRenewer
 from orchestrator.api.backend import InitOptions, JoinOptions, LocalNode, LocalNodeState
-from orchestrator.duties import end_duties, report_failure, start_duty
 from orchestrator.interfaces import Adapters
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.consensus import ConsensusStatus
@@ -22,22 +21,23 @@ from orchestrator.model.node import MANAGEMENT_PORT, Availability, Node, NodeRol
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import SWARM_CONNECT_TIMEOUT_S, JoinRequest
 from orchestrator.node import addresses, joining, store_waits
-from orchestrator.node.kept_membership import KeptMembership, Remembered
-from orchestrator.node.own_certificate import OwnCertificate
-from orchestrator.node.parts import NodeParts
+from orchestrator.node.membership_storage import MemberSettings, MembershipStorage
+from orchestrator.node.own_certificate import NodeCertificate
+from orchestrator.node.parts import NodeComponents
 from orchestrator.pki import authority, key_locker
 from orchestrator.pki.authority import NodeIdentity
 from orchestrator.state.actions import AddNode, CreateCluster
 from orchestrator.state.levels import LEVEL
+from orchestrator.supervision import cancel_and_wait, report_failure, start_supervised
 
 if TYPE_CHECKING:
     from orchestrator.manager.manager import Manager
 
 logger = logging.getLogger(__name__)
 
-ROOT_DEADLINE_S = 10.0
+ROOT_TIMEOUT_S = 10.0
 """How long to try to get the root certificate. Less than a join may take, so that the user learns the reason."""
-LEAVE_DEADLINE_S = 90.0
+LEAVE_TIMEOUT_S = 90.0
 """Longer than the leader waits for this node's tasks to be drained."""
 
 
@@ -50,15 +50,15 @@ class SwarmNode:
         self._engine = adapters.engine
         self._membership_lock = asyncio.Lock()
         self._retry: asyncio.Task[None] | None = None
-        self._storage = KeptMembership(directory)
-        self._parts = NodeParts(
+        self._storage = MembershipStorage(directory)
+        self._parts = NodeComponents(
             directory,
             self._storage,
             adapters,
             make_api=lambda: make_api(self),
-            make_renewer=lambda: CertificateKeeper(self.certificate),
+            make_renewer=lambda: CertificateRenewer(self.certificate),
         )
-        self.certificate = OwnCertificate(self._storage, self._parts, self._membership_lock)
+        self.certificate = NodeCertificate(self._storage, self._parts, self._membership_lock)
 
     # Status for the API ------------------------------------------------------------------------------------
 
@@ -132,7 +132,7 @@ class SwarmNode:
             managers = (f"{address}:{port}",)
             key = secret_vault.new_key()
             self._storage.save(
-                node_identity, Remembered(address, managers, key, management_port=port, data_path=data_path)
+                node_identity, MemberSettings(address, managers, key, management_port=port, data_path=data_path)
             )
             try:
                 await self._parts.start()
@@ -148,7 +148,7 @@ class SwarmNode:
     async def _bootstrap(self, cluster: Cluster, node_identity: NodeIdentity, availability: Availability) -> None:
         store, (_, settings) = self._parts.store, self._storage.pair
         assert store is not None
-        await store_waits.wait_leading(store)
+        await store_waits.wait_leader(store)
         node = Node(
             id=node_identity.node_id,
             spec=NodeSpec(role=NodeRole.MANAGER, availability=availability),
@@ -159,7 +159,7 @@ class SwarmNode:
             reachability=Reachability.REACHABLE,
         )
         await store.propose((CreateCluster(cluster), AddNode(node)))
-        await store_waits.wait_settled(store, node.id)
+        await store_waits.wait_initialized(store, node.id)
 
     async def _force_new_cluster(self, advertise: str) -> str:
         """Force a new cluster without the other managers, which are lost. If they return, they are workers."""
@@ -172,7 +172,7 @@ class SwarmNode:
             raise InvalidArgument(f"advertised address {address} must stay {settings.address}")
         await self._parts.stop_manager()
         try:
-            await asyncio.to_thread(recovery.stand_alone, self._parts.raft_directory)
+            await asyncio.to_thread(recovery.force_new_cluster, self._parts.raft_directory)
         except (OSError, DamagedData) as error:
             # Nothing has changed: the manager rejoins its Raft group.
             await self._parts.start_manager(settings)
@@ -195,7 +195,7 @@ class SwarmNode:
             address = await addresses.choose_advertised(requested.advertise)
             data_path = await addresses.choose_data_path(requested.data_path)
             remotes = [remote if ":" in remote else f"{remote}:{MANAGEMENT_PORT}" for remote in options.remote_managers]
-            ca_certificate = await joining.download_root_ca(remotes, options.token, ROOT_DEADLINE_S)
+            ca_certificate = await joining.download_root_ca(remotes, options.token, ROOT_TIMEOUT_S)
             key, request = authority.certificate_request()
             description = replace(await self._engine.describe(), data_path=data_path)
             reply = await joining.join(
@@ -212,7 +212,7 @@ class SwarmNode:
                 ca_pem=reply.ca_certificate,
                 cluster_id=reply.cluster_id,
             )
-            settings = Remembered(
+            settings = MemberSettings(
                 address,
                 reply.managers,
                 reply.secrets_key,
@@ -257,7 +257,7 @@ class SwarmNode:
     async def _notify_leave(self, managers: Sequence[str]) -> None:
         _, settings = self._storage.pair
         others = [manager for manager in managers if manager != settings.management_address]
-        if others and not await joining.leave(others, self._parts.client_context(), LEAVE_DEADLINE_S):
+        if others and not await joining.leave(others, self._parts.client_context(), LEAVE_TIMEOUT_S):
             logger.warning("no manager confirmed that this node is leaving: leaving anyway")
 
     async def _tear_down(self) -> None:
@@ -296,7 +296,7 @@ class SwarmNode:
             await self._resume()
         except OSError as error:
             report_failure("membership", error)
-            self._retry = start_duty(self._resume, "membership")
+            self._retry = start_supervised(self._resume, "membership")
 
     async def _resume(self) -> None:
         """Start the components for the stored membership, unless it has changed since. Raises `OSError`."""
@@ -324,22 +324,22 @@ class SwarmNode:
                     self._storage.relock()
                     raise
 
-    async def move_tasks_away(self, timeout: float) -> None:
+    async def drain_for_shutdown(self, timeout: float) -> None:
         """Drain this node for the duration of a machine shutdown; see `Agent`."""
         if self._parts.agent is not None:
-            await self._parts.agent.move_tasks_away(timeout)
+            await self._parts.agent.drain_for_shutdown(timeout)
 
     async def close(self) -> None:
         """Stop all components. Tasks and the data path keep running. A leader first transfers leadership."""
         if self._retry is not None:
-            await end_duties(self._retry)
+            await cancel_and_wait(self._retry)
         async with self._membership_lock:
             await self._parts.transfer_leadership()
             await self._parts.close()
 
 
 def _new_cluster(options: InitOptions) -> Cluster:
-    cluster = authority.found(identity.new_id(), options.spec, clock.now())
+    cluster = authority.bootstrap_cluster(identity.new_id(), options.spec, clock.now())
     return replace(
         cluster,
         default_address_pools=options.default_address_pools,

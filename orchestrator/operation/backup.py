@@ -16,9 +16,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path, PurePath
 
 from orchestrator.config import host_and_port
-from orchestrator.durable_files import draft_of, sync_path
+from orchestrator.durable_files import sync_path, temporary_path
 from orchestrator.model.errors import FailedPrecondition, InvalidArgument
-from orchestrator.node.kept_membership import LOG, MEMBERSHIP, OWN_FILES, KeptMembership
+from orchestrator.node.membership_storage import LOG, MEMBERSHIP, OWN_FILES, MembershipStorage
 from orchestrator.operation import signals, units
 from orchestrator.operation.commands import run
 from orchestrator.raft import recovery, snapshots
@@ -27,7 +27,7 @@ from orchestrator.start_conditions import lock_state
 
 CONNECT_TIMEOUT_S = 2.0
 """The timeout for connecting to the other managers, which are probed in parallel."""
-START_DEADLINE_S = 400.0
+START_TIMEOUT_S = 400.0
 """More than `TimeoutStartSec` in `swarmd.service`."""
 _CHUNK = 1 << 20
 
@@ -41,7 +41,7 @@ def backup(directory: Path, file: Path) -> None:
         raise InvalidArgument(f"{file} cannot be written: specify a file in an existing directory")
     if not (directory / LOG).is_dir():
         raise FailedPrecondition("this node is not a manager: only managers have the full swarm state")
-    temporary = draft_of(file)
+    temporary = temporary_path(file)
     temporary.unlink(missing_ok=True)
     try:
         with (
@@ -71,7 +71,7 @@ def restore(directory: Path, file: Path) -> None:
     _reject_if_member(directory)
     is_new = not directory.exists()
     # Unpack inside the directory: it may be a mount point, and a rename cannot cross file systems.
-    temporary = draft_of(directory / LOG)
+    temporary = temporary_path(directory / LOG)
     shutil.rmtree(temporary, ignore_errors=True)
     restored, previous = temporary / "fresh", temporary / "before"
     try:
@@ -89,7 +89,7 @@ def restore(directory: Path, file: Path) -> None:
 
 
 def _reject_if_member(directory: Path) -> None:
-    if KeptMembership(directory).exists:
+    if MembershipStorage(directory).exists:
         raise FailedPrecondition("this node is in a swarm: use docker swarm leave --force first")
 
 
@@ -105,7 +105,7 @@ def _unpack(file: Path, target: Path) -> None:
         if not (target / MEMBERSHIP).is_file() or not (target / LOG / "journal").is_file():
             raise InvalidArgument(f"{file} is not a manager backup: create one with swarmd backup")
         _reject_if_peer_reachable(target / LOG)
-        recovery.stand_alone(target / LOG)
+        recovery.force_new_cluster(target / LOG)
     except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, DamagedData) as error:
         raise InvalidArgument(f"{file} is not a manager backup, or is damaged: {error}") from error
     for path in (target, *target.rglob("*")):
@@ -179,4 +179,4 @@ def _paused(directory: Path) -> Iterator[None]:
                 os.close(lock)
         finally:
             if is_service:
-                run(["systemctl", "start", "swarmd.service"], timeout_s=START_DEADLINE_S)
+                run(["systemctl", "start", "swarmd.service"], timeout_s=START_TIMEOUT_S)

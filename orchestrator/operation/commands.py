@@ -3,10 +3,10 @@
 import subprocess
 from collections.abc import Sequence
 
-DEADLINE_S = 120.0
+TIMEOUT_S = 120.0
 
 
-def run(command: Sequence[str], stdin: str = "", timeout_s: float = DEADLINE_S) -> str:
+def run(command: Sequence[str], stdin: str = "", timeout_s: float = TIMEOUT_S) -> str:
     """Run the command and return its stdout. Raises `OSError` when it is missing, fails or times out."""
     try:
         result = subprocess.run(command, input=stdin, capture_output=True, text=True, check=False, timeout=timeout_s)

@@ -17,7 +17,7 @@ from orchestrator.executor.engine_client import EngineClient
 from orchestrator.model.docker import LABEL_TASK_ID
 from orchestrator.operation.commands import run
 
-DEADLINE_S = 10.0
+TIMEOUT_S = 10.0
 SETTINGS = Path("/etc/docker/daemon.json")
 _KEY = "live-restore"
 
@@ -32,7 +32,7 @@ async def _info(sockets: Sequence[Path]) -> dict[str, Any]:
         client = EngineClient(str(path))
         try:
             with contextlib.suppress(OSError):
-                response: dict[str, Any] = await client.call("GET", "info", deadline_s=DEADLINE_S)
+                response: dict[str, Any] = await client.call("GET", "info", timeout_s=TIMEOUT_S)
                 return response
         finally:
             await client.close()

@@ -13,7 +13,7 @@ from pathlib import Path
 from orchestrator.config import Config
 from orchestrator.executor.container_rules import FILES_DIRECTORY
 from orchestrator.model.errors import FailedPrecondition
-from orchestrator.node.kept_membership import KeptMembership
+from orchestrator.node.membership_storage import MembershipStorage
 from orchestrator.operation import engine, units
 from orchestrator.operation.check import engine_finding
 from orchestrator.operation.commands import run
@@ -54,14 +54,14 @@ def install(config: Config) -> None:
             _stop_swarmd()
         with contextlib.suppress(OSError):
             _restore_engine()
-        if not KeptMembership(config.state_directory).exists:
+        if not MembershipStorage(config.state_directory).exists:
             _remove_files(config)
         raise
 
 
 def uninstall(config: Config, *, force: bool = False) -> None:
     """Restore plain Docker. Raises `FailedPrecondition` for a member of a swarm, unless forced, and `OSError`."""
-    if KeptMembership(config.state_directory).exists and not force:
+    if MembershipStorage(config.state_directory).exists and not force:
         raise FailedPrecondition(
             "this node is in a swarm: use docker swarm leave first, or --force to stop its tasks and delete its "
             "swarm state"
@@ -75,7 +75,7 @@ def _remove_files(config: Config) -> None:
     """Remove `swarmd`'s files by name: an administrator may keep other files in those directories."""
     with contextlib.suppress(OSError):
         run(["umount", FILES_DIRECTORY])
-    KeptMembership(config.state_directory).forget()
+    MembershipStorage(config.state_directory).forget()
     for path in (Path(FILES_DIRECTORY), config.run_directory / "http"):
         shutil.rmtree(path, ignore_errors=True)
     for socket in (units.ENGINE_SOCKET, config.run_directory / "api.sock"):

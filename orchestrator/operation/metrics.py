@@ -15,7 +15,7 @@ from orchestrator.operation import metrics_rules
 if TYPE_CHECKING:
     from orchestrator.manager.manager import Manager
 
-SHUTDOWN_DEADLINE_S = 1.0
+SHUTDOWN_TIMEOUT_S = 1.0
 
 
 @contextlib.asynccontextmanager
@@ -27,7 +27,7 @@ async def serving_metrics(config: Config, node: SwarmNode) -> AsyncIterator[None
     metrics = _Metrics(node, HaproxyProcess(config.run_directory / "http"))
     application = web.Application()
     application.router.add_get("/metrics", metrics.handle)
-    runner = web.AppRunner(application, access_log=None, shutdown_timeout=SHUTDOWN_DEADLINE_S)
+    runner = web.AppRunner(application, access_log=None, shutdown_timeout=SHUTDOWN_TIMEOUT_S)
     await runner.setup()
     try:
         host, port = host_and_port(config.metrics_address)
@@ -65,7 +65,7 @@ class _Metrics:
         if not self._haproxy.control_socket.exists():
             return 0
         try:
-            return metrics_rules.held_requests(await self._haproxy.ask("show stat"), HOLD_SERVER)
+            return metrics_rules.held_requests(await self._haproxy.execute("show stat"), HOLD_SERVER)
         except (OSError, ValueError):
             # haproxy is restarting, so it holds no requests.
             return 0

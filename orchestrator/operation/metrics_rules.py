@@ -71,7 +71,7 @@ def node_metrics(node_id: str, swarm_id: str, *, is_manager: bool, held: int) ->
 def manager_metrics(state: ClusterState, drains: DrainTimeouts, *, is_leader: bool) -> Iterator[Metric]:
     """A manager's metrics of the swarm's objects."""
     yield Metric("swarm_manager_leader", "Indicates if this manager node is a leader", {"": int(is_leader)})
-    nodes = Counter(node.shown_state for node in state.nodes.values())
+    nodes = Counter(node.reported_state for node in state.nodes.values())
     by_state = {f'state="{each}"': nodes[each] for each in sorted(NodeState)}
     yield Metric("swarm_manager_nodes", "The number of nodes", by_state)
     tasks = Counter(task.status.state for task in state.tasks.values())

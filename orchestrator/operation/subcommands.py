@@ -69,12 +69,12 @@ def _check(config: Config, arguments: argparse.Namespace) -> int:
 
 
 def _install(config: Config, _: argparse.Namespace) -> int:
-    from orchestrator.node.kept_membership import KeptMembership
+    from orchestrator.node.membership_storage import MembershipStorage
     from orchestrator.operation.install import install
 
     install(config)
     # After an upgrade the node is already a member, and needs no next step.
-    is_member = KeptMembership(config.state_directory).exists
+    is_member = MembershipStorage(config.state_directory).exists
     sys.stdout.write(f"swarmd is running{'' if is_member else '. Next, run docker swarm init or docker swarm join'}\n")
     return 0
 

@@ -83,7 +83,7 @@ class NodeIdentity(Struct, frozen=True):
 # Bootstrap and tokens --------------------------------------------------------------------------------------
 
 
-def found(cluster_id: str, spec: ClusterSpec, now: float) -> Cluster:
+def bootstrap_cluster(cluster_id: str, spec: ClusterSpec, now: float) -> Cluster:
     """A new cluster with a root and join tokens of its own; `now` in seconds since the epoch."""
     ca_pem, key_pem = new_root(now)
     return Cluster(
@@ -314,7 +314,7 @@ def server_context(own: NodeIdentity) -> ssl.SSLContext:
     return context
 
 
-def consensus_context(own: NodeIdentity) -> ssl.SSLContext:
+def raft_server_context(own: NodeIdentity) -> ssl.SSLContext:
     """The context for the Raft port. Only peers with a certificate of the cluster can connect."""
     context = server_context(own)
     context.verify_mode = ssl.CERT_REQUIRED

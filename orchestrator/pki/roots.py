@@ -47,7 +47,7 @@ def rotation_to(cluster: Cluster, certificate_pem: str, key_pem: str, now: float
 
 
 @lru_cache(maxsize=8)
-def wanted_trust(root_pem: str, issuer_pem: str) -> NodeTrust:
+def desired_trust(root_pem: str, issuer_pem: str) -> NodeTrust:
     """The desired trust root of every node, and the desired issuer of its certificate."""
     return _trust(root_pem, x509.load_pem_x509_certificate(issuer_pem.encode()))
 

@@ -41,6 +41,6 @@ class ClusterClock:
         self._time = time
         self._read_at = self._monotonic()
 
-    def pass_by(self, time: float) -> None:
+    def advance_to(self, time: float) -> None:
         """Advance to at least `time`, the timestamp of a committed batch."""
         self._time = max(self.now(), time)

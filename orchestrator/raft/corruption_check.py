@@ -12,11 +12,11 @@ that this version supports: managers of two versions may hash different fields.
 
 import logging
 
-from orchestrator.duties import Backoff
 from orchestrator.raft.entry_cipher import KeyMismatch
-from orchestrator.raft.named_sync_obj import Message, NamedSyncObj
+from orchestrator.raft.replica_base import Message, ReplicaBase
 from orchestrator.raft.stable_node import StableNode
-from orchestrator.state.levels import LEVEL, NotUnderstood
+from orchestrator.state.levels import LEVEL, UnsupportedFeature
+from orchestrator.supervision import Backoff
 
 logger = logging.getLogger(__name__)
 
@@ -37,7 +37,7 @@ class ApplyHalted(Exception):
 class CorruptionCheck:
     """Tracks whether one replica's state is intact."""
 
-    def __init__(self, replica: NamedSyncObj) -> None:
+    def __init__(self, replica: ReplicaBase) -> None:
         self._replica = replica
         self.damage = ""
         """Why the state cannot be used and what repairs it, in one line; empty if it is intact."""
@@ -81,7 +81,7 @@ class CorruptionCheck:
     def after_tick(self) -> None:
         """On the leader, compare digests. On a follower with a damaged state, request the leader's snapshot."""
         leader = self._replica.leader_node
-        if self._replica.leads:
+        if self._replica.is_leader:
             if self._may_differ or self._differing:
                 self._may_differ = False
                 self._compare()
@@ -101,7 +101,7 @@ class CorruptionCheck:
                 self.mark_damaged(index, f"it differs from the leader's after entry {index}")
         return False
 
-    def mark_unsupported(self, index: int, error: NotUnderstood) -> None:
+    def mark_unsupported(self, index: int, error: UnsupportedFeature) -> None:
         """Stop applying: this version does not support the entry or snapshot at `index`."""
         self.needs_upgrade = True
         self._halt(

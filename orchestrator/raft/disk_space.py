@@ -2,7 +2,7 @@
 
 import logging
 
-from orchestrator.raft.named_sync_obj import Message, NamedSyncObj
+from orchestrator.raft.replica_base import Message, ReplicaBase
 
 logger = logging.getLogger(__name__)
 
@@ -13,7 +13,7 @@ _LEADER_MIN_FREE_BYTES = 2**16
 
 
 class DiskSpace:
-    def __init__(self, replica: NamedSyncObj) -> None:
+    def __init__(self, replica: ReplicaBase) -> None:
         self._replica = replica
         self._peer_has_space: dict[str, bool] = {}
         """Whether each peer has free space, from its last response."""

@@ -19,7 +19,7 @@ from pysyncobj import SyncObjException
 from orchestrator.model.replacing import replace
 from orchestrator.raft.background_journal import BackgroundJournal, Job
 from orchestrator.raft.journal import DurableJournal
-from orchestrator.raft.options import Beginning, ReplicaOptions
+from orchestrator.raft.options import ReplicaOptions, StartMode
 from orchestrator.raft.poller import EpollPoller
 from orchestrator.raft.replica import Replica
 from orchestrator.raft.snapshots import StoreFiles
@@ -69,14 +69,14 @@ class Driver:
         file, known_peers = self._files.open()
         options = self._options
         if known_peers is not None:
-            beginning = Beginning.RETURNING if known_peers else Beginning.ALONE
-            options = replace(options, peers=known_peers, beginning=beginning)
+            start_mode = StartMode.RESTARTING if known_peers else StartMode.SINGLE
+            options = replace(options, peers=known_peers, start_mode=start_mode)
         poller = EpollPoller()
         self.replica = self._make_replica(options, file, poller)
         self._poller = poller
         asyncio.get_running_loop().add_reader(poller.fileno(), lambda: self._tick(force=False))
         self._tick()
-        context = {"address": options.node_id, "peers": options.peers, "beginning": options.beginning.value}
+        context = {"address": options.node_id, "peers": options.peers, "beginning": options.start_mode.value}
         logger.info("raft started", extra=context)
 
     def _make_replica(self, options: ReplicaOptions, file: DurableJournal, poller: EpollPoller) -> Replica:
@@ -96,7 +96,7 @@ class Driver:
                     transport=transport,
                     journal=BackgroundJournal(file, write_log),
                     dump=self._files.dump,
-                    write_beside=write_snapshot,
+                    run_in_background=write_snapshot,
                     # A manager that acknowledged a configuration change must not restart with the old members.
                     before_release=lambda replica: self._files.save_members(replica.peer_ids, replica.journal.enqueue),
                 )
@@ -209,7 +209,7 @@ def next_tick_at(replica: Replica) -> float:
 def _due_at(replica: Replica, *, keepalive_delay: float = 0.0) -> float:
     if not replica.transport.has_peers:
         return replica.now + _SINGLE_NODE_TICK_S
-    if replica.leads:
+    if replica.is_leader:
         return replica.next_heartbeat() + _TIMER_MARGIN_S
     return min(replica.election_deadline + _TIMER_MARGIN_S, float(replica.transport.keepalive_due) + keepalive_delay)
 

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from typing import Any
 
 from orchestrator.raft.background_journal import BackgroundJournal
-from orchestrator.raft.log_matching import HEARD
-from orchestrator.raft.named_sync_obj import Message
+from orchestrator.raft.log_matching import HEARTBEAT_RESPONSE
+from orchestrator.raft.replica_base import Message
 from orchestrator.raft.stable_node import StableNode
 
 _HELD_MAX = 10_000
@@ -53,7 +53,7 @@ class DurableTransport:
             return bool(self._transport.send(node, message))
         if len(self._held) >= _HELD_MAX:
             return False
-        self._held.append((self._journal.made, node, message))
+        self._held.append((self._journal.change_count, node, message))
         if message["type"] == "next_node_idx":
             self._awaiting_ack.setdefault(node, None)
         return True
@@ -75,7 +75,7 @@ class DurableTransport:
             return
         held, self._held = self._held, []
         for required, node, message in held:
-            if required <= self._journal.written:
+            if required <= self._journal.durable_count:
                 self._transport.send(node, message)
             else:
                 self._held.append((required, node, message))
@@ -88,4 +88,4 @@ class DurableTransport:
         ]:
             # The next heartbeat response is due only after the leader's next request.
             del self._awaiting_ack[node]
-            self._transport.send(node, self._add_fields(HEARD))
+            self._transport.send(node, self._add_fields(HEARTBEAT_RESPONSE))

@@ -23,19 +23,19 @@ dissertation (section 9.6) and etcd's Raft:
 
 from msgspec import Struct, field
 
-from orchestrator.raft.named_sync_obj import Message, NamedSyncObj
 from orchestrator.raft.options import RaftTiming
 from orchestrator.raft.peer_discovery import MEMBERS
+from orchestrator.raft.replica_base import Message, ReplicaBase
 from orchestrator.raft.stable_node import StableNode
 
-PRE_VOTE, PROMISE, BEHIND = "pre_vote", "promise", "behind"
+PRE_VOTE, PRE_VOTE_GRANTED, STALE_TERM = "pre_vote", "promise", "behind"
 _NEVER = float("-inf")
 
 
 class Elections(Struct):
     """One replica's election state. Call `before_tick` and `after_tick` around PySyncObj's own tick."""
 
-    replica: NamedSyncObj
+    replica: ReplicaBase
     timing: RaftTiming
     is_transfer_election: bool = False
     """Whether the election that PySyncObj is about to start is a leadership transfer."""
@@ -48,9 +48,9 @@ class Elections(Struct):
     def before_tick(self) -> None:
         """Start a pre-vote when the election timeout has expired, before PySyncObj would increment the term."""
         replica = self.replica
-        if replica.leads or replica.election_deadline >= replica.now:
+        if replica.is_leader or replica.election_deadline >= replica.now:
             return
-        if not replica.may_lead:
+        if not replica.is_electable:
             replica.election_deadline = replica.now + replica.election_timeout()
             return
         if replica.is_transfer_target:
@@ -72,7 +72,7 @@ class Elections(Struct):
     def on_disconnect(self, peer_id: str) -> None:
         """Campaign soon if the disconnected peer was the leader."""
         replica = self.replica
-        if peer_id == replica.leader_id and not replica.leads:
+        if peer_id == replica.leader_id and not replica.is_leader:
             soon = replica.now + self.timing.succession_delay * replica.random()
             replica.election_deadline = min(replica.election_deadline, soon)
 
@@ -81,20 +81,20 @@ class Elections(Struct):
         kind, term, replica = message["type"], message.get("term", 0), self.replica
         if kind == PRE_VOTE:
             self._on_pre_vote_request(node, message)
-        elif kind == PROMISE:
+        elif kind == PRE_VOTE_GRANTED:
             self._on_pre_vote_granted(node, message)
-        elif kind == BEHIND:
-            replica.follow(term)
+        elif kind == STALE_TERM:
+            replica.become_follower(term)
         elif kind == "request_vote":
             return self._may_vote(node, message)
         elif kind == "response_vote":
             return self._is_new_voter(node, term)
         elif kind == "next_node_idx":
-            replica.follow(term)
+            replica.become_follower(term)
             return bool(term == replica.term)
         elif kind == "append_entries":
             if term < replica.term:
-                replica.send(node, {"type": BEHIND, "term": replica.term})
+                replica.send(node, {"type": STALE_TERM, "term": replica.term})
                 return False
             self._leader_contact_at = replica.now
             self._pre_vote_term = 0
@@ -108,7 +108,7 @@ class Elections(Struct):
         """Whether a leader was active within the minimum election timeout."""
         replica = self.replica
         since = replica.now - self.timing.election_timeout_min
-        if replica.leads:
+        if replica.is_leader:
             return replica.has_active_quorum(since)
         leader = replica.leader_id
         return leader is not None and replica.is_connected(leader) and self._leader_contact_at > since
@@ -128,7 +128,7 @@ class Elections(Struct):
     def _on_pre_vote_request(self, node: StableNode, message: Message) -> None:
         replica, term = self.replica, message["term"]
         if term <= replica.term:
-            replica.send(node, {"type": BEHIND, "term": replica.term})
+            replica.send(node, {"type": STALE_TERM, "term": replica.term})
         elif self._has_live_leader():
             # The sender may not know that the leader is a member, and would then reject its messages.
             replica.send(node, {"type": MEMBERS, "members": (replica.own_id, *replica.peer_ids)})
@@ -136,7 +136,7 @@ class Elections(Struct):
             # Give the candidate time to start its election.
             self._pre_vote_term = 0
             replica.election_deadline = max(replica.election_deadline, replica.now + self.timing.succession_delay)
-            replica.send(node, {"type": PROMISE, "term": term})
+            replica.send(node, {"type": PRE_VOTE_GRANTED, "term": term})
 
     def _on_pre_vote_granted(self, node: StableNode, message: Message) -> None:
         replica, term = self.replica, message["term"]
@@ -153,7 +153,7 @@ class Elections(Struct):
     def _may_vote(self, node: StableNode, message: Message) -> bool:
         replica, term = self.replica, message["term"]
         if term < replica.term:
-            replica.send(node, {"type": BEHIND, "term": replica.term})
+            replica.send(node, {"type": STALE_TERM, "term": replica.term})
             return False
         return bool(message.get("by_order")) or not self._has_live_leader()
 

@@ -44,7 +44,7 @@ class SyncObjInternals(SyncObj):  # type: ignore[misc]  # the library has no typ
         self._SyncObj__transport.send(node, message)
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         """Whether this replica is the leader. It may not yet have applied the entries of earlier terms."""
         return bool(self._isLeader())
 
@@ -126,7 +126,7 @@ class SyncObjInternals(SyncObj):  # type: ignore[misc]  # the library has no typ
         """A random number from 0 to 1, from PySyncObj's generator."""
         return float(syncobj.random.random())
 
-    def follow(self, term: int) -> None:
+    def become_follower(self, term: int) -> None:
         """Become a follower in `term`, if that is higher than the current term."""
         if term > self.term:
             self._SyncObj__setCurrentTerm(term, None)

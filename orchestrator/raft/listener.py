@@ -25,7 +25,7 @@ PENDING_MAX = 64
 PENDING_PER_ADDRESS_MAX = 8
 """A manager needs one connection, and a second if it reconnects before the old connection is known to be dead."""
 BACKLOG = 64
-ACCEPTED_AT_ONCE_MAX = 16
+ACCEPT_BATCH_MAX = 16
 
 
 class _Pending(Struct, frozen=True):
@@ -107,7 +107,7 @@ class BoundedServer:
 
     def _accept(self, descriptor: int, event: int) -> None:
         del descriptor, event
-        for _ in range(ACCEPTED_AT_ONCE_MAX):
+        for _ in range(ACCEPT_BATCH_MAX):
             if self._listener is None:
                 return
             try:

@@ -15,7 +15,7 @@ TermAt = Callable[[int], int | None]
 """Returns the term of the follower's entry at an index; None if there is no such entry."""
 
 
-HEARD: Mapping[str, Any] = {"type": "next_node_idx", "next_node_idx": 0, "reset": False, "success": False}
+HEARTBEAT_RESPONSE: Mapping[str, Any] = {"type": "next_node_idx", "next_node_idx": 0, "reset": False, "success": False}
 """A heartbeat response: it reports nothing about the log."""
 
 
@@ -33,14 +33,14 @@ def trim(message: Mapping[str, Any], term_at: TermAt) -> Mapping[str, Any]:
     return {**message, "prevLogIdx": index, "prevLogTerm": term, "entries": entries[known:]}
 
 
-def covers_less_than_known(message: Mapping[str, Any], term_at: TermAt) -> bool:
+def ends_before_log(message: Mapping[str, Any], term_at: TermAt) -> bool:
     """Whether a trimmed message is empty and ends before the follower's log does. Then nothing conflicts."""
     previous = message["prevLogIdx"]
     matches = term_at(previous) == message["prevLogTerm"]
     return matches and not message["entries"] and term_at(previous + 1) is not None
 
 
-def sign_of_life(message: Mapping[str, Any], commit_index: int) -> Mapping[str, Any]:
+def as_heartbeat(message: Mapping[str, Any], commit_index: int) -> Mapping[str, Any]:
     """The message as a heartbeat, without entries or snapshot, so that PySyncObj does not change the log.
 
     `commit_index` must not exceed what is known to match the leader's log.

@@ -18,7 +18,7 @@ from orchestrator.model.errors import InvalidArgument, LostLeadership, NoLeader,
 from orchestrator.raft.cluster_clock import ClusterClock
 from orchestrator.raft.driver import Driver
 from orchestrator.raft.entry_cipher import EntryCipher, NoCipher
-from orchestrator.raft.options import BATCH_SIZE_MAX, Beginning, RaftTiming, ReplicaOptions
+from orchestrator.raft.options import BATCH_SIZE_MAX, RaftTiming, ReplicaOptions, StartMode
 from orchestrator.raft.proposals import Proposals, Reads, validate_and_encode
 from orchestrator.raft.replica import BARRIER, Replica
 from orchestrator.raft.snapshots import StoreFiles
@@ -37,7 +37,7 @@ PROPOSE_TIMEOUT = 20.0
 TOO_LARGE = "raft: raft message is too large and can't be sent"
 """swarmkit's error message."""
 
-NO_ROOM = "raft: no space left on device: the managers cannot store more changes"
+NO_SPACE = "raft: no space left on device: the managers cannot store more changes"
 
 _DEPOSED_PROPOSAL_TIMEOUT_S = 2.0
 """How long a proposal waits for its result after its leader was deposed."""
@@ -80,7 +80,7 @@ class RaftStore(Store):
         options = ReplicaOptions(
             node_id=self.node_id(address),
             peers=first_peers,
-            beginning=Beginning.JOINING if first_peers else Beginning.ALONE,
+            start_mode=StartMode.JOINING if first_peers else StartMode.SINGLE,
             transport=partial(ManagerTransport, timing=self._timing, tls=tls, has_address=self._has_address),
             timing=self._timing,
             cipher=self._cipher,
@@ -111,14 +111,14 @@ class RaftStore(Store):
         return self._has_caught_up
 
     @property
-    def is_followed(self) -> bool:
-        return self.is_leader and self._replica is not None and self._replica.is_followed
+    def has_recent_quorum(self) -> bool:
+        return self.is_leader and self._replica is not None and self._replica.has_recent_quorum
 
     @property
     def leader_address(self) -> str | None:
         """The leader's IPv4 address; None if it is unknown, or while this manager leads but has not caught up."""
         replica = self._replica
-        if replica is None or replica.leader_id is None or (replica.leads and not self.is_leader):
+        if replica is None or replica.leader_id is None or (replica.is_leader and not self.is_leader):
             return None
         return replica.leader_id.rpartition(":")[0]
 
@@ -197,10 +197,10 @@ class RaftStore(Store):
         if replica is not None and self._leading_term is not None and not replica.disk_space.can_store(len(encoded)):
             replica.disk_space.transfer_leadership_if_full(len(encoded))
             self._driver.request_tick()  # the tick checks for freed space
-            raise Unavailable(NO_ROOM)
+            raise Unavailable(NO_SPACE)
         await self.commit(lambda replica, callback: replica.apply_batch(encoded, callback=callback), timeout)
 
-    async def catch_up(self) -> None:
+    async def read_barrier(self) -> None:
         if self._replica is None:
             raise NoLeader
         if self.damage:
@@ -258,8 +258,8 @@ class RaftStore(Store):
     def _replica(self) -> Replica | None:
         return self._driver.replica
 
-    def _has_address(self, node_id: str, address: str, is_there: bool) -> bool:
-        return self.state.has_node_at(node_id, address, is_there=is_there)
+    def _has_address(self, node_id: str, address: str, is_request_source: bool) -> bool:
+        return self.state.has_node_at(node_id, address, is_request_source=is_request_source)
 
     # Driver callbacks --------------------------------------------------------------------------------------
 
@@ -268,7 +268,7 @@ class RaftStore(Store):
         self._closing = asyncio.get_running_loop().create_task(self.close())
 
     def _observe(self, replica: Replica) -> None:
-        leading_term = replica.term if replica.leads else None
+        leading_term = replica.term if replica.is_leader else None
         if leading_term != self._leading_term:
             self._set_leading_term(leading_term)
             if leading_term is not None:
@@ -276,7 +276,7 @@ class RaftStore(Store):
                 self._driver.request_tick()
         self._reads.observe(replica)
         if self._proposals and not replica.disk_space.can_store(0):
-            self._proposals.fail(Unavailable(NO_ROOM))
+            self._proposals.fail(Unavailable(NO_SPACE))
         leadership = (self._leading_term, self._has_caught_up, replica.leader_id)
         observed = (replica.state.index, self.damage, *leadership, self._files.members)
         if observed != self._last_observed:
@@ -314,7 +314,7 @@ def status_of(replica: Replica, since: float) -> ConsensusStatus:
     """The replica's status, for troubleshooting. Only responses after `since`, on the replica's clock, count."""
     return ConsensusStatus(
         address=replica.own_id,
-        leads=replica.leads,
+        leads=replica.is_leader,
         leader=replica.leader_id or "",
         term=replica.term,
         commit_index=replica.commit_index,

@@ -59,14 +59,14 @@ _SINGLE_NODE_ELECTION_TIMEOUT = 0.004
 _NEVER = 1e9
 
 
-class Beginning(Enum):
+class StartMode(Enum):
     """How a manager starts, which determines its first election timeout."""
 
-    ALONE = "alone"
+    SINGLE = "alone"
     """There is no other manager: this one elects itself immediately."""
     JOINING = "joining"
     """The manager joins a running cluster: it waits indefinitely for the leader, and does not campaign."""
-    RETURNING = "returning"
+    RESTARTING = "returning"
     """The manager restarts as a member: it waits one election timeout."""
 
 
@@ -74,7 +74,7 @@ class ReplicaOptions(Struct, frozen=True):
     node_id: str
     """The "address:port" that identifies this manager."""
     peers: tuple[str, ...]
-    beginning: Beginning
+    start_mode: StartMode
     transport: Callable[..., Any]
     """Called with (replica, own node, other nodes); returns a PySyncObj transport."""
     timing: RaftTiming = field(default_factory=RaftTiming)
@@ -82,7 +82,7 @@ class ReplicaOptions(Struct, frozen=True):
     """The replica owns and closes the journal."""
     dump: Path | None = None
     """Where snapshots are kept; None keeps them in memory."""
-    write_beside: Callable[[Job], None] = run_inline
+    run_in_background: Callable[[Job], None] = run_inline
     """Runs a job that writes a snapshot, inline or in the background."""
     cipher: EntryCipher | NoCipher = field(default_factory=NoCipher)
     """Encrypts batches and snapshots."""
@@ -95,10 +95,10 @@ class ReplicaOptions(Struct, frozen=True):
 def configuration(options: ReplicaOptions) -> Any:
     timing = options.timing
     shortest, longest = {
-        Beginning.ALONE: (_SINGLE_NODE_ELECTION_TIMEOUT, _SINGLE_NODE_ELECTION_TIMEOUT * 2),
-        Beginning.JOINING: (_NEVER, _NEVER * 2),
-        Beginning.RETURNING: (timing.election_timeout_min, timing.election_timeout_max),
-    }[options.beginning]
+        StartMode.SINGLE: (_SINGLE_NODE_ELECTION_TIMEOUT, _SINGLE_NODE_ELECTION_TIMEOUT * 2),
+        StartMode.JOINING: (_NEVER, _NEVER * 2),
+        StartMode.RESTARTING: (timing.election_timeout_min, timing.election_timeout_max),
+    }[options.start_mode]
     return SyncObjConf(
         autoTick=False,
         bindAddress=options.node_id,

@@ -8,7 +8,7 @@ members, and the log eventually adds them. Until then it neither counts them nor
 
 from collections.abc import Iterable
 
-from orchestrator.raft.named_sync_obj import Message, NamedSyncObj
+from orchestrator.raft.replica_base import Message, ReplicaBase
 from orchestrator.raft.stable_node import StableNode
 
 MEMBERS = "members"
@@ -16,7 +16,7 @@ MEMBERS = "members"
 
 
 class PeerDiscovery:
-    def __init__(self, replica: NamedSyncObj) -> None:
+    def __init__(self, replica: ReplicaBase) -> None:
         self._replica = replica
         self._discovered: dict[StableNode, None] = {}
 

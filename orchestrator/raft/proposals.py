@@ -12,10 +12,10 @@ from orchestrator.model.errors import ClusterError, LostLeadership, NoLeader
 from orchestrator.model.replacing import replace
 from orchestrator.raft.replica import Replica
 from orchestrator.state.actions import Batch
-from orchestrator.state.apply import try_out
+from orchestrator.state.apply import dry_run
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.codec import decode_batch, encode_batch
-from orchestrator.state.levels import LEVEL, refuse_newer
+from orchestrator.state.levels import LEVEL, reject_unsupported
 
 logger = logging.getLogger(__name__)
 
@@ -37,9 +37,9 @@ def validate_and_encode(batch: Batch, state: ClusterState) -> bytes:
     actions, enum values or fields.
     """
     if state.level < LEVEL:
-        refuse_newer(batch.actions, state.level)
+        reject_unsupported(batch.actions, state.level)
     try:
-        try_out(state, decode_batch(encode_batch(replace(batch, actions=batch.actions[:DRY_RUN_ACTIONS_MAX]))))
+        dry_run(state, decode_batch(encode_batch(replace(batch, actions=batch.actions[:DRY_RUN_ACTIONS_MAX]))))
     except ClusterError:
         # Earlier uncommitted entries may still make the batch valid.
         pass
@@ -106,11 +106,13 @@ class Reads(_Waiters):
 
         This needs no tick: responses are handled when they arrive.
         """
-        await self._wait(lambda future: replica.reads.ask(partial(self._on_read_index, replica, future)), READ_TIMEOUT)
+        await self._wait(
+            lambda future: replica.reads.request(partial(self._on_read_index, replica, future)), READ_TIMEOUT
+        )
 
     def observe(self, replica: Replica) -> None:
         """After a tick: complete the reads whose index is applied, and fail all reads if the leader has changed."""
-        leader_view = (replica.leader_id, replica.term, replica.leader_id is None or replica.reaches_leader)
+        leader_view = (replica.leader_id, replica.term, replica.leader_id is None or replica.is_connected_to_leader)
         if leader_view != self._leader_view:
             self._leader_view = leader_view
             replica.reads.fail_all()

@@ -9,24 +9,24 @@ from collections.abc import Callable
 
 from msgspec import Struct, field
 
-from orchestrator.raft.named_sync_obj import Message, NamedSyncObj
+from orchestrator.raft.replica_base import Message, ReplicaBase
 from orchestrator.raft.stable_node import StableNode
 
-Waiting = Callable[[int | None], None]
+ReadCallback = Callable[[int | None], None]
 """Called with the index that must be applied before the read, or None if there is no leader to provide it."""
 
-ASK, ANSWER, ROUND, IN_TERM = "read_ask", "read_answer", "read_round", "read_in_term"
-QUESTIONS_MAX = 10_000
+READ_REQUEST, READ_RESPONSE, CONFIRM_REQUEST, CONFIRM_ACK = "read_ask", "read_answer", "read_round", "read_in_term"
+PENDING_READS_MAX = 10_000
 
 
 class ReadIndex(Struct):
-    replica: NamedSyncObj
+    replica: ReplicaBase
     retry_period: float
     """After this many seconds an unfinished round is broadcast again: a connection may have broken."""
-    _requests: dict[int, Waiting] = field(default_factory=dict)
+    _requests: dict[int, ReadCallback] = field(default_factory=dict)
     """On a follower: its in-flight requests to the leader, by number."""
     _last_request: int = 0
-    _queued: list[Waiting] = field(default_factory=list)
+    _queued: list[ReadCallback] = field(default_factory=list)
     """On the leader: requests that arrived during the current round, and wait for the next."""
     _round: "_Round | None" = None
     _rounds: int = 0
@@ -36,18 +36,18 @@ class ReadIndex(Struct):
         """Whether reads wait for a quorum to confirm this leader's term."""
         return self._round is not None or bool(self._queued)
 
-    def ask(self, callback: Waiting) -> None:
+    def request(self, callback: ReadCallback) -> None:
         """Request the current commit index. The callback may never be called, so the caller needs a timeout."""
-        if self.replica.leads:
+        if self.replica.is_leader:
             self._enqueue(callback)
             return
         leader = self.replica.leader_node
-        if leader is None or len(self._requests) >= QUESTIONS_MAX:
+        if leader is None or len(self._requests) >= PENDING_READS_MAX:
             callback(None)
             return
         self._last_request += 1
         self._requests[self._last_request] = callback
-        self.replica.send(leader, {"type": ASK, "number": self._last_request})
+        self.replica.send(leader, {"type": READ_REQUEST, "number": self._last_request})
 
     def fail_all(self) -> None:
         """Fail all requests: the leader has changed, and no response will come."""
@@ -60,7 +60,7 @@ class ReadIndex(Struct):
 
     def before_tick(self) -> None:
         """Start a round that waited for the leader's first entry, and resend messages that may have been lost."""
-        if self._round is not None and (not self.replica.leads or self._round.term != self.replica.term):
+        if self._round is not None and (not self.replica.is_leader or self._round.term != self.replica.term):
             self.fail_all()
         if self._round is None:
             self._start_round()
@@ -73,16 +73,16 @@ class ReadIndex(Struct):
     def admit(self, node: StableNode, message: Message) -> bool:
         """Handle a message before PySyncObj does; returns whether to pass it on to PySyncObj."""
         kind = message["type"]
-        if kind == ASK:
+        if kind == READ_REQUEST:
             self._on_request(node, message["number"])
-        elif kind == ANSWER:
+        elif kind == READ_RESPONSE:
             callback = self._requests.pop(message["number"], None)
             if callback is not None:
                 callback(message["index"])
-        elif kind == ROUND:
+        elif kind == CONFIRM_REQUEST:
             if message["term"] == self.replica.term:
-                self.replica.send(node, {"type": IN_TERM, "term": message["term"], "number": message["number"]})
-        elif kind == IN_TERM:
+                self.replica.send(node, {"type": CONFIRM_ACK, "term": message["term"], "number": message["number"]})
+        elif kind == CONFIRM_ACK:
             self._on_ack(node, message)
         else:
             return True
@@ -90,15 +90,15 @@ class ReadIndex(Struct):
 
     def _on_request(self, node: StableNode, number: int) -> None:
         def respond(index: int | None) -> None:
-            self.replica.send(node, {"type": ANSWER, "number": number, "index": index})
+            self.replica.send(node, {"type": READ_RESPONSE, "number": number, "index": index})
 
-        if self.replica.leads:
+        if self.replica.is_leader:
             self._enqueue(respond)
         else:
             respond(None)
 
-    def _enqueue(self, callback: Waiting) -> None:
-        if len(self._queued) >= QUESTIONS_MAX:
+    def _enqueue(self, callback: ReadCallback) -> None:
+        if len(self._queued) >= PENDING_READS_MAX:
             callback(None)
             return
         self._queued.append(callback)
@@ -108,7 +108,7 @@ class ReadIndex(Struct):
         """Start the next round, if one is due and none is in progress."""
         if self._round is not None or not self._queued:
             return
-        if not self.replica.leads or not self.replica.has_committed_in_term:
+        if not self.replica.is_leader or not self.replica.has_committed_in_term:
             return
         self._rounds += 1
         callbacks, self._queued = self._queued, []
@@ -118,7 +118,7 @@ class ReadIndex(Struct):
 
     def _broadcast(self, round_: "_Round") -> None:
         round_.sent_at = self.replica.now
-        self.replica.broadcast({"type": ROUND, "term": round_.term, "number": round_.number})
+        self.replica.broadcast({"type": CONFIRM_REQUEST, "term": round_.term, "number": round_.number})
 
     def _on_ack(self, node: StableNode, message: Message) -> None:
         round_ = self._round
@@ -129,7 +129,7 @@ class ReadIndex(Struct):
 
     def _finish_round(self) -> None:
         round_ = self._round
-        if round_ is None or not self.replica.leads or self.replica.term != round_.term:
+        if round_ is None or not self.replica.is_leader or self.replica.term != round_.term:
             return
         peer_ids = self.replica.peer_ids
         if 2 * (1 + len(round_.acks.intersection(peer_ids))) > 1 + len(peer_ids):
@@ -143,6 +143,6 @@ class _Round(Struct):
     number: int
     term: int
     index: int
-    callbacks: list[Waiting]
+    callbacks: list[ReadCallback]
     sent_at: float = 0.0
     acks: set[str] = field(default_factory=set)

@@ -13,7 +13,7 @@ from orchestrator.durable_files import remove, write_atomically
 from orchestrator.raft import snapshots
 from orchestrator.raft.internals import NO_OP
 from orchestrator.raft.journal import DurableJournal, LogEntry
-from orchestrator.raft.named_sync_obj import is_conf_change
+from orchestrator.raft.replica_base import is_conf_change
 
 FALLBACK_INCREMENT = 1_000_000
 """What `next_unused` adds if this machine's clock is behind the known value."""
@@ -29,7 +29,7 @@ def next_unused(known: int) -> int:
     return now if now > known else known + FALLBACK_INCREMENT
 
 
-def stand_alone(directory: Path) -> None:
+def force_new_cluster(directory: Path) -> None:
     """Rewrite a closed store's files so that it starts as the only manager, in a term that nodes accept.
 
     Once it is the leader, the state's revisions must be bumped too: see `needs_revision_bump`. After a crash the store

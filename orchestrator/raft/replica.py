@@ -16,10 +16,10 @@ from orchestrator.raft.corruption_check import ApplyHalted, CorruptionCheck
 from orchestrator.raft.disk_space import DiskSpace
 from orchestrator.raft.durable_transport import DurableTransport
 from orchestrator.raft.elections import Elections
-from orchestrator.raft.named_sync_obj import Message, NamedSyncObj, is_conf_change, is_superseded
 from orchestrator.raft.options import ReplicaOptions, configuration
 from orchestrator.raft.peer_discovery import PeerDiscovery
 from orchestrator.raft.read_index import ReadIndex
+from orchestrator.raft.replica_base import Message, ReplicaBase, is_conf_change, is_superseded
 from orchestrator.raft.snapshot_exchange import SnapshotExchange
 from orchestrator.raft.stable_node import StableNode
 from orchestrator.raft.state_transfer import StateTransfer
@@ -27,7 +27,7 @@ from orchestrator.state.actions import Batch, RaiseLevel
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.codec import decode_batch, encode_batch
-from orchestrator.state.levels import FIRST_LEVEL, LEVEL, NotUnderstood
+from orchestrator.state.levels import FIRST_LEVEL, LEVEL, UnsupportedFeature
 
 logger = logging.getLogger(__name__)
 
@@ -40,7 +40,7 @@ _SNAPSHOT_INTERVAL_MIN = 3
 """The log keeps two entries after a snapshot."""
 
 
-class Replica(NamedSyncObj):
+class Replica(ReplicaBase):
     """PySyncObj with one replicated method: apply a batch."""
 
     def __init__(self, options: ReplicaOptions) -> None:
@@ -62,7 +62,7 @@ class Replica(NamedSyncObj):
         self.snapshots = None
         if options.dump is not None:
             make, load = self.transfer.make_dump, self.transfer.load_dump
-            self.snapshots = SnapshotExchange(options.dump, self.journal, options.write_beside, make, load)
+            self.snapshots = SnapshotExchange(options.dump, self.journal, options.run_in_background, make, load)
         self._committed = 1
         """The commit index at the start of the tick."""
         self._mismatches: dict[tuple[int, str], int] = {}
@@ -91,14 +91,14 @@ class Replica(NamedSyncObj):
         index, level, rejection = int(self.raftLastApplied) + 1, self.state.level, None
         try:
             batch = decode_batch(self.options.cipher.open(encoded))
-            self.options.clock.pass_by(batch.at)
+            self.options.clock.advance_to(batch.at)
             apply(self.state, batch)
         except ClusterError as error:
             rejection = error.with_traceback(None)
         except MemoryError:
             # This machine is the cause, not the batch. PySyncObj applies the entry again in the next tick.
             raise
-        except NotUnderstood as error:
+        except UnsupportedFeature as error:
             self.corruption.mark_unsupported(index, error)
             raise ApplyHalted from error
         except Exception as error:
@@ -117,7 +117,7 @@ class Replica(NamedSyncObj):
         Followers report their level in responses. Versions that predate levels report none, and count as the first
         level.
         """
-        if self.state.level >= LEVEL or not self.leads or not self.has_committed_in_term:
+        if self.state.level >= LEVEL or not self.is_leader or not self.has_committed_in_term:
             return
         if self._raised_level_in == self.term:
             return
@@ -127,16 +127,16 @@ class Replica(NamedSyncObj):
             self.apply_batch(self.options.cipher.seal(encode_batch(batch)))
 
     @property
-    def may_lead(self) -> bool:
+    def is_electable(self) -> bool:
         return not self.corruption.damage
 
     @property
-    def is_followed(self) -> bool:
+    def has_recent_quorum(self) -> bool:
         """Whether this manager is the leader, and a quorum has responded within half an election timeout.
 
         While their connections stay open, those followers do not start an election yet.
         """
-        return self.leads and self.has_active_quorum(self.now - self.options.timing.election_timeout_min / 2)
+        return self.is_leader and self.has_active_quorum(self.now - self.options.timing.election_timeout_min / 2)
 
     @property
     def _entries_between_snapshots(self) -> int:
@@ -167,7 +167,7 @@ class Replica(NamedSyncObj):
         if message["type"] == "next_node_idx":
             if self.corruption.needs_upgrade and message["reset"]:
                 # Otherwise the leader would keep sending a snapshot that this version cannot read.
-                message = log_matching.HEARD
+                message = log_matching.HEARTBEAT_RESPONSE
             defaults = {"has_room": self.disk_space.is_enough_to_lead}
             return {**defaults, **message, "term": self.term, "level": LEVEL, "digest": self.corruption.latest}
         if message["type"] == "request_vote":
@@ -231,11 +231,11 @@ class Replica(NamedSyncObj):
 
     def _match(self, node: StableNode, message: Message) -> Message:
         message = log_matching.trim(message, self.term_at)
-        if log_matching.covers_less_than_known(message, self.term_at):
+        if log_matching.ends_before_log(message, self.term_at):
             self.send(node, log_matching.acknowledgement(message["prevLogIdx"]))
             # Later entries may come from a deposed leader.
             index = min(message["commit_index"], message["prevLogIdx"])
-            message = log_matching.sign_of_life(message, index)
+            message = log_matching.as_heartbeat(message, index)
         return message
 
     def _reject_entries(self, node: StableNode, message: Message) -> Message:
@@ -244,8 +244,8 @@ class Replica(NamedSyncObj):
         The leader continues with later entries. Those do not match the log, so PySyncObj requests the missing ones when
         there is space again.
         """
-        self.send(node, {**log_matching.HEARD, "has_room": False})
-        return log_matching.sign_of_life(message, self.commit_index)
+        self.send(node, {**log_matching.HEARTBEAT_RESPONSE, "has_room": False})
+        return log_matching.as_heartbeat(message, self.commit_index)
 
     def _compact_log(self) -> None:
         """Called by PySyncObj in each tick. If a snapshot was written synchronously, finish it in the same tick.
@@ -292,22 +292,22 @@ class Replica(NamedSyncObj):
         """
         if self.corruption.damage:
             return False
-        if self.leads:
+        if self.is_leader:
             self.set_commit_index(self._quorum_commit_index())
         elif self.commit_index > self._committed:
             # This manager has just stepped down.
             self.set_commit_index(self._committed)
         try:
-            if super()._apply_committed() and self.leads:
+            if super()._apply_committed() and self.is_leader:
                 self.replicate_within(COMMIT_BROADCAST_DELAY)
         except ApplyHalted:
-            if self.leads:
+            if self.is_leader:
                 self.step_down()
         return False
 
     def _quorum_commit_index(self) -> int:
         """On the leader: the commit index (Raft paper, figure 2, last rule for leaders)."""
-        match_indexes = sorted([self.journal.written_index, *self.match_indexes], reverse=True)
+        match_indexes = sorted([self.journal.durable_index, *self.match_indexes], reverse=True)
         quorum_index = match_indexes[len(match_indexes) // 2]
         is_current_term = self.term_at(quorum_index) == self.term
         # A snapshot that was loaded in this tick may have shortened the log.

@@ -103,7 +103,7 @@ class SnapshotExchange(SerializerInternals):
 
     def serialize(self, data: tuple[Any, LogEntry, LogEntry, Iterable[StableNode]], id_: int) -> None:
         """Begin to write a snapshot that covers the log up to entry `id_`."""
-        if self._writing is not None or self._journal.written < self._durable_after:
+        if self._writing is not None or self._journal.durable_count < self._durable_after:
             return
         # A later snapshot must not be replaced by an earlier one.
         self._incoming = None
@@ -118,7 +118,7 @@ class SnapshotExchange(SerializerInternals):
         loaded = self._load(dump, data is None)
         if data is not None:
             self._journal.enqueue(partial(write_atomically, self._path, data))
-            self._durable_after = self._journal.made
+            self._durable_after = self._journal.change_count
         self.is_installed = True
         return (None, *loaded)
 

@@ -10,18 +10,18 @@ from collections.abc import Iterable, Sequence
 from orchestrator.raft import log_matching
 from orchestrator.raft.corruption_check import SNAPSHOT_REQUEST, CorruptionCheck
 from orchestrator.raft.journal import LogEntry
-from orchestrator.raft.named_sync_obj import Message, NamedSyncObj
 from orchestrator.raft.options import ReplicaOptions
+from orchestrator.raft.replica_base import Message, ReplicaBase
 from orchestrator.raft.snapshots import Dump
 from orchestrator.raft.stable_node import StableNode
 from orchestrator.state.codec import decode_state, encode_state
-from orchestrator.state.levels import NotUnderstood
+from orchestrator.state.levels import UnsupportedFeature
 
 logger = logging.getLogger(__name__)
 
 
 class StateTransfer:
-    def __init__(self, replica: NamedSyncObj, corruption: CorruptionCheck, options: ReplicaOptions) -> None:
+    def __init__(self, replica: ReplicaBase, corruption: CorruptionCheck, options: ReplicaOptions) -> None:
         self._replica = replica
         self._corruption = corruption
         self._options = options
@@ -38,7 +38,7 @@ class StateTransfer:
         """Handle a message before PySyncObj does; returns whether to pass it on to PySyncObj."""
         if message["type"] != SNAPSHOT_REQUEST:
             return True
-        if self._replica.leads:
+        if self._replica.is_leader:
             self._requested[node] = message["index"]
         return False
 
@@ -50,7 +50,7 @@ class StateTransfer:
         """
         replica, log, snapshots = self._replica, self._replica.journal, self._replica.snapshots
         for node, index in list(self._requested.items()):
-            if snapshots is None or not replica.leads or (node in self._sending and not snapshots.is_sending(node)):
+            if snapshots is None or not replica.is_leader or (node in self._sending and not snapshots.is_sending(node)):
                 del self._requested[node]
                 self._sending.discard(node)
             elif len(log) > 1 and log[1][1] >= index and snapshots.exists:
@@ -75,10 +75,10 @@ class StateTransfer:
             return self._repair(node, message)
         if self._is_old(message):
             replica.send(node, log_matching.acknowledgement(message["last_index"]))
-            return log_matching.sign_of_life(message, replica.commit_index)
+            return log_matching.as_heartbeat(message, replica.commit_index)
         # It is not known yet that the log matches the leader's, but PySyncObj would commit what is in it. It also
         # responds only to the last chunk, and a leader without responses steps down.
-        replica.send(node, log_matching.HEARD)
+        replica.send(node, log_matching.HEARTBEAT_RESPONSE)
         # A chunk is empty while the leader writes the snapshot, or if it cannot read it.
         self._members = message.get("members", self._members)
         return {**message, "commit_index": replica.commit_index}
@@ -102,7 +102,7 @@ class StateTransfer:
         """
         replica, snapshots = self._replica, self._replica.snapshots
         assert snapshots is not None
-        replica.send(node, log_matching.HEARD)
+        replica.send(node, log_matching.HEARTBEAT_RESPONSE)
         if snapshots.setTransmissionData(message["serialized"]):
             try:
                 _, (_, index, term), *_ = snapshots.deserialize()
@@ -112,16 +112,16 @@ class StateTransfer:
                 if replica.term_at(index) != term:
                     # The leader has written a newer snapshot meanwhile.
                     self._corruption.mark_damaged(index, "the leader's snapshot is ahead of its log")
-                    return log_matching.sign_of_life(message, replica.commit_index)
+                    return log_matching.as_heartbeat(message, replica.commit_index)
                 replica.set_applied_index(index)
                 replica.journal.deleteEntriesTo(index - 1 - replica.journal[0][1])
-        return log_matching.sign_of_life(message, replica.commit_index)
+        return log_matching.as_heartbeat(message, replica.commit_index)
 
     def load_dump(self, dump: Dump, is_own: bool) -> tuple[LogEntry, LogEntry, Sequence[StableNode]]:
         """Load the state from a snapshot: `snapshot_exchange.LoadDump`. Raises `ValueError`."""
         try:
             state = decode_state(self._options.cipher.open(dump.state))
-        except NotUnderstood as error:
+        except UnsupportedFeature as error:
             self._corruption.mark_unsupported(dump.last_entry[1], error)
             raise
         except ValueError as error:
@@ -129,7 +129,7 @@ class StateTransfer:
                 # PySyncObj would continue without the snapshot.
                 self._corruption.mark_damaged(dump.last_entry[1], error)
             raise
-        self._options.clock.pass_by(state.latest_time)
+        self._options.clock.advance_to(state.latest_time)
         self._replica.state = state
         self._corruption.restored()
         # The dump's member list may be outdated and lack the leader, and a follower accepts no entries from an unknown

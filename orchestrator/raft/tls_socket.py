@@ -19,9 +19,9 @@ _WOULD_BLOCK = (ssl.SSLWantReadError, ssl.SSLWantWriteError)
 class PeerTls(Struct, frozen=True):
     """How managers authenticate to each other."""
 
-    accepting: Callable[[], ssl.SSLContext]
+    server_context: Callable[[], ssl.SSLContext]
     """Called for every connection, because certificates and roots change while the store runs."""
-    connecting: Callable[[], ssl.SSLContext]
+    client_context: Callable[[], ssl.SSLContext]
     manager_of: Callable[[Any], str | None]
     """Called with an `ssl.SSLSocket` after its handshake. Returns the node id of a manager, else None."""
 

@@ -136,7 +136,7 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
     # Peer authentication ---------------------------------------------------------------------------------------
 
     def _secure_incoming(self, raw: socket.socket) -> TlsSocket:
-        context = self._tls.accepting()
+        context = self._tls.server_context()
         return secure(raw, context, self._manager_id, server_side=True, untrusted_max=HANDSHAKE_BYTES_MAX)
 
     def _onIncomingMessageReceived(self, connection: TcpConnection, message: Any) -> None:
@@ -161,7 +161,7 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
             return node_id
 
         try:
-            tls = secure(socket_of(connection), self._tls.connecting(), admit, server_side=False)
+            tls = secure(socket_of(connection), self._tls.client_context(), admit, server_side=False)
         except OSError:
             connection.disconnect()
             return

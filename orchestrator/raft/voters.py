@@ -3,7 +3,7 @@
 PySyncObj implements Raft's single-server change. A change takes effect as soon as it is appended, and is refused while
 another one is not committed. The new manager counts toward the quorum immediately, so the second manager must itself
 acknowledge that it was added. Therefore a joining manager first starts its store, which waits for the leader
-(`Beginning.JOINING`), and is then added.
+(`StartMode.JOINING`), and is then added.
 """
 
 import asyncio

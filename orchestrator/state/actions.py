@@ -10,10 +10,10 @@ from msgspec import Struct
 from orchestrator.model.cluster import Cluster, ClusterSpec, RootRotation
 from orchestrator.model.files import ConfigObject, Secret
 from orchestrator.model.gossip import GossipKey
-from orchestrator.model.hiding import shown_without
 from orchestrator.model.labels import Labels
 from orchestrator.model.network import Network
 from orchestrator.model.node import Node, NodeDescription, NodeRole, NodeSpec, NodeState, Reachability
+from orchestrator.model.redaction import redacted_repr
 from orchestrator.model.service import PortConfig, Service, ServiceSpec, UpdateStatus
 from orchestrator.model.task import NetworkAttachment, Task, TaskState, TaskStatus
 
@@ -48,7 +48,7 @@ class RotateJoinTokens(Action, frozen=True):
 class SetUnlockKey(Action, frozen=True):
     """Set the autolock key that encrypts the managers' keys at rest; "" disables autolock."""
 
-    __repr__ = shown_without("unlock_key")
+    __repr__ = redacted_repr("unlock_key")
 
     unlock_key: str
 

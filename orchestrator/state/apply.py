@@ -71,7 +71,7 @@ def apply(state: ClusterState, batch: act.Batch) -> None:
     state.record_history(batch.at)
 
 
-def try_out(state: ClusterState, batch: act.Batch) -> None:
+def dry_run(state: ClusterState, batch: act.Batch) -> None:
     """Dry-run a batch on a draft of the state: raises what `apply` would raise, and changes nothing."""
     draft = state.draft()
     with draft.transaction():

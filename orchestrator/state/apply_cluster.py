@@ -94,7 +94,7 @@ def leap_revisions(change: Change, action: act.LeapRevisions) -> None:
 
 
 def raise_level(change: Change, action: act.RaiseLevel) -> None:
-    """Enable a feature level. Raises `NotUnderstood` if this manager does not support it."""
+    """Enable a feature level. Raises `UnsupportedFeature` if this manager does not support it."""
     if action.level <= change.state.level:
         raise OutOfSequence
     check_level(action.level)

@@ -38,7 +38,7 @@ def remove_network(change: Change, action: act.RemoveNetwork) -> None:
     attached = [
         task
         for task in change.state.tasks.values()
-        if not task.is_gone and any(attachment.network_id == network.id for attachment in task.attachments)
+        if not task.is_reapable and any(attachment.network_id == network.id for attachment in task.attachments)
     ]
     for task in attached:
         if task.is_live:

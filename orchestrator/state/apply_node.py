@@ -4,7 +4,7 @@ from ipaddress import ip_address
 
 from orchestrator.model.docker import LAST_MANAGER
 from orchestrator.model.errors import FailedPrecondition, OutOfSequence
-from orchestrator.model.network import subnet_of
+from orchestrator.model.network import parse_subnet
 from orchestrator.model.node import NodeRole, NodeState, Reachability
 from orchestrator.model.replacing import replace
 from orchestrator.state import actions as act
@@ -82,7 +82,7 @@ def set_node_gateway(change: Change, action: act.SetNodeGateway) -> None:
     ranges = ((action.network_id, action.attachment_range),) if action.attachment_range else ()
     gateways = (*detached.gateways, (action.network_id, action.address))
     change.put(detached, gateways=gateways, attachment_ranges=(*detached.attachment_ranges, *ranges))
-    if not network.address_range or ip_address(action.address) in subnet_of(network.address_range):
+    if not network.address_range or ip_address(action.address) in parse_subnet(network.address_range):
         change.state.put(replace(network, last_address=action.address))
     change.touch_network()
 

@@ -17,7 +17,7 @@ from orchestrator.model.task import TaskState
 from orchestrator.state import actions as act
 from orchestrator.state.apply_files import check_files_exist
 from orchestrator.state.apply_network import check_networks_exist
-from orchestrator.state.apply_task import want
+from orchestrator.state.apply_task import advance_desired_state
 from orchestrator.state.cluster_state import Change, ClusterState
 from orchestrator.state.levels import STABLE_VERSIONS_LEVEL
 from orchestrator.state.ports import port_conflicts
@@ -122,7 +122,7 @@ def remove_service(change: Change, action: act.RemoveService) -> None:
     """Remove the service and mark its tasks for removal. Each task is withdrawn and drained before it stops."""
     service = change.state.service(action.service_id)
     for task in change.state.tasks_of_service(service.id):
-        want(change, task, TaskState.REMOVE)
+        advance_desired_state(change, task, TaskState.REMOVE)
     change.state.delete(service)
     change.touch_network()
 
@@ -191,6 +191,6 @@ def _initial_update_status(change: Change, service: Service, state: UpdateState)
     tasks = change.state.tasks_of_service(service.id)
     # Tasks are ordered oldest first, so this keeps each slot's latest task, even one that will not be restarted.
     latest = {(task.slot, "" if task.slot else task.node_id): task for task in tasks}
-    candidates = (*(task for task in tasks if task.is_wanted), *latest.values())
+    candidates = (*(task for task in tasks if task.is_desired), *latest.values())
     outdated = any(t.spec_version != service.spec_version and t.desired_state < TaskState.REMOVE for t in candidates)
     return UpdateStatus(state, change.at, message="update in progress") if outdated else None

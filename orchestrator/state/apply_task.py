@@ -51,7 +51,7 @@ def _numbered_ports(state: ClusterState, task: Task) -> tuple[PortConfig, ...]:
 
 def assign_task(change: Change, action: act.AssignTask) -> None:
     task = change.state.task(action.task_id)
-    if not task.is_wanted:
+    if not task.is_desired:
         raise TransitionRefused(f"task {task.id} is no longer desired")
     node = change.state.node(action.node_id)
     if node.state is NodeState.DOWN:
@@ -70,16 +70,16 @@ def explain_pending(change: Change, action: act.ExplainPending) -> None:
 
 
 def set_desired_state(change: Change, action: act.SetDesiredState) -> None:
-    want(change, change.state.task(action.task_id), action.state)
+    advance_desired_state(change, change.state.task(action.task_id), action.state)
 
 
-def want(change: Change, task: Task, desired: TaskState) -> None:
+def advance_desired_state(change: Change, task: Task, desired: TaskState) -> None:
     """Advance the desired state. If this stops a serving task, the same revision removes it from all load balancers."""
     if desired <= task.desired_state:
         return
     updated = replace(task, desired_state=desired)
     # The desired state COMPLETE does not stop a job's task.
-    withdrawn = {} if updated.is_wanted else _withdrawal_fields(change, task)
+    withdrawn = {} if updated.is_desired else _withdrawal_fields(change, task)
     change.put(updated, **withdrawn)
 
 
@@ -135,7 +135,7 @@ def remove_task(change: Change, action: act.RemoveTask) -> None:
     task = change.state.task(action.task_id)
     if not task.status.state.is_terminal:
         raise TransitionRefused(f"task {task.id} is still {task.status.state.name.lower()}")
-    if not task.is_gone:
+    if not task.is_reapable:
         raise TransitionRefused(f"task {task.id} may still receive traffic: its endpoint is {task.endpoint}")
     change.state.delete(task)
     change.touch_network()

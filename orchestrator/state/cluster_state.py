@@ -14,10 +14,10 @@ from msgspec import Struct
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.network import Network
 from orchestrator.model.node import Node
-from orchestrator.model.replacing import STAMPS, replace, same_but
+from orchestrator.model.replacing import VERSION_FIELDS, equal_except, replace
 from orchestrator.model.service import Service
 from orchestrator.model.task import Task
-from orchestrator.state.history import HISTORY_LENGTH, Changed, Followed, digest_after, without_payload
+from orchestrator.state.history import HISTORY_LENGTH, EventObject, ObjectChange, digest_after, without_payload
 from orchestrator.state.levels import FIRST_LEVEL
 from orchestrator.state.objects import CONDITION, DELAYED, GLOBAL, NODE, SERVICE, UPDATING, ClusterObjects, Stored
 from orchestrator.state.table import Identified, Item, RecentChanges, Table
@@ -73,7 +73,7 @@ class ClusterState(ClusterObjects):
         self._cluster_before: Cluster | None = None
         self._level_before = self.level
         self._changes = 0
-        self.history: deque[Changed] = deque(maxlen=HISTORY_LENGTH)
+        self.history: deque[ObjectChange] = deque(maxlen=HISTORY_LENGTH)
         """The recent changes for `docker events`, oldest first. Not replicated."""
         self._derived: dict[type, MaterializedView] = {}
         self._parent: ClusterState | None = None
@@ -166,10 +166,10 @@ class ClusterState(ClusterObjects):
             everything = ((item.id, item) for table in self._tables.values() for item in table.items.values())
             self.digest = digest_after("", revisions, self.cluster, everything)
         for before, after in self._written.values():
-            if isinstance(before, Followed) or isinstance(after, Followed):
+            if isinstance(before, EventObject) or isinstance(after, EventObject):
                 self._changes += 1
-                change = cast("tuple[Followed | None, Followed | None]", (before, after))
-                self.history.append(Changed(self._changes, at, *map(without_payload, change)))
+                change = cast("tuple[EventObject | None, EventObject | None]", (before, after))
+                self.history.append(ObjectChange(self._changes, at, *map(without_payload, change)))
         self._untrack_removed()
         self._written.clear()
 
@@ -217,13 +217,13 @@ class ClusterState(ClusterObjects):
             if after is None:
                 # The node's addresses are now available to any service.
                 self.changed_for_all_services = self.mutations
-            elif not same_but(before, after, "gateways", "attachment_ranges", *STAMPS):
+            elif not equal_except(before, after, "gateways", "attachment_ranges", *VERSION_FIELDS):
                 service_ids = (task.service_id for task in self.tasks_on_node(item.id))
                 for service_id in (*service_ids, *self._services.ids(CONDITION, GLOBAL)):
                     self._changed_services.mark(service_id, self.mutations)
         elif isinstance(item, Network):
             is_on_all_nodes = item.ingress or item.attachable
-            if is_on_all_nodes and not same_but(before, after, "last_address", *STAMPS):
+            if is_on_all_nodes and not equal_except(before, after, "last_address", *VERSION_FIELDS):
                 self.changed_for_all_services = self.mutations
 
     def _replace(self, item_id: str, after: Stored | None, kind: type[Stored]) -> Stored | None:

@@ -20,7 +20,7 @@ from orchestrator.model.task import Task
 from orchestrator.state.actions import Action, Batch
 from orchestrator.state.apply import HANDLERS
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import FIRST_LEVEL, NotUnderstood, check_level
+from orchestrator.state.levels import FIRST_LEVEL, UnsupportedFeature, check_level
 
 Message = TypeVar("Message")
 
@@ -48,18 +48,21 @@ def encode_batch(batch: Batch) -> bytes:
 
 
 def decode_batch(data: bytes) -> Batch:
-    """Inverse of `encode_batch`. Raises `ValueError` on invalid data, `NotUnderstood` on a newer version's batch."""
+    """Inverse of `encode_batch`.
+
+    Raises `ValueError` on invalid data, and `UnsupportedFeature` on a newer version's batch.
+    """
     raw = msgspec.json.decode(data)
     return Batch(at=raw["at"], actions=tuple(_decode_action(name, fields) for name, fields in raw["actions"]))
 
 
 def _decode_action(name: str, fields: Any) -> Action:
     if name not in _ACTIONS:
-        raise NotUnderstood(f"the change {name}")
+        raise UnsupportedFeature(f"the change {name}")
     try:
         return msgspec.convert(fields, _ACTIONS[name])
     except msgspec.ValidationError as error:
-        raise NotUnderstood(f"a change {name}: {error}") from error
+        raise UnsupportedFeature(f"a change {name}: {error}") from error
 
 
 def encode_message(message: session.AgentMessage | session.ManagerMessage) -> bytes:
@@ -121,7 +124,7 @@ def encode_state(state: ClusterState) -> bytes:
 def decode_state(data: bytes) -> ClusterState:
     """Inverse of `encode_state`; rebuilds the indexes.
 
-    Raises `ValueError` on a corrupt snapshot, and `NotUnderstood` on a newer version's snapshot.
+    Raises `ValueError` on a corrupt snapshot, and `UnsupportedFeature` on a newer version's snapshot.
     """
     # Snapshots of versions without secrets and configs lack both tables.
     raw = {"secrets": [], "configs": [], **msgspec.json.decode(data)}

@@ -17,24 +17,24 @@ DIGEST_BYTES = 16
 HISTORY_LENGTH = 1024
 """The number of changes retained. Docker retains 256 events, for a node's containers and the swarm together."""
 
-Followed = Node | Service | Network | Secret | ConfigObject
+EventObject = Node | Service | Network | Secret | ConfigObject
 """Objects whose changes generate events. As in Docker, task changes do not."""
 
 
-class Changed(Struct, frozen=True):
+class ObjectChange(Struct, frozen=True):
     """One object before and after one batch."""
 
     number: int
     """Sequence number, local to this replica."""
     at: float
     """The batch's time, seconds since the epoch."""
-    before: Followed | None
+    before: EventObject | None
     """None if the object was created."""
-    after: Followed | None
+    after: EventObject | None
     """None if the object was removed."""
 
 
-def without_payload(item: Followed | None) -> Followed | None:
+def without_payload(item: EventObject | None) -> EventObject | None:
     """Strip a secret's or config's payload: events never include it, and a thousand payloads may take a gigabyte."""
     if isinstance(item, Secret):
         return replace(item, sealed=b"")

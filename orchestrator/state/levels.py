@@ -40,21 +40,21 @@ table against the classes.
 
 STABLE_VERSIONS_LEVEL = 2
 """From this level on, the orchestrator's own writes keep the object versions that user updates must match."""
-SHUTDOWNS = 3
+SHUTDOWN_LEVEL = 3
 """From this level on, managers drain a node whose host is shutting down."""
 
 
-class NotUnderstood(ValueError):
+class UnsupportedFeature(ValueError):
     """The managers have committed something that this version does not support; `str(error)` names it."""
 
 
 def check_level(level: int) -> None:
-    """Raise `NotUnderstood` if this version does not support the level."""
+    """Raise `UnsupportedFeature` if this version does not support the level."""
     if level > LEVEL:
-        raise NotUnderstood(f"changes of level {level} (it supports levels up to {LEVEL})")
+        raise UnsupportedFeature(f"changes of level {level} (it supports levels up to {LEVEL})")
 
 
-def refuse_newer(actions: Iterable[object], level: int, since: Mapping[str, int] = SINCE) -> None:
+def reject_unsupported(actions: Iterable[object], level: int, since: Mapping[str, int] = SINCE) -> None:
     """Raise `FailedPrecondition` if an action uses a feature that was added after `level`."""
     newer = {name for name, added_in in since.items() if added_in > level}
     if not newer:

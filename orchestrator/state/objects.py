@@ -10,7 +10,7 @@ from orchestrator.model.network import Network
 from orchestrator.model.node import MANAGEMENT_PORT, Node, NodeRole
 from orchestrator.model.service import Service, ServiceMode
 from orchestrator.model.task import Task, TaskState
-from orchestrator.state.history import Followed
+from orchestrator.state.history import EventObject
 from orchestrator.state.table import Item, Table
 
 SERVICE, NODE, NAME, PORT, CONDITION = "service", "node", "name", "port", "condition"
@@ -19,7 +19,7 @@ UNASSIGNED, DELAYED, WITHDRAWN, STOPPING = "waiting", "resting", "leaving", "sto
 UPDATING, GLOBAL = "updating", "everywhere"
 EVICTING = "shedding"
 
-Stored = Followed | Task
+Stored = EventObject | Task
 """The object types that have a table."""
 
 
@@ -33,10 +33,10 @@ class ClusterObjects:
         self.cluster: Cluster | None = None
         self.mutations = 0
         """A write counter, used as the logical clock for change tracking."""
-        self._nodes: Table[Node] = Table(condition=lambda node: (EVICTING,) if node.sheds_tasks else ())
+        self._nodes: Table[Node] = Table(condition=lambda node: (EVICTING,) if node.evicts_tasks else ())
         self._services: Table[Service] = Table(
             name=lambda service: (service.name,),
-            port=lambda service: tuple(dict.fromkeys(port.key for port in service.held_ports)),
+            port=lambda service: tuple(dict.fromkeys(port.key for port in service.reserved_ports)),
             condition=_service_conditions,
         )
         self._tasks: Table[Task] = Table(
@@ -96,16 +96,16 @@ class ClusterObjects:
         """The cluster's spec, or the defaults before the cluster is initialized."""
         return self.cluster.spec if self.cluster else ClusterSpec()
 
-    def has_node_at(self, node_id: str, address: str, *, is_there: bool = False) -> bool:
+    def has_node_at(self, node_id: str, address: str, *, is_request_source: bool = False) -> bool:
         """Whether the node may use the address: a known node only its own, an unknown node any unused one.
 
-        `is_there` means that the node has connected from that address. An unknown node may then even use another node's
-        address: a host may have rejoined under a new id while this manager was offline.
+        `is_request_source` means that the node has connected from that address. An unknown node may then even use
+        another node's address: a host may have rejoined under a new id while this manager was offline.
         """
         known = self.nodes.get(node_id)
         if known is not None:
             return known.address == address
-        return is_there or all(node.address != address for node in self.nodes.values())
+        return is_request_source or all(node.address != address for node in self.nodes.values())
 
     def service_named(self, name: str) -> Service | None:
         return next(iter(self._services.find(NAME, name)), None)
@@ -147,7 +147,7 @@ class ClusterObjects:
 
     def has_active_tasks(self, node_id: str) -> bool:
         """Whether the node has tasks that its agent has yet to stop."""
-        return any(task.status.is_in_hand for task in self.tasks_on_node(node_id))
+        return any(task.status.is_active_on_node for task in self.tasks_on_node(node_id))
 
     @property
     def unassigned_tasks(self) -> list[Task]:
@@ -155,7 +155,7 @@ class ClusterObjects:
         return self._tasks.find(CONDITION, UNASSIGNED)
 
     @property
-    def leaving_tasks(self) -> list[Task]:
+    def withdrawn_tasks(self) -> list[Task]:
         """Tasks whose endpoint is withdrawing or draining, in order of withdrawal."""
         return self._tasks.find(CONDITION, WITHDRAWN)
 
@@ -173,7 +173,7 @@ class ClusterObjects:
         return self._tasks.keys(SERVICE)
 
     @property
-    def sheds_tasks(self) -> bool:
+    def evicts_tasks(self) -> bool:
         """Whether any node is draining or leaving."""
         return bool(self._nodes.ids(CONDITION, EVICTING))
 

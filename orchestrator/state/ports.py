@@ -10,7 +10,7 @@ def other_holders(state: ClusterState, port: PortConfig, service_id: str) -> Ite
     """(port, service) for every other service that publishes the same port."""
     for holder in state.services_on_port(port.key):
         if holder.id != service_id:
-            yield from ((held, holder) for held in holder.held_ports if held.key == port.key)
+            yield from ((held, holder) for held in holder.reserved_ports if held.key == port.key)
 
 
 def port_conflicts(

@@ -42,7 +42,7 @@ PURE_LAYERS = {
 
 IO_PACKAGES = ("raft", "manager", "agent", "executor", "network", "api")
 BASICS = ("clock", "identity", "durable_files")
-ALLOWED_IMPORTS = {"pki": BASICS} | dict.fromkeys(IO_PACKAGES, (*BASICS, "interfaces", "config", "duties", "pki"))
+ALLOWED_IMPORTS = {"pki": BASICS} | dict.fromkeys(IO_PACKAGES, (*BASICS, "interfaces", "config", "supervision", "pki"))
 """What each package with I/O may import, besides itself and the pure layers."""
 
 ONLY_IMPORTERS = {"pysyncobj": "orchestrator.raft"}

@@ -73,7 +73,7 @@ async def watch(path: Path, sent: Sent) -> None:
 
 async def run(directory: Path, number: int) -> None:
     """Be the manager, for ever. It is patient with the agents: one process plays them all."""
-    listener.HANDSHAKE_DEADLINE_S = dispatcher.HELLO_DEADLINE_S = PATIENCE
+    listener.HANDSHAKE_TIMEOUT_S = dispatcher.HELLO_TIMEOUT_S = PATIENCE
     await asyncio.gather(serve(directory, number), watch(directory / name_of(number) / FILE_NAME, Sent()))
 
 

@@ -37,8 +37,8 @@ from tests.benchmarks import measured_manager
 from tests.benchmarks.book import DEFAULT_DIRECTORY, print_past_capture
 from tests.benchmarks.results import table_of
 from tests.consistency.process_manager import (
+    BOOTSTRAP_FILE,
     CLUSTER_FILE,
-    FOUNDING_FILE,
     IDENTITY_FILE,
     MANAGERS,
     address_of,
@@ -113,7 +113,7 @@ class Managers(ProcessTarget):
         batches: list[list[Action]] = [[CreateNetwork(ingress)]]
         batches += [list(map(AddNode, members[at : at + JOIN_TOGETHER])) for at in range(0, workers, JOIN_TOGETHER)]
         encoded = [encode_batch(Batch(0.0, tuple(batch))) for batch in batches]
-        (self._directory / FOUNDING_FILE).write_bytes(b"\n".join(encoded))
+        (self._directory / BOOTSTRAP_FILE).write_bytes(b"\n".join(encoded))
         self.restart(self.managers)
         return nodes
 
@@ -161,7 +161,7 @@ def play_all_nodes(patch: pytest.MonkeyPatch) -> None:
         return connector(**options, local_addr=(SOURCE.get(), 0))
 
     patch.setattr("aiohttp.client.TCPConnector", bound)
-    patch.setattr(session, "CONNECT_DEADLINE_S", PATIENCE)
+    patch.setattr(session, "CONNECT_TIMEOUT_S", PATIENCE)
     patch.setattr(session, "PING_PERIOD_S", PATIENCE)
 
 

@@ -12,7 +12,7 @@ from pytest_swarm.providers.local import Cluster
 from tests.benchmarks.book import print_past_capture
 from tests.consistency.cluster_target import ClusterTarget
 from tests.consistency.live_run import LiveRun
-from tests.consistency.nemesis import Part
+from tests.consistency.nemesis import Role
 from tests.consistency.report import Report, table
 
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(300)]
@@ -32,8 +32,8 @@ def reports(request: pytest.FixtureRequest) -> Iterator[list[Report]]:
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_histories_are_linearizable(swarm: Cluster, reports: list[Report], seed: int) -> None:
-    if swarm.managers < len(Part):
-        pytest.skip(f"the faults are for {len(Part)} managers")
+    if swarm.managers < len(Role):
+        pytest.skip(f"the faults are for {len(Role)} managers")
     report = LiveRun(ClusterTarget(swarm), seed, SECONDS).run()
     reports.append(report)
     assert report.is_valid, report.explain()

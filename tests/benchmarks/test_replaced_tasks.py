@@ -24,7 +24,7 @@ from orchestrator.model.session import Assignments, Difference, Heartbeat, Hello
 from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.state.actions import Action, CreateNetwork, UpdateService
 from tests.benchmarks.book import print_past_capture
-from tests.builders import Scene, a_node, a_spec
+from tests.builders import Scene, make_node, make_spec
 
 FEW, MANY = 100, 1000
 REPLICAS = 30
@@ -39,7 +39,7 @@ class Leader:
 
     def __init__(self, nodes: int) -> None:
         self.scene = Scene(
-            [a_node(f"n{number}", address=f"172.16.{number >> 8}.{number & 255}") for number in range(nodes)]
+            [make_node(f"n{number}", address=f"172.16.{number >> 8}.{number & 255}") for number in range(nodes)]
         )
         self.scene.apply(CreateNetwork(Network("front-id", "front", "10.1.0.0/16", FIRST_VNI)))
         self._observations = Observations()
@@ -56,7 +56,7 @@ class Leader:
         self._wake_at: float | None = None
         self._sent: deque[tuple[str, Assignments | Difference]] = deque()
         self._sessions = {
-            node.id: AgentSession.begun_with(Hello(node.id, node.description, node.address, takes_differences=True))
+            node.id: AgentSession.from_hello(Hello(node.id, node.description, node.address, supports_deltas=True))
             for node in self.scene.state.nodes.values()
         }
         self._beat(self.scene.state.network_revision)
@@ -89,7 +89,9 @@ class Leader:
     def _beat(self, revision: int | None = None) -> None:
         for node_id in self._sessions:
             said = self._observations.by_node[node_id].revision if revision is None else revision
-            self._observations.heard(node_id, Heartbeat(said), self.scene.now, self._dispatch.heartbeat_period)
+            self._observations.record_heartbeat(
+                node_id, Heartbeat(said), self.scene.now, self._dispatch.heartbeat_period
+            )
 
     def _decide(self) -> None:
         while self._is_woken:
@@ -111,10 +113,10 @@ class Leader:
     def _tell(self) -> None:
         if self._has_news:
             self._has_news = False
-            while not self._dispatch.follow():
+            while not self._dispatch.sync_catalog():
                 pass
             for node_id, session in self._sessions.items():
-                told = self._dispatch.next_assignments(session, is_period_over=False)
+                told = self._dispatch.next_assignments(session, is_heartbeat_due=False)
                 if told is not None:
                     self._sent.append((node_id, told))
 
@@ -130,7 +132,7 @@ class Leader:
 
 def obeyed(task: Task) -> TaskState | None:
     """What the task becomes when its node does as it is told; None: it stays as it is."""
-    ordered, now = task.ordered_state, task.status.state
+    ordered, now = task.dispatched_state, task.status.state
     if ordered > TaskState.RUNNING >= now:
         return TaskState.SHUTDOWN
     return ordered if now < ordered <= TaskState.RUNNING else None
@@ -141,7 +143,7 @@ def seconds_per_task(nodes: int) -> float:
     leader = Leader(nodes)
     update = UpdateConfig(parallelism=10, monitor=0.001, order=UpdateOrder.START_FIRST)
     networks = (NetworkReference("front-id"),)
-    service = leader.scene.create(a_spec("web", image="web:1", replicas=REPLICAS, update=update, networks=networks))
+    service = leader.scene.create(make_spec("web", image="web:1", replicas=REPLICAS, update=update, networks=networks))
 
     def runs(image: str) -> bool:
         tasks = [task for task in leader.scene.state.tasks_of_service(service.id) if not task.status.state.is_terminal]

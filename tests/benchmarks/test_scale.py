@@ -26,7 +26,7 @@ from orchestrator.state.actions import Action, CreateNetwork, RemoveService, Rep
 from pytest_swarm.plugin.stash import session_of
 from tests.benchmarks.book import DEFAULT_DIRECTORY, print_past_capture
 from tests.benchmarks.results import table_of
-from tests.builders import Scene, a_node, a_spec
+from tests.builders import Scene, make_node, make_spec
 
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(1800)]
 
@@ -126,9 +126,9 @@ def test_the_core(rows: list[Measured], nodes: int) -> None:
 
 def a_scene(nodes: int) -> Scene:
     """So many nodes, and a routing mesh with an address for each of them."""
-    scene = Scene([a_node(f"n{number}", address=f"172.16.{number >> 8}.{number & 255}") for number in range(nodes)])
+    scene = Scene([make_node(f"n{number}", address=f"172.16.{number >> 8}.{number & 255}") for number in range(nodes)])
     scene.apply(CreateNetwork(Network("ingress-id", "ingress", "10.0.0.0/12", FIRST_VNI, ingress=True)))
-    scene.hear()
+    scene.record_heartbeats()
     return scene
 
 
@@ -149,14 +149,14 @@ def fill(scene: Scene, reconcile: Reconciler, tasks: int) -> None:
     for number in range(max(1, tasks // REPLICAS)):
         # Every second one is reached through the mesh, so its tasks need addresses.
         ports = () if number % 2 else (PortConfig(80, FIRST_PORT + number),)
-        scene.create(a_spec(f"service{number}", replicas=min(REPLICAS, tasks), ports=ports))
+        scene.create(make_spec(f"service{number}", replicas=min(REPLICAS, tasks), ports=ports))
     settle(scene, reconcile)
 
 
 def settle(scene: Scene, reconcile: Reconciler) -> None:
     """Commit what is decided and let every task start at once, until nothing is left to do."""
     while True:
-        scene.hear()
+        scene.record_heartbeats()
         plan = reconcile(scene.situation)
         if plan.actions:
             scene.apply(*plan.actions)
@@ -179,8 +179,8 @@ def settle(scene: Scene, reconcile: Reconciler) -> None:
 
 def placements(scene: Scene, reconcile: Reconciler, count: int) -> float:
     """Tasks placed a second: from a service's creation to the batch that gives each of its tasks a node, committed."""
-    scene.create(a_spec("placed", replicas=count))
-    scene.hear()
+    scene.create(make_spec("placed", replicas=count))
+    scene.record_heartbeats()
     began = time.process_time()
     placed = 0
     while placed < count:
@@ -211,7 +211,7 @@ def a_changed(service: Service) -> UpdateService:
 def change(scene: Scene, reconcile: Reconciler) -> float:
     """Seconds to decide on one changed service, and to commit that."""
     scene.apply(a_changed(scene.state.service("service0-id")))
-    scene.hear()
+    scene.record_heartbeats()
     situation = scene.situation
     began = time.process_time()
     plan = reconcile(situation)
@@ -236,7 +236,7 @@ def report(scene: Scene, reconcile: Reconciler) -> float:
 
 def heartbeat(scene: Scene, reconcile: Reconciler) -> float:
     """Seconds to find after a heartbeat that nothing is to be done."""
-    scene.hear("n0")
+    scene.record_heartbeats("n0")
     return decided(scene, reconcile)
 
 
@@ -256,7 +256,7 @@ def withdrawal(scene: Scene, reconcile: Reconciler) -> float:
     scene.apply(UpdateService(service.id, service.version, replace(service.spec, replicas=1)))
     while plan := reconcile(scene.situation).actions:
         scene.apply(*plan)
-    assert scene.state.leaving_tasks
+    assert scene.state.withdrawn_tasks
     seconds = middle(lambda: heartbeat(scene, reconcile))
     settle(scene, reconcile)
     return seconds
@@ -266,7 +266,7 @@ def failure(scene: Scene, reconcile: Reconciler) -> float:
     """Seconds to find that a node is silent, to replace its tasks and to commit that."""
     up = [node.id for node in scene.state.nodes.values() if node.is_ready]
     scene.now += 60.0
-    scene.hear(*up[:-1])
+    scene.record_heartbeats(*up[:-1])
     situation = scene.situation
     began = time.process_time()
     while plan := reconcile(situation).actions:

@@ -25,7 +25,7 @@ _NO_REGISTRY = re.compile(r"image \S+ could not be accessed on a registry.*?vers
 
 
 @dataclasses.dataclass(frozen=True)
-class Answer:
+class CommandResult:
     """A command's exit status and output."""
 
     status: int
@@ -37,18 +37,18 @@ class Answer:
         return self.output.splitlines()
 
 
-_EMPTY_RESULT = Answer(0, "", "")
+_EMPTY_RESULT = CommandResult(0, "", "")
 
 
-def docker(node: Node, *arguments: str) -> Answer:
+def docker(node: Node, *arguments: str) -> CommandResult:
     """Run `docker` with the arguments, without a terminal and without a shell."""
     return command(node, "docker", *arguments)
 
 
-def command(node: Node, *argv: str) -> Answer:
+def command(node: Node, *argv: str) -> CommandResult:
     """Run a command in the node. A command that times out is killed, with status 124."""
     status, (output, error) = node.container.exec_run(["timeout", COMMAND_SECONDS, *argv], demux=True)
-    return Answer(status, (output or b"").decode(), _NO_REGISTRY.sub("", (error or b"").decode()))
+    return CommandResult(status, (output or b"").decode(), _NO_REGISTRY.sub("", (error or b"").decode()))
 
 
 def read(node: Node, *argv: str) -> str:
@@ -72,7 +72,7 @@ def rows(node: Node, *arguments: str) -> list[dict[str, Any]]:
     return [json.loads(line) for line in succeed(node, *arguments, "--format", "{{json .}}").splitlines()]
 
 
-def _output(result: Answer, argv: Sequence[str]) -> str:
+def _output(result: CommandResult, argv: Sequence[str]) -> str:
     assert result.status == 0, f"{shlex.join(argv)}: {result.error or result.output}"
     return result.output
 
@@ -97,7 +97,7 @@ def begin_update(node: Node, service: str, *arguments: str) -> None:
 
 
 @contextmanager
-def noted(cluster: Cluster, name: str) -> Iterator[None]:
+def recorded_operation(cluster: Cluster, name: str) -> Iterator[None]:
     """Record the block as a named operation, which a load must then overlap."""
     started = time.time()
     yield
@@ -107,7 +107,7 @@ def noted(cluster: Cluster, name: str) -> Iterator[None]:
 def update_and_wait(service: Service, *options: str) -> None:
     """Run `docker service update` as a recorded operation, and wait for convergence."""
     superseded = [task["ID"] for task in service.tasks()]
-    with noted(service.cluster, " ".join(options)):
+    with recorded_operation(service.cluster, " ".join(options)):
         succeed(service.cluster.nodes[0], "service", "update", "--detach", "--quiet", *options, service.name)
         service.wait_converged(superseded=superseded)
 

@@ -57,7 +57,7 @@ def overlay_network(request: pytest.FixtureRequest, swarm: Cluster, name: str) -
 
 
 @pytest.fixture(autouse=True)
-def no_daemon_ends_by_itself(request: pytest.FixtureRequest) -> Iterator[None]:
+def fail_on_daemon_crash(request: pytest.FixtureRequest) -> Iterator[None]:
     """Fail a test in which a node's `swarmd` crashed. It restarts within seconds, so the crash could go unnoticed."""
     if "swarm" not in request.fixturenames:
         yield

@@ -20,8 +20,8 @@ import pytest
 from pytest_swarm.cli.main import main
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests.apart import run_apart
-from tests.cluster.remains import folders, labelled, runs_of
+from tests.cluster.run_resources import folders, labelled, runs_of
+from tests.forked import run_forked
 
 if TYPE_CHECKING:
     import docker
@@ -43,7 +43,7 @@ def run(*words: str, status: int = 0, **environment: str) -> str:
         os.environ.update(environment)
         return main(["cluster", *words])
 
-    return written(run_apart(command, timeout=COMMAND_SECONDS), status)
+    return written(run_forked(command, timeout=COMMAND_SECONDS), status)
 
 
 def run_anew(*words: str) -> str:

@@ -14,7 +14,7 @@ from pytest_swarm import Load, LoadRun
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
-from tests.cluster.command_line import begin_update, noted, tasks_of, wait_for_update
+from tests.cluster.command_line import begin_update, recorded_operation, tasks_of, wait_for_update
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, QUICK
 from tests.cluster.losses import assert_nothing_lost
 
@@ -46,7 +46,10 @@ class RollBack(Protocol):
 def roll_back(request: pytest.FixtureRequest, swarm: Cluster, deploy: Callable[..., Service], load: Load) -> RollBack:
     def update(*options: str) -> tuple[LoadRun, Sequence[Mapping[str, str]]]:
         web = deploy(replicas=3, env=QUICK, order=request.param)
-        with load(web, users=USERS, requests=None, targets="all-nodes") as run, noted(swarm, "automatic rollback"):
+        with (
+            load(web, users=USERS, requests=None, targets="all-nodes") as run,
+            recorded_operation(swarm, "automatic rollback"),
+        ):
             begin_update(swarm.leader, web.name, "--image", NEXT_IMAGE, *ROLL_BACK, *options)
             wait_for_update(swarm.leader, web.name, "rollback_completed")
         tasks = tasks_of(swarm.leader, web.name)

@@ -16,7 +16,7 @@ from pytest_swarm.cluster.service import Service
 from pytest_swarm.host.engine_client import SERVICE_LABEL
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests.cluster.command_line import begin_update, noted, succeed
+from tests.cluster.command_line import begin_update, recorded_operation, succeed
 from tests.cluster.conftest import COMMAND, IMAGE, NEXT_IMAGE, QUICK, command_of
 from tests.cluster.losses import assert_nothing_lost
 
@@ -130,7 +130,10 @@ def test_an_update_does_not_wait_for_kept_connections(deploy: Callable[..., Serv
 def test_a_restart_of_the_leader_loses_nothing(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=3, env=QUICK, labels=HTTP)
 
-    with load(web, users=USERS, requests=None, targets="all-nodes", keep_alive=True) as run, noted(swarm, "update"):
+    with (
+        load(web, users=USERS, requests=None, targets="all-nodes", keep_alive=True) as run,
+        recorded_operation(swarm, "update"),
+    ):
         begin_update(swarm.leader, web.name, "--image", NEXT_IMAGE)
         fault = swarm.kill_swarmd(swarm.leader)
         swarm.failover_seconds(fault)
@@ -156,7 +159,10 @@ def test_a_task_that_is_killed_loses_only_what_may_not_be_repeated(
     (name,) = web.nodes()
     node = next(each for each in swarm.nodes if each.name == name)
 
-    with load(web, users=USERS, requests=None, targets="all-nodes", keep_alive=True) as run, noted(swarm, "kill"):
+    with (
+        load(web, users=USERS, requests=None, targets="all-nodes", keep_alive=True) as run,
+        recorded_operation(swarm, "kill"),
+    ):
         (container,) = succeed(node, "ps", "--quiet", "--filter", f"label={SERVICE_LABEL}").split()
         succeed(node, "kill", container)
         web.wait_converged()

@@ -21,7 +21,7 @@ from pytest_swarm.cluster.cleanup import main as clean_up
 from pytest_swarm.cluster.cleanup import remove_owned
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests.cluster.remains import find_dead_owners, folders, labelled, runs_of
+from tests.cluster.run_resources import find_dead_owners, folders, labelled, runs_of
 
 if TYPE_CHECKING:
     import docker

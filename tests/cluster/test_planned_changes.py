@@ -15,7 +15,7 @@ from pytest_swarm.analysis.causes import Cause
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests.cluster.command_line import begin_update, noted, succeed, wait_for_update
+from tests.cluster.command_line import begin_update, recorded_operation, succeed, wait_for_update
 from tests.cluster.conftest import COMMAND, IMAGE, NEXT_IMAGE, QUICK
 from tests.cluster.losses import assert_nothing_lost, assert_only_docker_loses
 
@@ -65,11 +65,11 @@ def test_an_update_that_fails_loses_nothing(
     once = ["--restart-condition", "none", "--update-failure-action", action, *WATCH]
 
     with load(web, users=USERS, requests=None, targets="all-nodes") as run:
-        with noted(swarm, f"update that fails, {action}"):
+        with recorded_operation(swarm, f"update that fails, {action}"):
             begin_update(swarm.leader, web.name, "--image", NOWHERE, *once)
             wait_for_update(swarm.leader, web.name, state)
         # It is put right, whatever became of it.
-        with noted(swarm, "update"):
+        with recorded_operation(swarm, "update"):
             begin_update(swarm.leader, web.name, "--image", NEXT_IMAGE, "--update-failure-action", "pause")
             wait_for_update(swarm.leader, web.name, "completed")
 

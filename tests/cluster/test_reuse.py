@@ -10,7 +10,7 @@ import docker
 import pytest
 
 from pytest_swarm.cluster import cleanup
-from tests.cluster.remains import find_dead_owners
+from tests.cluster.run_resources import find_dead_owners
 
 pytestmark = pytest.mark.cluster
 

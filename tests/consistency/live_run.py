@@ -19,7 +19,7 @@ from tests.consistency.checker import check, two_leaders
 from tests.consistency.digests import wait_digests
 from tests.consistency.docker_client import DockerClient, replicas_for
 from tests.consistency.history import Action, FailureReason, Operation, Outcome, tally
-from tests.consistency.nemesis import CALM, Fault, FaultInjector, Pace, Part, begin, plan
+from tests.consistency.nemesis import DEFAULT_TIMING, Fault, FaultInjector, FaultTiming, Role, begin, plan
 from tests.consistency.report import Report
 from tests.consistency.workload import CONFIG, NETWORK, SECRET, SERVICE, Client, Kind, Names, Request, operation_of
 
@@ -41,7 +41,7 @@ class Target(FaultInjector, Protocol):
     managers: Sequence[str]
     worker: str | None
     """A node whose labels may be changed."""
-    tells_state: bool
+    reports_state: bool
     """Whether the managers expose their applied state and log their leadership terms. Docker's do neither."""
 
     @property
@@ -73,7 +73,7 @@ class Target(FaultInjector, Protocol):
 class LiveRun:
     """A single run; call `run` once."""
 
-    def __init__(self, target: Target, seed: int, seconds: float, *, pace: Pace = CALM) -> None:
+    def __init__(self, target: Target, seed: int, seconds: float, *, pace: FaultTiming = DEFAULT_TIMING) -> None:
         self._target = target
         self._seed = seed
         self._seconds = seconds
@@ -101,11 +101,11 @@ class LiveRun:
             self._target.heal_all()
             self._read_all(connections)
             self._check_tasks(connections)
-            if self._target.tells_state:
+            if self._target.reports_state:
                 self._check_digests(connections)
             self._clean_up(connections)
         leaderships = [(term, address) for address, term in self._target.leaderships(since)]
-        if self._target.tells_state and not leaderships:
+        if self._target.reports_state and not leaderships:
             self._other_problems.append("no manager logged a leadership")
         self._other_problems += [
             f"term {term} had the leaders {names}" for term, names in two_leaders(leaderships).items()
@@ -183,7 +183,7 @@ class LiveRun:
     def _recorded_fault(self, fault: Fault) -> Iterator[None]:
         leader = self._target.find_leader()
         others = [name for name in self._managers if name != leader]
-        names = dict(zip(Part, [leader, *others], strict=True))
+        names = dict(zip(Role, [leader, *others], strict=True))
         began = time.monotonic()
         end = begin(fault, self._target, names)
         yield

@@ -11,7 +11,7 @@ from random import Random
 from typing import Protocol
 
 
-class Part(StrEnum):
+class Role(StrEnum):
     """The role of one of three managers when the fault starts."""
 
     LEADER = "leader"
@@ -34,14 +34,14 @@ class FaultKind(StrEnum):
     """The wall clock jumps; healing restores it."""
 
 
-Pairs = tuple[tuple[Part, Part], ...]
+Pairs = tuple[tuple[Role, Role], ...]
 
 
-def _both_directions(*pairs: tuple[Part, Part]) -> Pairs:
+def _both_directions(*pairs: tuple[Role, Role]) -> Pairs:
     return tuple(pairs) + tuple((other, one) for one, other in pairs)
 
 
-LEADER, FOLLOWER, OTHER = Part.LEADER, Part.FOLLOWER, Part.OTHER
+LEADER, FOLLOWER, OTHER = Role.LEADER, Role.FOLLOWER, Role.OTHER
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ class Fault:
 
     name: str
     kind: FaultKind
-    targets: tuple[Part, ...] = ()
+    targets: tuple[Role, ...] = ()
     cuts: Pairs = ()
     """(sender, receiver)"""
     jump: float = 0.0
@@ -88,7 +88,7 @@ FAULTS = (
 
 
 @dataclass(frozen=True, slots=True)
-class Pace:
+class FaultTiming:
     """Ranges of durations, in seconds."""
 
     duration: tuple[float, float] = (0.5, 6.0)
@@ -96,12 +96,14 @@ class Pace:
     """Between the end of one fault and the beginning of the next."""
 
 
-CALM = Pace()
-HASTE = Pace(duration=(0.5, 3.0), pause=(0.5, 2.0))
+DEFAULT_TIMING = FaultTiming()
+FAST_TIMING = FaultTiming(duration=(0.5, 3.0), pause=(0.5, 2.0))
 """For short runs: at least one fault every 5 s."""
 
 
-def plan(seed: int, seconds: float, *, faults: Sequence[Fault] = FAULTS, pace: Pace = CALM) -> Iterator[Fault]:
+def plan(
+    seed: int, seconds: float, *, faults: Sequence[Fault] = FAULTS, pace: FaultTiming = DEFAULT_TIMING
+) -> Iterator[Fault]:
     """The faults of a run, all healed within `seconds`. A fault repeats only after all others have occurred."""
     rng = Random(f"nemesis {seed}")
     remaining: list[Fault] = []
@@ -156,7 +158,7 @@ class FaultInjector(Protocol):
         ...
 
 
-def begin(fault: Fault, injector: FaultInjector, names: Mapping[Part, str]) -> Callable[[], None]:
+def begin(fault: Fault, injector: FaultInjector, names: Mapping[Role, str]) -> Callable[[], None]:
     """Inject the fault, and return a function that heals it."""
     targets = [names[part] for part in fault.targets]
     if fault.kind is FaultKind.KILL:

@@ -32,12 +32,12 @@ from orchestrator.state.codec import decode_batch
 from tests.fakes.cluster_backend import FakeEngineClient, FakeLifecycle
 
 MANAGERS = 3
-FOUNDING_DEADLINE = 60.0
+BOOTSTRAP_TIMEOUT = 60.0
 CLUSTER_FILE = "cluster.json"
 API_SOCKET = "docker.sock"
 IDENTITY_FILE = "identity.json"
 NETWORK_FILE = "network"
-FOUNDING_FILE = "founding.jsonl"
+BOOTSTRAP_FILE = "founding.jsonl"
 """An optional file of additional batches, one per line, that are applied when the cluster is initialized."""
 
 
@@ -57,14 +57,14 @@ async def serve(directory: Path, number: int) -> None:
     cluster = msgspec.json.decode((directory / CLUSTER_FILE).read_bytes(), type=Cluster)
     address = address_of(directory, number)
     first_peers = [address_of(directory, other) for other in range(1, number)]
-    peer_tls = authority.consensus_context(identity)
+    peer_tls = authority.raft_server_context(identity)
     server_tls, client_tls = authority.server_context(identity), authority.client_context(identity)
     tls = PeerTls(lambda: peer_tls, lambda: client_tls, authority.manager_of)
     store = RaftStore(address, directory / name_of(number) / "raft", tls, peers=first_peers)
     store.start()
     raft = Voters(store)
     lifecycle = FakeLifecycle(LocalNode(LocalNodeState.ACTIVE, identity.node_id, address, is_manager=True))
-    lifecycle.consensus_now = lambda: store.status
+    lifecycle.get_consensus = lambda: store.status
     manager = Manager(
         store,
         server_tls=lambda: server_tls,
@@ -82,7 +82,7 @@ async def serve(directory: Path, number: int) -> None:
     socket.unlink(missing_ok=True)
     await web.UnixSite(runner, str(socket)).start()
     if number == 1 and not (directory / CLUSTER_FILE).with_suffix(".founded").exists():
-        async with asyncio.timeout(FOUNDING_DEADLINE):
+        async with asyncio.timeout(BOOTSTRAP_TIMEOUT):
             await _bootstrap(directory, store, raft, cluster)
         (directory / CLUSTER_FILE).with_suffix(".founded").touch()
     await asyncio.Event().wait()
@@ -103,8 +103,8 @@ async def _bootstrap(directory: Path, store: RaftStore, raft: Voters, cluster: C
     addresses = {number: address_of(directory, number) for number in range(1, MANAGERS + 1)}
     nodes = [AddNode(_node(number, address)) for number, address in addresses.items()]
     await store.propose([CreateCluster(cluster), *nodes])
-    if (directory / FOUNDING_FILE).exists():
-        for line in (directory / FOUNDING_FILE).read_bytes().splitlines():
+    if (directory / BOOTSTRAP_FILE).exists():
+        for line in (directory / BOOTSTRAP_FILE).read_bytes().splitlines():
             await store.propose(decode_batch(line).actions)
     for address in addresses.values():
         while address not in (store.address, *store.peers):
@@ -129,7 +129,7 @@ def prepare_group(directory: Path, network: str) -> None:
     `network` is the first three octets of their addresses, and must be unique among concurrent groups.
     """
     (directory / NETWORK_FILE).write_text(network)
-    cluster = authority.found("consistency", ClusterSpec(), clock.now())
+    cluster = authority.bootstrap_cluster("consistency", ClusterSpec(), clock.now())
     (directory / CLUSTER_FILE).write_bytes(msgspec.json.encode(cluster))
     for number in range(1, MANAGERS + 1):
         identity = authority.issue(cluster, name_of(number), NodeRole.MANAGER, clock.now())

@@ -23,7 +23,7 @@ class ProcessTarget:
     """Implements `live_run.Target`. Call `close` after use."""
 
     worker: str | None = None
-    tells_state = True
+    reports_state = True
     program = "tests.consistency.process_manager"
     """The module that is run as a manager."""
 

@@ -147,7 +147,7 @@ class SimulatedApi:
 
     def _execute(self, name: str, store: _Store, request: Request, reply: Reply) -> None:
         """Execute the request on the latest state. A write is tried first, because only a failure can be stale."""
-        if self._use_read_index and request.action is not Action.READ and store.replica.is_followed:
+        if self._use_read_index and request.action is not Action.READ and store.replica.has_recent_quorum:
 
             def confirm_failure(response: Response) -> None:
                 if response.outcome is Outcome.FAIL:
@@ -167,7 +167,7 @@ class SimulatedApi:
                 store.reads.append((index, partial(self._execute_locally, name, store, request, reply)))
 
         if self._use_read_index:
-            store.replica.reads.ask(on_read_index)
+            store.replica.reads.request(on_read_index)
         else:
             self._execute_locally(name, store, request, reply)
 
@@ -202,7 +202,7 @@ class SimulatedApi:
     def _observe(self, store: _Store) -> None:
         replica = store.replica
         leader = replica.leader_node
-        read_target = (leader, replica.term, leader is None or replica.reaches_leader)
+        read_target = (leader, replica.term, leader is None or replica.is_connected_to_leader)
         if read_target != store.read_target:
             store.read_target = read_target
             replica.reads.fail_all()
@@ -211,7 +211,7 @@ class SimulatedApi:
             store.reads = [(index, read) for index, read in store.reads if index > replica.raftLastApplied]
             for read in ready:
                 read()
-        leading_term = replica.term if replica.leads else None
+        leading_term = replica.term if replica.is_leader else None
         if leading_term == store.leading_term:
             return
         store.leading_term, store.is_leader = leading_term, False

@@ -6,10 +6,10 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
-from orchestrator.raft.options import Beginning, RaftTiming
+from orchestrator.raft.options import RaftTiming, StartMode
 from tests.consistency.checker import Finding, check, two_leaders
 from tests.consistency.history import Action, FailureReason, Operation, Outcome
-from tests.consistency.nemesis import CALM, FAULTS, Fault, Pace, Part, begin, plan
+from tests.consistency.nemesis import DEFAULT_TIMING, FAULTS, Fault, FaultTiming, Role, begin, plan
 from tests.consistency.simulated_api import SimulatedApi
 from tests.consistency.workload import (
     CONFIG,
@@ -41,7 +41,7 @@ class SimulatedRun:
         *,
         seconds: float,
         faults: Sequence[Fault] = FAULTS,
-        pace: Pace = CALM,
+        pace: FaultTiming = DEFAULT_TIMING,
         use_read_index: bool = True,
         timing: RaftTiming | None = None,
         directory: Path | None = None,
@@ -146,7 +146,7 @@ class SimulatedRun:
         leader = max(leaders, key=lambda name: self.managers.replicas[name].term) if leaders else self.names[0]
         others = [name for name in self.names if name != leader]
         self._rng.shuffle(others)
-        names = dict(zip(Part, [leader, *others], strict=True))
+        names = dict(zip(Role, [leader, *others], strict=True))
         self.faults.append(f"{fault} ({', '.join(names.values())})")
         self._api.call_later(fault.duration, begin(fault, self, names))
 
@@ -158,7 +158,7 @@ class SimulatedRun:
     def restart(self, names: Sequence[str]) -> None:
         for name in names:
             others = [other for other in self.names if other != name]
-            self.managers.start(name, others, Beginning.RETURNING, self._directory)
+            self.managers.start(name, others, StartMode.RESTARTING, self._directory)
 
     def crash(self, names: Sequence[str]) -> None:
         self.kill(names)

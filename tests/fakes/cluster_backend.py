@@ -13,8 +13,8 @@ from typing import Any
 
 from aiohttp import web
 
-from orchestrator.api.backend import ENGINE_DEADLINE_S, InitOptions, JoinOptions, LocalNode, LocalNodeState
-from orchestrator.api.errors import EngineRefusal
+from orchestrator.api.backend import ENGINE_TIMEOUT_S, InitOptions, JoinOptions, LocalNode, LocalNodeState
+from orchestrator.api.errors import EngineResponseError
 from orchestrator.identity import base36
 from orchestrator.model.cluster import Cluster, ClusterSpec, RootRotation
 from orchestrator.model.consensus import ConsensusStatus
@@ -55,7 +55,7 @@ class FakeClusterBackend:
 
     state: ClusterState = field(default_factory=lambda: ClusterState(LEVEL))
     is_leader: bool = True
-    is_followed: bool = False
+    has_recent_quorum: bool = False
     has_leader: bool = True
     leader_node_id: str | None = None
     time: float = START
@@ -85,7 +85,7 @@ class FakeClusterBackend:
         self.subscribers.append(notify)
         return lambda: self.subscribers.remove(notify)
 
-    async def find_leader(self, *, follower_reads: bool = False) -> bool:
+    async def confirm_leadership(self, *, follower_reads: bool = False) -> bool:
         """Return `is_leader`; there is only one replica. Raises `NoLeader` if `has_leader` is false."""
         if not self.has_leader:
             raise NoLeader
@@ -104,7 +104,7 @@ class FakeClusterBackend:
         for callback in list(self.subscribers):
             callback()
 
-    async def attached(self, network_id: str) -> Mapping[str, str]:
+    async def standalone_containers(self, network_id: str) -> Mapping[str, str]:
         return self.attachments.get(network_id, {})
 
     def new_id(self) -> str:
@@ -133,7 +133,7 @@ class FakeClusterBackend:
         self.forwarded.append((request.method, request.path))
         return web.json_response({"forwarded": request.path})
 
-    async def ask_leader(self, method: str, path: str, params: Mapping[str, str]) -> Any:
+    async def request_leader(self, method: str, path: str, params: Mapping[str, str]) -> Any:
         """Record the request and respond as if the leader had pruned one network."""
         self.forwarded.append((method, path))
         return {"NetworksDeleted": ["leaders"]}
@@ -154,11 +154,11 @@ class FakeLifecycle:
     backend: FakeClusterBackend | None = None
     join_error: Exception | None = None
     network_configuration: NetworkConfiguration = field(default_factory=NetworkConfiguration)
-    consensus_now: Callable[[], ConsensusStatus | None] = lambda: None
+    get_consensus: Callable[[], ConsensusStatus | None] = lambda: None
 
     @property
     def consensus(self) -> ConsensusStatus | None:
-        return self.consensus_now()
+        return self.get_consensus()
 
     def cluster(self) -> FakeClusterBackend | None:
         """The cluster accessor to pass to `create_app`."""
@@ -169,7 +169,7 @@ class FakeLifecycle:
         address = options.addresses.advertise.partition(":")[0] or "127.0.0.1"
         if not address[0].isdigit():
             raise InvalidArgument("must specify a valid IP address or interface name")
-        self.backend = cluster_of_one(options.spec, address, options.availability)
+        self.backend = single_node_cluster(options.spec, address, options.availability)
         node_id = self.backend.leader_node_id or ""
         self.local = LocalNode(
             LocalNodeState.ACTIVE, node_id, address, is_manager=True, managers=((node_id, f"{address}:2377"),)
@@ -202,7 +202,7 @@ class FakeEngineClient:
     handle: Callable[[str, str, Mapping[str, str], Mapping[str, Any] | None], Any] | None = None
     """Handles `request`; called with (method, path, query, body)."""
     requests: list[tuple[str, str, dict[str, str], Mapping[str, Any] | None]] = field(default_factory=list)
-    answers: dict[str, dict[str, Any]] = field(
+    responses: dict[str, dict[str, Any]] = field(
         default_factory=lambda: {
             "/info": {"ID": "engine", "Name": "n1", "OSType": "linux", "Swarm": {"LocalNodeState": "inactive"}},
             "/version": {
@@ -216,7 +216,7 @@ class FakeEngineClient:
 
     resolver_files: dict[str, ResolverSettings] = field(default_factory=dict)
     """Path -> the settings in that resolv.conf."""
-    own_files: tuple[str, ...] = ("/run/own",)
+    managed_mount_dirs: tuple[str, ...] = ("/run/own",)
     lines: list[bytes] = field(default_factory=list)
     """The lines that `stream` yields."""
     stream_ends: asyncio.Event = field(default_factory=asyncio.Event)
@@ -224,9 +224,9 @@ class FakeEngineClient:
 
     async def get_json(self, path: str) -> dict[str, Any]:
         """Return a copy of the canned response. Raises `Unavailable` if there is none."""
-        if path not in self.answers:
-            raise Unavailable("the engine does not answer")
-        return dict(self.answers[path])
+        if path not in self.responses:
+            raise Unavailable("the engine does not respond")
+        return dict(self.responses[path])
 
     async def request(
         self,
@@ -234,7 +234,7 @@ class FakeEngineClient:
         path: str,
         params: Mapping[str, str] | None = None,
         body: Mapping[str, Any] | None = None,
-        deadline_s: float = ENGINE_DEADLINE_S,
+        timeout_s: float = ENGINE_TIMEOUT_S,
     ) -> Any:
         """Delegate to `handle`; without a handler, respond like an engine that has no local networks."""
         self.requests.append((method, path, dict(params or {}), body))
@@ -242,7 +242,7 @@ class FakeEngineClient:
             return self.handle(method, path, params or {}, body)
         if (method, path) == ("GET", "/networks"):
             return []
-        raise EngineRefusal(HTTPStatus.NOT_FOUND, f"network {path.split('/')[2]} not found")
+        raise EngineResponseError(HTTPStatus.NOT_FOUND, f"network {path.split('/')[2]} not found")
 
     async def resolver_file(self, settings: ResolverSettings) -> str:
         """Record the settings and return the path of their resolv.conf."""
@@ -263,7 +263,7 @@ class FakeEngineClient:
         yield lines()
 
 
-def cluster_of_one(
+def single_node_cluster(
     spec: ClusterSpec | None = None, address: str = "127.0.0.1", availability: Availability = Availability.ACTIVE
 ) -> FakeClusterBackend:
     """An initialized cluster with the ingress network and one manager, "n1", which is the leader."""

@@ -23,13 +23,13 @@ class Behaviour(StrEnum):
     """The behaviour of a test bed's task."""
 
     RUNS = "runs until it is stopped"
-    ENDS_WELL = "ends at once with exit code 0"
-    ENDS_BADLY = "ends at once with EXIT_CODE"
+    EXITS_WITH_ZERO = "ends at once with exit code 0"
+    EXITS_WITH_ERROR = "ends at once with EXIT_CODE"
     HAS_NO_IMAGE = "its image is nowhere"
     HAS_NO_COMMAND = "its command is not in the image"
     BECOMES_HEALTHY = "runs, and its healthcheck soon passes"
     BECOMES_UNHEALTHY = "runs, and its healthcheck soon fails for good"
-    TALKS = "writes LOG and ends"
+    WRITES_LOG = "writes LOG and ends"
 
 
 class EngineBed(Protocol):
@@ -89,7 +89,7 @@ async def starts_once(bed: EngineBed) -> None:
 
 async def never_runs_a_task_twice(bed: EngineBed) -> None:
     """Starting a task whose container has exited fails."""
-    task, _ = await _started(bed, Behaviour.ENDS_WELL)
+    task, _ = await _started(bed, Behaviour.EXITS_WITH_ZERO)
     await bed.engine.wait_exit(task)
     for engine in (bed.engine, bed.restarted()):
         await _fails(engine.start(task), "ended")
@@ -113,14 +113,14 @@ async def fails_to_start_a_missing_command(bed: EngineBed) -> None:
 
 async def completes(bed: EngineBed) -> None:
     """Exit code 0 gives COMPLETE."""
-    task, _ = await _started(bed, Behaviour.ENDS_WELL)
+    task, _ = await _started(bed, Behaviour.EXITS_WITH_ZERO)
     status = await bed.engine.wait_exit(task)
     assert (status.state, status.exit_code, status.error) == (TaskState.COMPLETE, 0, "")
 
 
 async def fails_with_the_exit_code(bed: EngineBed) -> None:
     """A non-zero exit code gives FAILED, also after a restart of `swarmd`."""
-    task, _ = await _started(bed, Behaviour.ENDS_BADLY)
+    task, _ = await _started(bed, Behaviour.EXITS_WITH_ERROR)
     for engine in (bed.engine, bed.restarted()):
         status = await engine.wait_exit(task)
         assert (status.state, status.exit_code) == (TaskState.FAILED, EXIT_CODE)
@@ -188,9 +188,9 @@ async def finds_its_tasks_again(bed: EngineBed) -> None:
     assert _states(await engine.tasks(), task) == []
 
 
-async def tells_the_log(bed: EngineBed) -> None:
+async def streams_the_log(bed: EngineBed) -> None:
     """`logs` yields the requested streams with the request's number, followed by an end frame."""
-    task, _ = await _started(bed, Behaviour.TALKS)
+    task, _ = await _started(bed, Behaviour.WRITES_LOG)
     await bed.engine.wait_exit(task)
     for streams in ((1, 2), (1,), (2,)):
         request = LogRequest(number=7, task_id=task.id, stdout=1 in streams, stderr=2 in streams)
@@ -209,7 +209,7 @@ async def follows_the_log_to_the_end(bed: EngineBed) -> None:
     assert (await last).end
 
 
-async def ends_the_log_of_nothing(bed: EngineBed) -> None:
+async def returns_an_empty_log_without_a_container(bed: EngineBed) -> None:
     """A task without a container has an empty log."""
     task = bed.task(Behaviour.RUNS)
     assert [frame.end async for frame in bed.engine.logs(LogRequest(number=1, task_id=task.id))] == [True]
@@ -230,9 +230,9 @@ CHECKS: tuple[Check, ...] = (
     stops,
     removes,
     finds_its_tasks_again,
-    tells_the_log,
+    streams_the_log,
     follows_the_log_to_the_end,
-    ends_the_log_of_nothing,
+    returns_an_empty_log_without_a_container,
 )
 
 

@@ -15,37 +15,37 @@ class FakeDataPlane:
         self.applied: list[NetworkConfiguration] = []
         self.open: dict[str, int] = {}
         """Open connections by task ID, set by the test."""
-        self.looked_up: frozenset[str] = frozenset()
+        self.resolved: frozenset[str] = frozenset()
         """IDs of the draining tasks whose addresses a client may have cached."""
         self.gate: asyncio.Event | None = None
         """If not None, `apply` waits for this event, which simulates a slow kernel."""
-        self.refusals = 0
+        self.failures = 0
         """The number of upcoming calls that fail with `OSError`."""
-        self.refused_networks: frozenset[str] = frozenset()
+        self.rejected_networks: frozenset[str] = frozenset()
         """IDs of the networks that the engine rejects."""
         self.removed = False
-        self.kept: dict[str, frozenset[str]] = {}
-        """The last argument of `note_idle_clients`: the clients with keep-alive connections, by address."""
+        self.idle_clients: dict[str, frozenset[str]] = {}
+        """The last argument of `record_idle_clients`: the clients with keep-alive connections, by address."""
         self.avoided: frozenset[str] = frozenset()
 
     async def apply(self, configuration: NetworkConfiguration) -> frozenset[str]:
         """Record the configuration and return the rejected networks."""
         if self.gate is not None:
             await self.gate.wait()
-        if self.refusals:
-            self.refusals -= 1
+        if self.failures:
+            self.failures -= 1
             raise OSError("the kernel refused")
         self.applied.append(configuration)
-        return self.refused_networks & {network.network_id for network in configuration.networks}
+        return self.rejected_networks & {network.network_id for network in configuration.networks}
 
-    async def avoid(self, node_ids: frozenset[str]) -> None:
-        if self.refusals:
-            self.refusals -= 1
+    async def exclude_nodes(self, node_ids: frozenset[str]) -> None:
+        if self.failures:
+            self.failures -= 1
             raise OSError("the kernel refused")
         self.avoided = node_ids
 
     def recently_resolved(self, configuration: NetworkConfiguration) -> frozenset[str]:
-        return self.looked_up
+        return self.resolved
 
     async def flows(self, configuration: NetworkConfiguration) -> Flows:
         """The counts in `open` for the draining endpoints."""
@@ -55,8 +55,8 @@ class FakeDataPlane:
     async def subnets(self) -> tuple[str, ...]:
         return ("192.0.2.0/24",)
 
-    def note_idle_clients(self, clients: Mapping[str, frozenset[str]]) -> None:
-        self.kept = dict(clients)
+    def record_idle_clients(self, clients: Mapping[str, frozenset[str]]) -> None:
+        self.idle_clients = dict(clients)
 
     async def remove(self) -> None:
         self.removed = True
@@ -68,7 +68,7 @@ class FakeMemory:
     def __init__(self) -> None:
         self.free = 8 << 30
 
-    async def look(self, process_ids: Mapping[str, int]) -> MemoryUse:
+    async def measure(self, process_ids: Mapping[str, int]) -> MemoryUse:
         """Report 1 MiB for each task."""
         return MemoryUse(self.free, tuple((task_id, 1 << 20) for task_id in sorted(process_ids)))
 
@@ -94,7 +94,7 @@ class FakeConnections:
         """The process's ports in `accepting`."""
         return tuple(sorted(port for pid, port in self.accepting if pid == process_id))
 
-    async def kept(self, process_id: int) -> frozenset[tuple[str, str]]:
+    async def idle_keep_alives(self, process_id: int) -> frozenset[tuple[str, str]]:
         return self.clients.get(process_id, frozenset())
 
     async def open_count(
@@ -102,12 +102,12 @@ class FakeConnections:
         process_id: int,
         idle_after: float = inf,
         known: Set[tuple[str, int]] = frozenset(),
-        in_hand_for: float = 0.0,
+        min_request_age: float = 0.0,
     ) -> int:
         """Count the connections in `open`, and those in `idle` that have been idle for less than `idle_after`."""
         idle = sum(idle_for < idle_after for idle_for in self.idle.get(process_id, ()))
         return self.open.get(process_id, 0) + idle
 
-    async def hold_back(self, process_id: int) -> None:
+    async def block_new_requests(self, process_id: int) -> None:
         """Complete all in-flight requests in `open` immediately."""
         self.open.pop(process_id, None)

@@ -25,7 +25,7 @@ class Script:
 
     rejection: str = ""
     """The error with which `prepare` rejects the task; empty for none."""
-    is_pulled_for_ever: bool = False
+    pull_hangs: bool = False
     start_failure: str = ""
     """The error with which `start` fails; empty for none."""
     exit_code: int | None = None
@@ -88,7 +88,7 @@ class FakeEngine:
 
     async def pull(self, task: Task) -> None:
         """Return immediately, unless the script makes the pull hang."""
-        if self._scripts.get(task.spec.container.image, Script()).is_pulled_for_ever:
+        if self._scripts.get(task.spec.container.image, Script()).pull_hangs:
             await asyncio.Event().wait()
 
     async def prepare(self, task: Task) -> str:
@@ -186,7 +186,7 @@ class FakeEngine:
     def _raise_injected_failure(self, method: str) -> None:
         if self._failures.get(method):
             self._failures[method] -= 1
-            raise OSError("the engine does not answer")
+            raise OSError("the engine does not respond")
 
     async def end(self, task_id: str, exit_code: int) -> None:
         """Make the container exit by itself."""

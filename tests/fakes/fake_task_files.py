@@ -8,10 +8,10 @@ from orchestrator.model.task import Task
 
 
 class FakeTaskFiles:
-    """Records task files in `laid_out`: task ID -> object ID -> content."""
+    """Records task files in `files`: task ID -> object ID -> content."""
 
     def __init__(self) -> None:
-        self.laid_out: dict[str, dict[str, bytes]] = {}
+        self.files: dict[str, dict[str, bytes]] = {}
 
     def write(self, task: Task, payloads: Mapping[str, FilePayload]) -> None:
         """Record the task's secrets and configs. Raises `TaskRejected` if a payload is missing."""
@@ -20,11 +20,11 @@ class FakeTaskFiles:
         if any(object_id not in payloads for object_id in referenced):
             raise TaskRejected("not available on this node")
         if referenced:
-            self.laid_out[task.id] = {object_id: payloads[object_id].data for object_id in referenced}
+            self.files[task.id] = {object_id: payloads[object_id].data for object_id in referenced}
 
-    def erase(self, task_id: str) -> None:
-        self.laid_out.pop(task_id, None)
+    def remove(self, task_id: str) -> None:
+        self.files.pop(task_id, None)
 
     def task_ids(self) -> Sequence[str]:
         """The IDs of the tasks that have files."""
-        return sorted(self.laid_out)
+        return sorted(self.files)

@@ -8,8 +8,8 @@ from ipaddress import IPv4Address
 from orchestrator.control.loop import reconcile
 from orchestrator.control.overlap import may_overlap, may_still_run
 from orchestrator.control.plan import Plan, Situation
-from orchestrator.control.withdrawal import longest_drain, switches_for
-from orchestrator.model.network import BalancedService, NetworkConfiguration, overlaps, subnet_of
+from orchestrator.control.withdrawal import effective_drain_timeout, switches_for
+from orchestrator.model.network import BalancedService, NetworkConfiguration, overlaps, parse_subnet
 from orchestrator.model.node import NodeState
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import UpdateOrder, default_update_config
@@ -125,7 +125,7 @@ class Invariants:
             if not switches.withdraw and node.id != task.node_id:
                 # Without withdrawal the leader does not wait for other nodes, so their connections are unknown.
                 continue
-            in_time = self._clock.now < known.withdrawn_at + longest_drain(self._state, known)
+            in_time = self._clock.now < known.withdrawn_at + effective_drain_timeout(self._state, known)
             if in_time and known.withdrawn_at and agent.has_connections(task.id):
                 raise InvariantBroken(f"{task.container_name} stops while {node.id} has connections to it")
 
@@ -184,7 +184,7 @@ class Invariants:
             for network_id, address in service.virtual_addresses:
                 yield service.id, network_id, address.partition("/")[0]
         for task in self._state.tasks.values():
-            if not task.is_gone:
+            if not task.is_reapable:
                 for attachment in task.attachments:
                     yield task.id, attachment.network_id, attachment.address
                     if attachment.virtual_address:
@@ -194,7 +194,7 @@ class Invariants:
         """The attachment range from which a node's engine allocates addresses must be exclusive to that node."""
         for node in self._state.nodes.values():
             for shared, block in node.attachment_ranges:
-                subnet = subnet_of(block)
+                subnet = parse_subnet(block)
                 for holder, network_id, address in self._addresses():
                     if network_id == shared and IPv4Address(address) in subnet:
                         raise InvariantBroken(f"{holder} has {address}, which is in the attachment range of {node.id}")
@@ -278,7 +278,7 @@ def _relevant_part(configuration: NetworkConfiguration) -> NetworkConfiguration:
 def _task_states(assignments: Assignments) -> list[tuple[str, TaskState, EndpointState, int]]:
     """The assignments sorted by task ID, because a task that had to wait on its node is sent after newer ones."""
     tasks = sorted(assignments.tasks, key=lambda task: task.id)
-    return [(task.id, task.ordered_state, task.endpoint, task.withdrawn_revision) for task in tasks]
+    return [(task.id, task.dispatched_state, task.endpoint, task.withdrawn_revision) for task in tasks]
 
 
 def leaked(state: ClusterState) -> list[str]:
@@ -293,7 +293,7 @@ def leaked(state: ClusterState) -> list[str]:
 
 def unsettled(state: ClusterState) -> list[str]:
     """The differences between the cluster's actual and desired state; empty when it has converged."""
-    problems = [f"{task.id} is {task.endpoint}" for task in state.leaving_tasks]
+    problems = [f"{task.id} is {task.endpoint}" for task in state.withdrawn_tasks]
     for service in state.services.values():
         running: dict[int | str, list[Task]] = {}
         for task in state.tasks_of_service(service.id):

@@ -10,7 +10,7 @@ from math import inf
 
 from orchestrator import clock
 from orchestrator.agent.agent import Agent
-from orchestrator.agent.certificate_keeper import CertificateKeeper
+from orchestrator.agent.certificate_keeper import CertificateRenewer
 from orchestrator.interfaces import Adapters
 from orchestrator.model.gossip import GossipConfiguration
 from orchestrator.model.network import NetworkConfiguration
@@ -30,7 +30,7 @@ class IdleDataPlane:
     async def apply(self, configuration: NetworkConfiguration) -> frozenset[str]:
         return frozenset()
 
-    async def avoid(self, node_ids: frozenset[str]) -> None:
+    async def exclude_nodes(self, node_ids: frozenset[str]) -> None:
         """No-op."""
 
     def recently_resolved(self, configuration: NetworkConfiguration) -> frozenset[str]:
@@ -42,7 +42,7 @@ class IdleDataPlane:
     async def subnets(self) -> tuple[str, ...]:
         return ()
 
-    def note_idle_clients(self, clients: Mapping[str, frozenset[str]]) -> None:
+    def record_idle_clients(self, clients: Mapping[str, frozenset[str]]) -> None:
         """No-op."""
 
     async def remove(self) -> None:
@@ -58,7 +58,7 @@ class OpenConnections:
     async def listening(self, process_id: int) -> tuple[int, ...]:
         return ()
 
-    async def kept(self, process_id: int) -> frozenset[tuple[str, str]]:
+    async def idle_keep_alives(self, process_id: int) -> frozenset[tuple[str, str]]:
         return frozenset()
 
     async def open_count(
@@ -66,20 +66,20 @@ class OpenConnections:
         process_id: int,
         idle_after: float = inf,
         known: Set[tuple[str, int]] = frozenset(),
-        in_hand_for: float = 0.0,
+        min_request_age: float = 0.0,
     ) -> int:
         return 0
 
-    async def hold_back(self, process_id: int) -> None:
+    async def block_new_requests(self, process_id: int) -> None:
         """No-op."""
 
 
-class TrustingDetector:
+class NullFailureDetector:
     """A `FailureDetector` that never declares a member dead."""
 
     dead: frozenset[str] = frozenset()
 
-    def follow(self, configuration: GossipConfiguration) -> None:
+    def configure(self, configuration: GossipConfiguration) -> None:
         """No-op."""
 
     async def wait_changed(self) -> None:
@@ -91,8 +91,8 @@ class TrustingDetector:
         await asyncio.Event().wait()
 
 
-class LastingCertificate:
-    """`HeldCertificate` of a node whose certificate is never renewed."""
+class StaticCertificate:
+    """`RenewableCertificate` of a node whose certificate is never renewed."""
 
     def __init__(self, identity: NodeIdentity) -> None:
         self.certified_role = identity.role
@@ -122,18 +122,18 @@ class MemoryNode:
         self.engine = FakeEngine(now=clock.now, hostname=identity.node_id)
         self._tls: ssl.SSLContext = authority.client_context(identity)
         adapters = Adapters(
-            self.engine, IdleDataPlane(), TrustingDetector(), OpenConnections(), FakeMemory(), FakeTaskFiles()
+            self.engine, IdleDataPlane(), NullFailureDetector(), OpenConnections(), FakeMemory(), FakeTaskFiles()
         )
         self.agent = Agent(
             identity.node_id,
             address,
             adapters,
             managers=managers,
-            remember_managers=_discard,
+            persist_managers=_discard,
             term=0,
-            remember_term=_discard,
+            persist_term=_discard,
             tls=lambda: self._tls,
-            certificates=CertificateKeeper(LastingCertificate(identity)),
+            certificates=CertificateRenewer(StaticCertificate(identity)),
         )
 
     def start(self) -> None:

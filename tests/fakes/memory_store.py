@@ -17,7 +17,7 @@ class MemoryStore:
         self._address = address
         self._clock = clock
         self._state = ClusterState(LEVEL)
-        self._leads = True
+        self._is_leader = True
         self._term = 1
         self._subscribers: list[Callable[[], None]] = []
         self.batches: list[Batch] = []
@@ -30,34 +30,34 @@ class MemoryStore:
     @property
     def is_leader(self) -> bool:
         """True initially, and false after `depose`."""
-        return self._leads
+        return self._is_leader
 
     @property
-    def is_followed(self) -> bool:
+    def has_recent_quorum(self) -> bool:
         """The leader is its own quorum."""
-        return self._leads
+        return self._is_leader
 
     @property
     def leader_address(self) -> str | None:
         """The store's address, or None after `depose`."""
-        return self._address if self._leads else None
+        return self._address if self._is_leader else None
 
     @property
     def leading_term(self) -> int | None:
         """The term, which each `elect` increments; None after `depose`."""
-        return self._term if self._leads else None
+        return self._term if self._is_leader else None
 
     def now(self) -> float:
         return self._clock()
 
-    async def catch_up(self) -> None:
+    async def read_barrier(self) -> None:
         """Return immediately, because the only replica is current. Raises `NoLeader` after `depose`."""
-        if not self._leads:
+        if not self._is_leader:
             raise NoLeader
 
     async def propose(self, actions: Sequence[Action], *, at: float | None = None) -> None:
         """Apply immediately. Raises the errors of `apply`, and `Unavailable` after `depose`."""
-        if not self._leads:
+        if not self._is_leader:
             raise Unavailable("this manager is not the leader")
         batch = Batch(self._clock() if at is None else at, tuple(actions))
         apply(self._state, batch)
@@ -71,12 +71,12 @@ class MemoryStore:
 
     def depose(self) -> None:
         """Step down as leader."""
-        self._leads = False
+        self._is_leader = False
         self._notify()
 
     def elect(self) -> None:
         """Become leader in a new term."""
-        self._leads = True
+        self._is_leader = True
         self._term += 1
         self._notify()
 

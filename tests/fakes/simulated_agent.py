@@ -10,8 +10,8 @@ from random import Random
 
 from orchestrator.agent.agent_rules import Fence, TaskTable
 from orchestrator.agent.network_rules import FLOW_POLL_INTERVAL_S, NetworkProgress, draining_in
-from orchestrator.agent.task_rules import DONE, Result, TaskLife, Todo, Todos, Work
-from orchestrator.model.assembly import Assembly
+from orchestrator.agent.task_rules import DONE, Operation, OperationKind, Operations, Result, TaskStateMachine
+from orchestrator.model.assembly import AssignmentAssembler
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.node import Node
 from orchestrator.model.replacing import replace
@@ -57,9 +57,9 @@ class Conditions:
 class _TaskRunner:
     """Drives one task through its lifecycle."""
 
-    life: TaskLife
-    todos: Todos
-    todo: Todo | None = None
+    machine: TaskStateMachine
+    operations: Operations
+    operation: Operation | None = None
     """The operation in progress."""
     generation: int = 0
     """Incremented for each operation, so that the completion of a cancelled operation is ignored."""
@@ -102,7 +102,7 @@ class SimulatedAgent:
         self._fence = Fence(self._persisted_term)
         self._tasks = TaskTable(self._read_clock, self._report)
         self._network = NetworkProgress()
-        self._assembly = Assembly(self.node_id, self._node.address)
+        self._assembler = AssignmentAssembler(self.node_id, self._node.address)
         self._runners: dict[str, _TaskRunner] = {}
         self._is_applying = False
         self.is_shutting_down = False
@@ -129,14 +129,14 @@ class SimulatedAgent:
         self.alive = True
 
     @property
-    def takes_differences(self) -> bool:
+    def supports_deltas(self) -> bool:
         """Whether the agent supports incremental assignments. Every second one does not, as during an upgrade."""
         return int(self.node_id[-1]) % 2 == 1
 
     def hello(self) -> Hello:
         """Start a session and return its first message."""
         heartbeat = self.heartbeat
-        self._assembly = Assembly(self.node_id, self._node.address)
+        self._assembler = AssignmentAssembler(self.node_id, self._node.address)
         return Hello(
             self.node_id,
             self._node.description,
@@ -144,18 +144,18 @@ class SimulatedAgent:
             heartbeat.revision,
             heartbeat.flows,
             self._tasks.statuses,
-            self.takes_differences,
+            self.supports_deltas,
             is_shutting_down=self.is_shutting_down,
-            counts_askers=self.takes_differences,
-            counts_all_askers=self.takes_differences,
+            tracks_dns_clients=self.supports_deltas,
+            tracks_all_dns_clients=self.supports_deltas,
         )
 
     @property
     def heartbeat(self) -> Heartbeat:
         """The agent's current heartbeat."""
-        draining = draining_in(self._network.newest) if self._network.newest is not None else frozenset[str]()
-        is_expected = draining and self.takes_differences
-        return replace(self._network.said, memory=self.memory_use(draining) if is_expected else None)
+        draining = draining_in(self._network.desired) if self._network.desired is not None else frozenset[str]()
+        is_expected = draining and self.supports_deltas
+        return replace(self._network.heartbeat, memory=self.memory_use(draining) if is_expected else None)
 
     def memory_use(self, task_ids: Set[str]) -> MemoryUse:
         """The free memory, and the constant memory use of those of the tasks that are on this node."""
@@ -178,10 +178,10 @@ class SimulatedAgent:
         self._persisted_term = self._fence.term
         if not admits:
             return False
-        assignments = self._assembly.take(message) if isinstance(message, Difference) else message
+        assignments = self._assembler.apply(message) if isinstance(message, Difference) else message
         self.assignments = assignments
         if self._fence.admits(assignments):
-            if self._network.follow(assignments.network):
+            if self._network.set_desired(assignments.network):
                 self._apply_network()
             self._assign(assignments.tasks)
         return True
@@ -191,13 +191,13 @@ class SimulatedAgent:
             found = {task_id: self._container_status(container) for task_id, container in self._containers.items()}
             for task_id in self._tasks.resume(found, [task.id for task in tasks]):
                 self._erase(task_id)
-        changes = self._tasks.obey(tasks)
-        for life in changes.ended:
-            del self._runners[life.task.id]
-            self._erase(life.task.id)
+        changes = self._tasks.assign(tasks)
+        for machine in changes.removed:
+            del self._runners[machine.task.id]
+            self._erase(machine.task.id)
         self._wake_waiters()
-        for life in changes.begun:
-            runner = self._runners[life.task.id] = _TaskRunner(life, life.step())
+        for machine in changes.added:
+            runner = self._runners[machine.task.id] = _TaskRunner(machine, machine.step())
             self._advance(runner)
 
     # Tasks -------------------------------------------------------------------------------------------------
@@ -206,54 +206,57 @@ class SimulatedAgent:
         """Pass an operation's result to the rules and run the next operations. Without a result, begin a step."""
         while True:
             try:
-                runner.todo = next(runner.todos) if result is None else runner.todos.send(result)
+                runner.operation = next(runner.operations) if result is None else runner.operations.send(result)
             except StopIteration:
-                runner.todos, result = runner.life.step(), None
+                runner.operations, result = runner.machine.step(), None
                 continue
             runner.generation += 1
-            result = self._begin(runner, runner.todo)
+            result = self._begin(runner, runner.operation)
             if result is None:
                 return
 
     def _wake_waiters(self) -> None:
         """Complete the operations whose wait condition now holds."""
         for runner in list(self._runners.values()):
-            result = self._immediate_result(runner, runner.todo) if runner.todo else None
+            result = self._immediate_result(runner, runner.operation) if runner.operation else None
             if result is not None:
                 self._advance(runner, result)
 
-    def _immediate_result(self, runner: _TaskRunner, todo: Todo) -> Result | None:
+    def _immediate_result(self, runner: _TaskRunner, operation: Operation) -> Result | None:
         """The operation's result if it is already complete, otherwise None."""
-        task = runner.life.task
-        if todo.work is Work.AWAIT_NETWORKS and self._network.carries(task):
+        task = runner.machine.task
+        if operation.kind is OperationKind.AWAIT_NETWORKS and self._network.are_networks_ready(task):
             return DONE
-        if todo.work is Work.AWAIT_WITHDRAWAL and self._network.said.revision >= task.withdrawn_revision:
+        if (
+            operation.kind is OperationKind.AWAIT_WITHDRAWAL
+            and self._network.heartbeat.revision >= task.withdrawn_revision
+        ):
             return DONE
-        if todo.work is Work.AWAIT_ANSWERS:
+        if operation.kind is OperationKind.AWAIT_RESPONSES:
             return DONE
-        return Result(is_moot=True) if todo.is_moot is not None and todo.is_moot() else None
+        return Result(is_obsolete=True) if operation.is_obsolete is not None and operation.is_obsolete() else None
 
-    def _begin(self, runner: _TaskRunner, todo: Todo) -> Result | None:
+    def _begin(self, runner: _TaskRunner, operation: Operation) -> Result | None:
         """Start an operation, and return its result if it completes immediately."""
-        result = self._immediate_result(runner, todo)
+        result = self._immediate_result(runner, operation)
         if result is not None:
             return result
-        if todo.limit_s is not None:
-            self._complete_later(runner, todo.limit_s, lambda: self._advance(runner, Result(is_late=True)))
-        if todo.work is Work.GATHER:
+        if operation.timeout_s is not None:
+            self._complete_later(runner, operation.timeout_s, lambda: self._advance(runner, Result(timed_out=True)))
+        if operation.kind is OperationKind.FETCH:
             self._complete_later(runner, self._pull_time(), lambda: self._advance(runner, DONE))
-        elif todo.work is Work.CREATE:
+        elif operation.kind is OperationKind.CREATE:
             return self._create(runner)
-        elif todo.work is Work.START:
+        elif operation.kind is OperationKind.START:
             self._complete_later(runner, self._random.uniform(0.01, 0.3), lambda: self._start(runner))
-        elif todo.work is Work.AWAIT_READINESS:
+        elif operation.kind is OperationKind.AWAIT_READINESS:
             fails = self._random.random() < self._conditions.failure
             self._complete_later(
                 runner, self._random.uniform(0.0, 2.0), lambda: self._finish_healthcheck(runner, fails)
             )
-        elif todo.work is Work.AWAIT_EXIT:
+        elif operation.kind is OperationKind.AWAIT_EXIT:
             self._await_exit(runner)
-        elif todo.work is Work.STOP:
+        elif operation.kind is OperationKind.STOP:
             return self._stop(runner)
         return None
 
@@ -263,7 +266,7 @@ class SimulatedAgent:
 
         def complete_unless_cancelled() -> None:
             if (self.boots, runner.generation) == (boots, generation) and self._runners.get(
-                runner.life.task.id
+                runner.machine.task.id
             ) is runner:
                 complete()
 
@@ -275,7 +278,7 @@ class SimulatedAgent:
         return self._random.choice((0.05, 0.3, 1.5)) * self._random.uniform(0.5, 1.5)
 
     def _create(self, runner: _TaskRunner) -> Result | None:
-        task = runner.life.task
+        task = runner.machine.task
         if task.spec.container.image == BAD_IMAGE or self._random.random() < self._conditions.failure:
             self._complete_later(runner, 0.0, lambda: self._fail(runner, "rejected"))
             return None
@@ -283,25 +286,25 @@ class SimulatedAgent:
         return Result(TaskStatus(container_id=task.id))
 
     def _start(self, runner: _TaskRunner) -> None:
-        container = self._containers[runner.life.task.id]
+        container = self._containers[runner.machine.task.id]
         container.state = TaskState.RUNNING
         self._advance(runner, Result(self._container_status(container)))
 
     def _finish_healthcheck(self, runner: _TaskRunner, fails: bool) -> None:
         """Complete a started container's healthcheck."""
         if fails:
-            self._containers[runner.life.task.id].state = TaskState.FAILED
+            self._containers[runner.machine.task.id].state = TaskState.FAILED
             self._fail(runner, "unhealthy")
         else:
             self._advance(runner, DONE)
 
     def _fail(self, runner: _TaskRunner, error: str) -> None:
-        runner.life.fail(runner.life.state_after_failure(is_rejection=False), error)
-        runner.todos = runner.life.step()
+        runner.machine.fail(runner.machine.state_after_failure(is_rejection=False), error)
+        runner.operations = runner.machine.step()
         self._advance(runner)
 
     def _await_exit(self, runner: _TaskRunner) -> None:
-        container = self._containers[runner.life.task.id]
+        container = self._containers[runner.machine.task.id]
         if container.ending is None:
             container.decide_ending(self._random, self._conditions.failure, self._clock.now)
         if container.ends_at < math.inf:
@@ -316,10 +319,10 @@ class SimulatedAgent:
         self._advance(runner, Result(ending))
 
     def _stop(self, runner: _TaskRunner) -> Result | None:
-        container = self._containers.get(runner.life.task.id)
+        container = self._containers.get(runner.machine.task.id)
         if container is None or not container.runs:
             return DONE
-        self._before_stop(runner.life.task)
+        self._before_stop(runner.machine.task)
 
         def stopped() -> None:
             container.state = TaskState.SHUTDOWN
@@ -347,7 +350,7 @@ class SimulatedAgent:
     # Network -----------------------------------------------------------------------------------------------
 
     def _apply_network(self) -> None:
-        desired, boots = self._network.newest, self.boots
+        desired, boots = self._network.desired, self.boots
         if self._is_applying or desired is None or not self._network.must_apply(self._clock.now):
             return
         self._is_applying = True
@@ -366,17 +369,17 @@ class SimulatedAgent:
         for duration in self._kernel.apply(configuration, self._conditions.longest_connection):
             # The real agent polls continuously, but would see no change before this time.
             self._clock.call_later(duration + FLOW_POLL_INTERVAL_S, self._poll_flows)
-        self._network.note_refused(frozenset(), self._clock.now)
+        self._network.record_rejected(frozenset(), self._clock.now)
         self._measure_flows(configuration)
         self._wake_waiters()
 
     def _measure_flows(self, configuration: NetworkConfiguration) -> None:
         draining = sorted(draining_in(configuration))
         flows: Flows = tuple((task_id, 1) for task_id in draining if self.has_connections(task_id))
-        if self._network.note_measured(configuration, flows):
+        if self._network.record_applied(configuration, flows):
             self._send(self, self.heartbeat)
 
     def _poll_flows(self) -> None:
-        configuration = self._network.newest
+        configuration = self._network.desired
         if configuration is not None and not self._is_applying:
             self._measure_flows(configuration)

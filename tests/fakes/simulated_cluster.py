@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from itertools import chain
 from random import Random
 
-from orchestrator.agent.agent import DEPARTURE_POLL_INTERVAL_S
+from orchestrator.agent.agent import SHUTDOWN_POLL_INTERVAL_S
 from orchestrator.assignments.network_configuration import tasks_for
 from orchestrator.control.loop import Reconciler
 from orchestrator.control.plan import Plan, Situation
@@ -20,13 +20,13 @@ from orchestrator.earlier import configuration_for
 from orchestrator.manager.access_rules import is_member
 from orchestrator.manager.agent_session_rules import AgentSession
 from orchestrator.manager.dispatch_rules import Dispatch, Observations, Proposals
-from orchestrator.manager.silent_nodes import LOOK_EVERY_S, PATIENCE_S, is_asked
+from orchestrator.manager.silent_nodes import PROBE_INTERVAL_S, PROBE_WINDOW_S, should_probe
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.errors import ClusterError
 from orchestrator.model.node import Node, NodeDescription, NodeRole, NodeSpec
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import Resources
-from orchestrator.model.session import AgentMessage, Assignments, Difference, Hello, Machine
+from orchestrator.model.session import AgentMessage, Assignments, Difference, Hello, HostProbe
 from orchestrator.state.actions import Action, AddNode, Batch, CreateCluster
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
@@ -123,7 +123,7 @@ class SimulatedCluster:
         """Power off a node."""
         self.break_session(node_id, reconnect=False)
         self.agents[node_id].die()
-        self._probe_machine(node_id, until=self.clock.now + PATIENCE_S)
+        self._probe_machine(node_id, until=self.clock.now + PROBE_WINDOW_S)
 
     def shut_down(self, node_id: str, is_off: Callable[[], object]) -> None:
         """Shut a node down gracefully: wait for its tasks to move, power it off, then call `is_off`."""
@@ -137,7 +137,7 @@ class SimulatedCluster:
                 self.kill(node_id)
                 is_off()
             elif agent.is_shutting_down:
-                self.clock.call_later(DEPARTURE_POLL_INTERVAL_S, power_off_when_drained)
+                self.clock.call_later(SHUTDOWN_POLL_INTERVAL_S, power_off_when_drained)
 
         power_off_when_drained()
 
@@ -168,11 +168,11 @@ class SimulatedCluster:
         node = self.state.nodes.get(node_id)
         if self.clock.now >= until or node is None:
             return
-        probe_result = Machine.REFUSES if self.agents[node_id].alive else Machine.SILENT
-        machine = probe_result if is_asked(self._situation(), node) else None
-        if self._observations.note_machine(node_id, self.clock.now, machine):
+        probe_result = HostProbe.REFUSED if self.agents[node_id].alive else HostProbe.NO_RESPONSE
+        machine = probe_result if should_probe(self._situation(), node) else None
+        if self._observations.record_host_probe(node_id, self.clock.now, machine):
             self._wake()
-        self.clock.call_later(LOOK_EVERY_S, lambda: self._probe_machine(node_id, until))
+        self.clock.call_later(PROBE_INTERVAL_S, lambda: self._probe_machine(node_id, until))
 
     def _bootstrap(self, nodes: int) -> None:
         members = [
@@ -197,7 +197,7 @@ class SimulatedCluster:
     def _elected(self) -> None:
         self.has_leader = True
         self.leading_since = self.clock.now
-        self._observations.forget()
+        self._observations.clear()
         self._committed_at = self.clock.now
         self._wake()
 
@@ -260,7 +260,7 @@ class SimulatedCluster:
                 self._connect_soon(agent)
                 return
             hello = agent.hello()
-            session = self._sessions[agent.node_id] = _Session(agent, AgentSession.begun_with(hello), self._term)
+            session = self._sessions[agent.node_id] = _Session(agent, AgentSession.from_hello(hello), self._term)
             self._send_to_leader(session, hello)
             self._push_soon(session)
             self._send_heartbeats(session)
@@ -274,7 +274,7 @@ class SimulatedCluster:
         self._send_to_leader(session, session.agent.heartbeat)
         period = self._dispatch.heartbeat_period
         if session.pushed_at <= self.clock.now - period:
-            self._push(session, is_period_over=True)
+            self._push(session, is_heartbeat_due=True)
         self.clock.call_later(period * self.random.uniform(0.9, 1.1), lambda: self._send_heartbeats(session))
 
     def _from_agent(self, agent: SimulatedAgent, message: AgentMessage) -> None:
@@ -298,7 +298,7 @@ class SimulatedCluster:
         while session.received and not session.is_committing and self._is_current(session):
             message, node_id = session.received.popleft(), session.agent.node_id
             if isinstance(message, Hello):
-                self._commit(session, self._dispatch.greet(node_id, message))
+                self._commit(session, self._dispatch.register(node_id, message))
             else:
                 self._commit(session, self._dispatch.receive(node_id, message))
 
@@ -322,13 +322,13 @@ class SimulatedCluster:
             session.push_is_due = True
             self.clock.call_later(0.001, lambda: self._push(session))
 
-    def _push(self, session: _Session, *, is_period_over: bool = False) -> None:
+    def _push(self, session: _Session, *, is_heartbeat_due: bool = False) -> None:
         session.push_is_due = False
         if not self._is_current(session):
             return
-        while not self._dispatch.follow():
+        while not self._dispatch.sync_catalog():
             pass
-        assignments = self._dispatch.next_assignments(session.leader_side, is_period_over=is_period_over)
+        assignments = self._dispatch.next_assignments(session.leader_side, is_heartbeat_due=is_heartbeat_due)
         if assignments is not None:
             session.pushed_at = self.clock.now
             session.last_arrival_at_agent = max(

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from itertools import count
 
 from orchestrator.network.gossip.gossip_rules import Gossip, Outcome
-from orchestrator.network.gossip.message_rules import Message, Standing
+from orchestrator.network.gossip.message_rules import MemberState, Message
 
 FASTEST_S, SLOWEST_S = 0.0002, 0.002
 """The range of datagram latencies."""
@@ -24,15 +24,15 @@ class SimulatedGossip:
         self.nodes: dict[str, Gossip] = {}
         self.idle: set[str] = set()
         """Members that know of no task."""
-        self.stopped: dict[str, float] = {}
+        self.paused_until: dict[str, float] = {}
         """Paused member -> the time at which it resumes. Its datagrams are queued until then."""
         self.cut: set[tuple[str, str]] = set()
         """(sender, receiver) pairs whose datagrams are dropped."""
-        self.verdicts: list[tuple[float, str, str, Standing]] = []
+        self.state_changes: list[tuple[float, str, str, MemberState]] = []
         """(time, observer, member, new state) of every membership change."""
         self.sent = 0
         self.delivered: list[tuple[str, Message]] = []
-        self.keeps_delivered = False
+        self.records_deliveries = False
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
         self._order = count()
         self._due: dict[str, float] = {}
@@ -41,7 +41,7 @@ class SimulatedGossip:
 
     def start(self, name: str) -> None:
         """Start or restart the member with empty state."""
-        self.stopped.pop(name, None)
+        self.paused_until.pop(name, None)
         self.nodes[name] = Gossip(name, self.random.getrandbits(62), self.random.random)
         self._due[name] = float("inf")
         self._configure(name)
@@ -56,9 +56,9 @@ class SimulatedGossip:
         """Kill the member; datagrams sent to it are lost."""
         del self.nodes[name]
 
-    def stop(self, name: str, seconds: float) -> None:
+    def pause(self, name: str, seconds: float) -> None:
         """Pause the member, as SIGSTOP or CPU starvation does."""
-        self.stopped[name] = max(self.now + seconds, self.stopped.get(name, 0.0))
+        self.paused_until[name] = max(self.now + seconds, self.paused_until.get(name, 0.0))
 
     def isolate(self, name: str, others: Iterable[str] | None = None) -> None:
         """Partition the member from the others in both directions."""
@@ -87,7 +87,7 @@ class SimulatedGossip:
             action()
         return self.now - started
 
-    def holders(self, name: str) -> list[str]:
+    def members_declaring_dead(self, name: str) -> list[str]:
         """The members that consider this member dead."""
         return [other for other, node in self.nodes.items() if name in node.dead]
 
@@ -98,7 +98,7 @@ class SimulatedGossip:
         return outcome
 
     def _configure(self, name: str) -> None:
-        self.nodes[name].follow(self.now, self.names, in_use=name not in self.idle)
+        self.nodes[name].set_members(self.now, self.names, in_use=name not in self.idle)
         self._schedule_tick(name)
 
     def _schedule_tick(self, name: str) -> None:
@@ -112,7 +112,7 @@ class SimulatedGossip:
     def _tick(self, name: str, node: Gossip, due: float) -> None:
         if self.nodes.get(name) is not node or self._due[name] != due:
             return
-        resumes_at = self.stopped.get(name, 0.0)
+        resumes_at = self.paused_until.get(name, 0.0)
         if resumes_at > self.now:
             self.at(resumes_at, lambda: self._tick(name, node, due))
             return
@@ -121,7 +121,7 @@ class SimulatedGossip:
 
     def _handle_outcome(self, name: str, outcome: Outcome) -> None:
         for change in outcome.changes:
-            self.verdicts.append((self.now, name, change.member, change.standing))
+            self.state_changes.append((self.now, name, change.member, change.state))
         for to, message in outcome.sends:
             self.sent += 1
             if (name, to) not in self.cut and self.random.random() >= self.loss:
@@ -132,10 +132,10 @@ class SimulatedGossip:
     def _deliver(self, to: str, message: Message) -> None:
         if to not in self.nodes:
             return
-        resumes_at = self.stopped.get(to, 0.0)
+        resumes_at = self.paused_until.get(to, 0.0)
         if resumes_at > self.now:
             self.at(resumes_at, lambda: self._deliver(to, message))
             return
-        if self.keeps_delivered:
+        if self.records_deliveries:
             self.delivered.append((to, message))
         self._handle_outcome(to, self.nodes[to].receive(self.now, message))

@@ -20,7 +20,7 @@ _Packet = tuple[float, int, str, str, int, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Weather:
+class LinkFaults:
     """Link faults, as probabilities per message. Any of them is worse than TCP, which delivers once and in order."""
 
     loss: float = 0.0
@@ -85,7 +85,7 @@ class SimulatedLinks:
     """Every delivered message, in order; deterministic for a seed."""
     snapshots: int = 0
     """The number of snapshots that were delivered completely."""
-    link_faults: Weather = Weather()
+    link_faults: LinkFaults = LinkFaults()
 
     def __post_init__(self) -> None:
         # The earlier version's simulation, which test_raft_versions.py runs, uses this attribute by name.

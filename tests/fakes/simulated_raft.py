@@ -16,7 +16,7 @@ from unittest import mock
 from orchestrator.raft.background_journal import BackgroundJournal, Job
 from orchestrator.raft.cluster_clock import ClusterClock
 from orchestrator.raft.journal import MemoryJournal
-from orchestrator.raft.options import Beginning, ReplicaOptions
+from orchestrator.raft.options import ReplicaOptions, StartMode
 from orchestrator.raft.replica import Replica
 from orchestrator.raft.snapshots import open_journal
 from tests.fakes.simulated_links import SimulatedLinks, SimulatedTransport
@@ -39,7 +39,7 @@ class SimulatedJournal(BackgroundJournal):
     @property
     def is_at_risk(self) -> bool:
         """Whether a crash now would lose unsynced writes."""
-        return self.written < self.made
+        return self.durable_count < self.change_count
 
 
 @dataclass
@@ -76,7 +76,7 @@ class SimulatedManagers(SimulatedLinks):
                 for name in list(self.replicas):
                     self.kill(name)
 
-    def start(self, name: str, peers: Sequence[str], beginning: Beginning, directory: Path | None = None) -> Replica:
+    def start(self, name: str, peers: Sequence[str], start_mode: StartMode, directory: Path | None = None) -> Replica:
         """Start a manager named "host:port". With a directory, it stores its data in real files there.
 
         Without one, its journal is on a simulated disk, and it restarts with what it synced before it was killed.
@@ -90,12 +90,12 @@ class SimulatedManagers(SimulatedLinks):
         options = ReplicaOptions(
             node_id=name,
             peers=tuple(peers),
-            beginning=beginning,
+            start_mode=start_mode,
             transport=lambda replica, own, others: SimulatedTransport(replica, own, others, self),
             timing=self.timing,
             journal=journal,
             dump=None if directory is None else directory / f"{name}.dump",
-            write_beside=write,
+            run_in_background=write,
             clock=ClusterClock(lambda: self.now + self.skews.get(name, 0.0), lambda: self.now),
         )
         replica = Replica(options)
@@ -108,7 +108,7 @@ class SimulatedManagers(SimulatedLinks):
         """Start managers with a static initial membership, and return their names."""
         names = tuple(f"m{number}:1" for number in range(1, size + 1))
         for name in names:
-            self.start(name, [other for other in names if other != name], Beginning.RETURNING, directory)
+            self.start(name, [other for other in names if other != name], StartMode.RESTARTING, directory)
         return names
 
     def kill(self, name: str) -> None:
@@ -127,7 +127,7 @@ class SimulatedManagers(SimulatedLinks):
     @property
     def leaders(self) -> list[str]:
         """The managers that currently consider themselves leader."""
-        return [name for name, replica in self.replicas.items() if replica.leads]
+        return [name for name, replica in self.replicas.items() if replica.is_leader]
 
     def run(self, seconds: float, until: Callable[[], bool] = lambda: False) -> bool:
         """Advance the clock until the condition holds or the time is up; return whether it holds."""

@@ -28,7 +28,7 @@ def world() -> World:
 def url(world: World) -> Iterator[str]:
     with pytest.MonkeyPatch.context() as patch, served(world) as address:
         # No node sets up the network here, so attaching a container would wait for the full timeout.
-        patch.setattr(known_networks, "CARRY_DEADLINE_S", 0.01)
+        patch.setattr(known_networks, "ATTACH_TIMEOUT_S", 0.01)
         yield address
 
 

@@ -75,7 +75,7 @@ async def running_proxy() -> AsyncIterator[tuple[EngineProxy, str]]:
         return asyncio.StreamReaderProtocol(asyncio.StreamReader(), respond)
 
     with tempfile.TemporaryDirectory() as name:
-        proxy = EngineProxy(lambda method, path: True, serve, "", head_deadline_s=0.2, linger_s=0.2)
+        proxy = EngineProxy(lambda method, path: True, serve, "", head_timeout_s=0.2, linger_s=0.2)
         await proxy.listen(make_socket(f"{name}/api"))
         try:
             yield proxy, f"{name}/api"

@@ -13,7 +13,7 @@ from orchestrator.admission.file_validation import validate_file
 from orchestrator.admission.network_admission import admit_network
 from orchestrator.admission.service_admission import admit_service
 from orchestrator.admission.service_validation import validate_service
-from orchestrator.api.convert.network import resource_of, wish_from_wire
+from orchestrator.api.convert.network import requested_network_from_wire, resource_of
 from orchestrator.api.convert.node import spec_from_wire as node_from_wire
 from orchestrator.api.convert.service import service_to_wire, spec_from_wire
 from orchestrator.api.convert.swarm import cluster_to_wire
@@ -36,7 +36,7 @@ from orchestrator.model.files import FileKind
 from orchestrator.model.service import Service
 from orchestrator.state import actions as act
 from orchestrator.state.codec import decode_state, encode_state
-from tests.builders import Scene, a_node
+from tests.builders import Scene, make_node
 from tests.fuzz.bounds import bounded
 from tests.fuzz.json_strategies import JSON, TEXTS, anything_like
 
@@ -61,7 +61,7 @@ def serialized(value: Any) -> Any:
 
 def reconcile_once(scene: Scene) -> None:
     """Run one reconciliation and apply its actions."""
-    scene.hear()
+    scene.record_heartbeats()
     plan: Plan = reconcile(scene.situation)
     assert not plan.problems
     if plan.actions:
@@ -117,7 +117,7 @@ def test_services() -> None:
     @bounded(100)
     @given(services())
     def check_spec(spec: Any) -> None:
-        admitted[0] += run_pipeline(Scene([a_node("n1")]), spec)
+        admitted[0] += run_pipeline(Scene([make_node("n1")]), spec)
 
     check_spec()
     assert admitted[0] >= 10
@@ -141,7 +141,7 @@ def test_extreme_but_valid_specs_are_admitted(change: dict[str, Any]) -> None:
     spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx:1"}}, **change}
     template = {**change.get("TaskTemplate", {})}
     template["ContainerSpec"] = {**template.get("ContainerSpec", {}), "Image": "nginx:1"}
-    assert run_pipeline(Scene([a_node("n1")]), {**spec, "TaskTemplate": template})
+    assert run_pipeline(Scene([make_node("n1")]), {**spec, "TaskTemplate": template})
 
 
 @pytest.mark.parametrize(
@@ -162,16 +162,16 @@ def test_extreme_but_valid_specs_are_admitted(change: dict[str, Any]) -> None:
 @pytest.mark.timeout(10)
 def test_pathologically_expensive_specs_are_rejected_quickly(change: dict[str, Any]) -> None:
     spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx:1"}}, **change}
-    assert not run_pipeline(Scene([a_node("n1")]), spec)
+    assert not run_pipeline(Scene([make_node("n1")]), spec)
 
 
 @bounded(25)
 @given(anything_like(NetworkCreate))
 def test_networks(body: Any) -> None:
-    scene = Scene([a_node("n1")])
+    scene = Scene([make_node("n1")])
     assert scene.state.cluster is not None
     try:
-        requested = wish_from_wire(parse_object(body, NetworkCreate))
+        requested = requested_network_from_wire(parse_object(body, NetworkCreate))
         network = admit_network(scene.state, scene.state.cluster, requested, "x1")
         scene.apply(act.CreateNetwork(network))
     except REJECTIONS:
@@ -183,7 +183,7 @@ def test_networks(body: Any) -> None:
 @bounded(25)
 @given(anything_like(SwarmSpec))
 def test_clusters(body: Any) -> None:
-    scene = Scene([a_node("n1")])
+    scene = Scene([make_node("n1")])
     try:
         spec = cluster_from_wire(parse_object(body, SwarmSpec))
         validate_cluster_spec(spec)
@@ -199,7 +199,7 @@ def test_clusters(body: Any) -> None:
 
 
 def test_heartbeat_period_has_a_lower_bound() -> None:
-    assert ClusterSpec(heartbeat_period=1e-9).beat == pytest.approx(0.1)
+    assert ClusterSpec(heartbeat_period=1e-9).effective_heartbeat_period == pytest.approx(0.1)
 
 
 @bounded(25)
@@ -215,7 +215,7 @@ def test_files(body: Any, kind: FileKind) -> None:
 @bounded(25)
 @given(anything_like(NodeSpec))
 def test_nodes(body: Any) -> None:
-    scene = Scene([a_node("n1")])
+    scene = Scene([make_node("n1")])
     try:
         spec = node_from_wire(parse_object(body, NodeSpec))
         scene.apply(act.UpdateNodeSpec("n1", scene.state.nodes["n1"].version, spec))
@@ -231,7 +231,7 @@ def test_constraints(texts: list[str]) -> None:
         parse_constraints(texts)
     except ClusterError:
         return
-    node_matches(a_node("n1"), texts)
+    node_matches(make_node("n1"), texts)
 
 
 @bounded(25)
@@ -285,4 +285,4 @@ def test_deep_nesting_never_crashes(depth: int) -> None:
         value = msgspec.json.decode(raw)
     except (msgspec.DecodeError, RecursionError):
         return
-    run_pipeline(Scene([a_node("n1")]), value)
+    run_pipeline(Scene([make_node("n1")]), value)

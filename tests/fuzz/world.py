@@ -18,7 +18,7 @@ from tests.fakes.cluster_backend import (
     FakeClusterBackend,
     FakeEngineClient,
     FakeLifecycle,
-    cluster_of_one,
+    single_node_cluster,
 )
 
 INTERNAL_ERROR = "internal error"
@@ -30,7 +30,7 @@ class World(FakeLifecycle):
 
     def reset(self) -> FakeClusterBackend:
         """Restore the initial cluster."""
-        backend = cluster_of_one()
+        backend = single_node_cluster()
         backend.apply(
             act.CreateNetwork(Network(backend.new_id(), "mesh", subnet="10.0.9.0/24", vni=4097, attachable=True)),
             act.CreateSecret(Secret(backend.new_id(), "files", b"sealed")),

@@ -14,7 +14,7 @@ import pytest
 # Inner runs patch these modules. If only the first run imported them, later ones would patch a stale copy.
 import pytest_swarm.plugin.load
 import pytest_swarm.session.clusters  # noqa: F401
-from tests import apart
+from tests import forked
 
 # Loaded by every pytest in this environment, asked for by none of the inner ones: two thirds of what such a run takes.
 NOT_NEEDED = ("schemathesis", "hypothesispytest", "anyio")
@@ -52,7 +52,7 @@ def run_apart(pytester: pytest.Pytester) -> Callable[..., pytest.RunResult]:
             told.write_text(json.dumps([int(result.ret), result.outlines, result.errlines, result.duration]))
             return 0
 
-        done = apart.run_apart(tell)
+        done = forked.run_forked(tell)
         # pytest shows it if the test fails.
         sys.stdout.write(done.stdout)
         sys.stderr.write(done.stderr)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.apart import run_apart
+from tests.forked import run_forked
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 BY_HAND = ("tests/benchmarks", "tests/cluster", "tests/seed", "tests/recorded")
@@ -29,7 +29,7 @@ def test_every_test_on_a_cluster_finds_its_fixtures(monkeypatch: pytest.MonkeyPa
     )
     monkeypatch.chdir(ROOT)
 
-    planned = run_apart(lambda: pytest.main([*options, *BY_HAND]))
+    planned = run_forked(lambda: pytest.main([*options, *BY_HAND]))
 
     assert planned.returncode == 0, planned.stdout[-3000:] + planned.stderr[-3000:]
     for folder in BY_HAND:

@@ -10,7 +10,7 @@ import pytest
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.images.services import Archive, load_into_all
 from pytest_swarm.plugin.stash import session_of
-from tests.bare_nodes import add_programs, bare_nodes
+from tests.standalone_nodes import add_programs, standalone_nodes
 
 if TYPE_CHECKING:
     import docker
@@ -47,6 +47,6 @@ def nodes(
         path = tmp_path_factory.mktemp("image") / "image.tar.gz"
         add_programs(sample, path, PROGRAMS)
         archives[name] = Archive(path, is_saved=False)
-    with bare_nodes(session, swarm_host, swarm_node_image, NAMES) as started:
+    with standalone_nodes(session, swarm_host, swarm_node_image, NAMES) as started:
         load_into_all([node.client for node in started], archives)
         yield {node.name: node for node in started}

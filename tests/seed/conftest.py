@@ -10,8 +10,8 @@ import pytest
 
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.plugin.stash import session_of
-from tests.bare_nodes import bare_nodes
 from tests.seed.alpine import add_alpine
+from tests.standalone_nodes import standalone_nodes
 
 if TYPE_CHECKING:
     import docker
@@ -40,5 +40,5 @@ def nodes(
     session = session_of(request.config)
     count = max(session.options.nodes, FEWEST_NODES)
     names = ["manager-1", *(f"worker-{number}" for number in range(1, count))]
-    with bare_nodes(session, swarm_host, swarm_node_image, names) as started:
+    with standalone_nodes(session, swarm_host, swarm_node_image, names) as started:
         yield started

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests.cluster.command_line import Answer, command
+from tests.cluster.command_line import CommandResult, command
 
 Row = dict[str, str]
 
@@ -23,7 +23,7 @@ _TITLE = re.compile(r"\S+(?: \S+)*")
 CURL = "curl -s --max-time 20 -H 'Connection: close'"
 
 
-def run_command(node: Node, line: str) -> Answer:
+def run_command(node: Node, line: str) -> CommandResult:
     """Run a command line without a shell."""
     return command(node, *shlex.split(line))
 

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from orchestrator.control.constraints import node_matches
 from orchestrator.control.placement import is_current
 from orchestrator.control.restart import should_restart
-from orchestrator.control.slots import Slot, has_ended_by_itself, slots_of
+from orchestrator.control.slots import Slot, has_self_terminated, slots_of
 from orchestrator.model.service import Service, ServiceMode, UpdateConfig, UpdateOrder
 from orchestrator.model.task import Task, TaskState
 from orchestrator.state.cluster_state import ClusterState
@@ -88,7 +88,7 @@ def _has_exhausted_restarts(service: Service, slot: Slot) -> bool:
     """Whether the slot's task of the current spec failed and may not be restarted. The old task then keeps serving."""
     return any(
         task.spec_version == service.spec_version
-        and has_ended_by_itself(task)
+        and has_self_terminated(task)
         and not should_restart(task, task.state_since)
         for task in slot.tasks
     )

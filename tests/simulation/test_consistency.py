@@ -19,7 +19,7 @@ from orchestrator.state.apply_files import update_config_labels
 from orchestrator.state.cluster_state import Change
 from tests.consistency.checker import Verdict
 from tests.consistency.history import Outcome, tally
-from tests.consistency.nemesis import FAULTS, HASTE, Pace, Part, plan
+from tests.consistency.nemesis import FAST_TIMING, FAULTS, FaultTiming, Role, plan
 from tests.consistency.simulated_run import SimulatedRun
 from tests.fakes.simulated_raft import SimulatedJournal
 from tests.simulation.seeds import each, seeds
@@ -31,13 +31,13 @@ SHORT_LOGS = RaftTiming(compaction_entries=3)
 LAGGING_FAULTS = [
     fault for fault in FAULTS if fault.name in ("kill leader", "kill follower", "isolate leader", "isolate follower")
 ]
-LONG_FAULTS = Pace(duration=(2.5, 4.0), pause=(0.5, 1.0))
+LONG_FAULTS = FaultTiming(duration=(2.5, 4.0), pause=(0.5, 1.0))
 """Long enough for an isolated manager's connections to time out; otherwise TCP retransmits the missed entries."""
 
 
 def failure_of_seed(seed: int) -> str:
     """The violations in the run of this seed; empty if there are none. Can run in a worker process."""
-    return failure_of_run(SimulatedRun(seed, seconds=SECONDS, pace=HASTE))
+    return failure_of_run(SimulatedRun(seed, seconds=SECONDS, pace=FAST_TIMING))
 
 
 def run_with_snapshots(seed: int) -> tuple[int, str]:
@@ -104,7 +104,7 @@ def test_fault_plan_uses_every_fault_without_overlap_and_ends_in_time() -> None:
     ends = [fault.start_time + fault.duration for fault in faults]
     assert all(end < fault.start_time for end, fault in zip(ends, faults[1:], strict=False))
     assert ends[-1] < 200.0
-    assert all(set(fault.targets) <= set(Part) for fault in faults)
+    assert all(set(fault.targets) <= set(Role) for fault in faults)
 
 
 def verdicts(seed: int, *names: str) -> set[Verdict]:
@@ -116,7 +116,7 @@ def verdicts(seed: int, *names: str) -> set[Verdict]:
 @pytest.mark.soak
 def test_unsynced_journal_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     def skip_sync(journal: SimulatedJournal) -> None:
-        journal.written, journal.written_index = journal.made, journal[-1][1]
+        journal.durable_count, journal.durable_index = journal.change_count, journal[-1][1]
 
     monkeypatch.setattr(SimulatedJournal, "sync", skip_sync)
     assert Verdict.BROKEN in verdicts(1, "kill all")

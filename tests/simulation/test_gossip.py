@@ -4,7 +4,7 @@ import statistics
 
 import pytest
 
-from orchestrator.network.gossip.message_rules import Standing
+from orchestrator.network.gossip.message_rules import MemberState
 from tests.fakes.simulated_gossip import SimulatedGossip
 from tests.simulation.seeds import seeds
 
@@ -16,13 +16,13 @@ def settled(size: int, seed: int, *, loss: float = 0.0) -> SimulatedGossip:
     """A cluster in which all members know each other."""
     cluster = SimulatedGossip(size, seed)
     cluster.run(SETTLED_S if size <= 8 else 2 * SETTLED_S)
-    assert cluster.verdicts == []
+    assert cluster.state_changes == []
     cluster.loss = loss
     return cluster
 
 
 def deaths(cluster: SimulatedGossip) -> list[tuple[float, str, str]]:
-    return [(when, by, of) for when, by, of, standing in cluster.verdicts if standing is Standing.DEAD]
+    return [(when, by, of) for when, by, of, state in cluster.state_changes if state is MemberState.DEAD]
 
 
 @pytest.mark.parametrize(
@@ -34,7 +34,9 @@ def test_failure_detection_time(size: int, median: float, worst: float) -> None:
         cluster = settled(size, seed)
         cluster.run(cluster.random.random())
         cluster.kill("n1")
-        seconds.append(cluster.run_until(lambda w=cluster: len(w.holders("n1")) == len(w.nodes), DEADLINE_S))  # type: ignore[misc]
+        seconds.append(
+            cluster.run_until(lambda w=cluster: len(w.members_declaring_dead("n1")) == len(w.nodes), DEADLINE_S)
+        )  # type: ignore[misc]
     print(f"{size} nodes: median {statistics.median(seconds):.2f} s, worst {max(seconds):.2f} s")  # noqa: T201
     assert statistics.median(seconds) < median
     assert max(seconds) < worst
@@ -66,7 +68,7 @@ def test_frequently_stalled_members_are_not_declared_dead() -> None:
         cluster = settled(4, seed)
 
         def stall(name: str, cluster: SimulatedGossip) -> None:
-            cluster.stop(name, min(0.4, cluster.random.expovariate(1 / 0.08)))
+            cluster.pause(name, min(0.4, cluster.random.expovariate(1 / 0.08)))
             cluster.at(cluster.now + cluster.random.expovariate(1 / 0.15), lambda: stall(name, cluster))
 
         for name in cluster.names:
@@ -80,7 +82,7 @@ def test_starved_member_gets_no_other_member_declared_dead() -> None:
         cluster = settled(4, seed)
 
         def stall(cluster: SimulatedGossip) -> None:
-            cluster.stop("n0", 2.0)
+            cluster.pause("n0", 2.0)
             cluster.at(cluster.now + 2.3, lambda: stall(cluster))
 
         stall(cluster)
@@ -91,10 +93,10 @@ def test_starved_member_gets_no_other_member_declared_dead() -> None:
 def test_paused_member_is_declared_dead_and_rejoins_without_false_positives() -> None:
     for seed in seeds(2):
         cluster = settled(4, seed)
-        cluster.stop("n0", 10.0)
-        assert cluster.run_until(lambda w=cluster: len(w.holders("n0")) == 3, DEADLINE_S) < 2.0  # type: ignore[misc]
-        cluster.run(cluster.stopped["n0"] - cluster.now)
-        assert cluster.run_until(lambda w=cluster: not w.holders("n0"), DEADLINE_S) < 1.5  # type: ignore[misc]
+        cluster.pause("n0", 10.0)
+        assert cluster.run_until(lambda w=cluster: len(w.members_declaring_dead("n0")) == 3, DEADLINE_S) < 2.0  # type: ignore[misc]
+        cluster.run(cluster.paused_until["n0"] - cluster.now)
+        assert cluster.run_until(lambda w=cluster: not w.members_declaring_dead("n0"), DEADLINE_S) < 1.5  # type: ignore[misc]
         cluster.run(5.0)
         assert {of for _, _, of in deaths(cluster)} == {"n0"}
 
@@ -105,7 +107,7 @@ def test_indirect_probes_keep_two_partitioned_members_alive() -> None:
         cluster.isolate("n0", ["n1"])
         cluster.run(30.0)
         # The members are not even suspected, because indirect probes reach them.
-        assert cluster.verdicts == [], seed
+        assert cluster.state_changes == [], seed
 
 
 def test_one_way_loss_between_two_members_changes_nothing() -> None:
@@ -113,7 +115,7 @@ def test_one_way_loss_between_two_members_changes_nothing() -> None:
         cluster = settled(4, seed)
         cluster.cut = {("n0", "n1")}
         cluster.run(30.0)
-        assert cluster.verdicts == [], seed
+        assert cluster.state_changes == [], seed
 
 
 @pytest.mark.parametrize("can_receive", [True, False])
@@ -121,10 +123,10 @@ def test_member_that_can_only_receive_or_only_send_is_declared_dead(can_receive:
     for seed in seeds(2):
         cluster = settled(4, seed)
         cluster.cut = {("n0", other) if can_receive else (other, "n0") for other in cluster.names}
-        cluster.run_until(lambda w=cluster: len(w.holders("n0")) == 3, DEADLINE_S)  # type: ignore[misc]
+        cluster.run_until(lambda w=cluster: len(w.members_declaring_dead("n0")) == 3, DEADLINE_S)  # type: ignore[misc]
         cluster.run(10.0)
         # A member that can only send suspects all others, which refute it.
-        assert len(cluster.holders("n0")) == 3
+        assert len(cluster.members_declaring_dead("n0")) == 3
         assert all(node.dead <= {"n0"} for name, node in cluster.nodes.items() if name != "n0")
         cluster.cut.clear()
         healed = cluster.run_until(lambda w=cluster: not any(n.dead for n in w.nodes.values()), DEADLINE_S)  # type: ignore[misc]
@@ -146,15 +148,15 @@ def test_both_sides_of_a_healed_partition_rejoin() -> None:
 
 def test_replayed_messages_change_nothing() -> None:
     cluster = settled(4, 1)
-    cluster.keeps_delivered = True
-    cluster.stop("n0", 5.0)
+    cluster.records_deliveries = True
+    cluster.pause("n0", 5.0)
     cluster.run(12.0)
-    cluster.keeps_delivered = False
+    cluster.records_deliveries = False
     recorded = list(cluster.delivered)
-    assert any(update.standing is Standing.DEAD for _, message in recorded for update in message.updates)
+    assert any(update.state is MemberState.DEAD for _, message in recorded for update in message.updates)
     cluster.start("n2")
     cluster.run(SETTLED_S)
-    cluster.verdicts.clear()
+    cluster.state_changes.clear()
     dropped = {cluster.inject(to, message).dropped for to, message in recorded}
     cluster.run(5.0)
     assert dropped <= {"replayed", "unproven", ""}

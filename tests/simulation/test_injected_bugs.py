@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.agent import task_rules
 from orchestrator.agent.network_rules import NetworkProgress
-from orchestrator.agent.task_rules import Step, TaskLife
+from orchestrator.agent.task_rules import Step, TaskStateMachine
 from orchestrator.control import early_start, rolling_update, withdrawal
 from orchestrator.control.plan import Situation
 from orchestrator.control.rolling_update import STEPS, Phase
@@ -15,8 +15,8 @@ from orchestrator.manager import catalog_rules
 from orchestrator.manager.agent_session_rules import AgentSession
 from orchestrator.manager.catalog_rules import CatalogService
 from orchestrator.manager.dispatch_rules import Dispatch
-from orchestrator.model import differences
-from orchestrator.model.differences import ServiceChange
+from orchestrator.model import deltas
+from orchestrator.model.deltas import ServiceChange
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import UpdateOrder
 from orchestrator.model.session import Assignments, Difference, Heartbeat
@@ -32,31 +32,31 @@ HISTORIES = 60
 
 
 def stop_before_the_drain_is_over(patch: pytest.MonkeyPatch) -> None:
-    def ordered_state(task: Task) -> TaskState:
-        may_stop = task.is_wanted or task.endpoint in (EndpointState.DRAINING, EndpointState.RELEASED)
+    def dispatched_state(task: Task) -> TaskState:
+        may_stop = task.is_desired or task.endpoint in (EndpointState.DRAINING, EndpointState.RELEASED)
         return task.desired_state if may_stop else TaskState.RUNNING
 
-    patch.setattr(Task, "ordered_state", property(ordered_state))
+    patch.setattr(Task, "dispatched_state", property(dispatched_state))
 
 
 def stop_without_withdrawal(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Task, "ordered_state", property(lambda task: task.desired_state))
+    patch.setattr(Task, "dispatched_state", property(lambda task: task.desired_state))
 
 
 def release_after_one_acknowledgement(patch: pytest.MonkeyPatch) -> None:
-    known_to = withdrawal._known_to
+    known_to = withdrawal._summarize_reports
 
-    def known_to_one(situation: Situation) -> withdrawal._Known:
+    def known_to_one(situation: Situation) -> withdrawal._ReportSummary:
         revision = max((seen.revision for seen in situation.observations.values()), default=-1)
         return replace(known_to(situation), live_revision=revision)
 
-    patch.setattr(withdrawal, "_known_to", known_to_one)
-    patch.setattr(withdrawal, "_lacks", lambda *_: False)
+    patch.setattr(withdrawal, "_summarize_reports", known_to_one)
+    patch.setattr(withdrawal, "_is_behind", lambda *_: False)
 
 
 def ignore_open_connections(patch: pytest.MonkeyPatch) -> None:
-    known_to = withdrawal._known_to
-    patch.setattr(withdrawal, "_known_to", lambda situation: replace(known_to(situation), flows={}))
+    known_to = withdrawal._summarize_reports
+    patch.setattr(withdrawal, "_summarize_reports", lambda situation: replace(known_to(situation), flows={}))
 
 
 def serve_before_ready(patch: pytest.MonkeyPatch) -> None:
@@ -105,14 +105,14 @@ def accept_task_with_outdated_spec(patch: pytest.MonkeyPatch) -> None:
 
 
 def acknowledge_revision_before_applying_it(patch: pytest.MonkeyPatch) -> None:
-    def said(progress: NetworkProgress) -> Heartbeat:
-        return Heartbeat(progress.newest.revision if progress.newest else 0)
+    def heartbeat(progress: NetworkProgress) -> Heartbeat:
+        return Heartbeat(progress.desired.revision if progress.desired else 0)
 
-    patch.setattr(NetworkProgress, "said", property(said))
+    patch.setattr(NetworkProgress, "heartbeat", property(heartbeat))
 
 
 def stop_unhealthy_task_before_release(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(TaskLife, "_is_released", lambda _: True)
+    patch.setattr(TaskStateMachine, "_is_released", lambda _: True)
 
 
 def start_task_with_desired_state_ready(patch: pytest.MonkeyPatch) -> None:
@@ -132,12 +132,12 @@ def send_assignments_only_once(patch: pytest.MonkeyPatch) -> None:
     send, served = Dispatch.next_assignments, set[AgentSession]()
 
     def next_assignments(
-        dispatch: Dispatch, session: AgentSession, *, is_period_over: bool
+        dispatch: Dispatch, session: AgentSession, *, is_heartbeat_due: bool
     ) -> Assignments | Difference | None:
         if session in served:
             return None
         served.add(session)
-        return send(dispatch, session, is_period_over=is_period_over)
+        return send(dispatch, session, is_heartbeat_due=is_heartbeat_due)
 
     patch.setattr(Dispatch, "next_assignments", next_assignments)
 
@@ -145,10 +145,10 @@ def send_assignments_only_once(patch: pytest.MonkeyPatch) -> None:
 def omit_removed_endpoints_from_changes(patch: pytest.MonkeyPatch) -> None:
     """A withdrawn task would stay in the load balancers of every node that receives incremental assignments."""
 
-    def difference(*arguments: Any) -> ServiceChange:
-        return replace(differences.difference(*arguments), gone=())
+    def compute_delta(*arguments: Any) -> ServiceChange:
+        return replace(deltas.compute_delta(*arguments), gone=())
 
-    patch.setattr(catalog_rules, "difference", difference)
+    patch.setattr(catalog_rules, "compute_delta", compute_delta)
 
 
 def send_change_to_only_one_node(patch: pytest.MonkeyPatch) -> None:
@@ -157,7 +157,7 @@ def send_change_to_only_one_node(patch: pytest.MonkeyPatch) -> None:
 
     def once(service: CatalogService, version: int) -> ServiceChange:
         change = change_since(service, version)
-        service._change = service._whole = ServiceChange(service.service_id, change.version, version)
+        service._change = service._full = ServiceChange(service.service_id, change.version, version)
         return change
 
     patch.setattr(CatalogService, "change_since", once)

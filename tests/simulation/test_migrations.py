@@ -6,7 +6,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import RestartCondition, RestartPolicy, Service, UpdateState
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import CreateService, UpdateService
-from tests.builders import a_spec
+from tests.builders import make_spec
 from tests.fakes.simulated_cluster import SimulatedCluster
 from tests.fakes.simulated_container import ENDING_IMAGE
 from tests.simulation.seeds import seeds
@@ -22,7 +22,7 @@ def test_each_version_runs_once_and_every_update_completes(seed: int) -> None:
     cluster.conditions.slow_network = 0.05
     cluster.clock.run_until(cluster.clock.now + INTERVAL_S)
     policy = RestartPolicy(RestartCondition.ON_FAILURE)
-    spec = a_spec("migration", image=f"{ENDING_IMAGE}:0", replicas=2, restart=policy)
+    spec = make_spec("migration", image=f"{ENDING_IMAGE}:0", replicas=2, restart=policy)
     cluster.propose((CreateService(Service("migration-id", spec, 0)),))
     for version in range(1, VERSIONS + 1):
         cluster.clock.run_until(cluster.clock.now + INTERVAL_S)

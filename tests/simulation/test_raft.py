@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from orchestrator.model.errors import FailedPrecondition
-from orchestrator.raft.options import Beginning
+from orchestrator.raft.options import StartMode
 from tests.fakes.simulated_raft import SimulatedManagers
-from tests.simulation.raft_watch import SafetyChecker, one_leader, quiesce
+from tests.simulation.raft_safety import SafetyChecker, one_leader, quiesce
 from tests.simulation.seeds import seeds
 
 SEEDS = seeds(4)
@@ -113,7 +113,7 @@ def test_manager_that_lost_its_data_receives_a_snapshot(
     group.run(1.0)
     new = tmp_path / "new"
     new.mkdir()
-    group.start(follower, [name for name in names if name != follower], Beginning.JOINING, new)
+    group.start(follower, [name for name in names if name != follower], StartMode.JOINING, new)
     quiesce(checker)
     assert (new / f"{follower}.dump").exists()
 
@@ -136,9 +136,9 @@ def test_log_is_compacted_in_the_tick_that_writes_the_snapshot(
 def test_joining_manager_starts_no_election(managers: Callable[[int], SimulatedManagers]) -> None:
     group = managers(5)
     checker = SafetyChecker(group)
-    founder = group.start("m1:1", [], Beginning.ALONE)
-    assert group.run(0.1, lambda: founder.leads)
-    joining = group.start("m2:1", ["m1:1"], Beginning.JOINING)
+    founder = group.start("m1:1", [], StartMode.SINGLE)
+    assert group.run(0.1, lambda: founder.is_leader)
+    joining = group.start("m2:1", ["m1:1"], StartMode.JOINING)
     group.run(10.0)
     assert joining.term == 0
     founder.addNodeToCluster("m2:1", lambda *_: None)

@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 import pytest
 
-from orchestrator.raft.options import Beginning
+from orchestrator.raft.options import StartMode
 from tests.fakes.simulated_raft import SimulatedManagers
-from tests.simulation.raft_watch import one_leader
+from tests.simulation.raft_safety import one_leader
 from tests.simulation.test_raft_elections import start_with_leader
 
 HOUR = 3600.0
@@ -43,7 +43,7 @@ def test_successor_with_a_wrong_clock_continues_the_cluster_time(managers: Manag
         group.skews[name] = step
         # The manager starts from its own clock, then synchronizes with the leader.
         group.kill(name)
-        group.start(name, [other for other in (leader, *others) if other != name], Beginning.RETURNING)
+        group.start(name, [other for other in (leader, *others) if other != name], StartMode.RESTARTING)
         assert clock_error(group, name) == HOUR
         group.run(2.0)
     group.kill(leader)

@@ -6,9 +6,9 @@ from collections.abc import Callable
 import pytest
 
 from orchestrator.raft.background_journal import BackgroundJournal
-from orchestrator.raft.options import Beginning
+from orchestrator.raft.options import StartMode
 from tests.fakes.simulated_raft import SimulatedManagers
-from tests.simulation.raft_watch import SafetyChecker, one_leader, quiesce
+from tests.simulation.raft_safety import SafetyChecker, one_leader, quiesce
 from tests.simulation.seeds import seeds
 
 Managers = Callable[[int], SimulatedManagers]
@@ -55,7 +55,7 @@ def test_managers_with_slow_disks_elect_a_leader(managers: Managers, seed: int) 
     assert group.run(5 * SLOW_SYNC_S, lambda: bool(group.leaders))
     group.sync_times.clear()
     group.run(SLOW_SYNC_S)
-    group.start(leader, others, Beginning.RETURNING)
+    group.start(leader, others, StartMode.RESTARTING)
     quiesce(checker)
 
 
@@ -73,7 +73,7 @@ def run_slow_disks_and_crashes(group: SimulatedManagers) -> SafetyChecker:
         group.now += rng.uniform(0.0, 0.3)
         for name in names:
             if name not in group.replicas:
-                group.start(name, [other for other in names if other != name], Beginning.RETURNING)
+                group.start(name, [other for other in names if other != name], StartMode.RESTARTING)
     group.sync_times.clear()
     assert group.run(10.0, lambda: one_leader(group))
     group.run(3.0)
@@ -101,10 +101,10 @@ def test_acknowledgement_before_sync_is_detected(
 
     def report_synced_early(journal: BackgroundJournal) -> None:
         sync(journal)
-        if unsynced == "votes" and not journal.has_vote:
-            journal.written = journal._vote_made
+        if unsynced == "votes" and not journal.is_vote_durable:
+            journal.durable_count = journal._vote_change
         if unsynced == "entries":
-            journal.written, journal.written_index = journal.made, journal[-1][1]
+            journal.durable_count, journal.durable_index = journal.change_count, journal[-1][1]
 
     monkeypatch.setattr(BackgroundJournal, "sync", report_synced_early)
     with pytest.raises(AssertionError):

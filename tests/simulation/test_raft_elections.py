@@ -6,7 +6,7 @@ import pytest
 
 from orchestrator.raft.replica import BARRIER
 from tests.fakes.simulated_raft import SimulatedManagers
-from tests.simulation.raft_watch import SafetyChecker, one_leader
+from tests.simulation.raft_safety import SafetyChecker, one_leader
 from tests.simulation.seeds import seeds
 
 Managers = Callable[[int], SimulatedManagers]
@@ -112,7 +112,7 @@ def test_manager_with_a_higher_term_can_rejoin(managers: Managers) -> None:
     checker = SafetyChecker(group)
     leader, followers = start_with_leader(group)
     group.isolate(followers[0])
-    group.replicas[followers[0]].follow(group.replicas[leader].term + 5)
+    group.replicas[followers[0]].become_follower(group.replicas[leader].term + 5)
     group.heal()
     assert group.run(5.0, lambda: one_leader(group) and len({each.term for each in group.replicas.values()}) == 1)
     group.run(1.0)
@@ -126,9 +126,9 @@ def test_isolated_leader_rejects_reads(managers: Managers) -> None:
     read_indexes: dict[str, list[int | None]] = {name: [] for name in (leader, *followers)}
     group.isolate(leader)
     for name in read_indexes:
-        group.replicas[name].reads.ask(read_indexes[name].append)
+        group.replicas[name].reads.request(read_indexes[name].append)
     group.run(3.0)
     assert read_indexes[leader] == [None]
     for name in followers:
-        group.replicas[name].reads.ask(read_indexes[name].append)
+        group.replicas[name].reads.request(read_indexes[name].append)
     assert group.run(1.0, lambda: all(read_indexes[name][-1:] not in ([], [None]) for name in followers))

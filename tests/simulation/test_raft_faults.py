@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.raft.options import Beginning
-from tests.fakes.simulated_links import Weather
+from orchestrator.raft.options import StartMode
+from tests.fakes.simulated_links import LinkFaults
 from tests.fakes.simulated_raft import SimulatedManagers
-from tests.simulation.raft_watch import SafetyChecker, one_leader, quiesce
+from tests.simulation.raft_safety import SafetyChecker, one_leader, quiesce
 from tests.simulation.seeds import seeds
 
 SEEDS = seeds(2)
 STEPS = 14
-RELIABLE = Weather()
-UNRELIABLE = Weather(loss=0.05, duplication=0.05, delay=0.05)
+RELIABLE = LinkFaults()
+UNRELIABLE = LinkFaults(loss=0.05, duplication=0.05, delay=0.05)
 READ_PERIOD = 0.05
 
 Managers = Callable[[int], SimulatedManagers]
@@ -121,7 +121,7 @@ class Chaos:
         for name in self.names:
             if name not in self.managers.replicas:
                 others = [other for other in self.names if other != name]
-                self.managers.start(name, others, Beginning.RETURNING, self.directory)
+                self.managers.start(name, others, StartMode.RESTARTING, self.directory)
 
     def compact(self) -> None:
         if self.directory is not None:

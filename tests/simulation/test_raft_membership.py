@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.raft.options import Beginning
+from orchestrator.raft.options import StartMode
 from orchestrator.raft.replica import Replica
 from tests.fakes.simulated_raft import SimulatedManagers
-from tests.simulation.raft_watch import SafetyChecker, one_leader, quiesce
+from tests.simulation.raft_safety import SafetyChecker, one_leader, quiesce
 from tests.simulation.seeds import seeds
 
 Managers = Callable[[int], SimulatedManagers]
@@ -68,7 +68,7 @@ class MembershipChurn:
         _, leader = self.leader
         for stale_file in self.directory.glob(f"{name}.*"):
             stale_file.unlink()
-        self.managers.start(name, [leader.own_id, *leader.peer_ids], Beginning.JOINING, self.directory)
+        self.managers.start(name, [leader.own_id, *leader.peer_ids], StartMode.JOINING, self.directory)
         self.change(name, add=True)
         _, leader = self.leader
         replica = self.managers.replicas[name]
@@ -128,7 +128,7 @@ class MembershipChurn:
             self.checker.forget(name)
         self.managers.run(self.rng.uniform(0.0, 1.0))
         for name in names:
-            self.managers.start(name, known[name], Beginning.RETURNING, self.directory)
+            self.managers.start(name, known[name], StartMode.RESTARTING, self.directory)
 
     def isolate(self) -> None:
         self.managers.isolate(self.rng.choice(self.members))

@@ -11,14 +11,14 @@ import pytest
 
 from orchestrator.model.errors import ClusterError
 from orchestrator.model.node import Node, NodeDescription, NodeSpec
-from orchestrator.raft.options import Beginning
+from orchestrator.raft.options import StartMode
 from orchestrator.raft.replica import Replica
 from orchestrator.state.actions import AddNode, Batch
 from orchestrator.state.codec import encode_batch
-from orchestrator.state.levels import FIRST_LEVEL, LEVEL, NotUnderstood
+from orchestrator.state.levels import FIRST_LEVEL, LEVEL, UnsupportedFeature
 from tests import earlier_code
 from tests.fakes.simulated_raft import SimulatedManagers
-from tests.simulation.raft_watch import SafetyChecker, one_leader, quiesce
+from tests.simulation.raft_safety import SafetyChecker, one_leader, quiesce
 from tests.simulation.seeds import seeds
 
 
@@ -29,6 +29,8 @@ def earlier(tmp_path_factory: pytest.TempPathFactory) -> ModuleType:
     with earlier_code.imported(folder):
         simulated_raft = importlib.import_module("orchestrator.testing.simulated_raft")
     assert str(folder) in str(simulated_raft.__file__)
+    # The current simulation reads this property under its current name.
+    simulated_raft.Replica.is_leader = simulated_raft.Replica.leads
     return simulated_raft
 
 
@@ -57,7 +59,7 @@ def test_mixed_versions_keep_the_same_state_during_an_upgrade(
         group.run(0.5)
         group.kill(name)
         checker.forget(name)
-        group.start(name, [other for other in names if other != name], Beginning.RETURNING, tmp_path)
+        group.start(name, [other for other in names if other != name], StartMode.RESTARTING, tmp_path)
         count = len(checker.acknowledged)
         assert group.run(10.0, lambda count=count: one_leader(group) and len(checker.acknowledged) > count + 3)
     assert group.run(5.0, lambda: {replica.state.level for replica in group.replicas.values()} == {LEVEL})
@@ -70,7 +72,7 @@ def start_with_leader(group: SimulatedManagers, directory: Path) -> tuple[Safety
     checker = SafetyChecker(group)
     group.start_group(directory=directory)
     assert group.run(5.0, lambda: one_leader(group) and len(checker.acknowledged) > 5)
-    return checker, next(replica for replica in group.replicas.values() if not replica.leads)
+    return checker, next(replica for replica in group.replicas.values() if not replica.is_leader)
 
 
 @pytest.mark.parametrize("seed", seeds(2))
@@ -84,10 +86,10 @@ def test_diverged_follower_restores_the_leaders_snapshot(
     check, group.after_step = group.after_step, lambda: None
     new = AddNode(Node("new", NodeSpec(), NodeDescription("h"), ""))
     group.replicas[group.leaders[0]].apply_batch(encode_batch(Batch(group.now, (new,))))
-    assert group.run(2.0, lambda: not diverged.may_lead)
+    assert group.run(2.0, lambda: not diverged.is_electable)
     assert "damaged (it differs from the leader's after entry" in diverged.corruption.damage
     last = diverged.last_entry[1]
-    assert group.run(10.0, lambda: diverged.may_lead)
+    assert group.run(10.0, lambda: diverged.is_electable)
     assert diverged.last_entry[1] >= last, "it has acknowledged its log"
     group.after_step = check
     group.run(1.0)
@@ -105,9 +107,9 @@ def test_diverged_leader_steps_down(managers: Callable[[int], SimulatedManagers]
     diverged.state.digest = "another"
     check, group.after_step = group.after_step, lambda: None
     diverged.apply_batch(encode_batch(Batch(group.now, (AddNode(Node("new", NodeSpec(), NodeDescription("h"), "")),))))
-    assert group.run(5.0, lambda: not diverged.may_lead)
+    assert group.run(5.0, lambda: not diverged.is_electable)
     assert "damaged (it differs from the other managers' after entry" in diverged.corruption.damage
-    assert group.run(10.0, lambda: diverged.may_lead and one_leader(group))
+    assert group.run(10.0, lambda: diverged.is_electable and one_leader(group))
     group.after_step = check
     group.run(1.0)
     assert all(lost in replica.state.nodes for replica in group.replicas.values())
@@ -126,14 +128,14 @@ def test_follower_that_fails_to_apply_an_entry_restores_the_leaders_snapshot(
 
     index = failing.state.index
     with monkeypatch.context() as patched:
-        patched.setattr(failing.options.clock, "pass_by", fail)
-        assert group.run(2.0, lambda: not failing.may_lead)
+        patched.setattr(failing.options.clock, "advance_to", fail)
+        assert group.run(2.0, lambda: not failing.is_electable)
         assert failing.corruption.damage == (
             "this manager's copy of the swarm's state is damaged (injected error): waiting for the leader's snapshot"
         )
         group.run(0.5)
         assert failing.state.index < index + 2, "it has applied nothing more"
-    assert group.run(10.0, lambda: failing.may_lead)
+    assert group.run(10.0, lambda: failing.is_electable)
     quiesce(checker)
 
 
@@ -151,16 +153,16 @@ def test_acknowledged_changes_survive_leader_crashes_during_a_state_repair(
 
     for _ in range(3):
         with monkeypatch.context() as patched:
-            patched.setattr(failing.options.clock, "pass_by", fail)
-            assert group.run(5.0, lambda: not failing.may_lead)
+            patched.setattr(failing.options.clock, "advance_to", fail)
+            assert group.run(5.0, lambda: not failing.is_electable)
         group.run(rng.uniform(0.0, 2.0))
         leader = next(iter(group.leaders), names[0])
         if group.replicas[leader] is not failing:
             group.kill(leader)
             checker.forget(leader)
             group.run(rng.uniform(0.0, 2.0))
-            group.start(leader, [name for name in names if name != leader], Beginning.RETURNING, tmp_path)
-        assert group.run(60.0, lambda: failing.may_lead and one_leader(group))
+            group.start(leader, [name for name in names if name != leader], StartMode.RESTARTING, tmp_path)
+        assert group.run(60.0, lambda: failing.is_electable and one_leader(group))
         group.run(0.5)
     quiesce(checker)
 
@@ -172,10 +174,10 @@ def test_outdated_manager_stops_applying_but_still_votes_and_never_leads(
     checker, outdated = start_with_leader(group, tmp_path)
 
     def raise_unsupported(_: float) -> None:
-        raise NotUnderstood("the change Teleport")
+        raise UnsupportedFeature("the change Teleport")
 
-    monkeypatch.setattr(outdated.options.clock, "pass_by", raise_unsupported)
-    assert group.run(2.0, lambda: not outdated.may_lead)
+    monkeypatch.setattr(outdated.options.clock, "advance_to", raise_unsupported)
+    assert group.run(2.0, lambda: not outdated.is_electable)
     assert outdated.corruption.damage == (
         "this node's version of swarmd is too old for its swarm and does not support the change Teleport: upgrade it"
     )
@@ -185,7 +187,7 @@ def test_outdated_manager_stops_applying_but_still_votes_and_never_leads(
     checker.forget(leader)
     count = len(checker.acknowledged)
     assert group.run(5.0, lambda: len(checker.acknowledged) > count + 3), "its log and its vote count"
-    assert not outdated.leads
+    assert not outdated.is_leader
     assert outdated.state.index == applied_index
 
 
@@ -201,9 +203,9 @@ def test_leader_that_fails_to_apply_an_entry_steps_down(
         raise RuntimeError("injected error")
 
     with monkeypatch.context() as patched:
-        patched.setattr(leader.options.clock, "pass_by", fail)
+        patched.setattr(leader.options.clock, "advance_to", fail)
         assert group.run(2.0, lambda: bool(group.leaders) and name not in group.leaders)
-    assert group.run(10.0, lambda: leader.may_lead)
+    assert group.run(10.0, lambda: leader.is_electable)
     quiesce(checker)
 
 
@@ -216,7 +218,7 @@ def test_entry_that_no_manager_can_apply_is_not_lost(managers: Callable[[int], S
     results: list[ClusterError | None] = []
     entry = json.dumps({"at": group.now, "actions": [["Teleport", {}]]}).encode()
     group.replicas[group.leaders[0]].apply_batch(entry, callback=lambda result, _: results.append(result))
-    assert group.run(5.0, lambda: not any(replica.may_lead for replica in group.replicas.values()))
+    assert group.run(5.0, lambda: not any(replica.is_electable for replica in group.replicas.values()))
     group.run(5.0)
     assert group.leaders == []
     assert results == []

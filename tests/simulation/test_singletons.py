@@ -8,7 +8,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import Service
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import AssignTask, CreateService, UpdateNodeSpec
-from tests.builders import a_spec
+from tests.builders import make_spec
 from tests.fakes.invariants import InvariantBroken
 from tests.fakes.simulated_cluster import SimulatedCluster
 from tests.simulation.seeds import seeds
@@ -24,7 +24,7 @@ def run_drains(seed: int) -> SimulatedCluster:
     cluster = SimulatedCluster(seed)
     cluster.conditions.failure, cluster.conditions.slow_network = 0.2, 0.05
     cluster.clock.run_until(cluster.clock.now + INTERVAL_S)
-    cluster.propose((CreateService(Service("db-id", a_spec("db", image="good:1"), 0)),))
+    cluster.propose((CreateService(Service("db-id", make_spec("db", image="good:1"), 0)),))
     for _ in range(ROUNDS):
         cluster.clock.run_until(cluster.clock.now + INTERVAL_S)
         used = {task.node_id for task in cluster.state.tasks_of_service("db-id") if task.is_live}

@@ -8,7 +8,7 @@ from orchestrator.model.node import NodeState
 from orchestrator.model.service import PortConfig, Service, UpdateState
 from orchestrator.model.task import Task
 from orchestrator.state.actions import CreateService, UpdateService
-from tests.builders import a_spec
+from tests.builders import make_spec
 from tests.fakes.simulated_agent import SimulatedAgent
 from tests.fakes.simulated_cluster import SimulatedCluster
 
@@ -25,7 +25,7 @@ def update_with_stuck_node(patch: pytest.MonkeyPatch) -> tuple[SimulatedCluster,
     Returns the cluster, and that node's state each time a running container was stopped.
     """
     cluster = SimulatedCluster(seed=1)
-    cluster.propose((CreateService(Service("web-id", a_spec(image="good:1", replicas=3, ports=PORTS), 0)),))
+    cluster.propose((CreateService(Service("web-id", make_spec(image="good:1", replicas=3, ports=PORTS), 0)),))
     cluster.clock.run_until(cluster.clock.now + SETTLED_S)
     states: list[NodeState] = []
     check = cluster.invariants.before_stop
@@ -38,7 +38,7 @@ def update_with_stuck_node(patch: pytest.MonkeyPatch) -> tuple[SimulatedCluster,
         patch.setattr(agent, "_before_stop", before_stop)
     patch.setattr(cluster.agents[STUCK], "_apply_network", lambda: None)
     service = cluster.state.service("web-id")
-    cluster.propose((UpdateService(service.id, service.version, a_spec(image="good:2", replicas=3, ports=PORTS)),))
+    cluster.propose((UpdateService(service.id, service.version, make_spec(image="good:2", replicas=3, ports=PORTS)),))
     cluster.clock.run_until(cluster.clock.now + UPDATED_S)
     return cluster, states
 
@@ -66,7 +66,7 @@ def test_stuck_node_is_ready_again_after_catching_up(monkeypatch: pytest.MonkeyP
 
 
 def test_update_blocks_if_the_stuck_node_is_not_declared_down(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(node_liveness, "_overdue", lambda *_: NOTHING)
+    monkeypatch.setattr(node_liveness, "_check_acknowledgement", lambda *_: NOTHING)
 
     cluster, states_at_stops = update_with_stuck_node(monkeypatch)
 
@@ -79,7 +79,7 @@ def test_update_blocks_if_the_stuck_node_is_not_declared_down(monkeypatch: pytes
 @pytest.mark.parametrize("is_leader", [False, True])
 def test_tasks_are_not_stopped_while_a_node_with_a_restarting_daemon_routes_to_them(is_leader: bool) -> None:
     cluster = SimulatedCluster(seed=1)
-    cluster.propose((CreateService(Service("web-id", a_spec(image="good:1", replicas=3, ports=PORTS), 0)),))
+    cluster.propose((CreateService(Service("web-id", make_spec(image="good:1", replicas=3, ports=PORTS), 0)),))
     cluster.clock.run_until(cluster.clock.now + SETTLED_S)
     agent = cluster.agents[STUCK]
     was_routed_to: list[bool] = []
@@ -87,7 +87,7 @@ def test_tasks_are_not_stopped_while_a_node_with_a_restarting_daemon_routes_to_t
         each._before_stop = lambda task: was_routed_to.append(task.id in agent.routes)
 
     service = cluster.state.service("web-id")
-    cluster.propose((UpdateService(service.id, service.version, a_spec(image="good:2", replicas=3, ports=PORTS)),))
+    cluster.propose((UpdateService(service.id, service.version, make_spec(image="good:2", replicas=3, ports=PORTS)),))
     cluster.clock.run_until(cluster.clock.now + 0.03)
     if is_leader:
         cluster.change_leader(gap=1.0)
@@ -102,7 +102,7 @@ def test_node_keeps_its_tasks_while_its_daemon_is_down_for_half_a_minute(is_lead
     """The tasks keep serving. During an update, one of them may be the last replica of its service."""
     cluster = SimulatedCluster(seed=1)
     cluster.clock.run_until(cluster.clock.now + SETTLED_S)
-    cluster.propose((CreateService(Service("web-id", a_spec(image="good:1", replicas=4, ports=PORTS), 0)),))
+    cluster.propose((CreateService(Service("web-id", make_spec(image="good:1", replicas=4, ports=PORTS), 0)),))
     cluster.clock.run_until(cluster.clock.now + SETTLED_S)
     before = set(cluster.state.tasks)
     assert any(task.node_id == STUCK for task in cluster.state.tasks.values())

@@ -15,5 +15,5 @@ settings.load_profile("at any speed")
 @pytest.fixture(scope="module", autouse=True)
 def steady() -> Iterator[None]:
     """A timeout in an event loop counts no time in which the machine did other work."""
-    with steady_time.in_new_loops():
+    with steady_time.patch_event_loops():
         yield

@@ -13,9 +13,9 @@ from aiohttp import web
 from orchestrator import daemon
 from orchestrator.config import Config, from_environment, host_and_port
 from orchestrator.daemon import serving
-from orchestrator.duties import FailingDuties
 from orchestrator.model.errors import InvalidArgument
 from orchestrator.node.swarm_node import SwarmNode
+from orchestrator.supervision import FailingJobs
 
 
 def config_in(directory: Path) -> Config:
@@ -36,7 +36,7 @@ async def get(config: Config, path: str) -> tuple[int, Any]:
 
 
 def test_daemon_serves_without_its_engine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(daemon, "ENGINE_DEADLINE_S", 0.1)
+    monkeypatch.setattr(daemon, "ENGINE_TIMEOUT_S", 0.1)
 
     async def scenario() -> None:
         config = config_in(tmp_path)
@@ -54,14 +54,14 @@ def test_docker_info_reports_failing_jobs(tmp_path: Path) -> None:
         return web.json_response({"Warnings": warnings, "ApiVersion": "1.45", "LiveRestoreEnabled": False})
 
     async def scenario() -> None:
-        config, failing = config_in(tmp_path), FailingDuties()
+        config, failing = config_in(tmp_path), FailingJobs()
         app = web.Application()
         app.router.add_get("/{path:.*}", info)
         engine = web.AppRunner(app, shutdown_timeout=0.1)
         await engine.setup()
         await web.UnixSite(engine, str(config.engine_socket)).start()
         async with serving(config, failing):
-            failing.note("network", OSError("no table"))
+            failing.record("network", OSError("no table"))
             _, content = await get(config, "/info")
         await engine.cleanup()
         assert content["Warnings"] == [
@@ -74,7 +74,7 @@ def test_docker_info_reports_failing_jobs(tmp_path: Path) -> None:
 
 
 def test_sockets_passed_to_another_process_are_ignored() -> None:
-    assert from_environment({"LISTEN_FDS": "2", "LISTEN_PID": "1"}).handed_sockets == 0
+    assert from_environment({"LISTEN_FDS": "2", "LISTEN_PID": "1"}).inherited_sockets == 0
 
 
 @pytest.mark.parametrize("wrong", ["1m", "-1", "7.5"])

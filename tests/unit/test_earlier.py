@@ -1,17 +1,17 @@
-"""What programs for earlier versions call still answers."""
+"""The functions that programs for earlier versions call still work."""
 
 from orchestrator.control.scheduler.node_load import loads_of
 from orchestrator.control.slots import new_task
 from orchestrator.earlier import admitted, explain, narrow_to_branch, rank, refused_by
 from orchestrator.model.service import Placement
-from tests.builders import Scene, a_node, a_spec, a_task_running
+from tests.builders import Scene, make_node, make_running_task, make_spec
 
 
 def test_the_steps_of_a_placement() -> None:
-    scene = Scene([a_node(name, labels={"rack": name[0]}) for name in ("a1", "a2", "b1")])
+    scene = Scene([make_node(name, labels={"rack": name[0]}) for name in ("a1", "a2", "b1")])
     placement = Placement(constraints=("node.id!=b1",), spread=("node.labels.rack",))
-    service = scene.create(a_spec("web", placement=placement))
-    a_task_running(scene, service.id, "a1")
+    service = scene.create(make_spec("web", placement=placement))
+    make_running_task(scene, service.id, "a1")
     task = new_task(service, 2, lambda: "web2")
 
     loads = loads_of(scene.state, scene.state.nodes.values())

@@ -18,14 +18,14 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig, ServiceSpec, UpdateConfig
 from orchestrator.model.session import Assignments, Heartbeat, Hello, MemoryUse, StatusReport
 from orchestrator.model.task import TaskStatus
-from orchestrator.node.kept_membership import KeptMembership, Remembered
+from orchestrator.node.membership_storage import MemberSettings, MembershipStorage
 from orchestrator.pki.authority import NodeIdentity
 from orchestrator.raft import snapshots
 from orchestrator.state import codec
 from orchestrator.state.actions import Batch, CreateConfig, CreateService, CreateTask, UpdateService
 from orchestrator.state.levels import FIRST_LEVEL
 from tests import earlier_code
-from tests.builders import Scene, a_node, a_service, a_spec, a_task_running
+from tests.builders import Scene, make_node, make_running_task, make_service, make_spec
 
 CONTAINER = ContainerSpec(
     "db:1",
@@ -40,11 +40,11 @@ CONTAINER = ContainerSpec(
 )
 ENTRIES = [(b"one", 1, 2), (b"two", 2, 3)]
 OWN = NodeIdentity("n1", NodeRole.MANAGER, "certificate", "key", "ca", "cluster")
-REMEMBERED = Remembered("10.9.0.1", ("10.9.0.1:2377",), "secret", term=3)
+REMEMBERED = MemberSettings("10.9.0.1", ("10.9.0.1:2377",), "secret", term=3)
 
 
 def a_full_spec(image: str) -> ServiceSpec:
-    spec = a_spec("db", ports=(PortConfig(5432, 5432),), update=UpdateConfig(delay=0.5), labels={"a": "b"})
+    spec = make_spec("db", ports=(PortConfig(5432, 5432),), update=UpdateConfig(delay=0.5), labels={"a": "b"})
     return replace(spec, task=replace(spec.task, container=replace(CONTAINER, image=image)))
 
 
@@ -110,17 +110,17 @@ def test_an_earlier_leader_takes_a_heartbeat_that_tells_of_memory(tmp_path: Path
 def test_both_versions_read_what_the_other_wrote(
     earlier: str, through_earlier_version: Callable[[Path], Path], tmp_path: Path
 ) -> None:
-    scene = Scene([a_node("n1", plugins=(("Volume", "nfs"),))])
+    scene = Scene([make_node("n1", plugins=(("Volume", "nfs"),))])
     # The state stays there until all managers are upgraded.
     level = scene.state.level = LEVELS[earlier]
     scene.apply(CreateConfig(ConfigObject("c", "conf", b"x=1")))
     service = scene.create(a_full_spec("db:1"))
-    task = a_task_running(scene, service.id, "n1")
+    task = make_running_task(scene, service.id, "n1")
     scene.apply(UpdateService(service.id, scene.state.service(service.id).version, a_full_spec("db:2")))
     values: dict[str, Any] = {
-        "created.batch": Batch(5.0, (CreateService(a_service(a_full_spec("db:1"))), CreateTask(task))),
+        "created.batch": Batch(5.0, (CreateService(make_service(a_full_spec("db:1"))), CreateTask(task))),
         "updated.batch": Batch(6.5, (UpdateService(service.id, 3, a_full_spec("db:2")),)),
-        "hello.message": Hello("n1", a_node("n1").description, "10.9.0.1", 3, (("t1", 1),)),
+        "hello.message": Hello("n1", make_node("n1").description, "10.9.0.1", 3, (("t1", 1),)),
         "report.message": StatusReport(((task.id, task.status),)),
         "orders.message": Assignments((task,), NetworkConfiguration(3), 5.0, ("10.9.0.1:2377",), term=2),
     }
@@ -139,7 +139,7 @@ def test_both_versions_read_what_the_other_wrote(
     later = snapshots.Dump(later_state, ENTRIES[1], ENTRIES[0], ("10.9.0.1:2378",), level + 1)
     snapshots.write_dump(given / "later-dump", later)
     journal = snapshots.open_journal(given / "journal", given / "nothing")
-    KeptMembership(given / "swarm").save(OWN, REMEMBERED)
+    MembershipStorage(given / "swarm").save(OWN, REMEMBERED)
     for entry in ENTRIES:
         journal.add(*entry)
     journal.setCurrentTerm(3, "n1")
@@ -154,13 +154,13 @@ def test_both_versions_read_what_the_other_wrote(
     assert snapshots.read_dump(returned / "dump").members == ("10.9.0.1:2378",)
     opened = snapshots.open_journal(returned / "journal", returned / "dump")
     assert (list(opened[:]), opened.getCurrentTerm(), opened.getVotedForNodeId()) == (ENTRIES, 3, "n1")
-    assert KeptMembership(returned / "swarm").load() == (OWN, REMEMBERED)
+    assert MembershipStorage(returned / "swarm").load() == (OWN, REMEMBERED)
     # Once all managers are upgraded, the earlier version cannot take their files for its own, and lose a part of them.
     refusal = (returned / "refusal").read_text(encoding="utf-8")
     assert (
         refusal
         == {
             FIRST_LEVEL: f"DamagedData: the snapshot {given / 'later-dump'} is damaged",
-            3: "NotUnderstood: changes of level 4, and this version knows those up to 3",
+            3: "UnsupportedFeature: changes of level 4, and this version knows those up to 3",
         }[level]
     )

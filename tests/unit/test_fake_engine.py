@@ -11,13 +11,13 @@ from tests.fakes.conformance_engine import CHECKS, EXIT_CODE, LOG, Behaviour, Ch
 from tests.fakes.fake_engine import FakeEngine, Script
 
 SCRIPTS: dict[str, Script] = {
-    Behaviour.ENDS_WELL: Script(exit_code=0),
-    Behaviour.ENDS_BADLY: Script(exit_code=EXIT_CODE),
+    Behaviour.EXITS_WITH_ZERO: Script(exit_code=0),
+    Behaviour.EXITS_WITH_ERROR: Script(exit_code=EXIT_CODE),
     Behaviour.HAS_NO_IMAGE: Script(rejection=f"No such image: {Behaviour.HAS_NO_IMAGE}"),
     Behaviour.HAS_NO_COMMAND: Script(start_failure="no such file or directory"),
     Behaviour.BECOMES_HEALTHY: Script(has_healthcheck=True, is_healthy=True),
     Behaviour.BECOMES_UNHEALTHY: Script(has_healthcheck=True, is_healthy=False),
-    Behaviour.TALKS: Script(exit_code=0, log=tuple((stream, text.encode()) for stream, text in LOG)),
+    Behaviour.WRITES_LOG: Script(exit_code=0, log=tuple((stream, text.encode()) for stream, text in LOG)),
 }
 
 

@@ -14,7 +14,7 @@ with loading():
     from orchestrator import daemon
     from orchestrator.config import Config
 folder = Path(sys.argv[1])
-daemon.ENGINE_DEADLINE_S = 0.1
+daemon.ENGINE_TIMEOUT_S = 0.1
 config = Config((folder / "api",), folder / "engine", folder / "state", folder / "run")
 
 async def start():

@@ -61,7 +61,7 @@ def run_daemon(folder: Path, api: str, engine_deadline_s: float, errors: Path) -
         os.dup2(file.fileno(), 2)
     sys.stderr = open(2, "w", buffering=1, closefd=False)  # noqa: SIM115 - open until the process exits
     logging.getLogger().handlers.clear()
-    daemon.ENGINE_DEADLINE_S = engine_deadline_s
+    daemon.ENGINE_TIMEOUT_S = engine_deadline_s
     command_line.from_environment = lambda: Config(
         api_sockets=(folder / api,),
         engine_socket=folder / "engine",
@@ -166,7 +166,7 @@ def test_missing_requirement_is_reported_on_stderr_and_to_waiting_clients(
         passed.listen()
         client.connect(str(tmp_path / "api"))
         client.sendall(b"GET /info HTTP/1.1\r\n\r\n")
-        monkeypatch.setattr("orchestrator.api.held_sockets._handed_sockets", lambda _: [passed])
+        monkeypatch.setattr("orchestrator.api.held_sockets._inherited_sockets", lambda _: [passed])
         monkeypatch.setattr(command_line, "from_environment", lambda: Config(state_directory=tmp_path / "state"))
         assert command_line.main([]) == 1
         reason = "the command nft is missing: install the package nftables"

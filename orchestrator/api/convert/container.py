@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from orchestrator.api.convert.units import counterpart, where_given
+from orchestrator.api.convert.units import convert_struct, map_optional
 from orchestrator.api.errors import BadRequest
 from orchestrator.api.wire import service as wire
 from orchestrator.api.wire.common import JSONObject, docker_name
@@ -27,10 +27,10 @@ _APP_ARMOR_MODES = ("", "default", "disabled")
 
 def container_from_wire(container: wire.ContainerSpec) -> ContainerSpec:
     """Convert a container spec. Raises `BadRequest` for invalid values that the model cannot represent."""
-    return counterpart(
+    return convert_struct(
         container,
         ContainerSpec,
-        privileges=_as_text(where_given(_checked_privileges, container.privileges)),
+        privileges=_as_text(map_optional(_checked_privileges, container.privileges)),
         mounts=tuple(_mount_from_wire(mount) for mount in container.mounts),
         secrets=tuple(_secret_from_wire(secret) for secret in container.secrets),
         configs=tuple(_config_from_wire(config) for config in container.configs),
@@ -40,13 +40,13 @@ def container_from_wire(container: wire.ContainerSpec) -> ContainerSpec:
 
 def container_to_wire(container: ContainerSpec) -> wire.ContainerSpec:
     """Convert a container spec, omitting registry credentials."""
-    return counterpart(
+    return convert_struct(
         container,
         wire.ContainerSpec,
         privileges=_as_object(container.privileges, wire.Privileges),
         mounts=tuple(_mount_to_wire(mount) for mount in container.mounts),
         secrets=tuple(
-            counterpart(secret, wire.SecretReference, file=counterpart(secret, wire.FileTarget))
+            convert_struct(secret, wire.SecretReference, file=convert_struct(secret, wire.FileTarget))
             for secret in container.secrets
         ),
         configs=tuple(_config_to_wire(config) for config in container.configs),
@@ -89,13 +89,13 @@ def _mount_from_wire(mount: wire.Mount) -> Mount:
         if given is not None:
             name = docker_name(f"{other}_options")
             raise BadRequest(f"invalid mount config for type {kind!r}: {name} must not be specified")
-    return counterpart(mount, Mount, type=kind, options=_as_text(own))
+    return convert_struct(mount, Mount, type=kind, options=_as_text(own))
 
 
 def _mount_to_wire(mount: Mount) -> wire.Mount:
     kind = _MOUNT_OPTIONS.get(mount.type)
     options = {f"{mount.type}_options": _as_object(mount.options, kind)} if kind else {}
-    return counterpart(mount, wire.Mount, **options)
+    return convert_struct(mount, wire.Mount, **options)
 
 
 def _secret_from_wire(secret: wire.SecretReference) -> FileReference:
@@ -115,9 +115,9 @@ def _config_from_wire(config: wire.ConfigReference) -> FileReference:
 
 
 def _mounted(reference: wire.SecretReference | wire.ConfigReference, file: wire.FileTarget) -> FileReference:
-    return counterpart(file, FileReference, object_id=reference.object_id, object_name=reference.object_name)
+    return convert_struct(file, FileReference, object_id=reference.object_id, object_name=reference.object_name)
 
 
 def _config_to_wire(config: FileReference) -> wire.ConfigReference:
-    file = None if config.runtime else counterpart(config, wire.FileTarget)
-    return counterpart(config, wire.ConfigReference, file=file, runtime={} if config.runtime else None)
+    file = None if config.runtime else convert_struct(config, wire.FileTarget)
+    return convert_struct(config, wire.ConfigReference, file=file, runtime={} if config.runtime else None)

@@ -3,12 +3,12 @@
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
-from orchestrator.api.convert.units import cluster_object, counterpart, labels, timestamp
+from orchestrator.api.convert.units import cluster_object, convert_struct, labels, timestamp
 from orchestrator.api.errors import BadRequest
 from orchestrator.api.wire.common import JSONObject, docker_object
 from orchestrator.api.wire.swarm import IPAMConfig, NetworkCreate
 from orchestrator.model.docker import OPTION_VNI
-from orchestrator.model.network import AttachedNetwork, BalancedService, Network, subnet_of
+from orchestrator.model.network import AttachedNetwork, BalancedService, Network, parse_subnet
 from orchestrator.state.cluster_state import ClusterState
 
 
@@ -34,7 +34,7 @@ def network_to_wire(network: Network) -> JSONObject:
     )
 
 
-def wish_from_wire(body: NetworkCreate) -> Network:
+def requested_network_from_wire(body: NetworkCreate) -> Network:
     """The requested network. Raises `BadRequest` for options that cluster networks do not support."""
     if body.driver not in ("", "overlay"):
         raise BadRequest(f"driver {body.driver} is not supported for swarm-scoped networks: use overlay")
@@ -48,7 +48,7 @@ def wish_from_wire(body: NetworkCreate) -> Network:
     if len(configs) > 1:
         raise BadRequest("overlay networks of this cluster have one subnet")
     config = configs[0] if configs else IPAMConfig()
-    return counterpart(
+    return convert_struct(
         body,
         Network,
         id="",
@@ -65,7 +65,7 @@ def wish_from_wire(body: NetworkCreate) -> Network:
 def network_from_attached(attached: AttachedNetwork) -> Network:
     """A network, with the fields that an attached worker knows."""
     # The attachment's gateway is this node's bridge address, not a gateway that the user requested.
-    return counterpart(attached, Network, id=attached.network_id, gateway="")
+    return convert_struct(attached, Network, id=attached.network_id, gateway="")
 
 
 def resource_of(network: Network) -> JSONObject:
@@ -129,4 +129,4 @@ def services_on(network_id: str, services: Iterable[BalancedService], addresses:
 
 
 def _displayed_gateway(network: Network) -> str:
-    return network.gateway or str(next(subnet_of(network.subnet).hosts()))
+    return network.gateway or str(next(parse_subnet(network.subnet).hosts()))

@@ -1,7 +1,7 @@
 """Converts nodes between Docker's JSON and the model."""
 
 from orchestrator.api.convert.service import resources_to_wire
-from orchestrator.api.convert.units import cluster_object, counterpart
+from orchestrator.api.convert.units import cluster_object, convert_struct
 from orchestrator.api.errors import BadRequest
 from orchestrator.api.wire import swarm as wire
 from orchestrator.api.wire.common import JSONObject, docker_object
@@ -18,7 +18,7 @@ def spec_from_wire(spec: wire.NodeSpec) -> NodeSpec:
         availability = Availability(spec.availability.lower())
     except ValueError as error:
         raise BadRequest(f'invalid Availability: "{spec.availability}"') from error
-    return counterpart(spec, NodeSpec, role=role, availability=availability)
+    return convert_struct(spec, NodeSpec, role=role, availability=availability)
 
 
 def node_to_wire(node: Node, leader_node_id: str | None) -> JSONObject:
@@ -28,9 +28,9 @@ def node_to_wire(node: Node, leader_node_id: str | None) -> JSONObject:
     )
     return cluster_object(
         node,
-        spec=counterpart(node.spec, wire.NodeSpec),
+        spec=convert_struct(node.spec, wire.NodeSpec),
         description=_description_to_wire(node.description),
-        status=docker_object(state=node.shown_state, message=node.message, addr=node.address),
+        status=docker_object(state=node.reported_state, message=node.message, addr=node.address),
         manager_status=manager if node.role is NodeRole.MANAGER else None,
     )
 

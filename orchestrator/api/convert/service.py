@@ -3,7 +3,7 @@
 from typing import Any
 
 from orchestrator.api.convert.container import container_from_wire, container_to_wire
-from orchestrator.api.convert.units import choice, cluster_object, counterpart, timestamp, where_given
+from orchestrator.api.convert.units import choice, cluster_object, convert_struct, map_optional, timestamp
 from orchestrator.api.errors import BadRequest
 from orchestrator.api.wire import common
 from orchestrator.api.wire import service as wire
@@ -22,7 +22,7 @@ from orchestrator.model.service import (
     ServiceSpec,
     TaskSpec,
     UpdateStatus,
-    added_up,
+    sum_by_kind,
 )
 
 _PROTOCOLS = ("tcp", "udp", "sctp")
@@ -34,13 +34,13 @@ def spec_from_wire(spec: wire.ServiceSpec) -> ServiceSpec:
     template = spec.task_template or wire.TaskSpec()
     task = template_from_wire(replace(template, networks=template.networks or spec.networks))
     mode = _mode_from_wire(spec.mode or wire.ServiceMode())
-    converted = counterpart(spec, ServiceSpec, task=task, endpoint=None, **mode)
-    return replace(converted, endpoint=where_given(_endpoint_from_wire, spec.endpoint))
+    converted = convert_struct(spec, ServiceSpec, task=task, endpoint=None, **mode)
+    return replace(converted, endpoint=map_optional(_endpoint_from_wire, spec.endpoint))
 
 
 def spec_to_wire(spec: ServiceSpec) -> wire.ServiceSpec:
     template = template_to_wire(spec.task, of_service=True)
-    return counterpart(spec, wire.ServiceSpec, task_template=template, mode=_mode_to_wire(spec))
+    return convert_struct(spec, wire.ServiceSpec, task_template=template, mode=_mode_to_wire(spec))
 
 
 def service_to_wire(service: Service, status: JSONObject | None = None) -> JSONObject:
@@ -49,13 +49,13 @@ def service_to_wire(service: Service, status: JSONObject | None = None) -> JSONO
     return cluster_object(
         service,
         spec=spec,
-        previous_spec=where_given(spec_to_wire, service.last_spec),
+        previous_spec=map_optional(spec_to_wire, service.last_spec),
         endpoint=docker_object(
             spec=spec.endpoint or {},
-            ports=[counterpart(port, common.PortConfig) for port in service.ports],
+            ports=[convert_struct(port, common.PortConfig) for port in service.ports],
             virtual_ips=[docker_object(network_id=network, addr=addr) for network, addr in service.virtual_addresses],
         ),
-        update_status=where_given(_status_to_wire, service.update_status),
+        update_status=map_optional(_status_to_wire, service.update_status),
         service_status=status,
         job_status={
             "JobIteration": docker_object(index=service.job_iteration),
@@ -72,7 +72,7 @@ def _port_from_wire(port: common.PortConfig) -> PortConfig:
     if protocol not in _PROTOCOLS:
         raise BadRequest(f'invalid port protocol: "{port.protocol}"')
     publish_mode = choice(PublishMode, port.publish_mode.lower(), PublishMode.INGRESS)
-    return counterpart(port, PortConfig, protocol=protocol, publish_mode=publish_mode)
+    return convert_struct(port, PortConfig, protocol=protocol, publish_mode=publish_mode)
 
 
 def _endpoint_from_wire(endpoint: wire.EndpointSpec) -> EndpointSpec:
@@ -105,7 +105,7 @@ def _mode_to_wire(spec: ServiceSpec) -> wire.ServiceMode:
         case ServiceMode.GLOBAL:
             return wire.ServiceMode(global_=wire.GlobalService())
         case ServiceMode.REPLICATED_JOB:
-            return wire.ServiceMode(replicated_job=counterpart(spec, wire.ReplicatedJob))
+            return wire.ServiceMode(replicated_job=convert_struct(spec, wire.ReplicatedJob))
         case ServiceMode.GLOBAL_JOB:
             return wire.ServiceMode(global_job=wire.GlobalService())
 
@@ -114,7 +114,7 @@ def _status_to_wire(status: UpdateStatus) -> JSONObject:
     return docker_object(
         state=status.state,
         started_at=timestamp(status.started_at),
-        completed_at=where_given(timestamp, status.completed_at),
+        completed_at=map_optional(timestamp, status.completed_at),
         message=status.message,
     )
 
@@ -130,35 +130,35 @@ def template_from_wire(template: wire.TaskSpec) -> TaskSpec:
     if template.container_spec is None:
         raise BadRequest("mismatched Runtime and *Spec fields")
     resources = template.resources or wire.ResourceRequirements()
-    return counterpart(
+    return convert_struct(
         template,
         TaskSpec,
         container=container_from_wire(template.container_spec),
-        limits=where_given(lambda limits: counterpart(limits, Resources), resources.limits),
-        reservations=where_given(resources_from_wire, resources.reservations),
-        placement=where_given(_placement_from_wire, template.placement),
+        limits=map_optional(lambda limits: convert_struct(limits, Resources), resources.limits),
+        reservations=map_optional(resources_from_wire, resources.reservations),
+        placement=map_optional(_placement_from_wire, template.placement),
     )
 
 
 def template_to_wire(template: TaskSpec, *, of_service: bool) -> wire.TaskSpec:
     """Convert a task template. The runtime is included only for services."""
-    return counterpart(
+    return convert_struct(
         template,
         wire.TaskSpec,
         container_spec=container_to_wire(template.container),
         # The object is present even without limits and reservations, because the stock clients always send it.
-        resources=counterpart(
+        resources=convert_struct(
             template,
             wire.ResourceRequirements,
-            reservations=where_given(resources_to_wire, template.reservations),
+            reservations=map_optional(resources_to_wire, template.reservations),
         ),
-        placement=where_given(_placement_to_wire, template.placement),
+        placement=map_optional(_placement_to_wire, template.placement),
         runtime=_CONTAINER if of_service else "",
     )
 
 
 def _placement_from_wire(placement: wire.Placement) -> Placement:
-    return counterpart(
+    return convert_struct(
         placement,
         Placement,
         spread=tuple(each.spread.spread_descriptor for each in placement.preferences if each.spread is not None),
@@ -167,7 +167,7 @@ def _placement_from_wire(placement: wire.Placement) -> Placement:
 
 
 def _placement_to_wire(placement: Placement) -> wire.Placement:
-    return counterpart(
+    return convert_struct(
         placement,
         wire.Placement,
         preferences=tuple(
@@ -181,10 +181,10 @@ def resources_from_wire(resources: common.Resources) -> Resources:
     """Convert a task's reservations, summing the amounts of each kind."""
     amounts = (item.discrete_resource_spec for item in resources.generic_resources)
     names = (item.named_resource_spec for item in resources.generic_resources)
-    return counterpart(
+    return convert_struct(
         resources,
         Resources,
-        generic=added_up((amount.kind, amount.value) for amount in amounts if amount is not None),
+        generic=sum_by_kind((amount.kind, amount.value) for amount in amounts if amount is not None),
         named=tuple(sorted((name.kind, name.value) for name in names if name is not None)),
     )
 
@@ -192,7 +192,7 @@ def resources_from_wire(resources: common.Resources) -> Resources:
 def resources_to_wire(resources: Resources) -> common.Resources:
     """Convert a node's resources or a task's reservations."""
     generic = (*map(_amount, resources.generic), *map(_name, resources.named))
-    return counterpart(resources, common.Resources, generic_resources=generic)
+    return convert_struct(resources, common.Resources, generic_resources=generic)
 
 
 def claims_to_wire(claims: tuple[tuple[str, str], ...]) -> common.GenericResources:

@@ -6,7 +6,7 @@ from functools import lru_cache
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from orchestrator.api.convert.units import cluster_object, counterpart, labels, seconds
+from orchestrator.api.convert.units import cluster_object, convert_struct, labels, seconds
 from orchestrator.api.errors import BadRequest
 from orchestrator.api.wire import swarm as wire
 from orchestrator.api.wire.common import JSONObject, docker_object
@@ -68,15 +68,15 @@ def cluster_to_wire(cluster: Cluster, *, with_tokens: bool) -> JSONObject:
 
 
 def _spec_to_wire(spec: ClusterSpec) -> wire.SwarmSpec:
-    return counterpart(
+    return convert_struct(
         spec,
         wire.SwarmSpec,
-        orchestration=counterpart(spec, wire.OrchestrationConfig),
-        raft=counterpart(spec, wire.RaftConfig),
-        dispatcher=counterpart(spec, wire.DispatcherConfig),
-        ca_config=counterpart(spec, wire.CAConfig),
+        orchestration=convert_struct(spec, wire.OrchestrationConfig),
+        raft=convert_struct(spec, wire.RaftConfig),
+        dispatcher=convert_struct(spec, wire.DispatcherConfig),
+        ca_config=convert_struct(spec, wire.CAConfig),
         task_defaults=wire.TaskDefaults(),
-        encryption_config=counterpart(spec, wire.EncryptionConfig),
+        encryption_config=convert_struct(spec, wire.EncryptionConfig),
     )
 
 

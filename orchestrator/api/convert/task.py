@@ -4,7 +4,7 @@ from orchestrator.api.convert.network import network_to_wire
 from orchestrator.api.convert.service import claims_to_wire, template_to_wire
 from orchestrator.api.convert.units import cluster_object, timestamp
 from orchestrator.api.wire.common import JSONObject, docker_object
-from orchestrator.model.network import subnet_of
+from orchestrator.model.network import parse_subnet
 from orchestrator.model.service import PublishMode
 from orchestrator.model.task import NetworkAttachment, Task, TaskState
 from orchestrator.state.cluster_state import ClusterState
@@ -77,5 +77,5 @@ def _container_status(task: Task) -> JSONObject | None:
 
 def _attachment_to_wire(attachment: NetworkAttachment, state: ClusterState) -> JSONObject:
     network = state.network(attachment.network_id)
-    prefix_length = subnet_of(network.subnet).prefixlen
+    prefix_length = parse_subnet(network.subnet).prefixlen
     return {"Network": network_to_wire(network), "Addresses": [f"{attachment.address}/{prefix_length}"]}

@@ -18,7 +18,7 @@ from orchestrator.model.labels import Labels
 from orchestrator.model.node import Availability
 from orchestrator.model.service import EndpointMode, FailureAction, PublishMode, RestartCondition, UpdateOrder
 from orchestrator.model.task import Task
-from orchestrator.state.history import Followed
+from orchestrator.state.history import EventObject
 
 NANOSECONDS = 1_000_000_000
 _MAX_INT64 = 2**63 - 1
@@ -33,10 +33,10 @@ _ERROR_MESSAGES: dict[type[StrEnum], str] = {
 Choice = TypeVar("Choice", bound=StrEnum)
 Given = TypeVar("Given")
 Converted = TypeVar("Converted")
-Counterpart = TypeVar("Counterpart", bound=Struct)
+Target = TypeVar("Target", bound=Struct)
 
 
-def counterpart(source: Struct, kind: type[Counterpart], **overrides: Any) -> Counterpart:
+def convert_struct(source: Struct, kind: type[Target], **overrides: Any) -> Target:
     """Convert a wire struct to the corresponding model struct, or the reverse.
 
     Fields of the same name are copied and converted: seconds and nanoseconds, sorted pairs and maps, enums and strings.
@@ -65,15 +65,15 @@ def _conversion(given: Any, field: FieldInfo, from_wire: bool) -> Callable[[Any]
     if _is_a(after, StrEnum) and not _is_a(before, StrEnum):
         return partial(choice, after, default=field.default)
     if typing.get_origin(after) is tuple and _is_a(item := typing.get_args(after)[0], Struct):
-        return lambda values: tuple(counterpart(value, item) for value in values)
-    convert = partial(counterpart, kind=after) if _is_a(after, Struct) else _UNITS.get((before, after), _unchanged)
+        return lambda values: tuple(convert_struct(value, item) for value in values)
+    convert = partial(convert_struct, kind=after) if _is_a(after, Struct) else _UNITS.get((before, after), _unchanged)
     if was_optional and not is_optional and after != Labels:
         # As in Go, an absent value is the zero value.
         return lambda value: convert(before() if value is None else value)
     if is_optional and not was_optional and from_wire:
         # In such a Docker field, the zero value means unset.
         return lambda value: convert(value) if value else None
-    return partial(where_given, convert) if is_optional and convert is not _unchanged else convert
+    return partial(map_optional, convert) if is_optional and convert is not _unchanged else convert
 
 
 def _plain(kind: Any) -> Any:
@@ -90,7 +90,7 @@ def _unchanged(value: Any) -> Any:
     return value
 
 
-def cluster_object(item: Followed | Task | Cluster, **fields: Any) -> JSONObject:
+def cluster_object(item: EventObject | Task | Cluster, **fields: Any) -> JSONObject:
     """The JSON of a cluster object: the common metadata, followed by `fields` as in `docker_object`."""
     return docker_object(
         id=item.id,
@@ -101,7 +101,7 @@ def cluster_object(item: Followed | Task | Cluster, **fields: Any) -> JSONObject
     )
 
 
-def where_given(convert: Callable[[Given], Converted], value: Given | None) -> Converted | None:
+def map_optional(convert: Callable[[Given], Converted], value: Given | None) -> Converted | None:
     """Convert an optional value. None, which means unset, stays None."""
     return None if value is None else convert(value)
 

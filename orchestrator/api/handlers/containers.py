@@ -5,22 +5,22 @@ from http import HTTPStatus
 from aiohttp import web
 
 from orchestrator.api import requests
-from orchestrator.api.container_answers_rules import engine_filters, network_ids, rewrite_container
+from orchestrator.api.container_response_rules import engine_filters, network_ids, rewrite_container
 from orchestrator.api.context import CONTEXT
 from orchestrator.api.errors import BadRequest
-from orchestrator.api.hand_started_rules import (
+from orchestrator.api.known_networks import wait_for_networks
+from orchestrator.api.requests import json_response
+from orchestrator.api.standalone_container_rules import (
+    address_errors,
     has_own_resolver,
-    lost_settings,
-    networks_asked,
+    ineffective_setting_warnings,
     networks_joined,
+    requested_networks,
     resolver_settings,
     with_dns_servers,
     with_network_names,
     with_resolver,
-    wrong_addresses,
 )
-from orchestrator.api.known_networks import names_when_carried
-from orchestrator.api.requests import json_response
 
 TIMEOUT_S = 900.0
 """The engine may have to copy the image's files into a new volume, and wait for the volume plugin. Listing containers
@@ -35,7 +35,9 @@ async def list_containers(request: web.Request) -> web.StreamResponse:
         query["filters"] = engine_filters(query["filters"], await context.engine_networks.refresh())
     listed = await context.engine.request("GET", request.rel_url.raw_path, query, None, TIMEOUT_S)
     bridged = await context.engine_networks.of(text for container in listed for text in network_ids(container))
-    return json_response([rewrite_container(container, bridged, context.engine.own_files) for container in listed])
+    return json_response(
+        [rewrite_container(container, bridged, context.engine.managed_mount_dirs) for container in listed]
+    )
 
 
 async def inspect(request: web.Request) -> web.StreamResponse:
@@ -43,18 +45,18 @@ async def inspect(request: web.Request) -> web.StreamResponse:
     context = request.app[CONTEXT]
     container = await context.engine.request("GET", request.rel_url.raw_path, dict(request.query), None, TIMEOUT_S)
     bridged = await context.engine_networks.of(network_ids(container))
-    return json_response(rewrite_container(container, bridged, context.engine.own_files))
+    return json_response(rewrite_container(container, bridged, context.engine.managed_mount_dirs))
 
 
 async def create(request: web.Request) -> web.StreamResponse:
     """`POST /containers/create`: forwarded to the engine, with a mounted resolv.conf on cluster networks."""
     context = request.app[CONTEXT]
     body = await requests.read_object(request)
-    body = with_network_names(body, await names_when_carried(request, networks_asked(body)))
+    body = with_network_names(body, await wait_for_networks(request, requested_networks(body)))
     networks = networks_joined(body, context.lifecycle.network_configuration.networks)
-    for problem in wrong_addresses(body, networks):
+    for problem in address_errors(body, networks):
         raise BadRequest(problem)
-    warnings = lost_settings(body, networks) if networks else []
+    warnings = ineffective_setting_warnings(body, networks) if networks else []
     if networks and not has_own_resolver(body):
         body = with_resolver(body, await context.engine.resolver_file(resolver_settings(body, networks)))
     if networks:

@@ -10,14 +10,14 @@ from msgspec import Struct, field
 
 from orchestrator.api.backend import ClusterBackend
 from orchestrator.api.cluster_events_rules import ClusterEvent, event_of
-from orchestrator.api.container_answers_rules import engine_filters, rewrite_event
+from orchestrator.api.container_response_rules import engine_filters, rewrite_event
 from orchestrator.api.context import CONTEXT, Context, wait_for_disconnect
 from orchestrator.api.convert.units import NANOSECONDS, nanoseconds
 from orchestrator.api.errors import BadRequest
 from orchestrator.api.list_filters import Filters, parse_filters
 from orchestrator.api.wire.common import JSONObject
-from orchestrator.duties import first_ended
 from orchestrator.state.cluster_state import ClusterState
+from orchestrator.supervision import first_completed
 
 SCOPE = "swarm"
 _TIME = re.compile(r"(-?[0-9]+)(?:\.([0-9]{1,9}))?")
@@ -32,8 +32,8 @@ async def events(request: web.Request) -> web.StreamResponse:
         response=web.StreamResponse(headers={"Content-Type": "application/json"}),
         cluster=context.cluster(),
         filters=parse_filters(request.query.get("filters", "")),
-        since=moment(request.query.get("since", ""), "since"),
-        until=moment(request.query.get("until", ""), "until"),
+        since=parse_timestamp(request.query.get("since", ""), "since"),
+        until=parse_timestamp(request.query.get("until", ""), "until"),
     )
     query = dict(request.query)
     with context.stream_clients.slot():
@@ -75,7 +75,7 @@ class _Stream(Struct):
         try:
             # Replay past events before new ones.
             await self._write_cluster_events()
-            for task in await first_ended(self._copy(engine), self._follow(), wait_for_disconnect(request)):
+            for task in await first_completed(self._copy(engine), self._follow(), wait_for_disconnect(request)):
                 if task:
                     task.result()
             await self._write_cluster_events()
@@ -153,7 +153,7 @@ def _matches_object(event: ClusterEvent, filters: Filters, kind: str) -> bool:
     return kind == event.kind and (filters.prefix(kind, event.id) or filters.prefix(kind, name))
 
 
-def moment(text: str, name: str) -> float | None:
+def parse_timestamp(text: str, name: str) -> float | None:
     """Parse `since` or `until` as seconds since the epoch; None if absent. Raises `BadRequest`."""
     if not text:
         return None

@@ -13,10 +13,10 @@ from orchestrator.api.errors import BadRequest
 from orchestrator.api.log_follower import LogFollower
 from orchestrator.api.log_stream import LogFormat, LogStream, context_details, has_own_details
 from orchestrator.api.lookup import find_service, find_task
-from orchestrator.duties import first_ended
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import LogFrame, LogRequest
 from orchestrator.model.task import Task
+from orchestrator.supervision import first_completed
 
 MULTIPLEXED_SINCE = (1, 42)
 
@@ -66,7 +66,7 @@ class _Log:
         response = web.StreamResponse(headers={"Content-Type": _content_type(self._request, self._format)})
         await response.prepare(self._request)
         try:
-            for task in await first_ended(self._copy(frames, response), wait_for_disconnect(self._request)):
+            for task in await first_completed(self._copy(frames, response), wait_for_disconnect(self._request)):
                 if task:
                     task.result()
             await response.write_eof()

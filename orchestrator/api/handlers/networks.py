@@ -15,13 +15,13 @@ from orchestrator.admission.network_admission import admit_network, is_subnet_pe
 from orchestrator.api import requests
 from orchestrator.api.backend import ClusterBackend
 from orchestrator.api.context import CONTEXT
-from orchestrator.api.convert.network import resource_of, wish_from_wire
+from orchestrator.api.convert.network import requested_network_from_wire, resource_of
 from orchestrator.api.errors import BadRequest, Conflict, NotAllowed, ObjectNotFound
-from orchestrator.api.hand_started_rules import wrong_address
-from orchestrator.api.known_networks import KnownNetworks, names_when_carried, refuse_nodes_own
+from orchestrator.api.known_networks import KnownNetworks, reject_node_local_network, wait_for_networks
 from orchestrator.api.list_filters import Filters, filters_of, has_label
 from orchestrator.api.proposals import propose
 from orchestrator.api.requests import empty_response, json_response
+from orchestrator.api.standalone_container_rules import address_error
 from orchestrator.api.wire import swarm as wire
 from orchestrator.model.docker import LABEL_NETWORK_ID, PREDEFINED_NETWORKS
 from orchestrator.model.errors import ClusterError, FailedPrecondition, Forbidden, NoLeader, Unavailable
@@ -74,7 +74,7 @@ async def inspect(request: web.Request) -> web.StreamResponse:
         return await known.context.forward(request, known.cluster)
     if scope == "swarm":
         # The CLI sends this request before it creates a service.
-        refuse_nodes_own(text)
+        reject_node_local_network(text)
     raise ObjectNotFound(f"network {text} not found")
 
 
@@ -94,11 +94,11 @@ async def create(request: web.Request) -> web.StreamResponse:
     if body.name in PREDEFINED_NETWORKS:
         raise NotAllowed(f"operation is not permitted on predefined {body.name} network")
     cluster = context.manager()
-    requested = wish_from_wire(body)
+    requested = requested_network_from_wire(body)
     named = json.dumps({"name": [f"^{re.escape(body.name)}$"]})
     if body.name and any(item["Name"] == body.name for item in await known.local({"filters": named})):
         raise Conflict(f"network with name {body.name} already exists")
-    if not await cluster.find_leader():
+    if not await cluster.confirm_leadership():
         return await context.forward(request, cluster)
     await _wait_for_removed(cluster, requested)
     network_id = await _create(cluster, requested)
@@ -140,7 +140,7 @@ async def remove(request: web.Request) -> web.StreamResponse:
     if network is None and (known.context.cluster() is None or (known.cluster is not None and known.cluster.is_leader)):
         raise ObjectNotFound(f"network {text} not found")
     cluster = known.context.manager()
-    if not await cluster.find_leader() or network is None:
+    if not await cluster.confirm_leadership() or network is None:
         return await known.context.forward(request, cluster)
     await _check_unattached(cluster, network)
     await propose(cluster, [RemoveNetwork(network.id)])
@@ -170,7 +170,7 @@ async def prune(request: web.Request) -> web.StreamResponse:
     if known.cluster is not None and known.cluster.is_leader:
         deleted += await _prune_cluster(known, known.cluster, filters)
     elif known.cluster is not None and known.context.forwards:
-        response = await known.cluster.ask_leader("POST", "/networks/prune", dict(request.query))
+        response = await known.cluster.request_leader("POST", "/networks/prune", dict(request.query))
         deleted += response["NetworksDeleted"] or []
     return json_response({"NetworksDeleted": deleted or None})
 
@@ -212,7 +212,7 @@ async def _wait_while(cluster: ClusterBackend, is_held: Callable[[], bool], time
 
 async def _prune_cluster(known: KnownNetworks, cluster: ClusterBackend, filters: Filters) -> Sequence[str]:
     deleted = []
-    cutoffs = [until_moment(value, cluster.now()) for value in filters.values("until")]
+    cutoffs = [parse_until(value, cluster.now()) for value in filters.values("until")]
     for network in known.networks.values():
         held = any(has_label(dict(network.labels), value) for value in filters.values("label!"))
         is_too_new = any(network.created_at > moment for moment in cutoffs)
@@ -228,7 +228,7 @@ async def _prune_cluster(known: KnownNetworks, cluster: ClusterBackend, filters:
     return deleted
 
 
-def until_moment(text: str, now: float) -> float:
+def parse_until(text: str, now: float) -> float:
     """Parse a prune's `until` filter into seconds since the epoch, the unit of `now`. Newer objects are kept.
 
     The value is a Go duration before now ("24h", "1h30m"), seconds since the epoch, or an RFC 3339 time, which may be
@@ -249,7 +249,7 @@ async def _attach(request: web.Request, verb: str) -> web.StreamResponse:
     text = request.match_info["id"]
     body = await requests.read_object(request)
     if verb == "connect":
-        await names_when_carried(request, (text,))
+        await wait_for_networks(request, (text,))
     known = await KnownNetworks.of(request)
     network = await known.resolve(text)
     if not isinstance(network, Network):
@@ -268,7 +268,7 @@ def _check_address(body: wire.NetworkConnect, bridge: dict[str, Any]) -> None:
     ipam = body.endpoint_config.ipam_config if body.endpoint_config else None
     address = ipam.ipv4_address if ipam else ""
     address_range = (bridge["IPAM"]["Config"] or [{}])[0].get("IPRange")
-    if problem := wrong_address(address or "", address_range or ""):
+    if problem := address_error(address or "", address_range or ""):
         raise BadRequest(problem)
 
 
@@ -276,7 +276,7 @@ async def _check_unattached(cluster: ClusterBackend, network: Network) -> None:
     """Raise `FailedPrecondition` if a standalone container is attached to the network on any node."""
     if not network.attachable:
         return
-    for hostname, name in (await cluster.attached(network.id)).items():
+    for hostname, name in (await cluster.standalone_containers(network.id)).items():
         raise FailedPrecondition(f"network {network.id} is in use by container {name} on node {hostname}")
 
 

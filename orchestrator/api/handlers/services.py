@@ -12,7 +12,7 @@ from orchestrator.api import requests
 from orchestrator.api.backend import ClusterBackend
 from orchestrator.api.convert.service import service_to_wire, spec_from_wire
 from orchestrator.api.errors import BadRequest, NotAllowed, ObjectNotFound
-from orchestrator.api.known_networks import KnownNetworks, refuse_nodes_own
+from orchestrator.api.known_networks import KnownNetworks, reject_node_local_network
 from orchestrator.api.list_filters import Filters, filters_of
 from orchestrator.api.lookup import find_network, find_service
 from orchestrator.api.proposals import propose
@@ -189,7 +189,7 @@ async def _network_id(request: web.Request, state: ClusterState, text: str) -> s
     try:
         return find_network(state, text).id
     except ObjectNotFound:
-        refuse_nodes_own(text)
+        reject_node_local_network(text)
         own = await (await KnownNetworks.of(request)).find_in_engine(text)
         if own is None:
             raise

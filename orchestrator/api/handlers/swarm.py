@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from aiohttp import web
 
-from orchestrator.admission.cluster_rules import RotationStep, leave_refusal, rotation_step, validate_cluster_spec
+from orchestrator.admission.cluster_rules import RotationStep, leave_error_message, rotation_step, validate_cluster_spec
 from orchestrator.api import errors, requests
 from orchestrator.api.backend import Addresses, ClusterBackend, InitOptions, JoinOptions, LocalNodeState
 from orchestrator.api.context import CONTEXT, Context
@@ -118,7 +118,7 @@ async def leave(request: web.Request) -> web.StreamResponse:
         raise errors.NotAvailable(SWARM_LOCKED)
     if local.is_manager and not force:
         cluster = context.cluster()
-        raise errors.NotAvailable(leave_refusal(None if cluster is None else cluster.state.managers))
+        raise errors.NotAvailable(leave_error_message(None if cluster is None else cluster.state.managers))
     await context.run_in_background(context.lifecycle.leave(), "leave", LEAVE_TIMEOUT_S, LEAVE_TIMEOUT_MESSAGE)
     return empty_response()
 

@@ -6,7 +6,7 @@ from aiohttp import web
 from orchestrator.api.backend import LocalNode, LocalNodeState
 from orchestrator.api.context import API_VERSION, CONTEXT, Context
 from orchestrator.api.convert.swarm import cluster_to_wire
-from orchestrator.api.errors import answer_to
+from orchestrator.api.errors import status_and_message
 from orchestrator.api.requests import json_response
 from orchestrator.api.wire.common import JSONObject, docker_object
 from orchestrator.model.errors import NoLeader
@@ -64,7 +64,7 @@ def _swarm_info(context: Context) -> JSONObject:
     local, cluster = context.lifecycle.local, context.cluster()
     error = local.error
     if cluster is not None and not error and cluster.leader_node_id is None:
-        _, error = answer_to(NoLeader())
+        _, error = status_and_message(NoLeader())
     return {
         "NodeID": local.node_id,
         "NodeAddr": local.address,

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterable
 
 from orchestrator.control.allocator.addresses_in_use import AddressesInUse, Use
-from orchestrator.model.network import Network, subnet_of
+from orchestrator.model.network import Network, parse_subnet
 from orchestrator.state.cluster_state import ClusterState
 
 
@@ -17,10 +17,10 @@ class AddressPool:
     """
 
     def __init__(self, state: ClusterState, network: Network) -> None:
-        subnet = subnet_of(network.subnet)
+        subnet = parse_subnet(network.subnet)
         self._first = int(subnet.network_address)
         self._size = subnet.num_addresses
-        ip_range = subnet_of(network.address_range) if network.address_range else subnet
+        ip_range = parse_subnet(network.address_range) if network.address_range else subnet
         self._start = int(ip_range.network_address) - self._first
         self._count = ip_range.num_addresses
         self._last = self._offset(network.last_address) if network.last_address else self._start
@@ -44,7 +44,7 @@ class AddressPool:
         self._is_exhausted = False
         """Caches that `next` found no address: with many nodes, it is called repeatedly."""
 
-    def kept_for(self, nodes: int) -> int:
+    def reserved_for(self, nodes: int) -> int:
         """How many free addresses to reserve for this number of nodes that have no gateway yet.
 
         A node needs a gateway once it is assigned a task. At most half of the shared addresses are reserved: a task

@@ -63,12 +63,12 @@ class AddressesInUse:
 
 def _holds_the_same(before: Task, after: Task) -> bool:
     """Fast path: nearly every write of a task leaves its addresses unchanged."""
-    return before.attachments == after.attachments and before.is_gone == after.is_gone
+    return before.attachments == after.attachments and before.is_reapable == after.is_reapable
 
 
 def _held(item: Identified | None) -> Iterator[tuple[str, str]]:
-    """(group, address) for each address that the object holds. A task that `is_gone` holds none."""
-    if isinstance(item, Task) and not item.is_gone:
+    """(group, address) for each address that the object holds. A task that `is_reapable` holds none."""
+    if isinstance(item, Task) and not item.is_reapable:
         for attachment in item.attachments:
             yield _group(attachment.network_id, Use.TASK), attachment.address
             if attachment.virtual_address:

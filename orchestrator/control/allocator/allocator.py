@@ -57,7 +57,7 @@ def reconcile(situation: Situation) -> Plan:
                     wake_at = situation.now + RETRY_S
     if not actions:
         for task in state.unassigned_tasks:
-            if task.status.state is TaskState.NEW and task.is_wanted:
+            if task.status.state is TaskState.NEW and task.is_desired:
                 actions.extend(_allocate_task(pools, task))
     return Plan(tuple(actions), wake_at) if actions or wake_at is not None else NOTHING
 
@@ -85,8 +85,8 @@ class Pools:
         if pool is None:
             return None
         # Fast path: nearly always, more addresses are free than all nodes together could reserve.
-        may_be_exhausted = pool.free <= pool.kept_for(len(self.state.nodes))
-        if may_be_exhausted and pool.free <= pool.kept_for(self._nodes_needing_gateway(network_id)):
+        may_be_exhausted = pool.free <= pool.reserved_for(len(self.state.nodes))
+        if may_be_exhausted and pool.free <= pool.reserved_for(self._nodes_needing_gateway(network_id)):
             return None
         return pool.next()
 
@@ -124,7 +124,7 @@ def _virtual_addresses(pools: Pools, service: Service) -> Iterator[tuple[str, st
     existing = dict(service.virtual_addresses)
     for task in pools.state.tasks_of_service(service.id):
         # The service may have left and rejoined the network while old tasks remain. Clients still use their VIP.
-        if not task.is_gone:
+        if not task.is_reapable:
             for attachment in task.attachments:
                 network = pools.state.networks.get(attachment.network_id)
                 if network is not None and attachment.virtual_address:

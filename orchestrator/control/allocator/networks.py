@@ -10,7 +10,7 @@ from orchestrator.control.allocator.addresses import AddressPool
 from orchestrator.control.allocator.addresses_in_use import AddressesInUse, Use
 from orchestrator.control.constraints import node_can_run
 from orchestrator.model.cluster import DEFAULT_ADDRESS_POOLS, Cluster
-from orchestrator.model.network import FIRST_VNI, INGRESS_NETWORK_NAME, Network, subnet_of
+from orchestrator.model.network import FIRST_VNI, INGRESS_NETWORK_NAME, Network, parse_subnet
 from orchestrator.model.node import Node
 from orchestrator.model.session import NodeObservation
 from orchestrator.state.actions import Action, CreateNetwork, RemoveNetwork, RemoveNodeGateway, SetNodeGateway
@@ -27,7 +27,7 @@ def attachment_prefix_length(subnet: str) -> int:
     a /24 gives each node 8, a /16 gives 64. A /24 thus fits 20 nodes with about 70 tasks; a larger cluster needs a
     larger subnet. A node for which no block is free joins the network without one, and cannot attach containers to it.
     """
-    prefix_length = subnet_of(subnet).prefixlen
+    prefix_length = parse_subnet(subnet).prefixlen
     share = max(prefix_length + 5, _LARGEST_RANGE)
     return min(share, max(_SMALLEST_RANGE, prefix_length + 3), 32)
 
@@ -64,8 +64,8 @@ def free_subnet(
 def _first_free_subnet(taken: Collection[str], cluster: Cluster) -> str | None:
     """Skip used ranges in one step each: a host subnet may cover thousands of a pool's subnets."""
     size = 2 ** (32 - cluster.subnet_size)
-    ranges = sorted((int(each.network_address), int(each.broadcast_address)) for each in map(subnet_of, taken))
-    for pool in map(subnet_of, cluster.default_address_pools or DEFAULT_ADDRESS_POOLS):
+    ranges = sorted((int(each.network_address), int(each.broadcast_address)) for each in map(parse_subnet, taken))
+    for pool in map(parse_subnet, cluster.default_address_pools or DEFAULT_ADDRESS_POOLS):
         if pool.prefixlen > cluster.subnet_size:
             continue
         start = int(pool.network_address)
@@ -159,7 +159,7 @@ def _required_networks(state: ClusterState, node: Node) -> dict[str, Network]:
         if (network.ingress or network.attachable) and not network.removing
     }
     for task in state.tasks_on_node(node.id):
-        if not task.is_gone:
+        if not task.is_reapable:
             for attachment in task.attachments:
                 network = state.networks.get(attachment.network_id)
                 if network is not None:

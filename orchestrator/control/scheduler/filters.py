@@ -116,7 +116,7 @@ FILTERS: tuple[Filter, ...] = (
 """In swarmkit's order: a rejection is attributed to the first filter that fails."""
 
 
-def refused_by(load: NodeLoad, task: Task) -> Filter | None:
+def first_failing_filter(load: NodeLoad, task: Task) -> Filter | None:
     """The first filter that rejects the node; None if the node is eligible."""
     # A plain loop, because this is the hot path: it runs for many nodes per new task.
     for each in FILTERS:
@@ -127,7 +127,7 @@ def refused_by(load: NodeLoad, task: Task) -> Filter | None:
 
 def explain(loads: Iterable[NodeLoad], task: Task) -> str:
     """Why no node is eligible, most frequent reason first, as `docker service ps` shows it."""
-    rejections = Counter(failed for load in loads if (failed := refused_by(load, task)) is not None)
+    rejections = Counter(failed for load in loads if (failed := first_failing_filter(load, task)) is not None)
     ranked = sorted(rejections, key=lambda failed: (-rejections[failed], FILTERS.index(failed)))
     reasons = "; ".join(failed.explain(rejections[failed]) for failed in ranked)
     return f"no suitable node ({reasons})" if reasons else "no suitable node"

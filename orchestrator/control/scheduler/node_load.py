@@ -38,7 +38,7 @@ class NodeLoad(Struct):
 
     def add(self, task: Task) -> None:
         """Count a task that is, or is about to be, on the node."""
-        if task.is_wanted:
+        if task.is_desired:
             self.total += 1
             self.by_service[task.service_id] = self.by_service.get(task.service_id, 0) + 1
         reserved = task.spec.reservations
@@ -144,6 +144,6 @@ def load_of(node: Node, position: int, tasks: Iterable[Task], without: Collectio
         state = task.status.state
         if state in (TaskState.FAILED, TaskState.REJECTED):
             load.record_failure(task)
-        if state > TaskState.PENDING and not task.is_gone and task.id not in without:
+        if state > TaskState.PENDING and not task.is_reapable and task.id not in without:
             load.add(task)
     return load

@@ -87,7 +87,7 @@ def branches_of(loads: Iterable[NodeLoad], task: Task, now: float) -> Branches:
     return branches
 
 
-def emptiest(branches: Branches) -> Candidates | None:
+def least_loaded_branch(branches: Branches) -> Candidates | None:
     """The branch with the fewest tasks of the service, label by label; on a tie, the one with the oldest node."""
     remaining = {values: branch for values, branch in branches.items() if branch}
     for level in range(max(map(len, remaining), default=0)):

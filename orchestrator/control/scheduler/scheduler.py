@@ -7,10 +7,10 @@ differ only in how many tasks they have, so they are examined in that order, and
 from collections.abc import Iterable, Iterator
 
 from orchestrator.control.plan import NOTHING, Plan, Situation, planned
-from orchestrator.control.scheduler.filters import explain, refused_by
+from orchestrator.control.scheduler.filters import explain, first_failing_filter
 from orchestrator.control.scheduler.node_load import NodeLoad, load_of
 from orchestrator.control.scheduler.node_loads import NodeLoads
-from orchestrator.control.scheduler.ranking import Candidates, branches_of, emptiest
+from orchestrator.control.scheduler.ranking import Candidates, branches_of, least_loaded_branch
 from orchestrator.model.task import Task, TaskState
 from orchestrator.state.actions import Action, AssignTask, ExplainPending
 
@@ -18,7 +18,7 @@ from orchestrator.state.actions import Action, AssignTask, ExplainPending
 def reconcile(situation: Situation) -> Plan:
     """Assign pending tasks."""
     state = situation.state
-    pending = [task for task in state.unassigned_tasks if task.status.state is TaskState.PENDING and task.is_wanted]
+    pending = [task for task in state.unassigned_tasks if task.status.state is TaskState.PENDING and task.is_desired]
     if not pending:
         return NOTHING
     loads = state.derived(NodeLoads)
@@ -56,7 +56,7 @@ def would_fit(situation: Situation, task: Task, without: frozenset[str] = frozen
     def is_eligible(load: NodeLoad) -> bool:
         if load.node.id in vacated:
             load = load_of(load.node, load.position, state.tasks_on_node(load.node.id), without)
-        return refused_by(load, task) is None
+        return first_failing_filter(load, task) is None
 
     if task.node_id:
         own = loads.of(task.node_id)
@@ -73,7 +73,7 @@ def _place_preassigned(loads: NodeLoads, task: Task) -> Iterator[Action]:
     if load is None:
         yield from _explain(explain((), task), task)
         return
-    failed = refused_by(load, task)
+    failed = first_failing_filter(load, task)
     if failed is None:
         yield loads.place(task, task.node_id)
     else:
@@ -96,13 +96,13 @@ def _place_group(loads: NodeLoads, tasks: list[Task], nodes_of_service: Iterable
             continue
         yield loads.place(task, candidates.best.node.id)
         load = loads.latest(candidates.best)
-        candidates.replace_best(load if refused_by(load, first) is None else None)
+        candidates.replace_best(load if first_failing_filter(load, first) is None else None)
 
 
 def _spread_over_labels(loads: NodeLoads, task: Task, now: float) -> Iterator[Candidates]:
     """Yield the candidates for each successive task: the branch with the fewest tasks of the service."""
     branches = branches_of(_eligible(loads.all(), task), task, now)
-    while (branch := emptiest(branches)) is not None:
+    while (branch := least_loaded_branch(branches)) is not None:
         yield branch
 
 
@@ -129,7 +129,7 @@ def _spread_over_nodes(
 
 
 def _eligible(loads: Iterable[NodeLoad], task: Task) -> Iterator[NodeLoad]:
-    return (load for load in loads if refused_by(load, task) is None)
+    return (load for load in loads if first_failing_filter(load, task) is None)
 
 
 def _explain(error: str, task: Task) -> Iterator[Action]:

@@ -15,7 +15,7 @@ Pure.
 
 from collections.abc import Sequence, Set
 
-from orchestrator.model.names import NamedService, NamedTask, NetworkNames
+from orchestrator.model.names import DnsZone, ServiceRecords, TaskRecords
 from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration
 from orchestrator.model.replacing import replace
 
@@ -62,7 +62,7 @@ def _coverage(service: BalancedService, endpoints: Sequence[Endpoint]) -> tuple[
     return ports, sorted({network_id for endpoint in endpoints for network_id, _ in endpoint.addresses})
 
 
-def _without_dead_names(names: NetworkNames, dead: Set[str]) -> NetworkNames:
+def _without_dead_names(names: DnsZone, dead: Set[str]) -> DnsZone:
     dead_addresses = {task.address for task in names.tasks if task.node_id in dead}
     if not dead_addresses:
         return names
@@ -75,12 +75,12 @@ def _without_dead_names(names: NetworkNames, dead: Set[str]) -> NetworkNames:
     )
 
 
-def _without_addresses(service: NamedService, dead_addresses: Set[str]) -> NamedService:
+def _without_addresses(service: ServiceRecords, dead_addresses: Set[str]) -> ServiceRecords:
     remaining = tuple(address for address in service.addresses if address not in dead_addresses)
     return replace(service, addresses=remaining) if remaining else service
 
 
-def _without_shared(task: NamedTask, served: Set[str]) -> NamedTask:
+def _without_shared(task: TaskRecords, served: Set[str]) -> TaskRecords:
     """Remove the names that the task shares with other tasks. Its own name still resolves to it."""
     return replace(
         task,

@@ -17,7 +17,7 @@ from orchestrator.network.balancing.connections_rules import (
     accepting_ports,
     accepts_on,
     block_requests_script,
-    count_under_way,
+    count_in_flight,
     keep_alive_connections,
     listening_ports,
     parse_sockets,
@@ -56,13 +56,13 @@ class NamespaceConnections(Connections):
         process_id: int,
         idle_after: float = inf,
         known: Set[tuple[str, int]] = frozenset(),
-        in_hand_for: float = 0.0,
+        min_request_age: float = 0.0,
     ) -> int:
         read = self._read if idle_after == inf else self._read_with_activity
         sockets = await self._sockets(process_id, read)
-        return count_under_way(sockets, self._server_ports.get(process_id, ()), idle_after, known, in_hand_for)
+        return count_in_flight(sockets, self._server_ports.get(process_id, ()), idle_after, known, min_request_age)
 
-    async def hold_back(self, process_id: int) -> None:
+    async def block_new_requests(self, process_id: int) -> None:
         ports = self._server_ports.get(process_id)
         if not ports:
             return
@@ -73,7 +73,7 @@ class NamespaceConnections(Connections):
             # Without the block, it takes longer until no request is in flight.
             logger.warning("could not block new requests on open connections: %s", error)
 
-    async def kept(self, process_id: int) -> frozenset[tuple[str, str]]:
+    async def idle_keep_alives(self, process_id: int) -> frozenset[tuple[str, str]]:
         return keep_alive_connections(await self._sockets(process_id, self._read_with_activity))
 
     async def _listeners(self, process_id: int) -> list[TcpSocket]:

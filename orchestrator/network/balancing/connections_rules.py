@@ -124,12 +124,12 @@ def accepting_ports(sockets: Iterable[TcpSocket]) -> tuple[int, ...]:
     return tuple(sorted(found))
 
 
-def count_under_way(
+def count_in_flight(
     sockets: Sequence[TcpSocket],
     ports: Iterable[int] = (),
     idle_after: float = inf,
     known: Set[tuple[str, int]] = frozenset(),
-    in_hand_for: float = 0.0,
+    min_request_age: float = 0.0,
 ) -> int:
     """Count the connections from other hosts that may have an in-flight request.
 
@@ -138,11 +138,11 @@ def count_under_way(
     * connections within the namespace, which end with the task in any case;
     * connections that have been idle for `idle_after` seconds;
     * connections at a `known` (address, port) whose latest request has a response;
-    * requests that have been in flight for less than `in_hand_for` seconds.
+    * requests that have been in flight for less than `min_request_age` seconds.
     """
     return sum(
         not _is_idle(
-            socket, 0.0 if (str(socket.local_address), socket.local_port) in known else idle_after, in_hand_for
+            socket, 0.0 if (str(socket.local_address), socket.local_port) in known else idle_after, min_request_age
         )
         for socket in _active_connections(sockets, ports)
     )
@@ -175,11 +175,11 @@ def _active_connections(sockets: Sequence[TcpSocket], ports: Iterable[int]) -> I
     )
 
 
-def _is_idle(socket: TcpSocket, idle_after: float, in_hand_for: float) -> bool:
+def _is_idle(socket: TcpSocket, idle_after: float, min_request_age: float) -> bool:
     # A client that has half-closed is waiting for the response, not keeping the connection alive.
     if socket.state is not SocketState.ESTABLISHED or socket.activity is None:
         return False
-    return is_idle(socket.activity, idle_after, in_hand_for)
+    return is_idle(socket.activity, idle_after, min_request_age)
 
 
 def listening_ports(sockets: Iterable[TcpSocket]) -> list[int]:
@@ -226,15 +226,15 @@ def has_responded(activity: Activity) -> bool | None:
     return True if is_ack_overdue and activity.bare_acknowledgements <= 1 else None
 
 
-def is_idle(activity: Activity, idle_after: float, in_hand_for: float = 0.0) -> bool:
+def is_idle(activity: Activity, idle_after: float, min_request_age: float = 0.0) -> bool:
     """Whether the connection can be closed without loss. `idle_after` is the minimum inactivity, in seconds.
 
-    A request that arrived less than `in_hand_for` seconds ago does not count.
+    A request that arrived less than `min_request_age` seconds ago does not count.
     """
     responded = has_responded(activity)
     if not activity.has_received and activity.received < FIRST_REQUEST_S:
         responded = False
-    if not responded and activity.received < in_hand_for:
+    if not responded and activity.received < min_request_age:
         return True
     if responded is False:
         return False

@@ -17,7 +17,7 @@ from orchestrator.model.network import Endpoint, NetworkConfiguration
 from orchestrator.model.session import Flows
 from orchestrator.network import netlink
 from orchestrator.network.balancing import flow_rules
-from orchestrator.network.balancing.flow_rules import Fate, Flow, TcpState
+from orchestrator.network.balancing.flow_rules import Flow, FlowAction, TcpState
 from orchestrator.network.balancing.ingress_rules import MARK, MARK_MASK, endpoint_mark
 from orchestrator.network.netlink import attribute, attributes, dump_request, message, open_socket, transact
 
@@ -61,7 +61,7 @@ _U32 = struct.Struct(">I")
 _NETFILTER_HEADER = struct.pack(">BBH", _FAMILY_IPV4, 0, 0)
 
 
-def list_request(mark: int, mask: int) -> bytes:
+def flow_dump_request(mark: int, mask: int) -> bytes:
     """Encode a dump request for all IPv4 entries whose masked connection mark equals `mark`."""
     body = attribute(_MARK, _U32.pack(mark)) + attribute(_MARK_MASK, _U32.pack(mask))
     return dump_request(_GET, _NETFILTER_HEADER + body)
@@ -91,7 +91,7 @@ def parse_flow(body: bytes, timeouts: Mapping[int, int] | None = None) -> Flow:
         protocol=attributes(original[_TUPLE_PROTOCOL])[_PROTOCOL_NUMBER][0],
         endpoint=str(IPv4Address(attributes(reply[_TUPLE_IP])[_IP_SOURCE])),
         state=state,
-        is_answered=bool(_U32.unpack(entry[_STATUS])[0] & _STATUS_SEEN_REPLY),
+        seen_reply=bool(_U32.unpack(entry[_STATUS])[0] & _STATUS_SEEN_REPLY),
         server_closed_first=bool(tcp.get(_TCP_FLAGS_REPLY, b"\0")[0] & _TCP_FLAG_CLOSE_INIT),
         reply_tuple=entry[_TUPLE_REPLY],
         identity=_U32.unpack(entry[_ID])[0],
@@ -106,7 +106,7 @@ class Conntrack:
         """Dump the IPv4 entries whose masked connection mark equals `mark`. Raises `OSError`."""
         # A table in use changes constantly, and the kernel does not flag its dumps as interrupted.
         timeouts = _read_timeouts()
-        found, _ = netlink.dump(netlink.NETFILTER, list_request(mark, mask))
+        found, _ = netlink.dump(netlink.NETFILTER, flow_dump_request(mark, mask))
         return [parse_flow(body, timeouts) for body in found]
 
     def refresh(self, flows: Sequence[Flow]) -> list[Flow]:
@@ -117,7 +117,7 @@ class Conntrack:
         present = [(flow, parse_flow(body, timeouts)) for flow, (kind, body) in responses if kind != netlink.ERROR]
         return [now for before, now in present if now.identity == before.identity]
 
-    def forget(self, flows: Sequence[Flow]) -> None:
+    def delete(self, flows: Sequence[Flow]) -> None:
         """Delete these entries, unless newer entries have replaced them. Raises `OSError`."""
         with open_socket(netlink.NETFILTER) as sock:
             for flow in flows:
@@ -147,7 +147,7 @@ class FlowTable:
         self._dumped: dict[str, list[Flow]] = {}
         """The entries that remained after each address's withdrawal. No later dump could find others."""
 
-    async def follow(self, configuration: NetworkConfiguration) -> None:
+    async def sync(self, configuration: NetworkConfiguration) -> None:
         """Find the flows to endpoints that this configuration withdrew, and delete those that must not stay.
 
         The new load balancer rules must be active, and no packet that has seen the old rules may be in flight.
@@ -163,9 +163,9 @@ class FlowTable:
         now = self._monotonic()
         local = _local_leaving_addresses(configuration)
         actions = [(flow, flow_rules.action_for_dumped(flow, current, local)) for flow in found]
-        await self._delete(flow for flow, action in actions if action is Fate.DELETE)
-        remaining = [flow for flow, action in actions if action is not Fate.DELETE]
-        found = [flow for flow, action in actions if action is Fate.WATCH]
+        await self._delete(flow for flow, action in actions if action is FlowAction.DELETE)
+        remaining = [flow for flow, action in actions if action is not FlowAction.DELETE]
+        found = [flow for flow, action in actions if action is FlowAction.WATCH]
         await self._delete_lingering([flow for flow in found if flow.endpoint in lingering])
         kept = {address: known for address, known in self._withdrawn.items() if address in draining}
         dumped = {address: flows for address, flows in self._dumped.items() if address in leaving}
@@ -179,7 +179,7 @@ class FlowTable:
     async def open(self, configuration: NetworkConfiguration) -> Flows:
         """Count the open flows to each draining endpoint, by task id, omitting zeros. Deletes closed flows.
 
-        `configuration` must be the one last passed to `follow`.
+        `configuration` must be the one last passed to `sync`.
         """
         draining = [endpoint for service in configuration.services for endpoint in service.draining]
         counts = [
@@ -200,9 +200,9 @@ class FlowTable:
     async def _refresh(self, flows: Sequence[Flow], current: frozenset[str]) -> list[Flow]:
         """Refresh the state of those flows whose handling depends on it."""
         actions = [(flow, flow_rules.action_for_dumped(flow, current, local=())) for flow in flows]
-        watched = [flow for flow, action in actions if action is Fate.WATCH]
+        watched = [flow for flow, action in actions if action is FlowAction.WATCH]
         present = await asyncio.to_thread(self._conntrack.refresh, watched) if watched else []
-        return [*present, *(flow for flow, action in actions if action is not Fate.WATCH)]
+        return [*present, *(flow for flow, action in actions if action is not FlowAction.WATCH)]
 
     async def _dump(self, addresses: frozenset[str]) -> list[Flow]:
         if not addresses:
@@ -213,12 +213,14 @@ class FlowTable:
 
     async def _delete_lingering(self, flows: Sequence[Flow]) -> None:
         """Delete entries that would route new packets to a lingering endpoint. Waits only for pending handshakes."""
-        await self._delete(flow for flow in flows if flow_rules.fate_of_lingering(flow) is Fate.DELETE)
-        connecting = [flow for flow in flows if flow_rules.fate_of_lingering(flow) is Fate.UNREPLIED]
+        await self._delete(flow for flow in flows if flow_rules.action_for_lingering(flow) is FlowAction.DELETE)
+        connecting = [flow for flow in flows if flow_rules.action_for_lingering(flow) is FlowAction.UNREPLIED]
         if connecting:
             await asyncio.sleep(SYN_ACK_TIMEOUT_S)
             present = await asyncio.to_thread(self._conntrack.refresh, connecting)
-            await self._delete(flow for flow in present if flow_rules.fate_of_lingering(flow) is not Fate.IGNORE)
+            await self._delete(
+                flow for flow in present if flow_rules.action_for_lingering(flow) is not FlowAction.IGNORE
+            )
 
     async def _count_open(self, address: str) -> int:
         withdrawn = self._withdrawn.get(address)
@@ -226,16 +228,16 @@ class FlowTable:
             return 0
         waited = self._monotonic() - withdrawn.since
         present = await asyncio.to_thread(self._conntrack.refresh, withdrawn.flows)
-        actions = [(flow, flow_rules.fate_of_withdrawn(flow, waited)) for flow in present]
-        await self._delete(flow for flow, action in actions if action is Fate.DELETE)
-        withdrawn.flows = [flow for flow, action in actions if action in (Fate.OPEN, Fate.WATCH)]
-        return sum(action is Fate.OPEN for _, action in actions)
+        actions = [(flow, flow_rules.action_for_withdrawn(flow, waited)) for flow in present]
+        await self._delete(flow for flow, action in actions if action is FlowAction.DELETE)
+        withdrawn.flows = [flow for flow, action in actions if action in (FlowAction.OPEN, FlowAction.WATCH)]
+        return sum(action is FlowAction.OPEN for _, action in actions)
 
     async def _delete(self, flows: Iterable[Flow]) -> None:
         stale = list(flows)
         if stale:
             logger.debug("deleting conntrack entries", extra={"count": len(stale)})
-            await asyncio.to_thread(self._conntrack.forget, stale)
+            await asyncio.to_thread(self._conntrack.delete, stale)
 
 
 def _local_leaving_addresses(configuration: NetworkConfiguration) -> frozenset[str]:

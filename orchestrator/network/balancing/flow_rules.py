@@ -4,7 +4,7 @@
 no response that passes through this node is cut off. The reasons:
 
 1. *No new entry.* `apply` commits rules without the endpoint, and then waits until every packet that may have seen the
-   old rules has left the network stack (`ingress.wait_for_packets_under_way`). After that, every connection that can
+   old rules has left the network stack (`ingress.wait_for_in_flight_packets`). After that, every connection that can
    still reach the endpoint is in the conntrack table. So a later dump lists all of them.
 2. *The set of entries only shrinks.* One dump at the withdrawal finds all of them, and after that each is looked up by
    itself, until the task exits. A lookup takes 20 us. A dump reads the table of the whole machine, and keeps its
@@ -38,7 +38,7 @@ Idle keep-alive connections do not delay a stop. The task's own node knows from 
 in-flight request (`connections_rules`), and reports these. Other nodes only see whether packets pass. So they count
 flows with recent packets, which the task's node may not have seen when it last checked.
 
-When a task has exited, all its entries are deleted (`FlowTable.follow`). Otherwise a connection that was cut off would
+When a task has exited, all its entries are deleted (`FlowTable.sync`). Otherwise a connection that was cut off would
 stay for half a minute in LAST_ACK, waiting for an acknowledgement that never comes. A client that uses the same address
 and port in that time would be sent to the dead task. Without the entry, the client's next packet on the old connection
 gets a reset (`ingress_rules`).
@@ -87,7 +87,7 @@ class TcpState(IntEnum):
     SYN_SENT2 = 9
 
 
-class Fate(Enum):
+class FlowAction(Enum):
     """What to do with a flow to an endpoint that gets no new connections."""
 
     OPEN = auto()
@@ -111,7 +111,7 @@ class Flow(Struct, frozen=True):
     """The address that the flow was balanced to."""
     state: int
     """A `TcpState` for TCP; meaningless for others."""
-    is_answered: bool
+    seen_reply: bool
     """Whether conntrack has seen a reply (IPS_SEEN_REPLY)."""
     server_closed_first: bool
     reply_tuple: bytes
@@ -129,45 +129,45 @@ def idle_time(state: int, expires_in: int, full_timeout: int) -> int:
     return max(full_timeout - expires_in, 0)
 
 
-def fate_of_withdrawn(flow: Flow, withdrawn_for: float) -> Fate:
+def action_for_withdrawn(flow: Flow, withdrawn_for: float) -> FlowAction:
     """The action for a flow whose endpoint was withdrawn `withdrawn_for` seconds ago but still runs."""
     if flow.protocol != PROTOCOL_TCP:
-        return Fate.OPEN if not flow.is_answered and withdrawn_for < UDP_REPLY_TIMEOUT_S else Fate.DELETE
+        return FlowAction.OPEN if not flow.seen_reply and withdrawn_for < UDP_REPLY_TIMEOUT_S else FlowAction.DELETE
     if flow.state == TcpState.CLOSE:
-        return Fate.DELETE
+        return FlowAction.DELETE
     if flow.state == TcpState.SYN_SENT and withdrawn_for >= SYN_REPLY_TIMEOUT_S:
-        return Fate.DELETE
+        return FlowAction.DELETE
     if flow.state == TcpState.TIME_WAIT:
-        return Fate.IGNORE
+        return FlowAction.IGNORE
     if flow.state == TcpState.CLOSE_WAIT and flow.server_closed_first:
-        return Fate.WATCH
+        return FlowAction.WATCH
     if flow.state == TcpState.ESTABLISHED and flow.idle_s >= IDLE_AFTER_S:
-        return Fate.WATCH
-    return Fate.OPEN
+        return FlowAction.WATCH
+    return FlowAction.OPEN
 
 
-def fate_of_lingering(flow: Flow) -> Fate:
+def action_for_lingering(flow: Flow) -> FlowAction:
     """The action for a flow whose endpoint is stopping, or whose node is unreachable.
 
     The next SYN of a client that is still connecting is balanced again. Established connections stay: a stopping server
     may be finishing its responses.
     """
     if flow.protocol != PROTOCOL_TCP or flow.state == TcpState.CLOSE:
-        return Fate.DELETE
-    return Fate.UNREPLIED if flow.state == TcpState.SYN_SENT else Fate.IGNORE
+        return FlowAction.DELETE
+    return FlowAction.UNREPLIED if flow.state == TcpState.SYN_SENT else FlowAction.IGNORE
 
 
-def action_for_dumped(flow: Flow, current: Collection[str], local: Collection[str]) -> Fate:
+def action_for_dumped(flow: Flow, current: Collection[str], local: Collection[str]) -> FlowAction:
     """The action for a flow found in the dump at a withdrawal. WATCH means that the flow is queried again.
 
     Nearly all flows of a busy task closed long ago, and querying each again would take longer than everything else.
     `current` has the addresses that belong to a service, `local` those of this node's own leaving tasks.
     """
     if flow.endpoint not in current:
-        return Fate.DELETE
+        return FlowAction.DELETE
     if flow.state == TcpState.TIME_WAIT and flow.idle_s >= IDLE_AFTER_S:
-        return Fate.DELETE if flow.endpoint in local else Fate.IGNORE
-    return Fate.WATCH
+        return FlowAction.DELETE if flow.endpoint in local else FlowAction.IGNORE
+    return FlowAction.WATCH
 
 
 def covering_mark(marks: Sequence[int]) -> tuple[int, int]:

@@ -54,7 +54,7 @@ _DNS_QUERIES: tuple[Rule, ...] = tuple(
 _IPTABLES = ("iptables", "--wait", "5")
 
 
-async def wait_for_packets_under_way() -> None:
+async def wait_for_in_flight_packets() -> None:
     """Wait until every packet that entered the network stack before the call has left it or is tracked."""
     if not await asyncio.to_thread(_membarrier):
         await asyncio.sleep(_FALLBACK_S)
@@ -88,7 +88,7 @@ class Ingress(RuleTable):
         return await self.load(script)
 
     async def _settle(self) -> None:
-        await wait_for_packets_under_way()
+        await wait_for_in_flight_packets()
 
     async def passes_firewall(self) -> bool:
         """Whether the machine's firewall still lets balanced connections pass. Raises `OSError`."""

@@ -9,7 +9,7 @@ from ipaddress import IPv4Address
 
 from msgspec import Struct
 
-from orchestrator.model.network import NetworkConfiguration, subnet_of
+from orchestrator.model.network import NetworkConfiguration, parse_subnet
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig
 from orchestrator.network.http.settings_rules import PORT as HTTP_PORT
@@ -43,7 +43,7 @@ def balanced_in(rules: str) -> frozenset[Port]:
 
 def ports_in_use(configuration: NetworkConfiguration, listeners: Iterable[Listener]) -> frozenset[Port]:
     """The ports with an externally reachable listener. Listeners on cluster bridges are the node's DNS server."""
-    subnets = [subnet_of(network.subnet) for network in configuration.networks]
+    subnets = [parse_subnet(network.subnet) for network in configuration.networks]
     return frozenset(
         (each.protocol, each.port)
         for each in listeners

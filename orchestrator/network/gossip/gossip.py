@@ -9,7 +9,7 @@ from orchestrator import clock, identity
 from orchestrator.interfaces import FailureDetector
 from orchestrator.model.gossip import GOSSIP_PORT, GossipConfiguration
 from orchestrator.network.gossip.gossip_rules import Gossip, Outcome
-from orchestrator.network.gossip.message_rules import Standing
+from orchestrator.network.gossip.message_rules import MemberState
 from orchestrator.network.gossip.messages import NONCE_BYTES, Refused, Sealer
 
 logger = logging.getLogger(__name__)
@@ -36,22 +36,22 @@ class GossipNode(FailureDetector):
         return self._socket.gossip.dead if self._socket and self._socket.gossip else frozenset()
 
     @property
-    def heard(self) -> frozenset[str]:
+    def responded(self) -> frozenset[str]:
         """Ids of the nodes that have responded since `run` began. Only those can be suspected."""
-        return self._socket.gossip.heard if self._socket and self._socket.gossip else frozenset()
+        return self._socket.gossip.responded if self._socket and self._socket.gossip else frozenset()
 
     @property
     def refused(self) -> Mapping[str, int]:
         """How many datagrams were dropped since the start, by reason."""
         return self._refused
 
-    def follow(self, configuration: GossipConfiguration) -> None:
+    def configure(self, configuration: GossipConfiguration) -> None:
         if configuration == self._configuration:
             return
         self._configuration = configuration
         self._configured.set()
         if self._socket is not None and self._socket.address == configuration.address:
-            self._socket.follow(configuration)
+            self._socket.configure(configuration)
 
     async def wait_changed(self) -> None:
         await self._changed.wait()
@@ -59,7 +59,7 @@ class GossipNode(FailureDetector):
 
     async def run(self) -> None:
         if self._configuration is not None:
-            # `run` is restarting after a failure. `follow` will not be called again with the same configuration.
+            # `run` is restarting after a failure. `configure` will not be called again with the same configuration.
             self._configured.set()
         try:
             while True:
@@ -92,7 +92,7 @@ class GossipNode(FailureDetector):
             socket.close()
             raise
         self._socket = socket
-        socket.follow(self._configuration or configuration)
+        socket.configure(self._configuration or configuration)
 
     def _close(self) -> None:
         socket, self._socket = self._socket, None
@@ -122,7 +122,7 @@ class _Socket(asyncio.DatagramProtocol):
         """Member addresses by node id."""
         self._sources: frozenset[str] = frozenset()
 
-    def follow(self, configuration: GossipConfiguration) -> None:
+    def configure(self, configuration: GossipConfiguration) -> None:
         before, self._configuration = self._configuration, configuration
         if before is None or before.keyring != configuration.keyring:
             self._sealer = Sealer(configuration.keyring) if configuration.keyring.secrets else None
@@ -132,7 +132,7 @@ class _Socket(asyncio.DatagramProtocol):
             self._node_id = configuration.node_id
         self._addresses = {peer.node_id: peer.address for peer in configuration.members}
         self._sources = frozenset(self._addresses.values())
-        self.gossip.follow(clock.monotonic(), tuple(self._addresses), in_use=configuration.in_use)
+        self.gossip.set_members(clock.monotonic(), tuple(self._addresses), in_use=configuration.in_use)
         # A node that is no longer a member does not count as dead any more.
         self._changed.set()
         self._set_timer()
@@ -175,12 +175,12 @@ class _Socket(asyncio.DatagramProtocol):
         if outcome.dropped:
             self._refused[outcome.dropped] += 1
         for change in outcome.changes:
-            is_significant = Standing.DEAD in (change.standing, change.before)
+            is_significant = MemberState.DEAD in (change.state, change.before)
             logger.log(
                 logging.INFO if is_significant else logging.DEBUG,
                 "gossip: node=%s is considered %s",
                 change.member,
-                change.standing.name.lower(),
+                change.state.name.lower(),
             )
             self._changed.set()
         if self._sealer is not None and self._transport is not None and not self._transport.is_closing():

@@ -28,7 +28,7 @@ from collections.abc import Callable, Iterator, Sequence
 from msgspec import Struct, field
 
 from orchestrator.network.gossip.members_rules import Change, Member, MemberList
-from orchestrator.network.gossip.message_rules import MAX_UPDATES, Freshness, Kind, Message, Standing, Update
+from orchestrator.network.gossip.message_rules import MAX_UPDATES, Freshness, Kind, MemberState, Message, Update
 
 PROBE_INTERVAL_S = 0.2
 """SWIM's protocol period: the interval between a node's regular probes, each of another member."""
@@ -123,7 +123,7 @@ class Gossip:
         return frozenset(member.id for member in self._members.dead())
 
     @property
-    def heard(self) -> frozenset[str]:
+    def responded(self) -> frozenset[str]:
         """Ids of the members that have responded. Only those can be suspected."""
         return frozenset(member.id for member in self._members.by_id.values() if member.has_responded)
 
@@ -132,14 +132,14 @@ class Gossip:
         """When to call `tick` next; infinite without other members."""
         return self._next_deadline() + self._stalled_s
 
-    def follow(self, now: float, member_ids: Sequence[str], *, in_use: bool = True) -> None:
+    def set_members(self, now: float, member_ids: Sequence[str], *, in_use: bool = True) -> None:
         """Set the members to probe. This node may be among them, and is ignored.
 
         `in_use` is whether this node runs or routes to any task.
         """
         time = self._advance(now)
         self._in_use = in_use
-        self._members.follow(member_ids)
+        self._members.set_members(member_ids)
         members = self._members.by_id
         self._probes = {number: probe for number, probe in self._probes.items() if probe.target in members}
         self._relays = {number: relay for number, relay in self._relays.items() if relay.origin in members}
@@ -168,7 +168,7 @@ class Gossip:
             return self._outcome(time, dropped="" if message.kind is Kind.PING else "unproven")
         sender.guard.record(message.session, message.number)
         sender.has_responded, sender.in_use = True, message.in_use
-        self._merge_updates((Update(sender.id, Standing.ALIVE, message.incarnation), *message.updates), time)
+        self._merge_updates((Update(sender.id, MemberState.ALIVE, message.incarnation), *message.updates), time)
         self._handle_message(sender, message, time)
         return self._outcome(time)
 
@@ -244,7 +244,7 @@ class Gossip:
             self._round = [member.id for member in self._pick(self._members.live(), len(self._members.by_id))]
         while self._round:
             member = self._members.by_id.get(self._round.pop())
-            if member is not None and member.standing is not Standing.DEAD:
+            if member is not None and member.state is not MemberState.DEAD:
                 yield member
 
     def _ping(self, member: Member, time: float, *, is_regular: bool = False, may_suspect: bool = True) -> None:
@@ -304,7 +304,7 @@ class Gossip:
                 continue
             if update.member == self._members.own_id:
                 self._adjust_health(1)
-            elif update.standing is Standing.SUSPECT:
+            elif update.state is MemberState.SUSPECT:
                 self._probe_suspect(self._members.by_id[update.member], time)
 
     def _probe_suspect(self, suspect: Member, time: float) -> None:
@@ -382,7 +382,7 @@ class Gossip:
         if len(self._members.broadcasts) and self._timers.gossip == _NEVER:
             # Gossip immediately, but after the rest of the message has been processed.
             self._timers.gossip = time
-        if self._timers.dead_ping == _NEVER and any(change.standing is Standing.DEAD for change in changes):
+        if self._timers.dead_ping == _NEVER and any(change.state is MemberState.DEAD for change in changes):
             self._timers.dead_ping = time + self._random() * DEAD_PING_INTERVAL_S
         self._expedite_probe(time)
         return Outcome(sends, changes, dropped)

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct, field
 
-from orchestrator.network.gossip.message_rules import ReplayGuard, Standing, Update
+from orchestrator.network.gossip.message_rules import MemberState, ReplayGuard, Update
 
 CONFIRMATIONS = 2
 """With this many independent confirmations, a suspicion reaches its minimum timeout."""
@@ -101,13 +101,13 @@ def _invalidates(new: Update, old: Update) -> bool:
     if new.member != old.member:
         return False
     # Suspicions of the same incarnation from different members are all kept, because confirmations are counted.
-    is_confirmation = new.standing is old.standing is Standing.SUSPECT and new.incarnation == old.incarnation
+    is_confirmation = new.state is old.state is MemberState.SUSPECT and new.incarnation == old.incarnation
     return not is_confirmation or new.by == old.by
 
 
 class Member(Struct):
     id: str
-    standing: Standing = Standing.ALIVE
+    state: MemberState = MemberState.ALIVE
     incarnation: int = 0
     has_responded: bool = False
     """Whether the member has ever responded to this node. Until then it is not suspected: it may not be running yet."""
@@ -119,8 +119,8 @@ class Member(Struct):
 
 class Change(Struct, frozen=True):
     member: str
-    standing: Standing
-    before: Standing
+    state: MemberState
+    before: MemberState
 
 
 class MemberList:
@@ -141,23 +141,23 @@ class MemberList:
 
     def live(self) -> list[Member]:
         """The other members that are not considered dead."""
-        return [member for member in self.by_id.values() if member.standing is not Standing.DEAD]
+        return [member for member in self.by_id.values() if member.state is not MemberState.DEAD]
 
     def suspects(self) -> list[Member]:
-        return [member for member in self.by_id.values() if member.standing is Standing.SUSPECT]
+        return [member for member in self.by_id.values() if member.state is MemberState.SUSPECT]
 
     def dead(self) -> list[Member]:
-        return [member for member in self.by_id.values() if member.standing is Standing.DEAD]
+        return [member for member in self.by_id.values() if member.state is MemberState.DEAD]
 
     @property
     def is_idle(self) -> bool:
         """Whether no live member is suspected, runs a task or routes to one."""
         return not any(
-            member.standing is Standing.SUSPECT or (member.in_use and member.standing is not Standing.DEAD)
+            member.state is MemberState.SUSPECT or (member.in_use and member.state is not MemberState.DEAD)
             for member in self.by_id.values()
         )
 
-    def follow(self, member_ids: Sequence[str]) -> None:
+    def set_members(self, member_ids: Sequence[str]) -> None:
         """Replace the set of members. New members start as alive."""
         for removed in [member_id for member_id in self.by_id if member_id not in member_ids]:
             del self.by_id[removed]
@@ -186,49 +186,49 @@ class MemberList:
 
     def suspect(self, member: Member, time: float) -> None:
         """Suspect a member after this node's own probe of it failed."""
-        if member.has_responded and member.standing is not Standing.DEAD:
-            self.merge(Update(member.id, Standing.SUSPECT, member.incarnation, self.own_id), time)
+        if member.has_responded and member.state is not MemberState.DEAD:
+            self.merge(Update(member.id, MemberState.SUSPECT, member.incarnation, self.own_id), time)
 
     def expire(self, time: float) -> None:
         """Declare dead the members that did not refute in time."""
         for member in self.live():
             if member.suspicion is not None and member.suspicion.deadline <= time:
-                self.merge(Update(member.id, Standing.DEAD, member.incarnation, self.own_id), time)
+                self.merge(Update(member.id, MemberState.DEAD, member.incarnation, self.own_id), time)
 
     def buddy_updates(self, member_id: str) -> tuple[Update, ...]:
         """The update that a suspected or dead member must receive so that it can refute; empty for other members."""
         member = self.by_id.get(member_id)
-        if member is None or member.standing is Standing.ALIVE:
+        if member is None or member.state is MemberState.ALIVE:
             return ()
-        return (Update(member.id, member.standing, member.incarnation, self.own_id),)
+        return (Update(member.id, member.state, member.incarnation, self.own_id),)
 
     def deadlines(self) -> Iterable[float]:
         return (member.suspicion.deadline for member in self.by_id.values() if member.suspicion is not None)
 
     def _refute(self, update: Update) -> bool:
-        if update.standing is Standing.ALIVE:
+        if update.state is MemberState.ALIVE:
             # The update is about an earlier run of this node.
             self.incarnation = max(self.incarnation, update.incarnation)
             return False
         if update.incarnation < self.incarnation:
             return False
         self.incarnation = update.incarnation + 1
-        self.broadcasts.add(Update(self.own_id, Standing.ALIVE, self.incarnation))
+        self.broadcasts.add(Update(self.own_id, MemberState.ALIVE, self.incarnation))
         return True
 
     def _takes_precedence(self, update: Update, member: Member) -> bool:
         if self._is_confirmation(update, member):
             return True
-        return (update.incarnation, update.standing) > (member.incarnation, member.standing)
+        return (update.incarnation, update.state) > (member.incarnation, member.state)
 
     def _is_confirmation(self, update: Update, member: Member) -> bool:
-        is_suspected = update.standing is member.standing is Standing.SUSPECT
+        is_suspected = update.state is member.state is MemberState.SUSPECT
         return is_suspected and update.incarnation == member.incarnation
 
     def _set(self, member: Member, update: Update, time: float) -> None:
-        before = member.standing
-        member.standing, member.incarnation, member.suspicion = update.standing, update.incarnation, None
-        if update.standing is Standing.SUSPECT:
+        before = member.state
+        member.state, member.incarnation, member.suspicion = update.state, update.incarnation, None
+        if update.state is MemberState.SUSPECT:
             member.suspicion = Suspicion(time, self.size, {update.by: None})
-        if update.standing is not before:
-            self.changes.append(Change(member.id, update.standing, before))
+        if update.state is not before:
+            self.changes.append(Change(member.id, update.state, before))

@@ -7,7 +7,7 @@ random number, so it cannot be a replay.
 
 from enum import Enum, IntEnum, auto
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 MAX_UPDATES = 12
 """Updates per message. With 25-character node ids a sealed datagram stays below 1,350 bytes, and is not fragmented."""
@@ -15,7 +15,7 @@ WINDOW = 1024
 """Size of the anti-replay window, which tolerates reordered datagrams."""
 
 
-class Standing(IntEnum):
+class MemberState(IntEnum):
     """A member's SWIM state. For the same incarnation, the higher value wins."""
 
     ALIVE = 0
@@ -37,7 +37,7 @@ class Kind(IntEnum):
 
 class Update(Struct, frozen=True):
     member: str
-    standing: Standing
+    state: MemberState = field(name="standing")
     incarnation: int
     """Incremented only by the member itself, when it learns that it is suspected or considered dead."""
     by: str = ""

@@ -12,11 +12,11 @@ import select
 import signal
 from pathlib import Path
 
-from orchestrator.duties import end_duties, report_failure, start_duty
 from orchestrator.identity import new_secret
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.network.commands import CommandFailed, run
 from orchestrator.network.http import servers_rules, settings_rules
+from orchestrator.supervision import cancel_and_wait, report_failure, start_supervised
 
 logger = logging.getLogger(__name__)
 
@@ -67,7 +67,7 @@ class HaproxyProcess:
             alerts = [line for line in error.output.splitlines() if "[ALERT]" in line]
             raise OSError(errno.EIO, f"haproxy failed to start: {' '.join(alerts[:1])}") from error
 
-    async def ask(self, commands: str) -> str:
+    async def execute(self, commands: str) -> str:
         """Send commands, separated by "; ", and return the output. Raises `OSError`, including `TimeoutError`."""
         async with asyncio.timeout(_RESPONSE_TIMEOUT_S):
             reader, writer = await asyncio.open_unix_connection(self.control_socket)
@@ -122,7 +122,7 @@ class HttpIngress:
                 return frozenset()
             self._configuration = configuration
             if self._monitor is None:
-                self._monitor = start_duty(self._supervise, "HTTP ingress")
+                self._monitor = start_supervised(self._supervise, "HTTP ingress")
             try:
                 served = await self._reconcile_or_restart(configuration)
             except (OSError, ValueError) as error:
@@ -145,7 +145,7 @@ class HttpIngress:
     async def close(self) -> None:
         """Stop monitoring haproxy, which keeps running."""
         if self._monitor is not None:
-            await end_duties(self._monitor)
+            await cancel_and_wait(self._monitor)
             self._monitor = None
 
     async def remove(self) -> None:
@@ -163,7 +163,7 @@ class HttpIngress:
                     continue
                 try:
                     if not self._busy:
-                        await self._haproxy.ask(f"show map {settings_rules.PORTS_MAP}")
+                        await self._haproxy.execute(f"show map {settings_rules.PORTS_MAP}")
                         continue
                 except OSError as error:
                     logger.error("haproxy is not responding: %s", error)
@@ -185,13 +185,13 @@ class HttpIngress:
 
     async def _reconcile(self, configuration: NetworkConfiguration) -> frozenset[int]:
         """Reconcile haproxy with the configuration, and return the published ports that it serves."""
-        observed = servers_rules.parse(await self._haproxy.ask(servers_rules.OBSERVE))
+        observed = servers_rules.parse(await self._haproxy.execute(servers_rules.OBSERVE))
         for _ in range(_RECONCILE_ATTEMPTS):
             desired = servers_rules.desired_state(configuration, observed)
             commands = servers_rules.commands(desired, observed)
-            responses = [await self._haproxy.ask(chunk) for chunk in servers_rules.chunks(commands, _CHUNK)]
+            responses = [await self._haproxy.execute(chunk) for chunk in servers_rules.chunks(commands, _CHUNK)]
             if commands:
-                observed = servers_rules.parse(await self._haproxy.ask(servers_rules.OBSERVE))
+                observed = servers_rules.parse(await self._haproxy.execute(servers_rules.OBSERVE))
             if servers_rules.is_converged(desired, observed):
                 self._busy = servers_rules.busy_tasks(desired, observed)
                 return frozenset(desired.backends)

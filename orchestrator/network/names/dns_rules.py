@@ -23,7 +23,7 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
-from orchestrator.model.names import NAMES_REST_S, NamedService, NetworkNames
+from orchestrator.model.names import DNS_CACHE_WAIT_S, DnsZone, ServiceRecords
 from orchestrator.model.network import NetworkConfiguration
 
 _REVERSE_SUFFIX = ".in-addr.arpa"
@@ -59,7 +59,7 @@ class Answer(Struct, frozen=True):
     pointers: tuple[str, ...] = ()
 
 
-class Asker(Struct, frozen=True):
+class ClientSettings(Struct, frozen=True):
     network_ids: tuple[str, ...]
     """The client's networks, in search order."""
     nameservers: tuple[str, ...] = ()
@@ -76,7 +76,7 @@ _NO_SUCH_NAME = Answer(Outcome.NO_SUCH_NAME)
 class _Zone:
     """One network's names, ready to be looked up."""
 
-    def __init__(self, names: NetworkNames) -> None:
+    def __init__(self, names: DnsZone) -> None:
         self.name = names.network_name.lower()
         self.addresses: dict[str, tuple[str, ...]] = {}
         self.pointers: dict[str, str] = {}
@@ -124,16 +124,16 @@ class NameTable:
         }
         """The addresses at which this node's server listens, by network id."""
 
-    def client(self, source: str, network_id: str) -> Asker:
+    def client(self, source: str, network_id: str) -> ClientSettings:
         """Identify the client with this source address that queried this network's gateway."""
-        return self._clients.get(source) or Asker((network_id,), is_confined=network_id in self._internal)
+        return self._clients.get(source) or ClientSettings((network_id,), is_confined=network_id in self._internal)
 
-    def resolve(self, client: Asker, name: str, record_type: RecordType) -> Answer:
+    def resolve(self, client: ClientSettings, name: str, record_type: RecordType) -> Answer:
         """Resolve the name for the client. `name` has no trailing dot. The order of addresses is not significant."""
         answer = self._resolve(client, name.lower(), record_type)
         return _EXTERNAL_BLOCKED if answer.outcome is Outcome.EXTERNAL and client.is_confined else answer
 
-    def _resolve(self, client: Asker, name: str, record_type: RecordType) -> Answer:
+    def _resolve(self, client: ClientSettings, name: str, record_type: RecordType) -> Answer:
         zones = [self._zones[network_id] for network_id in client.network_ids if network_id in self._zones]
         if name.endswith(_REVERSE_SUFFIX):
             return self._reverse(zones, name, record_type)
@@ -170,32 +170,32 @@ class RecentResponses:
         """Record that a response contained these addresses."""
         self._returned_at.update(dict.fromkeys(addresses, now))
 
-    def follow(self, all_names: tuple[NetworkNames, ...], now: float) -> None:
+    def set_zones(self, all_names: tuple[DnsZone, ...], now: float) -> None:
         """Record the active names. From now on no response contains a withdrawn task's address."""
         withdrawn = {task.address for names in all_names for task in names.tasks if task.is_leaving}
         self._used_until = {
-            address: self._used_until.get(address) or self._returned_at.get(address, self._started) + NAMES_REST_S
+            address: self._used_until.get(address) or self._returned_at.get(address, self._started) + DNS_CACHE_WAIT_S
             for address in withdrawn
         }
-        self._returned_at = {address: at for address, at in self._returned_at.items() if now < at + NAMES_REST_S}
+        self._returned_at = {address: at for address, at in self._returned_at.items() if now < at + DNS_CACHE_WAIT_S}
 
     def may_be_in_use(self, address: str, now: float) -> bool:
         """Whether a client may still use a response with this address of a withdrawn task."""
         return now < self._used_until.get(address, 0.0)
 
 
-def _service_addresses(service: NamedService) -> tuple[str, ...]:
+def _service_addresses(service: ServiceRecords) -> tuple[str, ...]:
     return (service.virtual_address,) if service.virtual_address else service.addresses
 
 
-def _clients(all_names: Sequence[NetworkNames]) -> dict[str, Asker]:
+def _clients(all_names: Sequence[DnsZone]) -> dict[str, ClientSettings]:
     """Map addresses to clients. A task on several networks sees all of them, starting with the one that it queried."""
     networks: dict[str, list[str]] = {}
     for names in all_names:
         for client in names.clients:
             networks.setdefault(client.task_id, []).append(names.network_id)
     return {
-        client.address: Asker(
+        client.address: ClientSettings(
             tuple(_first(networks[client.task_id], names.network_id)), client.nameservers, client.is_confined
         )
         for names in all_names

@@ -12,7 +12,7 @@ addresses:
 Before that, while the task is being stopped, its container would refuse connections. So nodes drop the SYN of
 new connections. The client retransmits it after a second, and then gets a response.
 
-The node releases the address when it is assigned to another task, and after `ANSWERED_FOR_S` in any case. The kernel
+The node releases the address when it is assigned to another task, and after `TAKEOVER_S` in any case. The kernel
 enforces the expiry: a node that keeps the address would cut its tasks off from the next owner, and `swarmd` may have
 exited.
 
@@ -28,7 +28,7 @@ from msgspec import Struct
 from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration
 from orchestrator.network.overlay.overlay_rules import bridge_name
 
-ANSWERED_FOR_S = 30.0
+TAKEOVER_S = 30.0
 """Twice as long as Traefik takes to notice, by default."""
 
 Clients = Mapping[str, frozenset[str]]
@@ -97,12 +97,12 @@ class ReleasedAddresses:
         self._clients: dict[str, frozenset[str]] = {}
         """Maps a draining task's address to the clients that have had idle connections to it."""
 
-    def note_idle_clients(self, clients: Clients) -> None:
+    def record_idle_clients(self, clients: Clients) -> None:
         """Record which clients have idle connections to which address."""
         for address, found in clients.items():
             self._clients[address] = self._clients.get(address, frozenset()) | found
 
-    def follow(self, configuration: NetworkConfiguration, now: float) -> dict[tuple[str, str], float]:
+    def update(self, configuration: NetworkConfiguration, now: float) -> dict[tuple[str, str], float]:
         """Return the (bridge, address) pairs to take over, with their remaining seconds. `now` is monotonic."""
         self.present = self._released_after(configuration, now)
         self.stopping = stopping_addresses(configuration)
@@ -129,7 +129,7 @@ class ReleasedAddresses:
             for network_id, address in task.addresses:
                 clients = tuple(sorted(self._clients.get(address, ())))
                 found[network_id, address] = ReleasedAddress(
-                    network_id, address, service.service_id, now + ANSWERED_FOR_S, clients
+                    network_id, address, service.service_id, now + TAKEOVER_S, clients
                 )
         return tuple(
             each

@@ -31,7 +31,7 @@ def timed_request(connection: http.client.HTTPConnection) -> tuple[str, float]:
         send_request(connection)
     except (OSError, http.client.HTTPException) as error:
         return type(error).__name__, time.monotonic() - began
-    return "answered", time.monotonic() - began
+    return "ok", time.monotonic() - began
 
 
 def main(host: str, port: int, count: int, trigger: Path) -> None:

@@ -187,7 +187,7 @@ def test_who_kept_a_connection_to_a_silent_worker_is_told_when_it_is_down(
     there = [(how, seconds) for name, how, seconds in ends if name == worker.name]
     assert there, "no connection led to the worker"
     assert all(how == "ConnectionResetError" and seconds < TOLD_SECONDS for how, seconds in there)
-    assert all(how == "answered" for name, how, _ in ends if name != worker.name)
+    assert all(how == "ok" for name, how, _ in ends if name != worker.name)
 
 
 def exists(node: Node, path: str) -> Done[None] | NotYet:
@@ -260,7 +260,7 @@ def test_all_nodes_die_at_once(swarm: Cluster, deploy: Callable[..., Service], l
         pass
     assert run.lost == 0, run.explain()
     target = ClusterTarget(swarm)
-    if target.tells_state:
+    if target.reports_state:
         with ExitStack() as opened:
             clients = {name: DockerClient(target.socket(name)) for name in target.managers}
             for client in clients.values():

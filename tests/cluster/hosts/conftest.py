@@ -13,7 +13,7 @@ import pytest
 from pytest_swarm.cluster.cleanup import owned_resources
 from pytest_swarm.images.debian_package import build
 from pytest_swarm.plugin.stash import session_of
-from tests.cluster.hosts.plain_hosts import Host, Hosts, plain_hosts, visitors
+from tests.cluster.hosts.plain_hosts import Host, Hosts, background_load, plain_hosts
 
 if TYPE_CHECKING:
     import docker
@@ -46,13 +46,13 @@ def package(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def no_request_lost(request: pytest.FixtureRequest, record_property: Callable[[str, object], None]) -> LoadContext:
     """A context manager in which a host sends requests through both ingress modes; none may be lost.
 
-    It reports the numbers of sent and lost requests, and yields the result of `visitors`.
+    It reports the numbers of sent and lost requests, and yields the result of `background_load`.
     """
 
     @contextmanager
     def under_load(change: str, outside: Host, *targets: Host, rate: int = 50) -> Iterator[dict[str, Any]]:
         urls = [f"http://{host.address}:{port}/" for host in targets for port in INGRESS_MODES]
-        with visitors(outside, *urls, rate=rate) as seen:
+        with background_load(outside, *urls, rate=rate) as seen:
             started = time.monotonic()
             yield seen
             scheduled = rate * (time.monotonic() - started) / len(INGRESS_MODES)

@@ -98,7 +98,7 @@ class Host:
         until(lambda: self.succeeds("docker version"), "the machine's engine", BOOT_SECONDS)
 
 
-def answers(outside: Host, host: Host, port: int) -> bool:
+def responds(outside: Host, host: Host, port: int) -> bool:
     return outside.succeeds(f"curl --silent --fail --max-time 3 http://{host.address}:{port}/")
 
 
@@ -206,7 +206,7 @@ def plain_hosts(client: DockerClient, owner: Owner, samples: dict[str, Path]) ->
 
 
 @contextmanager
-def visitors(outside: Host, *urls: str, rate: int = 50) -> Iterator[dict[str, Any]]:
+def background_load(outside: Host, *urls: str, rate: int = 50) -> Iterator[dict[str, Any]]:
     """Ask the URLs from that machine within this block, `rate` times a second.
 
     Afterwards the dictionary says what became of it.

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests.cluster.hosts.plain_hosts import Host, Hosts, answers, commands, until, until_ready, until_running
+from tests.cluster.hosts.plain_hosts import Host, Hosts, commands, responds, until, until_ready, until_running
 
 pytestmark = [pytest.mark.soak, pytest.mark.cluster]
 
@@ -31,7 +31,7 @@ def wait_all_reachable(when: str, outside: Host, *nodes: Host) -> None:
 
     def attempt() -> Done[None] | NotYet:
         targets = [(node, port, what) for node in nodes for port, what in PORTS.items()]
-        failing = [f"{what} on {node.address}" for node, port, what in targets if not answers(outside, node, port)]
+        failing = [f"{what} on {node.address}" for node, port, what in targets if not responds(outside, node, port)]
         reach = f"docker exec $(docker ps --quiet --filter name=web. | head --lines=1) {REACH_BY_NAME}"
         failing += [f"DNS on {node.address}" for node in nodes if not node.succeeds(reach)]
         return NotYet(f"not responding: {', '.join(failing)}") if failing else Done(None)

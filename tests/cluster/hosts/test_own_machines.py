@@ -11,9 +11,9 @@ from pytest_swarm.images.debian_package import build
 from tests.cluster.hosts.plain_hosts import (
     WAIT_SECONDS,
     Hosts,
-    answers,
     commands,
     copy,
+    responds,
     until,
     until_ready,
     until_running,
@@ -78,7 +78,7 @@ def test_updates_and_restarts_lose_nothing(hosts: Hosts, package: Path, no_reque
         first.run(activate)
         until_ready(first, 3)
         until_running(first, 3)
-    assert answers(outside, third, 8080)
+    assert responds(outside, third, 8080)
     assert first.run(STARTED) == started
 
 
@@ -136,7 +136,7 @@ def test_backup_restores_on_a_new_machine(hosts: Hosts, package: Path, tmp_path:
     task = new.run("docker ps --quiet --filter name=web. | head --lines=1").strip()
     assert new.run(f"docker exec {task} {READ_KEY}") == "of the door\n"
     for host in (new, worker):
-        assert answers(new, host, 8080)
+        assert responds(new, host, 8080)
 
 
 def test_uninstall_restores_plain_docker(hosts: Hosts, package: Path) -> None:
@@ -152,7 +152,7 @@ def test_uninstall_restores_plain_docker(hosts: Hosts, package: Path) -> None:
     for command in commands("Go back to plain Docker"):
         host.run(command)
     assert host.run(STARTED) == started
-    assert answers(host, host, 8000)
+    assert responds(host, host, 8000)
     assert host.info()["Swarm"]["LocalNodeState"] == "inactive"
     assert host.run(HOST_STATE).splitlines() == host_state.splitlines()
 

@@ -11,7 +11,7 @@ from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests.cluster.command_line import Answer, command, docker, read, succeed
+from tests.cluster.command_line import CommandResult, command, docker, read, succeed
 
 pytestmark = pytest.mark.cluster
 
@@ -51,7 +51,7 @@ def restart(node: Node) -> None:
     assert command(node, "pkill", "-KILL", "-f", "^python3 -m orchestrator").status == 0
 
 
-def unlock(node: Node, key: str) -> Answer:
+def unlock(node: Node, key: str) -> CommandResult:
     """As a user does who is asked for the key."""
     return command(node, "sh", "-c", f"echo '{key}' | docker swarm unlock")
 

@@ -87,9 +87,9 @@ class Node:
     def apply(self, configuration: NetworkConfiguration) -> None:
         asyncio.run_coroutine_threadsafe(self.data_plane.apply(configuration), self._loop).result(CALL_DEADLINE_S)
 
-    def avoid(self, *names: str) -> None:
+    def exclude_nodes(self, *names: str) -> None:
         """Treat exactly these nodes as dead."""
-        future = asyncio.run_coroutine_threadsafe(self.data_plane.avoid(frozenset(names)), self._loop)
+        future = asyncio.run_coroutine_threadsafe(self.data_plane.exclude_nodes(frozenset(names)), self._loop)
         future.result(CALL_DEADLINE_S)
 
     def flows(self, configuration: NetworkConfiguration) -> dict[str, int]:

@@ -124,7 +124,7 @@ def test_deleting_a_conntrack_entry_spares_the_next_one_from_the_same_port(clust
     node.apply(cluster.configuration(node, [new], lingering=[old]))
     with connect(cluster.client, node.address, 25000) as client:
         (after,) = flows_to(node.name, new.endpoint.address, 25000)
-        in_namespace(node.name, lambda: Conntrack().forget([replace(before, identity=after.identity)]))
+        in_namespace(node.name, lambda: Conntrack().delete([replace(before, identity=after.identity)]))
         client.sendall(b"who")
         assert read_all(client) == "t1"
 
@@ -173,7 +173,7 @@ def test_syn_retransmission_to_a_dead_node_reaches_a_live_one(cluster: Rig) -> N
         # Round-robin sends one connection to each endpoint.
         responses = [client.submit(query_task_here, node.address) for _ in range(2)]
         assert eventually(lambda: has_unreplied_flow(node.name, unreachable.address))
-        node.avoid("dead")
+        node.exclude_nodes("dead")
         assert [response.result(CONNECT_DEADLINE_S) for response in responses] == ["t1", "t1"]
         assert count_responses(cluster.client, node.address, 6) == {"t1": 6}
         again = cluster.configuration(node, [], lingering=rest)
@@ -182,7 +182,7 @@ def test_syn_retransmission_to_a_dead_node_reaches_a_live_one(cluster: Rig) -> N
         for task in cluster.tasks:
             task.release.set()
         assert read_all(before) in {task.endpoint.task_id for task in cluster.tasks}
-    node.avoid()
+    node.exclude_nodes()
     cluster.apply([live, held])
     assert count_responses(cluster.client, node.address, 6) == {"t0": 3, "t1": 3}
 
@@ -190,7 +190,7 @@ def test_syn_retransmission_to_a_dead_node_reaches_a_live_one(cluster: Rig) -> N
 def test_avoiding_all_nodes_changes_nothing_and_draining_flows_are_still_counted(cluster: Rig) -> None:
     node, old, new = cluster.nodes[0], cluster.tasks[0], cluster.tasks[1]
     node.apply(cluster.configuration(node, [old]))
-    node.avoid(old.endpoint.node_id, new.endpoint.node_id)
+    node.exclude_nodes(old.endpoint.node_id, new.endpoint.node_id)
     with connect(cluster.client, node.address) as client:
         client.sendall(b"hold")
         withdrawn = cluster.configuration(node, [new], [old])
@@ -199,7 +199,7 @@ def test_avoiding_all_nodes_changes_nothing_and_draining_flows_are_still_counted
         assert count_responses(cluster.client, node.address, 3) == {"t1": 3}
         old.release.set()
         assert read_all(client) == "t0"
-    node.avoid()
+    node.exclude_nodes()
 
 
 def with_endpoints(configuration: NetworkConfiguration, endpoints: tuple[Endpoint, ...]) -> NetworkConfiguration:
@@ -210,4 +210,4 @@ def with_endpoints(configuration: NetworkConfiguration, endpoints: tuple[Endpoin
 def has_unreplied_flow(namespace: str, address: str) -> bool:
     """Whether a connection to the address is still unreplied in conntrack."""
     found = in_namespace(namespace, lambda: Conntrack().flows(MARK, MARK_MASK))
-    return any(flow.endpoint == address and not flow.is_answered for flow in found)
+    return any(flow.endpoint == address and not flow.seen_reply for flow in found)

@@ -37,13 +37,13 @@ def gossiping(cluster: Rig) -> Iterator[dict[str, GossipNode]]:
     async def run_detector(node: Node) -> None:
         detector = detectors[node.name]
         others = tuple(peer for peer in peers if peer.node_id != node.name)
-        detector.follow(GossipConfiguration(node.name, node.address, KEYRING, others))
-        follower = FailureFollower(detector, node.data_plane, held_dead=lambda _: None)
+        detector.configure(GossipConfiguration(node.name, node.address, KEYRING, others))
+        follower = FailureFollower(detector, node.data_plane, on_dead_changed=lambda _: None)
         await asyncio.gather(detector.run(), follower.run())
 
     running = [node.submit(run_detector(node)) for node in cluster.nodes]
     try:
-        assert eventually(lambda: all(len(detector.heard) == len(peers) - 1 for detector in detectors.values()))
+        assert eventually(lambda: all(len(detector.responded) == len(peers) - 1 for detector in detectors.values()))
         yield detectors
     finally:
         for future in running:

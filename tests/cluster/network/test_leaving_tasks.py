@@ -157,7 +157,7 @@ def test_next_request_on_a_keep_alive_connection_can_be_held_back(cluster: Rig) 
         try:
             client.sendall(b"one")
             assert eventually(lambda: asyncio.run(connections.open_count(process.pid, 0.0)) == 1)
-            asyncio.run(connections.hold_back(process.pid))
+            asyncio.run(connections.block_new_requests(process.pid))
             client.sendall(b"two")
             time.sleep(HELD_S)
             assert server.recv(9) == b"onetwo"

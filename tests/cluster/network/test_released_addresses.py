@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 
-from orchestrator.model.names import NamedTask, NetworkNames
+from orchestrator.model.names import DnsZone, TaskRecords
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.network.overlay import released_addresses_rules
@@ -40,7 +40,7 @@ def test_address_of_an_exited_task_is_redirected_or_refused_immediately(
     address = gone.endpoint.address
 
     def configure(serving: Sequence[TaskServer], draining: Sequence[TaskServer], named: Sequence[str] = ()) -> None:
-        names = NetworkNames(FRONT, "front", tasks=tuple(NamedTask("other", each) for each in named))
+        names = DnsZone(FRONT, "front", tasks=tuple(TaskRecords("other", each) for each in named))
         for node in networks.rig.nodes:
             node.apply(with_names(networks.configuration(node, {FRONT: serving}, {FRONT: draining}), names))
 
@@ -50,11 +50,11 @@ def test_address_of_an_exited_task_is_redirected_or_refused_immediately(
         except TimeoutError:
             return False
 
-    def with_names(configuration: NetworkConfiguration, names: NetworkNames) -> NetworkConfiguration:
+    def with_names(configuration: NetworkConfiguration, names: DnsZone) -> NetworkConfiguration:
         return replace(configuration, names=(names,))
 
     def record_idle_client(node: Node) -> None:
-        node.data_plane.note_idle_clients({address: frozenset({client.endpoint.address})})
+        node.data_plane.record_idle_clients({address: frozenset({client.endpoint.address})})
 
     configure([client, other_client], [gone])
     for task in (client, other_client):
@@ -77,7 +77,7 @@ def test_address_of_an_exited_task_is_redirected_or_refused_immediately(
     for task in (client, other_client):
         assert in_namespace(task.namespace, lambda: query_tcp(address)) == gone.endpoint.task_id
 
-    monkeypatch.setattr(released_addresses_rules, "ANSWERED_FOR_S", 1.0)
+    monkeypatch.setattr(released_addresses_rules, "TAKEOVER_S", 1.0)
     configure([client, other_client], [gone])
     record_idle_client(networks.rig.nodes[1])
     ip("-n", gone.namespace, "link", "set", "eth0", "down")

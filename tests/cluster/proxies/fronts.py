@@ -10,13 +10,13 @@ CONFIGURATION = "/front.conf"
 
 
 @dataclasses.dataclass(frozen=True)
-class Front:
-    """A proxy whose configuration has `%s` in place of its upstream settings: `usual`, or the advised ones."""
+class ConfiguredProxy:
+    """A proxy whose configuration has `%s` in place of its upstream settings, the default or the advised ones."""
 
     proxy: Proxy
     command: str
     configuration: str
-    usual: str
+    default_upstream: str
 
 
 NGINX_CONFIGURATION = """\
@@ -40,20 +40,20 @@ frontend all
   default_backend web
 %s
 """
-FRONTS = {
-    "nginx": Front(
+CONFIGURED_PROXIES = {
+    "nginx": ConfiguredProxy(
         NGINX,
         f"/usr/sbin/nginx -e stderr -p / -c {CONFIGURATION}",
         NGINX_CONFIGURATION,
         "proxy_pass http://tasks.web:8080;",
     ),
-    "caddy": Front(
+    "caddy": ConfiguredProxy(
         CADDY,
         f"/caddy run --adapter caddyfile --config {CONFIGURATION}",
         "{\n  admin off\n  persist_config off\n}\n:80 {\n%s\n}\n",
         "reverse_proxy tasks.web:8080",
     ),
-    "haproxy": Front(
+    "haproxy": ConfiguredProxy(
         HAPROXY,
         f"/usr/sbin/haproxy -db -f {CONFIGURATION}",
         HAPROXY_CONFIGURATION,

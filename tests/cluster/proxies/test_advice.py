@@ -20,7 +20,7 @@ from pytest_swarm.providers.local import Cluster
 from tests.cluster.command_line import succeed
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, command_of
 from tests.cluster.proxies.conftest import HOST, NETWORK, PROXIES, wait_for_route
-from tests.cluster.proxies.fronts import FRONTS
+from tests.cluster.proxies.fronts import CONFIGURED_PROXIES
 
 pytestmark = pytest.mark.cluster
 
@@ -44,13 +44,13 @@ def advice_in(run: LoadRun, proxy: Proxy) -> str:
     return finding.lines
 
 
-@pytest.mark.parametrize("name", FRONTS)
+@pytest.mark.parametrize("name", CONFIGURED_PROXIES)
 def test_a_configuration_as_advised_loses_nothing(
     deploy: Callable[..., Service], start: Callable[..., Service], load: Load, proxied: str, name: str
 ) -> None:
-    known = FRONTS[name]
+    known = CONFIGURED_PROXIES[name]
     web = deploy(replicas=2, networks=[proxied], publish={}, env=GRACEFUL, labels=UNDRAINED)
-    front = start(name, shlex.split(known.command), known.configuration % known.usual)
+    front = start(name, shlex.split(known.command), known.configuration % known.default_upstream)
     run = update(load, web, front)
     front.remove()
     lines = advice_in(run, known.proxy) if run.lost else known.proxy.lines.format(name="web", port=8080)
@@ -87,7 +87,7 @@ def test_nginx_asks_for_the_same_pages_as_before(swarm: Cluster, start: Callable
     swarm.deploy(
         f"{IMAGE}:1", name="web", command=command_of("plain_server.py"), replicas=1, networks=[proxied], publish={}
     )
-    known = FRONTS["nginx"]
+    known = CONFIGURED_PROXIES["nginx"]
     advised = NGINX.lines.format(name="web", port=8080).replace("# rewrite", "rewrite").replace("# proxy_", "proxy_")
     for lines in ("proxy_pass http://web:8080/;", advised):
         configuration = (known.configuration % lines).replace("location /", "location /api/", 1)
@@ -102,7 +102,7 @@ def test_one_replica_behind_nginx_needs_nothing_but_start_first(
     swarm: Cluster, deploy: Callable[..., Service], start: Callable[..., Service], load: Load, proxied: str
 ) -> None:
     web = deploy(replicas=1, networks=[proxied], publish={}, env={**GRACEFUL, "BOOT_SECONDS": "2"})
-    known = FRONTS["nginx"]
+    known = CONFIGURED_PROXIES["nginx"]
     front = start("nginx", shlex.split(known.command), known.configuration % "proxy_pass http://web:8080;")
 
     run = update(load, web, front)

@@ -19,7 +19,7 @@ from tests.benchmarks.book import book_of
 from tests.benchmarks.watched import Row, watched
 from tests.cluster.command_line import succeed
 from tests.cluster.proxies.conftest import HOST, PROXIES, wait_for_route
-from tests.cluster.proxies.fronts import FRONTS
+from tests.cluster.proxies.fronts import CONFIGURED_PROXIES
 from tests.cluster.proxies.page import CHANGES, MEASURED, TWICE, WITH_VOLUME, write_rows
 from tests.cluster.proxies.page import PROXIES as NAMES
 
@@ -61,7 +61,7 @@ def test_a_change_behind_a_proxy(
     if name == "traefik":
         start(name, list(traefik.command), options=traefik.options)
     else:
-        front = FRONTS[name]
+        front = CONFIGURED_PROXIES[name]
         advised = front.proxy.lines.format(name="web", port=8080)
         start(name, shlex.split(front.command), front.configuration % advised)
     if change == WITH_VOLUME:

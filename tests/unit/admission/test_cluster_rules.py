@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.admission.cluster_rules import leave_refusal
+from orchestrator.admission.cluster_rules import leave_error_message
 from orchestrator.model.node import Node, NodeDescription, NodeRole, NodeSpec, Reachability
 
 
@@ -30,4 +30,4 @@ def managers(*reachable: bool) -> list[Node]:
     ],
 )
 def test_leave(nodes: list[Node] | None, part: str) -> None:
-    assert part in leave_refusal(nodes)
+    assert part in leave_error_message(nodes)

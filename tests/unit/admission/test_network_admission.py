@@ -6,14 +6,14 @@ from orchestrator.admission.network_admission import admit_network
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.errors import Forbidden, InvalidArgument
 from orchestrator.model.network import Network
-from tests.builders import Scene, a_node
+from tests.builders import Scene, make_node
 
 SUBNET = "10.7.0.0/24"
 
 
 def admitted(**settings: object) -> Network:
     """Admit a network in a cluster whose only node has the address 10.9.0.1."""
-    scene = Scene([a_node("n1")])
+    scene = Scene([make_node("n1")])
     requested = Network("", "webnet", **{"subnet": "", "vni": 0, **settings})  # type: ignore[arg-type]
     return admit_network(scene.state, Cluster("c"), requested, "w")
 

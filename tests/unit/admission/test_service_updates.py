@@ -5,7 +5,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig, ServiceSpec, UpdateConfig, UpdateState
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import CreateService, RollbackService
-from tests.builders import a_service, a_spec
+from tests.builders import make_service, make_spec
 from tests.unit.control.rollout import Rollout, state_of
 
 
@@ -13,7 +13,7 @@ def a_broken_update(ports: tuple[PortConfig, ...] = ()) -> Rollout:
     """A service whose update to a broken version was paused."""
     rollout = Rollout(UpdateConfig(), ports=ports)
     rollout.update("broken")
-    rollout.report(rollout.named(1), TaskState.REJECTED)
+    rollout.report(rollout.task_in_slot(1), TaskState.REJECTED)
     assert state_of(rollout) is UpdateState.PAUSED
     return rollout
 
@@ -39,7 +39,7 @@ def test_noop_update_preserves_the_rollback_target() -> None:
     assert state_of(rollout) is UpdateState.UPDATING
     assert image_after_rollback(rollout) == "web:1"
     rollout.settle()
-    rollout.play()
+    rollout.run_agents()
     assert [task.spec.container.image for task in rollout.tasks() if task.is_live] == ["web:1"] * 3
 
 
@@ -62,5 +62,5 @@ def test_changed_spec_replaces_the_rollback_target() -> None:
 def test_inadmissible_previous_spec_does_not_block_the_update() -> None:
     rollout = a_broken_update(ports=(PortConfig(80, 8080),))
     assert update(rollout, replace(rollout.service.spec, endpoint=None)) == 1
-    rollout.scene.apply(CreateService(a_service(a_spec("other", ports=(PortConfig(80, 8080),)))))
+    rollout.scene.apply(CreateService(make_service(make_spec("other", ports=(PortConfig(80, 8080),)))))
     assert update(rollout, rollout.service.spec) == 1

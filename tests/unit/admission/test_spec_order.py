@@ -8,16 +8,16 @@ from orchestrator.admission.spec_order import in_known_order
 from orchestrator.model.container import ContainerSpec, DNSConfig, FileReference, Mount, Ulimit
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import EndpointSpec, NetworkReference, Placement, PortConfig, ServiceSpec
-from tests.builders import a_spec
+from tests.builders import make_spec
 
 
 def with_container(**changes: Any) -> ServiceSpec:
-    spec = a_spec()
+    spec = make_spec()
     return replace(spec, task=replace(spec.task, container=ContainerSpec("web:1", **changes)))
 
 
 def with_placement(**changes: Any) -> ServiceSpec:
-    return a_spec(placement=Placement(**changes))
+    return make_spec(placement=Placement(**changes))
 
 
 @pytest.mark.parametrize(
@@ -34,8 +34,8 @@ def with_placement(**changes: Any) -> ServiceSpec:
         (with_container, "ulimits", (Ulimit("nproc", 1, 2), Ulimit("nofile", 1, 2))),
         (with_placement, "constraints", ("node.role==worker", "node.id!=x")),
         (with_placement, "platforms", (("amd64", "linux"), ("arm64", "linux"))),
-        (a_spec, "networks", (NetworkReference("n2", ("y", "x")), NetworkReference("n1"))),
-        (a_spec, "ports", (PortConfig(80, 8080), PortConfig(443, 8443))),
+        (make_spec, "networks", (NetworkReference("n2", ("y", "x")), NetworkReference("n1"))),
+        (make_spec, "ports", (PortConfig(80, 8080), PortConfig(443, 8443))),
     ],
 )
 def test_unordered_lists_are_normalized(build: Any, field: str, items: tuple[Any, ...]) -> None:
@@ -47,8 +47,8 @@ def test_unordered_lists_are_normalized(build: Any, field: str, items: tuple[Any
 
 
 def test_aliases_are_unordered() -> None:
-    present = a_spec(networks=(NetworkReference("n1", ("y", "x")),))
-    assert in_known_order(a_spec(networks=(NetworkReference("n1", ("x", "y")),)), present) == present
+    present = make_spec(networks=(NetworkReference("n1", ("y", "x")),))
+    assert in_known_order(make_spec(networks=(NetworkReference("n1", ("x", "y")),)), present) == present
 
 
 @pytest.mark.parametrize(
@@ -70,5 +70,5 @@ def test_ordered_lists_are_preserved(build: Any, field: str, items: tuple[Any, .
 
 
 def test_endpoint_without_ports_is_preserved() -> None:
-    spec = replace(a_spec(), endpoint=EndpointSpec())
-    assert in_known_order(spec, a_spec(ports=(PortConfig(80),))) == spec
+    spec = replace(make_spec(), endpoint=EndpointSpec())
+    assert in_known_order(spec, make_spec(ports=(PortConfig(80),))) == spec

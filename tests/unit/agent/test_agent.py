@@ -46,9 +46,9 @@ def test_changed_description_renews_the_session(monkeypatch) -> None:
             "10.0.0.1",
             Adapters(engine, Mock(), Mock(), Mock(), Mock(), Mock()),
             managers=(),
-            remember_managers=Mock(),
+            persist_managers=Mock(),
             term=0,
-            remember_term=Mock(),
+            persist_term=Mock(),
             tls=Mock(),
             certificates=Mock(),
         )

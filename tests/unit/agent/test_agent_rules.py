@@ -3,7 +3,7 @@
 import pytest
 
 from orchestrator.agent.agent_rules import runs_or_routes_to_tasks
-from orchestrator.model.names import NamedTask, NetworkNames
+from orchestrator.model.names import DnsZone, TaskRecords
 from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration
 from orchestrator.model.session import Assignments
 
@@ -13,14 +13,14 @@ from orchestrator.model.session import Assignments
     [
         (NetworkConfiguration(), False),
         (
-            NetworkConfiguration(services=(BalancedService("s", "web", (), ()),), names=(NetworkNames("n", "net"),)),
+            NetworkConfiguration(services=(BalancedService("s", "web", (), ()),), names=(DnsZone("n", "net"),)),
             False,
         ),
         (
             NetworkConfiguration(services=(BalancedService("s", "web", (), (Endpoint("t", "web.1.t", "n1", ""),)),)),
             True,
         ),
-        (NetworkConfiguration(names=(NetworkNames("n", "net", tasks=(NamedTask("web.1.t", "10.0.1.2"),)),)), True),
+        (NetworkConfiguration(names=(DnsZone("n", "net", tasks=(TaskRecords("web.1.t", "10.0.1.2"),)),)), True),
     ],
 )
 def test_node_routes_to_tasks_in_its_endpoints_or_dns_records(network: NetworkConfiguration, expected: bool) -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator import clock
 from orchestrator.agent import certificate_keeper
-from orchestrator.agent.certificate_keeper import CertificateKeeper
+from orchestrator.agent.certificate_keeper import CertificateRenewer
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.node import NodeRole, NodeTrust
 from orchestrator.model.replacing import replace
@@ -46,9 +46,9 @@ class Node:
         self.votes += 1
 
 
-def run(node: Node, scenario: Callable[[CertificateKeeper], Awaitable[None]]) -> None:
+def run(node: Node, scenario: Callable[[CertificateRenewer], Awaitable[None]]) -> None:
     async def main() -> None:
-        keeper = CertificateKeeper(node)
+        keeper = CertificateRenewer(node)
         running = asyncio.create_task(keeper.run(node.reported.append))
         try:
             async with asyncio.timeout(5):
@@ -64,7 +64,7 @@ def run(node: Node, scenario: Callable[[CertificateKeeper], Awaitable[None]]) ->
 def test_certificate_is_renewed_in_the_second_half_of_its_validity(age_fraction: float, renewals: int) -> None:
     node = Node(age_fraction)
 
-    async def scenario(_: CertificateKeeper) -> None:
+    async def scenario(_: CertificateRenewer) -> None:
         await asyncio.sleep(1)
         assert node.renewals == renewals
 
@@ -75,7 +75,7 @@ def test_promoted_node_renews_then_requests_to_become_a_voter_once() -> None:
     node = Node()
     node.next_role = MANAGER
 
-    async def scenario(keeper: CertificateKeeper) -> None:
+    async def scenario(keeper: CertificateRenewer) -> None:
         keeper.set_desired(WORKER, WORKER)
         await asyncio.sleep(1)
         assert (node.renewals, node.votes) == (0, 0)
@@ -94,7 +94,7 @@ def test_a_demoted_node_renews(monkeypatch: pytest.MonkeyPatch) -> None:
     node.certified_role = MANAGER
     node.failures = [Unavailable("no manager"), OSError("no space left on device")]
 
-    async def scenario(keeper: CertificateKeeper) -> None:
+    async def scenario(keeper: CertificateRenewer) -> None:
         keeper.set_desired(MANAGER, MANAGER)
         keeper.set_desired(WORKER, WORKER)
         await until(lambda: node.certified_role is WORKER)
@@ -108,7 +108,7 @@ def test_root_rotation_is_applied_and_reported_step_by_step(monkeypatch: pytest.
     node = Node()
     node.next_issuer = "new"
 
-    async def scenario(keeper: CertificateKeeper) -> None:
+    async def scenario(keeper: CertificateRenewer) -> None:
         keeper.set_desired(WORKER, WORKER, NodeTrust("old", "subject", "old"))
         await asyncio.sleep(1)
         assert (node.renewals, node.reported) == (0, [])
@@ -128,7 +128,7 @@ def test_failed_renewal_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     node.next_issuer = "new"
     node.failures += 3 * [Unavailable("no manager")]
 
-    async def scenario(keeper: CertificateKeeper) -> None:
+    async def scenario(keeper: CertificateRenewer) -> None:
         keeper.set_desired(WORKER, WORKER, NodeTrust("old", "subject", "new"))
         await until(lambda: node.renewals == 1)
 

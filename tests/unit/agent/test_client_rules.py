@@ -4,7 +4,7 @@ import pytest
 
 from orchestrator.agent.client_rules import clients_of_draining, idle_after, possible_clients, reads_api
 from orchestrator.model.container import ContainerSpec, Mount
-from orchestrator.model.names import NameClient, NetworkNames
+from orchestrator.model.names import DnsClient, DnsZone
 from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration
 from orchestrator.model.service import TaskSpec
 from orchestrator.model.task import Task
@@ -13,8 +13,8 @@ WEB = Endpoint("web", "web.1", "n1", "", (("front", "10.0.4.11"),))
 CONFIGURATION = NetworkConfiguration(
     services=(BalancedService("s1", "web", (), (), (WEB,)),),
     names=(
-        NetworkNames("back", "back", clients=(NameClient("proxy", "10.0.5.20"), NameClient("other", "10.0.5.21"))),
-        NetworkNames("front", "front", clients=(NameClient("proxy", "10.0.4.20"), NameClient("pool", "10.0.4.21"))),
+        DnsZone("back", "back", clients=(DnsClient("proxy", "10.0.5.20"), DnsClient("other", "10.0.5.21"))),
+        DnsZone("front", "front", clients=(DnsClient("proxy", "10.0.4.20"), DnsClient("pool", "10.0.4.21"))),
     ),
 )
 

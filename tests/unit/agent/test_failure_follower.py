@@ -26,7 +26,7 @@ class FakeDetector:
         self.dead = frozenset(node_ids)
         self._changed.set()
 
-    def follow(self, configuration: GossipConfiguration) -> None:
+    def configure(self, configuration: GossipConfiguration) -> None:
         raise NotImplementedError
 
     async def wait_changed(self) -> None:
@@ -38,9 +38,11 @@ class FakeDetector:
 
 
 def start_follower(
-    detector: FakeDetector, data_plane: FakeDataPlane, held_dead: Callable[[frozenset[str]], None] = lambda _: None
+    detector: FakeDetector,
+    data_plane: FakeDataPlane,
+    on_dead_changed: Callable[[frozenset[str]], None] = lambda _: None,
 ) -> asyncio.Task[None]:
-    return asyncio.create_task(FailureFollower(detector, data_plane, held_dead=held_dead).run())
+    return asyncio.create_task(FailureFollower(detector, data_plane, on_dead_changed=on_dead_changed).run())
 
 
 def test_dead_nodes_are_excluded_and_restored() -> None:
@@ -73,11 +75,11 @@ def test_exclusions_of_an_earlier_run_are_cleared_at_startup() -> None:
 def test_kernel_error_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         detector, data_plane = FakeDetector(), FakeDataPlane()
-        data_plane.refusals = 2
+        data_plane.failures = 2
         detector.set_dead("n1")
         running = start_follower(detector, data_plane)
         await until(lambda: data_plane.avoided == {"n1"})
-        assert data_plane.refusals == 0
+        assert data_plane.failures == 0
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
 

@@ -13,20 +13,20 @@ def test_lower_term_is_rejected_and_higher_term_is_persisted() -> None:
         "10.0.0.1",
         Mock(),
         managers=(),
-        remember_managers=AsyncMock(),
+        persist_managers=AsyncMock(),
         term=4,
-        remember_term=remember,
+        persist_term=remember,
         tls=Mock(),
         certificates=Mock(),
     )
 
     async def scenario() -> None:
-        assert not await agent.obeys(3)
-        assert await agent.obeys(4)
+        assert not await agent.accepts_leader(3)
+        assert await agent.accepts_leader(4)
         remember.assert_not_awaited()
-        assert await agent.obeys(6)
-        assert not await agent.obeys(5)
-        assert await agent.obeys(6)
+        assert await agent.accepts_leader(6)
+        assert not await agent.accepts_leader(5)
+        assert await agent.accepts_leader(6)
 
     asyncio.run(scenario())
     assert remember.await_args_list == [call(6)]

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from orchestrator.agent.network_follower import NetworkFollower
 from orchestrator.model.container import ContainerSpec
-from orchestrator.model.names import NameClient, NetworkNames
+from orchestrator.model.names import DnsClient, DnsZone
 from orchestrator.model.network import AttachedNetwork, BalancedService, Endpoint, NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import TaskSpec
@@ -60,7 +60,7 @@ class Node:
 
     async def apply(self, desired: NetworkConfiguration) -> None:
         """Set the configuration, and wait until it is reported as applied."""
-        self.follower.follow(desired)
+        self.follower.set_desired(desired)
         await self.until(lambda: self.follower.progress.revision == desired.revision)
 
     async def __aenter__(self) -> "Node":
@@ -76,7 +76,7 @@ def test_revision_is_reported_only_after_it_is_applied() -> None:
     async def scenario() -> None:
         async with Node() as node:
             node.data_plane.gate = asyncio.Event()
-            node.follower.follow(configuration(1))
+            node.follower.set_desired(configuration(1))
             await asyncio.sleep(0)
             assert node.follower.progress.revision == 0
             node.data_plane.gate.set()
@@ -90,7 +90,7 @@ def test_superseded_configurations_are_skipped() -> None:
         async with Node() as node:
             node.data_plane.gate = asyncio.Event()
             for revision in (1, 2, 3):
-                node.follower.follow(configuration(revision))
+                node.follower.set_desired(configuration(revision))
             node.data_plane.gate.set()
             await node.until(lambda: node.follower.progress.revision == 3)
             assert [applied.revision for applied in node.data_plane.applied] == [3]
@@ -101,7 +101,7 @@ def test_superseded_configurations_are_skipped() -> None:
 def test_kernel_error_is_retried_before_the_revision_is_acknowledged() -> None:
     async def scenario() -> None:
         async with Node() as node:
-            node.data_plane.refusals = 1
+            node.data_plane.failures = 1
             await node.apply(configuration(1))
             assert [heartbeat.revision for heartbeat in node.reported] == [1]
 
@@ -114,7 +114,7 @@ def test_connections_to_a_withdrawn_task_are_reported_until_closed() -> None:
             node.data_plane.open["t1"] = 2
             node.process_ids["t1"] = 77
             node.connections.open[77] = 3
-            node.follower.follow(configuration(1, draining=("t1",)))
+            node.follower.set_desired(configuration(1, draining=("t1",)))
             # The two connections that entered through this node are among the three.
             await node.until(lambda: node.follower.progress.flows == (("t1", 3),))
             node.data_plane.open.clear()
@@ -129,10 +129,10 @@ def test_recent_dns_lookup_counts_even_if_clients_retry() -> None:
         async with Node() as node:
             node.tasks["old"] = replace(attached(), id="old", attachments=(), labels=(("swarm.drain-idle", "0s"),))
             node.process_ids["old"] = 7
-            node.data_plane.looked_up = frozenset({"old"})
+            node.data_plane.resolved = frozenset({"old"})
             await node.apply(configuration(1, draining=("old",)))
             assert node.reported[-1].flows == (("old", 1),)
-            node.data_plane.looked_up = frozenset()
+            node.data_plane.resolved = frozenset()
             await node.until(lambda: node.reported[-1].flows == ())
 
     virtual_time.run(scenario())
@@ -165,7 +165,7 @@ def test_task_waits_until_its_networks_are_set_up() -> None:
             waiting = asyncio.create_task(node.follower.wait_networks_ready(attached()))
             await node.apply(configuration(1))
             assert not waiting.done()
-            node.follower.follow(configuration(2, networks=("net",)))
+            node.follower.set_desired(configuration(2, networks=("net",)))
             await asyncio.wait_for(waiting, DEADLINE_S)
 
     virtual_time.run(scenario())
@@ -178,7 +178,7 @@ def test_a_task_does_not_join_a_network_that_is_about_to_be_replaced() -> None:
         async with Node() as node:
             await node.apply(configuration(1, networks=("net",)))
             node.data_plane.gate = asyncio.Event()
-            node.follower.follow(configuration(3, networks=("net",), gateway="10.0.0.7"))
+            node.follower.set_desired(configuration(3, networks=("net",), gateway="10.0.0.7"))
             waiting = asyncio.create_task(node.follower.wait_networks_ready(attached()))
             await asyncio.sleep(1)
             assert not waiting.done()
@@ -191,13 +191,13 @@ def test_a_task_does_not_join_a_network_that_is_about_to_be_replaced() -> None:
 def test_task_waits_while_a_rejected_network_is_retried() -> None:
     async def scenario() -> None:
         async with Node() as node:
-            node.data_plane.refused_networks = frozenset({"net"})
+            node.data_plane.rejected_networks = frozenset({"net"})
             # The other nodes need not wait for the network: the revision is applied.
             await node.apply(configuration(1, networks=("net",)))
             waiting = asyncio.create_task(node.follower.wait_networks_ready(attached()))
             await asyncio.sleep(1)
             assert not waiting.done()
-            node.data_plane.refused_networks = frozenset()
+            node.data_plane.rejected_networks = frozenset()
             await asyncio.wait_for(waiting, DEADLINE_S)
 
     virtual_time.run(scenario())
@@ -206,7 +206,7 @@ def test_task_waits_while_a_rejected_network_is_retried() -> None:
 def test_rejected_network_is_not_retried_at_the_flow_poll_rate() -> None:
     async def scenario() -> None:
         async with Node() as node:
-            node.data_plane.refused_networks = frozenset({"net"})
+            node.data_plane.rejected_networks = frozenset({"net"})
             node.data_plane.open["t1"] = 1
             await node.apply(configuration(1, draining=("t1",), networks=("net",)))
             for count in range(2, 4):
@@ -221,7 +221,7 @@ def test_idle_connections_do_not_count_and_their_clients_are_recorded() -> None:
     async def scenario() -> None:
         async with Node() as node:
             old = Endpoint("old", "web.1", "n1", "", (("front", "10.0.4.11"),))
-            names = NetworkNames("front", "front", clients=(NameClient("pool", "10.0.4.21"),))
+            names = DnsZone("front", "front", clients=(DnsClient("pool", "10.0.4.21"),))
             node.process_ids |= {"old": 7, "pool": 8}
             node.connections.idle[7] = [2.0, 10.0]
             node.connections.clients[8] = frozenset({("10.0.4.21", "10.0.4.11")})
@@ -230,7 +230,7 @@ def test_idle_connections_do_not_count_and_their_clients_are_recorded() -> None:
             )
             await node.apply(desired)
             assert node.reported[-1].flows == (("old", 1),)
-            assert node.data_plane.kept == {"10.0.4.11": {"10.0.4.21"}}
+            assert node.data_plane.idle_clients == {"10.0.4.11": {"10.0.4.21"}}
             node.connections.idle[7] = [6.0, 14.0]
             await node.until(lambda: node.reported[-1].flows == ())
 
@@ -242,14 +242,14 @@ def test_clients_are_recorded_before_a_withdrawal_is_reported() -> None:
 
     async def scenario() -> None:
         async with Node() as node:
-            names = NetworkNames("front", "front", clients=(NameClient("pool", "10.0.4.21"),))
+            names = DnsZone("front", "front", clients=(DnsClient("pool", "10.0.4.21"),))
             node.process_ids["pool"] = 8
             for revision, address in ((1, "10.0.4.11"), (2, "10.0.4.12")):
                 old = Endpoint(f"old{revision}", f"web.{revision}", "n1", "", (("front", address),))
                 node.connections.clients[8] = frozenset({("10.0.4.21", address)})
                 service = BalancedService("s1", "web", (), (), (old,))
                 await node.apply(replace(configuration(revision), services=(service,), names=(names,)))
-                assert node.data_plane.kept == {address: {"10.0.4.21"}}
+                assert node.data_plane.idle_clients == {address: {"10.0.4.21"}}
 
     virtual_time.run(scenario())
 

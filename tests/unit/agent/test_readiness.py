@@ -28,7 +28,7 @@ def test_slow_task_must_listen_on_the_ports_of_earlier_tasks(monkeypatch: pytest
 
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(spec=ON_A_NETWORK, status=status_with_earlier_ports(80, 45678))])
+            await n1.worker.assign([task(spec=ON_A_NETWORK, status=status_with_earlier_ports(80, 45678))])
             await n1.until_state(S.STARTING)
             await asyncio.sleep(1)
             accept(n1, 9000)
@@ -46,7 +46,7 @@ def test_version_with_other_ports_waits_only_briefly(monkeypatch: pytest.MonkeyP
 
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(spec=ON_A_NETWORK, status=status_with_earlier_ports(80))])
+            await n1.worker.assign([task(spec=ON_A_NETWORK, status=status_with_earlier_ports(80))])
             await n1.until_state(S.STARTING)
             accept(n1, 9000)
             await n1.until_state(S.RUNNING)
@@ -61,7 +61,7 @@ def test_ports_opened_late_are_recorded_for_later_tasks(monkeypatch: pytest.Monk
 
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(spec=ON_A_NETWORK)])
+            await n1.worker.assign([task(spec=ON_A_NETWORK)])
             await n1.until_state(S.RUNNING)
             assert n1.status["t1"].listens_on == ()
             accept(n1, 80)
@@ -76,11 +76,11 @@ def test_ports_opened_late_are_recorded_for_later_tasks(monkeypatch: pytest.Monk
 def test_restarted_worker_keeps_the_listening_ports(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task()])
+            await n1.worker.assign([task()])
             await n1.until_state(S.RUNNING)
             running = replace(n1.status["t1"].listening_on([80]))
             async with node(engine=n1.engine) as n2:
-                await n2.worker.obey([task(status=running)])
+                await n2.worker.assign([task(status=running)])
                 assert dict(n2.worker.statuses)["t1"].listens_on == (80,)
 
     virtual_time.run(scenario())
@@ -91,7 +91,7 @@ def test_task_with_a_healthcheck_reports_its_ports() -> None:
 
     async def scenario() -> None:
         async with node({"web:1": Script(has_healthcheck=True, is_healthy=True)}) as n1:
-            await n1.worker.obey([task(spec=ON_A_NETWORK)])
+            await n1.worker.assign([task(spec=ON_A_NETWORK)])
             await n1.until_state(S.RUNNING)
             accept(n1, 80)
             await n1.until(lambda: n1.status["t1"].listens_on == (80,))
@@ -107,7 +107,7 @@ UNSERVED_8443 = "nothing listens on published port 8443/tcp: the task listens on
 def test_unserved_published_port_is_reported_and_delays_the_task_briefly() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(ports=TWO_PORTS, status=NEW_SERVICE)])
+            await n1.worker.assign([task(ports=TWO_PORTS, status=NEW_SERVICE)])
             await n1.until_state(S.STARTING)
             accept(n1, 8080)
             await asyncio.sleep(readiness.OTHER_PORTS_WAIT_S - 1)
@@ -126,7 +126,7 @@ def test_unserved_published_port_is_reported_and_delays_the_task_briefly() -> No
 def test_transient_ports_are_not_reported_repeatedly() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(ports=TWO_PORTS, status=NEW_SERVICE)])
+            await n1.worker.assign([task(ports=TWO_PORTS, status=NEW_SERVICE)])
             await n1.until_state(S.STARTING)
             accept(n1, 8080)
             await n1.until_state(S.RUNNING)
@@ -141,7 +141,7 @@ def test_transient_ports_are_not_reported_repeatedly() -> None:
 def test_completed_task_keeps_its_unserved_ports() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(ports=TWO_PORTS, status=NEW_SERVICE)])
+            await n1.worker.assign([task(ports=TWO_PORTS, status=NEW_SERVICE)])
             await n1.until_state(S.STARTING)
             await asyncio.sleep(60)
             await n1.until_state(S.RUNNING)
@@ -157,7 +157,7 @@ def test_all_published_ports_are_required_unless_reported_as_unserved() -> None:
 
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(ports=TWO_PORTS)])
+            await n1.worker.assign([task(ports=TWO_PORTS)])
             await n1.until_state(S.STARTING)
             await asyncio.sleep(600)
             assert n1.status["t1"].state is S.STARTING
@@ -171,7 +171,7 @@ def test_all_published_ports_are_required_unless_reported_as_unserved() -> None:
 def test_a_second_port_that_opens_a_few_seconds_later_is_waited_for() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(ports=TWO_PORTS, status=NEW_SERVICE)])
+            await n1.worker.assign([task(ports=TWO_PORTS, status=NEW_SERVICE)])
             await n1.until_state(S.STARTING)
             accept(n1, 8080)
             await asyncio.sleep(5)
@@ -186,7 +186,7 @@ def test_a_second_port_that_opens_a_few_seconds_later_is_waited_for() -> None:
 def test_task_must_listen_on_all_published_ports_that_earlier_tasks_served() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(ports=TWO_PORTS, status=status_with_earlier_ports(8080, 8443))])
+            await n1.worker.assign([task(ports=TWO_PORTS, status=status_with_earlier_ports(8080, 8443))])
             await n1.until_state(S.STARTING)
             accept(n1, 8080)
             await asyncio.sleep(100)
@@ -208,7 +208,7 @@ def test_task_without_any_served_published_port_eventually_runs() -> None:
     async def scenario() -> None:
         async with node() as n1:
             status = status_with_earlier_ports(unserved=(3307,))
-            await n1.worker.obey([task(ports=(PortConfig(3307, 3307),), spec=ON_A_NETWORK, status=status)])
+            await n1.worker.assign([task(ports=(PortConfig(3307, 3307),), spec=ON_A_NETWORK, status=status)])
             await n1.until_state(S.STARTING)
             accept(n1, 3306)
             await asyncio.sleep(50)
@@ -224,12 +224,12 @@ def test_task_without_any_served_published_port_eventually_runs() -> None:
 def test_tasks_from_before_an_upgrade_report_their_ports() -> None:
     async def scenario() -> None:
         async with node() as before:
-            await before.worker.obey([task(ports=TWO_PORTS, labels=(("swarm.readiness", "off"),))])
+            await before.worker.assign([task(ports=TWO_PORTS, labels=(("swarm.readiness", "off"),))])
             await before.until_state(S.RUNNING)
             running = before.status["t1"]
             async with node(engine=before.engine) as n1:
                 n1.connections.accepting = {(running.process_id, 8080), (running.process_id, 8443)}
-                await n1.worker.obey([task(ports=TWO_PORTS, status=running)])
+                await n1.worker.assign([task(ports=TWO_PORTS, status=running)])
                 await n1.until(lambda: "t1" in n1.status and n1.status["t1"].listens_on == (8080, 8443))
 
     virtual_time.run(scenario())

@@ -25,10 +25,10 @@ class Parts:
     def progress(self) -> Heartbeat:
         return Heartbeat(0, ())
 
-    async def obeys(self, term: int) -> bool:
+    async def accepts_leader(self, term: int) -> bool:
         return True
 
-    async def assigned(self, assignments: Assignments) -> None:
+    async def apply_assignments(self, assignments: Assignments) -> None:
         raise AssertionError("the manager sent no assignments")
 
     async def attached(self) -> Mapping[str, str]:
@@ -85,7 +85,7 @@ def test_full_outbox_ends_the_session(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_connection_attempt_is_aborted_when_the_manager_is_considered_dead(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(session_module, "CONNECT_DEADLINE_S", 60.0)
+    monkeypatch.setattr(session_module, "CONNECT_TIMEOUT_S", 60.0)
 
     async def scenario() -> None:
         accepted: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()

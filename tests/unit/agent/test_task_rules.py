@@ -23,7 +23,7 @@ def test_live_task_is_stopped_on_shutdown_or_remove(observed: TaskState, ordered
 
 @pytest.mark.parametrize(("observed", "ordered"), list(itertools.product(TERMINAL, ORDERED_STATES)))
 def test_terminal_task_needs_no_step(observed: TaskState, ordered: TaskState) -> None:
-    assert next_step(observed, ordered) is Step.REST
+    assert next_step(observed, ordered) is Step.IDLE
 
 
 def test_steps_to_running_are_prepare_start_readiness_and_exit() -> None:
@@ -33,7 +33,7 @@ def test_steps_to_running_are_prepare_start_readiness_and_exit() -> None:
 
 def test_task_with_desired_state_ready_is_only_prepared() -> None:
     assert next_step(S.ASSIGNED, S.READY) is Step.PREPARE
-    assert next_step(S.READY, S.READY) is Step.REST
+    assert next_step(S.READY, S.READY) is Step.IDLE
 
 
 @pytest.mark.parametrize(

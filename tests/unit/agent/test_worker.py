@@ -90,7 +90,7 @@ UNHEALTHY_LATER = {"web:1": Script(has_healthcheck=True, is_healthy=True)}
 async def unhealthy_node() -> AsyncIterator[Node]:
     """A node that has just reported that its running task became unhealthy."""
     async with node(UNHEALTHY_LATER) as created:
-        await created.worker.obey([task()])
+        await created.worker.assign([task()])
         await created.until_state(S.RUNNING)
         await created.engine.set_health("t1", healthy=False)
         await created.until_state(S.FAILED)
@@ -100,7 +100,7 @@ async def unhealthy_node() -> AsyncIterator[Node]:
 def test_a_task_is_prepared_started_and_running() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task()])
+            await n1.worker.assign([task()])
             await n1.until_state(S.RUNNING)
             assert n1.reported == [S.PREPARING, S.READY, S.STARTING, S.RUNNING]
 
@@ -110,10 +110,10 @@ def test_a_task_is_prepared_started_and_running() -> None:
 def test_task_stays_ready_until_its_desired_state_is_running() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(desired_state=S.READY)])
+            await n1.worker.assign([task(desired_state=S.READY)])
             await n1.until_state(S.READY)
             assert ("start", "t1") not in n1.engine.calls
-            await n1.worker.obey([task(desired_state=S.RUNNING)])
+            await n1.worker.assign([task(desired_state=S.RUNNING)])
             await n1.until_state(S.RUNNING)
 
     virtual_time.run(scenario())
@@ -121,13 +121,13 @@ def test_task_stays_ready_until_its_desired_state_is_running() -> None:
 
 def test_pull_continues_on_desired_running_and_is_cancelled_on_shutdown() -> None:
     async def scenario() -> None:
-        async with node({"web:1": Script(is_pulled_for_ever=True)}) as n1:
-            await n1.worker.obey([task(desired_state=S.READY)])
+        async with node({"web:1": Script(pull_hangs=True)}) as n1:
+            await n1.worker.assign([task(desired_state=S.READY)])
             await n1.until_state(S.PREPARING)
-            await n1.worker.obey([task(desired_state=S.RUNNING)])
+            await n1.worker.assign([task(desired_state=S.RUNNING)])
             await asyncio.sleep(1)
             assert n1.status["t1"].state is S.PREPARING
-            await n1.worker.obey([released(task())])
+            await n1.worker.assign([released(task())])
             await n1.until_state(S.SHUTDOWN)
             assert ("prepare", "t1") not in n1.engine.calls
 
@@ -137,7 +137,7 @@ def test_pull_continues_on_desired_running_and_is_cancelled_on_shutdown() -> Non
 def test_a_published_port_must_accept_before_the_task_counts_as_running() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(ports=(PortConfig(8080, 80),))])
+            await n1.worker.assign([task(ports=(PortConfig(8080, 80),))])
             await n1.until_state(S.STARTING)
             await asyncio.sleep(1)
             assert n1.status["t1"].state is S.STARTING
@@ -150,7 +150,7 @@ def test_a_published_port_must_accept_before_the_task_counts_as_running() -> Non
 def test_readiness_label_disables_the_gate() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(ports=(PortConfig(8080, 80),), labels=(("swarm.readiness", "off"),))])
+            await n1.worker.assign([task(ports=(PortConfig(8080, 80),), labels=(("swarm.readiness", "off"),))])
             await n1.until_state(S.RUNNING)
 
     virtual_time.run(scenario())
@@ -161,7 +161,7 @@ def test_port_that_earlier_tasks_served_is_awaited_and_reported() -> None:
         async with node() as n1:
             served_before = TaskStatus(S.ASSIGNED).listening_on([8080])
             labels = (("swarm.readiness-timeout", "30ms"),)
-            await n1.worker.obey([task(ports=(PortConfig(8080, 80),), labels=labels, status=served_before)])
+            await n1.worker.assign([task(ports=(PortConfig(8080, 80),), labels=labels, status=served_before)])
             await n1.until(lambda: "t1" in n1.status and n1.status["t1"].error != "")
             expected = "published port 8080/tcp accepted no connection within 0.03s: still waiting for it"
             assert (n1.status["t1"].state, n1.status["t1"].error) == (S.STARTING, expected)
@@ -176,7 +176,7 @@ def test_port_that_earlier_tasks_served_is_awaited_and_reported() -> None:
 def test_task_without_published_ports_must_accept_on_any_port() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(spec=ON_A_NETWORK)])
+            await n1.worker.assign([task(spec=ON_A_NETWORK)])
             await n1.until_state(S.STARTING)
             await asyncio.sleep(1)
             assert n1.status["t1"].state is S.STARTING
@@ -190,7 +190,7 @@ def test_task_without_published_ports_must_accept_on_any_port() -> None:
 def test_task_on_a_network_that_never_listens_still_runs(label: tuple[str, str]) -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(spec=ON_A_NETWORK, labels=(label,))])
+            await n1.worker.assign([task(spec=ON_A_NETWORK, labels=(label,))])
             await n1.until_state(S.RUNNING)
 
     virtual_time.run(scenario())
@@ -199,7 +199,7 @@ def test_task_on_a_network_that_never_listens_still_runs(label: tuple[str, str])
 def test_healthcheck_alone_decides_readiness() -> None:
     async def scenario() -> None:
         async with node({"web:1": Script(has_healthcheck=True)}) as n1:
-            await n1.worker.obey([task(ports=(PortConfig(8080, 80),))])
+            await n1.worker.assign([task(ports=(PortConfig(8080, 80),))])
             await n1.until_state(S.STARTING)
             await n1.engine.set_health("t1", healthy=True)
             await n1.until_state(S.RUNNING)
@@ -210,12 +210,12 @@ def test_healthcheck_alone_decides_readiness() -> None:
 def test_task_is_stopped_only_after_its_endpoint_is_released() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task()])
+            await n1.worker.assign([task()])
             await n1.until_state(S.RUNNING)
-            await n1.worker.obey([task(desired_state=S.SHUTDOWN, endpoint=EndpointState.DRAINING)])
+            await n1.worker.assign([task(desired_state=S.SHUTDOWN, endpoint=EndpointState.DRAINING)])
             await asyncio.sleep(1)
             assert ("stop", "t1") not in n1.engine.calls
-            await n1.worker.obey([released(task())])
+            await n1.worker.assign([released(task())])
             await n1.until_state(S.SHUTDOWN)
             assert ("stop", "t1") in n1.engine.calls
 
@@ -229,10 +229,10 @@ def test_later_requests_are_blocked_if_clients_retry(label: str, waits: bool) ->
     async def scenario() -> None:
         async with node() as n1:
             labelled = task(labels=(("swarm.drain-idle", label),))
-            await n1.worker.obey([labelled])
+            await n1.worker.assign([labelled])
             await n1.until_state(S.RUNNING)
             n1.connections.open[n1.status["t1"].process_id] = 1
-            await n1.worker.obey([released(labelled)])
+            await n1.worker.assign([released(labelled)])
             await asyncio.sleep(1)
             assert (n1.status["t1"].state is S.RUNNING) is waits
             await n1.until_state(S.SHUTDOWN)
@@ -244,7 +244,7 @@ def test_exited_container_is_complete_or_failed() -> None:
     async def scenario() -> None:
         for code, state in ((0, S.COMPLETE), (3, S.FAILED)):
             async with node() as n1:
-                await n1.worker.obey([task()])
+                await n1.worker.assign([task()])
                 await n1.until_state(S.RUNNING)
                 await n1.engine.end("t1", code)
                 await n1.until_state(state)
@@ -256,7 +256,7 @@ def test_exited_container_is_complete_or_failed() -> None:
 def test_task_whose_container_cannot_be_created_is_rejected() -> None:
     async def scenario() -> None:
         async with node({"web:1": Script(rejection="No such image: web:1")}) as n1:
-            await n1.worker.obey([task()])
+            await n1.worker.assign([task()])
             await n1.until_state(S.REJECTED)
             assert n1.status["t1"].error == "No such image: web:1"
 
@@ -266,9 +266,9 @@ def test_task_whose_container_cannot_be_created_is_rejected() -> None:
 def test_unassigned_task_is_stopped_and_removed() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task()])
+            await n1.worker.assign([task()])
             await n1.until_state(S.RUNNING)
-            await n1.worker.obey([])
+            await n1.worker.assign([])
             await n1.until(lambda: not n1.engine.containers)
             assert n1.engine.calls[-2:] == [("stop", "t1"), ("remove", "t1")]
 
@@ -278,13 +278,13 @@ def test_unassigned_task_is_stopped_and_removed() -> None:
 def test_restarted_worker_resumes_running_tasks_and_removes_orphans() -> None:
     async def scenario() -> None:
         async with node() as before:
-            await before.worker.obey([task(), replace(task(), id="t2")])
+            await before.worker.assign([task(), replace(task(), id="t2")])
             await before.until(
                 lambda: all(s.state is S.RUNNING for s in before.status.values()) and len(before.status) == 2
             )
         engine = FakeEngine(containers=before.engine.containers)
         async with node(engine=engine) as after:
-            await after.worker.obey([task(status=TaskStatus(S.RUNNING))])
+            await after.worker.assign([task(status=TaskStatus(S.RUNNING))])
             await after.until(lambda: list(engine.containers) == ["t1"])
             assert [call for call in engine.calls if call[1] == "t1"] == []
             assert dict(after.worker.statuses)["t1"].state is S.RUNNING
@@ -295,7 +295,7 @@ def test_restarted_worker_resumes_running_tasks_and_removes_orphans() -> None:
 def test_a_restarted_worker_reports_a_running_task_that_is_gone_as_failed() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(status=TaskStatus(S.RUNNING, container_id="gone"))])
+            await n1.worker.assign([task(status=TaskStatus(S.RUNNING, container_id="gone"))])
             await n1.until_state(S.FAILED)
             assert n1.status["t1"].error == "the container is gone"
 
@@ -305,9 +305,9 @@ def test_a_restarted_worker_reports_a_running_task_that_is_gone_as_failed() -> N
 def test_stop_waits_for_the_local_load_balancers() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task()])
+            await n1.worker.assign([task()])
             await n1.until_state(S.RUNNING)
-            await n1.worker.obey([replace(released(task()), withdrawn_revision=9)])
+            await n1.worker.assign([replace(released(task()), withdrawn_revision=9)])
             await asyncio.sleep(1)
             assert ("stop", "t1") not in n1.engine.calls
             n1.revision = 9
@@ -324,10 +324,10 @@ def test_an_unhealthy_task_is_reported_first_and_stopped_when_the_managers_relea
             assert dict(n1.worker.process_ids()) == {"t1": 1}
             # The managers have received the failure and ordered a shutdown, but other nodes still route to the task.
             leaving = replace(released(task(status=failed)), endpoint=EndpointState.WITHDRAWING)
-            await n1.worker.obey([leaving])
+            await n1.worker.assign([leaving])
             await asyncio.sleep(1)
             assert ("stop", "t1") not in n1.engine.calls
-            await n1.worker.obey([replace(leaving, endpoint=EndpointState.RELEASED)])
+            await n1.worker.assign([replace(leaving, endpoint=EndpointState.RELEASED)])
             await n1.until(lambda: not n1.status["t1"].still_runs)
             assert ("stop", "t1") in n1.engine.calls
             assert n1.status["t1"].error == "dockerexec: unhealthy container"
@@ -351,7 +351,7 @@ def test_a_restarted_worker_stops_an_unhealthy_task_that_was_released_meanwhile(
             failed = before.status["t1"]
         engine = FakeEngine(UNHEALTHY_LATER, containers=before.engine.containers)
         async with node(engine=engine) as after:
-            await after.worker.obey([replace(released(task()), status=failed)])
+            await after.worker.assign([replace(released(task()), status=failed)])
             await after.until(lambda: ("stop", "t1") in engine.calls)
             await after.until(lambda: not dict(after.worker.statuses)["t1"].still_runs)
 
@@ -361,7 +361,7 @@ def test_a_restarted_worker_stops_an_unhealthy_task_that_was_released_meanwhile(
 def test_restarted_worker_reports_an_unhealthy_task_that_has_exited() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task(status=TaskStatus(S.FAILED, error="unhealthy", still_runs=True))])
+            await n1.worker.assign([task(status=TaskStatus(S.FAILED, error="unhealthy", still_runs=True))])
             await n1.until_state(S.FAILED)
             assert (n1.status["t1"].error, n1.status["t1"].still_runs) == ("unhealthy", False)
 
@@ -373,9 +373,9 @@ def test_engine_errors_are_retried_without_failing_the_task() -> None:
         async with node() as n1:
             n1.engine.fail_next("wait_exit", 2)
             n1.engine.fail_next("stop", 1)
-            await n1.worker.obey([task()])
+            await n1.worker.assign([task()])
             await n1.until_state(S.RUNNING)
-            await n1.worker.obey([released(task())])
+            await n1.worker.assign([released(task())])
             await n1.until_state(S.SHUTDOWN)
             assert S.FAILED not in n1.reported
 
@@ -385,10 +385,10 @@ def test_engine_errors_are_retried_without_failing_the_task() -> None:
 def test_removal_is_retried_until_it_succeeds() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.obey([task()])
+            await n1.worker.assign([task()])
             await n1.until_state(S.RUNNING)
             n1.engine.fail_next("remove", 1)
-            await n1.worker.obey([])
+            await n1.worker.assign([])
             await n1.until(lambda: not n1.engine.containers)
 
     virtual_time.run(scenario())

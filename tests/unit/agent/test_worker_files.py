@@ -28,7 +28,7 @@ class NoConnections:
     async def listening(self, process_id: int) -> tuple[int, ...]:
         return ()
 
-    async def kept(self, process_id: int) -> frozenset[tuple[str, str]]:
+    async def idle_keep_alives(self, process_id: int) -> frozenset[tuple[str, str]]:
         return frozenset()
 
     async def open_count(
@@ -36,11 +36,11 @@ class NoConnections:
         process_id: int,
         idle_after: float = inf,
         known: Set[tuple[str, int]] = frozenset(),
-        in_hand_for: float = 0.0,
+        min_request_age: float = 0.0,
     ) -> int:
         return 0
 
-    async def hold_back(self, process_id: int) -> None:
+    async def block_new_requests(self, process_id: int) -> None:
         pass
 
 
@@ -91,35 +91,35 @@ def run(scenario: Callable[[Rig], Awaitable[None]]) -> None:
 
 def test_files_outlast_their_assignment_but_not_their_task() -> None:
     async def scenario(rig: Rig) -> None:
-        await rig.worker.obey((TASK,), (SECRET,))
+        await rig.worker.assign((TASK,), (SECRET,))
         await rig.until(TaskState.RUNNING)
         # The managers no longer send the secrets of a running task.
-        await rig.worker.obey((TASK,), ())
-        assert rig.files.laid_out == {"t1": {"s1": b"payload"}}
+        await rig.worker.assign((TASK,), ())
+        assert rig.files.files == {"t1": {"s1": b"payload"}}
         await rig.engine.end("t1", exit_code=0)
         await rig.until(TaskState.COMPLETE)
-        assert rig.files.laid_out == {}
+        assert rig.files.files == {}
 
     run(scenario)
 
 
 def test_files_of_a_stopped_task_are_removed() -> None:
     async def scenario(rig: Rig) -> None:
-        await rig.worker.obey((TASK,), (SECRET,))
+        await rig.worker.assign((TASK,), (SECRET,))
         await rig.until(TaskState.RUNNING)
         stopped = replace(TASK, desired_state=TaskState.SHUTDOWN, endpoint=EndpointState.RELEASED)
-        await rig.worker.obey((stopped,), ())
+        await rig.worker.assign((stopped,), ())
         await rig.until(TaskState.SHUTDOWN)
-        assert rig.files.laid_out == {}
+        assert rig.files.files == {}
 
     run(scenario)
 
 
 def test_a_task_without_its_secret_is_rejected() -> None:
     async def scenario(rig: Rig) -> None:
-        await rig.worker.obey((TASK,), ())
+        await rig.worker.assign((TASK,), ())
         await rig.until(TaskState.REJECTED)
-        assert rig.files.laid_out == {}
+        assert rig.files.files == {}
         assert ("prepare", "t1") not in rig.engine.calls
 
     run(scenario)
@@ -127,9 +127,9 @@ def test_a_task_without_its_secret_is_rejected() -> None:
 
 def test_restarted_agent_removes_files_without_a_live_task() -> None:
     async def scenario(rig: Rig) -> None:
-        rig.files.laid_out = {"gone": {"s1": b"x"}, "t1": {"s1": b"x"}, "over": {"s1": b"x"}}
+        rig.files.files = {"gone": {"s1": b"x"}, "t1": {"s1": b"x"}, "over": {"s1": b"x"}}
         over = replace(TASK, id="over", status=TaskStatus(TaskState.SHUTDOWN), desired_state=TaskState.SHUTDOWN)
-        await rig.worker.obey((TASK, over), (SECRET,))
+        await rig.worker.assign((TASK, over), (SECRET,))
         assert rig.files.task_ids() == ["t1"]
 
     run(scenario)

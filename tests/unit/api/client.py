@@ -9,7 +9,7 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from orchestrator.api.app import create_app
 from orchestrator.api.backend import LocalNode, LocalNodeState
-from tests.fakes.cluster_backend import FakeClusterBackend, FakeEngineClient, FakeLifecycle, cluster_of_one
+from tests.fakes.cluster_backend import FakeClusterBackend, FakeEngineClient, FakeLifecycle, single_node_cluster
 
 IMAGE_SPEC: dict[str, Any] = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "nginx:1"}}}
 """The smallest service."""
@@ -60,7 +60,7 @@ def run(
     forwards: bool = True,
 ) -> None:
     """Run the scenario against an application; by default on the only manager of a cluster."""
-    node = lifecycle or manager(cluster_of_one())
+    node = lifecycle or manager(single_node_cluster())
 
     async def serve() -> None:
         application = create_app(node, node.cluster, engine or FakeEngineClient(), forwards=forwards)

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Any
 
-from orchestrator.api.errors import EngineRefusal
+from orchestrator.api.errors import EngineResponseError
 from tests.fakes.cluster_backend import FakeEngineClient
 from tests.unit.api.client import Api
 
@@ -43,7 +43,7 @@ class Engine(FakeEngineClient):
         key = path.split("/")[2]
         found = [network for network in networks if key in (network["Id"], network["Name"])]
         if not found:
-            raise EngineRefusal(HTTPStatus.NOT_FOUND, f"network {key} not found")
+            raise EngineResponseError(HTTPStatus.NOT_FOUND, f"network {key} not found")
         return found[0] if method == "GET" else None
 
 

@@ -42,7 +42,7 @@ def run_tasks(backend: FakeClusterBackend) -> None:
     assert ingress is not None
     assert backend.leader_node_id is not None
     for service in list(backend.state.services.values()):
-        tasks = [task for task in backend.state.tasks_of_service(service.id) if task.is_wanted]
+        tasks = [task for task in backend.state.tasks_of_service(service.id) if task.is_desired]
         filled = {task.slot for task in tasks}
         for slot in range(1, service.spec.desired_replicas + 1):
             if slot in filled:

@@ -7,7 +7,7 @@ import pytest
 from orchestrator.api.backend import LocalNode, LocalNodeState
 from orchestrator.model.docker import MANAGER_NOT_READY, NOT_A_MANAGER, NOT_IN_SWARM, SWARM_LOCKED
 from orchestrator.model.errors import LostLeadership, NoLeader, TransitionRefused
-from tests.fakes.cluster_backend import FakeEngineClient, FakeLifecycle, cluster_of_one
+from tests.fakes.cluster_backend import FakeEngineClient, FakeLifecycle, single_node_cluster
 from tests.unit.api.client import IMAGE_SPEC, Api, manager, run
 
 WORKER = LocalNode(LocalNodeState.ACTIVE, "w", "127.0.0.2")
@@ -67,7 +67,7 @@ def test_only_managers_serve_cluster_requests(local: LocalNode, message: str) ->
 
 
 def test_follower_forwards_requests_to_the_leader() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     backend.is_leader = False
 
     async def scenario(api: Api) -> None:
@@ -81,8 +81,8 @@ def test_follower_forwards_requests_to_the_leader() -> None:
 
 
 def test_recently_confirmed_leader_skips_the_quorum_check_for_writes() -> None:
-    backend = cluster_of_one()
-    backend.is_followed, backend.has_leader = True, False
+    backend = single_node_cluster()
+    backend.has_recent_quorum, backend.has_leader = True, False
 
     async def scenario(api: Api) -> None:
         status, _ = await api.call("POST", "/configs/create", {"Name": "new", "Data": "eA=="})
@@ -94,8 +94,8 @@ def test_recently_confirmed_leader_skips_the_quorum_check_for_writes() -> None:
 
 
 def test_deposed_leader_forwards_instead_of_rejecting() -> None:
-    backend = cluster_of_one()
-    backend.is_followed, backend.is_leader = True, False
+    backend = single_node_cluster()
+    backend.has_recent_quorum, backend.is_leader = True, False
 
     async def scenario(api: Api) -> None:
         assert await api.call("DELETE", "/configs/new") == (200, {"forwarded": "/configs/new"})
@@ -108,7 +108,7 @@ def test_deposed_leader_forwards_instead_of_rejecting() -> None:
 
 
 def test_forwarded_request_is_never_forwarded_again() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     backend.is_leader = False
 
     async def scenario(api: Api) -> None:
@@ -186,7 +186,7 @@ def test_oversized_body_is_rejected() -> None:
 
 
 def test_unexpected_exception_returns_a_generic_message() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     backend.failures.append(RuntimeError("secret detail"))
 
     async def scenario(api: Api) -> None:
@@ -197,7 +197,7 @@ def test_unexpected_exception_returns_a_generic_message() -> None:
 
 
 def test_transition_conflict_is_retried_and_not_exposed() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     backend.failures += [TransitionRefused("task: agent may not move"), TransitionRefused("again")]
 
     async def scenario(api: Api) -> None:
@@ -210,7 +210,7 @@ def test_transition_conflict_is_retried_and_not_exposed() -> None:
 
 
 def test_no_leader_is_unavailable() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     backend.failures.append(NoLeader())
 
     async def scenario(api: Api) -> None:
@@ -238,7 +238,7 @@ def test_no_leader_is_unavailable() -> None:
     ],
 )
 def test_without_a_leader_no_request_is_served_from_local_state(method: str, path: str, leads: bool) -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     backend.is_leader, backend.has_leader = leads, False
 
     async def scenario(api: Api) -> None:
@@ -250,7 +250,7 @@ def test_without_a_leader_no_request_is_served_from_local_state(method: str, pat
 
 
 def test_without_a_leader_only_attached_networks_are_listed() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
 
     async def scenario(api: Api) -> None:
         assert [network["Name"] for network in (await api.call("GET", "/networks"))[1]] == ["ingress"]
@@ -261,7 +261,7 @@ def test_without_a_leader_only_attached_networks_are_listed() -> None:
 
 
 def test_info_reports_a_missing_leader() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     lifecycle = manager(backend)
     backend.leader_node_id = None
 
@@ -277,7 +277,7 @@ def test_info_reports_a_missing_leader() -> None:
 
 def test_version_is_the_engine_s_with_our_api_version() -> None:
     engine = FakeEngineClient()
-    engine.answers["/version"]["ApiVersion"] = "1.41"
+    engine.responses["/version"]["ApiVersion"] = "1.41"
 
     async def scenario(api: Api) -> None:
         status, response = await api.call("GET", "/v1.45/version")
@@ -289,9 +289,9 @@ def test_version_is_the_engine_s_with_our_api_version() -> None:
 
 def test_unresponsive_engine_is_unavailable() -> None:
     async def scenario(api: Api) -> None:
-        assert await api.call("GET", "/info") == (503, {"message": "the engine does not answer"})
+        assert await api.call("GET", "/info") == (503, {"message": "the engine does not respond"})
 
-    run(scenario, engine=FakeEngineClient(answers={}))
+    run(scenario, engine=FakeEngineClient(responses={}))
 
 
 def test_info_on_a_manager_shows_the_cluster() -> None:

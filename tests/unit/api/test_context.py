@@ -22,7 +22,7 @@ def test_stream_clients_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_finished_stream_releases_its_slot() -> None:
-    stream_clients = context.Following(context.MAX_STREAM_CLIENTS - 1)
+    stream_clients = context.StreamClients(context.MAX_STREAM_CLIENTS - 1)
     for _ in range(3):
         with stream_clients.slot():
             assert stream_clients.count == context.MAX_STREAM_CLIENTS

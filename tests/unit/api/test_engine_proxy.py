@@ -228,7 +228,7 @@ def test_oversized_head_is_rejected(run: Run) -> None:
 
 def test_slow_head_times_out(run: Run) -> None:
     async def scenario() -> None:
-        async with front(respond_once, head_deadline_s=0.02) as it:
+        async with front(respond_once, head_timeout_s=0.02) as it:
             assert error_of(await it.send(b"GET / HT")) == (408, "timed out reading the request headers")
             assert await it.send(b"") == b""
 

@@ -16,7 +16,7 @@ import uvloop
 
 from orchestrator.api import held_sockets
 from orchestrator.api.engine_proxy import EngineProxy
-from orchestrator.api.held_sockets import make_socket, refuse_waiting, take_sockets
+from orchestrator.api.held_sockets import make_socket, reject_queued_clients, take_sockets
 from orchestrator.model.errors import InvalidArgument
 from tests.until import until
 
@@ -31,7 +31,7 @@ from pathlib import Path
 from orchestrator.api.held_sockets import take_sockets
 from orchestrator.config import from_environment
 paths = [Path(name) for name in {names}]
-for listener in take_sockets(paths, from_environment().handed_sockets):
+for listener in take_sockets(paths, from_environment().inherited_sockets):
     print(listener.fileno(), listener.getsockname(), flush=True)
     client, _ = listener.accept()
     client.sendall(b"taken")
@@ -95,7 +95,7 @@ def test_inherited_sockets_are_matched_through_symlinks(tmp_path: Path, monkeypa
     (tmp_path / "run").mkdir()
     (tmp_path / "var-run").symlink_to("run")
     with make_socket(str(tmp_path / "run/docker.sock")) as passed, make_socket(str(tmp_path / "run/other")) as other:
-        monkeypatch.setattr(held_sockets, "_handed_sockets", lambda _: [passed, other])
+        monkeypatch.setattr(held_sockets, "_inherited_sockets", lambda _: [passed, other])
         taken = take_sockets([tmp_path / "var-run/docker.sock", tmp_path / "new"], 2)
         assert taken[:2] == [passed, other]
         assert [listener.getsockname() for listener in taken[2:]] == [str(tmp_path / "new")]
@@ -104,7 +104,7 @@ def test_inherited_sockets_are_matched_through_symlinks(tmp_path: Path, monkeypa
 
 def test_unusable_inherited_socket_is_named_in_the_error(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.create_server(("127.0.0.1", 0)) as passed:
-        monkeypatch.setattr(held_sockets, "_handed_sockets", lambda _: [passed])
+        monkeypatch.setattr(held_sockets, "_inherited_sockets", lambda _: [passed])
         with pytest.raises(InvalidArgument, match=r"passed the socket \('127\.0\.0\.1', .*only listening Unix sockets"):
             take_sockets([tmp_path / "docker.sock"], 1)
     assert list(tmp_path.iterdir()) == []
@@ -139,11 +139,11 @@ def test_client_queued_during_a_restart_is_served_by_the_new_daemon(tmp_path: Pa
 def test_queued_client_gets_the_startup_error(tmp_path: Path) -> None:
     with make_socket(str(tmp_path / "api")) as holder, connected(tmp_path / "api") as client:
         client.sendall(REQUEST)
-        assert refuse_waiting(holder, "swarmd failed to start") == 1
+        assert reject_queued_clients(holder, "swarmd failed to start") == 1
         head, _, body = client.recv(4096).partition(b"\r\n\r\n")
         assert head.startswith(b"HTTP/1.1 503 ")
         assert json.loads(body) == {"message": "swarmd failed to start"}
-        assert refuse_waiting(holder, "no client is queued") == 0
+        assert reject_queued_clients(holder, "no client is queued") == 0
 
 
 def refuses(path: Path) -> bool:

@@ -14,7 +14,7 @@ from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.state import actions as act
 from orchestrator.state.cluster_state import ClusterState
 from tests import virtual_time
-from tests.fakes.cluster_backend import FakeClusterBackend, cluster_of_one
+from tests.fakes.cluster_backend import FakeClusterBackend, single_node_cluster
 
 SPEC = TaskSpec(ContainerSpec("web:1"))
 
@@ -23,7 +23,7 @@ class Cluster:
     """A fake cluster whose task logs the test writes."""
 
     def __init__(self) -> None:
-        self.backend: FakeClusterBackend = cluster_of_one()
+        self.backend: FakeClusterBackend = single_node_cluster()
         self.written: dict[str, asyncio.Queue[LogFrame]] = {}
         self.requested: list[LogRequest] = []
         self.backend.apply(act.CreateService(Service("s", ServiceSpec("web", SPEC), 0)))

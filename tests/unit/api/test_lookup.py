@@ -7,11 +7,11 @@ from orchestrator.api.lookup import find_node, find_service
 from orchestrator.model.container import ContainerSpec
 from orchestrator.model.service import Service, ServiceSpec, TaskSpec
 from orchestrator.state.actions import CreateService
-from tests.fakes.cluster_backend import add_node, cluster_of_one
+from tests.fakes.cluster_backend import add_node, single_node_cluster
 
 
 def test_services() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     for service_id, name in (("abc1", "web"), ("abd2", "abc1x"), ("xyz3", "ab")):
         spec = ServiceSpec(name, TaskSpec(ContainerSpec("nginx")))
         backend.apply(CreateService(Service(service_id, spec, 0)))
@@ -27,7 +27,7 @@ def test_services() -> None:
 
 
 def test_two_nodes_of_one_hostname_are_ambiguous() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     add_node(backend, "twin")
     add_node(backend, "twin")
     assert find_node(backend.state, "n1").id == backend.leader_node_id

@@ -16,7 +16,7 @@ import pytest
 
 from orchestrator.api.backend import LocalNode, LocalNodeState
 from orchestrator.model.node import NodeRole
-from tests.fakes.cluster_backend import FakeLifecycle, add_node, cluster_of_one
+from tests.fakes.cluster_backend import FakeLifecycle, add_node, single_node_cluster
 from tests.unit.api.client import Api, manager, run
 
 REFUSALS: list[dict[str, Any]] = json.loads(Path(__file__).with_name("recorded_refusals.json").read_text())
@@ -29,7 +29,7 @@ def node_of(refusal: dict[str, Any]) -> tuple[FakeLifecycle, dict[str, str]]:
         return FakeLifecycle(), {}
     if refusal["on"] == "worker":
         return FakeLifecycle(local=LocalNode(LocalNodeState.ACTIVE, "w" * 25)), {}
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     role = NodeRole(refusal.get("role", "worker"))
     return manager(backend), {name: add_node(backend, name, role) for name in ("n2", "n4")}
 

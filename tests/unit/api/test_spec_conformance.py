@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.cluster_backend import add_node, cluster_of_one
+from tests.fakes.cluster_backend import add_node, single_node_cluster
 from tests.unit.api.client import Api, manager, run
 from tests.unit.api.served import run_tasks
 
@@ -116,7 +116,7 @@ def mismatches(value: Any, shape: Any, place: str = "") -> list[str]:
 
 @pytest.mark.parametrize("path", RESPONSES)
 def test_responses_match_the_contract(path: str) -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     add_node(backend, "n2")
 
     async def scenario(api: Api) -> None:
@@ -158,7 +158,7 @@ def test_responses_match_the_contract(path: str) -> None:
     ],
 )
 def test_status_codes(method: str, path: str, body: Any, status: int) -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     add_node(backend, "n2")
 
     async def scenario(api: Api) -> None:

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from orchestrator.control.withdrawal import NAMES_REST_S, reconcile
+from orchestrator.control.withdrawal import DNS_CACHE_WAIT_S, reconcile
 from orchestrator.earlier import common_names, configuration_for, names_for
 from orchestrator.model.container import ContainerSpec, DNSConfig
-from orchestrator.model.names import TTL_S, NameClient, NamedService, NetworkNames
+from orchestrator.model.names import TTL_S, DnsClient, DnsZone, ServiceRecords
 from orchestrator.model.network import Network
 from orchestrator.model.node import NodeState
 from orchestrator.model.replacing import replace
@@ -21,7 +21,7 @@ from orchestrator.state.actions import (
     ReportTaskStatus,
     SetDesiredState,
 )
-from tests.builders import Scene, a_node, a_spec
+from tests.builders import Scene, make_node, make_spec
 
 NET = Network("net1", "webnet", "10.0.1.0/24", 4097)
 MESH = Network("mesh", "ingress", "10.0.0.0/24", 4096, ingress=True)
@@ -32,13 +32,13 @@ class DnsScene(Scene):
 
     def __init__(self) -> None:
         gateways = (("mesh", "10.0.0.2"), ("net1", "10.0.1.2"))
-        super().__init__([a_node("n1", gateways=gateways), a_node("n2", gateways=gateways[:1])])
+        super().__init__([make_node("n1", gateways=gateways), make_node("n2", gateways=gateways[:1])])
         self.apply(CreateNetwork(MESH), CreateNetwork(NET))
 
     def service(
         self, name: str = "web", *, mode: EndpointMode = EndpointMode.VIP, labels: Mapping[str, str] | None = None
     ) -> Service:
-        spec = a_spec(name, networks=(NetworkReference("net1", ("alias",)),), labels=labels or {})
+        spec = make_spec(name, networks=(NetworkReference("net1", ("alias",)),), labels=labels or {})
         service = self.create(replace(spec, endpoint=EndpointSpec(mode)))
         with self.state.transaction():
             virtual = (("mesh", "10.0.0.200/24"), ("net1", "10.0.1.200/24"))
@@ -58,7 +58,7 @@ class DnsScene(Scene):
         return self.state.task(task.id)
 
     @property
-    def names(self) -> NetworkNames:
+    def names(self) -> DnsZone:
         return common_names(self.state)["net1"]
 
 
@@ -67,7 +67,7 @@ def test_service_resolves_to_its_vip_and_serving_tasks() -> None:
     web = scene.service()
     for number in (5, 4):
         scene.task(web, number)
-    assert scene.names.services == (NamedService("web", "10.0.1.200", ("10.0.1.4", "10.0.1.5"), ("alias",)),)
+    assert scene.names.services == (ServiceRecords("web", "10.0.1.200", ("10.0.1.4", "10.0.1.5"), ("alias",)),)
     assert [(task.name, task.aliases) for task in scene.names.tasks] == [
         ("web.4.task4", ("own",)),
         ("web.5.task5", ("own",)),
@@ -77,7 +77,7 @@ def test_service_resolves_to_its_vip_and_serving_tasks() -> None:
 def test_dnsrr_service_has_no_vip() -> None:
     scene = DnsScene()
     scene.service(mode=EndpointMode.DNSRR)
-    assert scene.names.services == (NamedService("web", "", (), ("alias",)),)
+    assert scene.names.services == (ServiceRecords("web", "", (), ("alias",)),)
 
 
 @pytest.mark.parametrize(
@@ -194,7 +194,7 @@ def test_node_receives_zones_of_its_networks_with_its_local_clients() -> None:
     scene.task(web, 4, spec=replace(web.spec.task, container=container))
     scene.task(web, 5, node="n2")
     (names,) = configuration_for(scene.state, "n1").names
-    assert names.clients == (NameClient("task4", "10.0.1.4", ("9.9.9.9",)),)
+    assert names.clients == (DnsClient("task4", "10.0.1.4", ("9.9.9.9",)),)
     assert len(names.tasks) == 2
     assert names_for(scene.state, scene.state.node("n2")) == ()
 
@@ -209,7 +209,7 @@ def test_a_task_is_confined_where_all_its_networks_are_internal(networks: tuple[
     scene.task(scene.service(), 5, attachments=attachments)
     node = replace(scene.state.node("n1"), gateways=(("inner", "10.0.2.2"),))
     (names,) = names_for(scene.state, node)
-    assert names.clients == (NameClient("task5", "10.0.0.5", is_confined=is_confined),)
+    assert names.clients == (DnsClient("task5", "10.0.0.5", is_confined=is_confined),)
 
 
 def test_ingress_network_has_no_dns_records() -> None:
@@ -233,7 +233,7 @@ def withdrawn(scene: DnsScene, **labels: str) -> None:
     """Create a task, withdraw it, and have every node acknowledge the withdrawal."""
     scene.task(scene.service(labels=labels), 4)
     scene.apply(SetDesiredState("task4", TaskState.SHUTDOWN))
-    scene.hear()
+    scene.record_heartbeats()
     assert reconcile(scene.situation).actions == (ConfirmWithdrawal("task4"),)
     scene.apply(ConfirmWithdrawal("task4"))
 
@@ -243,20 +243,20 @@ def test_release_waits_longer_than_the_dns_ttl() -> None:
     withdrawn(scene)
     confirmed = scene.now
     assert reconcile(scene.situation).actions == ()
-    assert reconcile(scene.situation).wake_at == confirmed + NAMES_REST_S
+    assert reconcile(scene.situation).wake_at == confirmed + DNS_CACHE_WAIT_S
     # Resolvers with a one-second clock cache a response up to a second longer.
-    assert NAMES_REST_S > TTL_S + 1.0
-    scene.now = confirmed + NAMES_REST_S
+    assert DNS_CACHE_WAIT_S > TTL_S + 1.0
+    scene.now = confirmed + DNS_CACHE_WAIT_S
     assert reconcile(scene.situation).actions == (ReleaseEndpoint("task4"),)
 
 
 def test_release_skips_the_ttl_wait_when_nodes_track_dns_clients() -> None:
     scene = DnsScene()
     withdrawn(scene)
-    scene.hear("n1", flows=(("task4", 1),), counts_askers=True)
-    scene.hear("n2", counts_askers=True)
+    scene.record_heartbeats("n1", flows=(("task4", 1),), tracks_dns_clients=True)
+    scene.record_heartbeats("n2", tracks_dns_clients=True)
     assert reconcile(scene.situation).actions == ()
-    scene.hear(counts_askers=True)
+    scene.record_heartbeats(tracks_dns_clients=True)
     assert reconcile(scene.situation).actions == (ReleaseEndpoint("task4"),)
 
 
@@ -265,8 +265,8 @@ def test_ttl_wait_applies_when_the_drain_does_not_cover_dns_clients(labels: dict
     scene = DnsScene()
     withdrawn(scene, **labels)
     confirmed = scene.now
-    scene.hear(counts_askers=True)
-    assert reconcile(scene.situation).wake_at == confirmed + NAMES_REST_S
+    scene.record_heartbeats(tracks_dns_clients=True)
+    assert reconcile(scene.situation).wake_at == confirmed + DNS_CACHE_WAIT_S
 
 
 def test_with_retrying_clients_ttl_wait_lasts_only_while_another_node_reports_flows() -> None:
@@ -275,10 +275,10 @@ def test_with_retrying_clients_ttl_wait_lasts_only_while_another_node_reports_fl
     confirmed = scene.now
     own = scene.state.task("task4").node_id
     other = next(node_id for node_id in scene.state.nodes if node_id != own)
-    scene.hear(counts_askers=True, counts_all_askers=True)
-    scene.hear(other, flows=(("task4", 1),), counts_askers=True, counts_all_askers=True)
-    assert reconcile(scene.situation).wake_at == confirmed + NAMES_REST_S
-    scene.hear(other, counts_askers=True, counts_all_askers=True)
+    scene.record_heartbeats(tracks_dns_clients=True, tracks_all_dns_clients=True)
+    scene.record_heartbeats(other, flows=(("task4", 1),), tracks_dns_clients=True, tracks_all_dns_clients=True)
+    assert reconcile(scene.situation).wake_at == confirmed + DNS_CACHE_WAIT_S
+    scene.record_heartbeats(other, tracks_dns_clients=True, tracks_all_dns_clients=True)
     assert reconcile(scene.situation).actions == (ReleaseEndpoint("task4"),)
 
 
@@ -290,7 +290,7 @@ def test_load_balanced_connection_is_not_mistaken_for_a_dns_client(
     scene = DnsScene()
     withdrawn(scene, **{"swarm.drain-idle": "0s"})
     other = next(node_id for node_id in scene.state.nodes if node_id != scene.state.task("task4").node_id)
-    scene.hear(counts_askers=True, counts_all_askers=True)
+    scene.record_heartbeats(tracks_dns_clients=True, tracks_all_dns_clients=True)
     scene.observations[other] = replace(scene.observations[other], flows=(("task4", 1),), resolved=resolved)
     assert bool(reconcile(scene.situation).actions) == is_released
 
@@ -299,26 +299,26 @@ def test_ttl_wait_applies_with_a_node_of_an_older_version() -> None:
     scene = DnsScene()
     withdrawn(scene)
     confirmed = scene.now
-    scene.hear("n1", counts_askers=True)
-    assert reconcile(scene.situation).wake_at == confirmed + NAMES_REST_S
+    scene.record_heartbeats("n1", tracks_dns_clients=True)
+    assert reconcile(scene.situation).wake_at == confirmed + DNS_CACHE_WAIT_S
 
 
 def test_ttl_wait_applies_while_a_node_is_unresponsive() -> None:
     scene = DnsScene()
     withdrawn(scene)
-    scene.hear(counts_askers=True)
+    scene.record_heartbeats(tracks_dns_clients=True)
     scene.now += 60.0
-    scene.hear("n1", counts_askers=True)
+    scene.record_heartbeats("n1", tracks_dns_clients=True)
     with scene.state.transaction():
         scene.state.put(replace(scene.state.task("task4"), confirmed_at=scene.now))
-    assert reconcile(scene.situation).wake_at == scene.now + NAMES_REST_S
+    assert reconcile(scene.situation).wake_at == scene.now + DNS_CACHE_WAIT_S
 
 
 def test_ttl_wait_applies_with_drain_disabled() -> None:
     scene = DnsScene()
     withdrawn(scene, **{"swarm.drain": "off"})
     assert reconcile(scene.situation).actions == ()
-    scene.now += NAMES_REST_S
+    scene.now += DNS_CACHE_WAIT_S
     assert reconcile(scene.situation).actions == (ReleaseEndpoint("task4"),)
 
 
@@ -326,7 +326,7 @@ def test_no_ttl_wait_with_withdrawal_disabled() -> None:
     scene = DnsScene()
     scene.task(scene.service(labels={"swarm.withdraw": "off"}), 4)
     scene.apply(SetDesiredState("task4", TaskState.SHUTDOWN))
-    scene.hear()
+    scene.record_heartbeats()
     scene.apply(ConfirmWithdrawal("task4"))
     assert reconcile(scene.situation).actions == (ReleaseEndpoint("task4"),)
 
@@ -334,7 +334,7 @@ def test_no_ttl_wait_with_withdrawal_disabled() -> None:
 def test_open_connections_delay_release_beyond_the_ttl_wait() -> None:
     scene = DnsScene()
     withdrawn(scene)
-    scene.now += NAMES_REST_S
-    scene.hear("n1", flows=(("task4", 1),))
+    scene.now += DNS_CACHE_WAIT_S
+    scene.record_heartbeats("n1", flows=(("task4", 1),))
     plan = reconcile(scene.situation)
     assert (plan.actions, plan.wake_at) == ((), scene.state.task("task4").withdrawn_at + 60.0)

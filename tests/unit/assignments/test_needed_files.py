@@ -8,17 +8,17 @@ from orchestrator.model.files import ConfigObject, Secret
 from orchestrator.model.replacing import replace
 from orchestrator.model.task import Task, TaskState
 from orchestrator.state.actions import AllocateTask, AssignTask, CreateConfig, CreateSecret, CreateTask, SetDesiredState
-from tests.builders import Scene, a_node, a_spec
+from tests.builders import Scene, make_node, make_spec
 
 
 def scene_with_task() -> Scene:
-    scene = Scene([a_node("n1"), a_node("n2")])
+    scene = Scene([make_node("n1"), make_node("n2")])
     scene.apply(
         CreateSecret(Secret("s1", "key", b"sealed")),
         CreateSecret(Secret("s2", "unused", b"sealed")),
         CreateConfig(ConfigObject("c1", "conf", b"data")),
     )
-    spec = a_spec()
+    spec = make_spec()
     files = replace(
         spec.task.container,
         secrets=(FileReference("s1", "key", "key"),),

@@ -19,13 +19,13 @@ from orchestrator.state.actions import (
     SetNodeState,
     UpdateService,
 )
-from tests.builders import Scene, a_node, a_spec
+from tests.builders import Scene, make_node, make_spec
 
 
 def a_scene() -> Scene:
     """Two nodes with one running task each. No node has acknowledged the current revision."""
-    scene = Scene([a_node("n1", address="10.9.0.1"), a_node("n2", address="10.9.0.2")])
-    scene.create(a_spec(replicas=2, ports=(PortConfig(80, 8080),)))
+    scene = Scene([make_node("n1", address="10.9.0.1"), make_node("n2", address="10.9.0.2")])
+    scene.create(make_spec(replicas=2, ports=(PortConfig(80, 8080),)))
     decide(scene)
     for task in scene.state.tasks_of_service("web-id"):
         scene.report(task.id, TaskState.RUNNING)
@@ -46,9 +46,9 @@ def test_node_has_the_ingress_network_and_its_peers() -> None:
 
 
 def test_rejoined_host_is_a_single_peer_and_never_its_own() -> None:
-    scene = Scene([a_node("z-old", address="10.9.0.1", state=NodeState.DOWN), a_node("n2", address="10.9.0.2")])
+    scene = Scene([make_node("z-old", address="10.9.0.1", state=NodeState.DOWN), make_node("n2", address="10.9.0.2")])
     scene.now += 1.0
-    scene.apply(AddNode(a_node("n1", address="10.9.0.1")))
+    scene.apply(AddNode(make_node("n1", address="10.9.0.1")))
     assert configuration_for(scene.state, "n1").peers == (Peer("n2", "10.9.0.2"),)
     assert configuration_for(scene.state, "n2").peers == (Peer("n1", "10.9.0.1"),)
     scene.apply(SetNodeState("n1", NodeState.DOWN))
@@ -81,12 +81,12 @@ def test_every_node_balances_over_all_serving_tasks() -> None:
 def test_old_tasks_keep_their_target_ports_during_a_port_change(
     before: tuple[PortConfig, ...], after: tuple[PortConfig, ...], deviating: tuple[tuple[str, int, int], ...]
 ) -> None:
-    scene = Scene([a_node("n1")])
-    scene.create(a_spec(ports=before))
+    scene = Scene([make_node("n1")])
+    scene.create(make_spec(ports=before))
     decide(scene)
     (task,) = scene.state.tasks_of_service("web-id")
     scene.report(task.id, TaskState.RUNNING)
-    scene.apply(UpdateService("web-id", scene.state.service("web-id").version, a_spec(ports=after)))
+    scene.apply(UpdateService("web-id", scene.state.service("web-id").version, make_spec(ports=after)))
     decide(scene)
     (service,) = balanced_services(scene.state)
     (endpoint,) = service.endpoints
@@ -95,8 +95,8 @@ def test_old_tasks_keep_their_target_ports_during_a_port_change(
 
 @pytest.mark.parametrize(("value", "ports"), [("http", (HttpPort(80),)), ("unreadable", ())])
 def test_label_assigns_ports_to_the_http_ingress(value: str, ports: tuple[HttpPort, ...]) -> None:
-    scene = Scene([a_node("n1")])
-    spec = a_spec(ports=(PortConfig(8080, 80),))
+    scene = Scene([make_node("n1")])
+    spec = make_spec(ports=(PortConfig(8080, 80),))
     scene.create(replace(spec, labels=(("swarm.ingress", value),)))
     decide(scene)
     (service,) = balanced_services(scene.state)

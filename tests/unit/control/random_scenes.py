@@ -19,7 +19,7 @@ from orchestrator.state.actions import (
     UpdateNodeSpec,
     UpdateService,
 )
-from tests.builders import Scene, a_node, a_spec
+from tests.builders import Scene, make_node, make_spec
 
 ZONES = ("a", "b", "c")
 STEPS = 25
@@ -29,7 +29,7 @@ def steps_of(seed: int) -> Iterator[Scene]:
     """Yield the scene after each step. It may have unassigned tasks."""
     random = Random(f"scene {seed}")
     scene = Scene([_node(random, f"n{number}") for number in range(random.randint(2, 8))])
-    scene.hear()
+    scene.record_heartbeats()
     scene.apply(CreateNetwork(Network("front-id", "front", "10.1.0.0/24", 4097, attachable=random.random() < 0.5)))
     events = (
         _create,
@@ -57,7 +57,7 @@ def steps_of(seed: int) -> Iterator[Scene]:
 
 def _node(random, name):
     resources = Resources(random.randint(1, 4) * 1_000_000_000, 8 << 30)
-    return a_node(
+    return make_node(
         name, labels={"zone": random.choice(ZONES)}, resources=resources, address=f"10.9.0.{random.randint(1, 250)}"
     )
 
@@ -68,7 +68,7 @@ def _spec(random, name):
         spread=random.choice(((), (), ("node.labels.zone",), ("node.labels.zone", "node.labels.rack"))),
         max_replicas=random.choice((0, 0, 2)),
     )
-    return a_spec(
+    return make_spec(
         name,
         mode=random.choice((ServiceMode.REPLICATED, ServiceMode.REPLICATED, ServiceMode.GLOBAL)),
         replicas=random.randint(1, 9),
@@ -97,7 +97,7 @@ def _remove(scene, random, number):
 
 def _join(scene, random, number):
     scene.apply(AddNode(_node(random, f"late{number}")))
-    scene.hear(f"late{number}")
+    scene.record_heartbeats(f"late{number}")
 
 
 def _leave(scene, random, number):
@@ -116,10 +116,10 @@ def _set_node_state(scene, random, number):
 
 
 def _run(scene, random, number):
-    scene.hear()
+    scene.record_heartbeats()
     for task in list(scene.state.tasks.values()):
-        if TaskState.ASSIGNED <= task.status.state < task.ordered_state <= TaskState.RUNNING:
-            scene.apply(ReportTaskStatus(task.id, TaskStatus(task.ordered_state, at=scene.now)))
+        if TaskState.ASSIGNED <= task.status.state < task.dispatched_state <= TaskState.RUNNING:
+            scene.apply(ReportTaskStatus(task.id, TaskStatus(task.dispatched_state, at=scene.now)))
 
 
 def _fail(scene, random, number):

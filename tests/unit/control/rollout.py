@@ -5,7 +5,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig, RestartPolicy, Service, ServiceMode, UpdateConfig, UpdateState
 from orchestrator.model.task import EndpointState, Task, TaskState
 from orchestrator.state.actions import UpdateService
-from tests.builders import Scene, a_node, a_spec
+from tests.builders import Scene, make_node, make_spec
 
 
 class Rollout:
@@ -20,9 +20,11 @@ class Rollout:
         rollback: UpdateConfig | None = None,
         restart: RestartPolicy | None = None,
     ) -> None:
-        self.scene = Scene([a_node(name) for name in ("n1", "n2", "n3")])
+        self.scene = Scene([make_node(name) for name in ("n1", "n2", "n3")])
         rollback = rollback or UpdateConfig(monitor=2.0)
-        self.spec = a_spec(replicas=replicas, mode=mode, update=config, rollback=rollback, ports=ports, restart=restart)
+        self.spec = make_spec(
+            replicas=replicas, mode=mode, update=config, rollback=rollback, ports=ports, restart=restart
+        )
         self.scene.create(self.spec)
         self.settle()
         for task in self.tasks():
@@ -36,14 +38,14 @@ class Rollout:
     def tasks(self) -> list[Task]:
         return self.scene.state.tasks_of_service("web-id")
 
-    def named(self, slot: int, version: int | None = None) -> Task:
+    def task_in_slot(self, slot: int, version: int | None = None) -> Task:
         version = self.service.spec_version if version is None else version
         return next(t for t in reversed(self.tasks()) if (t.slot, t.spec_version) == (slot, version))
 
     def settle(self) -> float | None:
         """Commit plans until the state converges, with every node acknowledging every revision."""
         for _ in range(10):
-            self.scene.hear()
+            self.scene.record_heartbeats()
             plan = loop.reconcile(self.scene.situation)
             if not plan.actions:
                 return plan.wake_at
@@ -64,7 +66,7 @@ class Rollout:
         self.scene.now += seconds
         self.settle()
 
-    def play(self) -> None:
+    def run_agents(self) -> None:
         """Move every task to its desired state immediately, until nothing changes."""
         for _ in range(50):
             for task in self.tasks():
@@ -82,9 +84,9 @@ class Rollout:
 
     def replace_slot(self, slot: int, old_version: int) -> None:
         """Run a complete stop-first replacement of the slot."""
-        self.report(self.named(slot), TaskState.READY)
-        self.report(self.named(slot, old_version), TaskState.SHUTDOWN)
-        self.report(self.named(slot), TaskState.RUNNING)
+        self.report(self.task_in_slot(slot), TaskState.READY)
+        self.report(self.task_in_slot(slot, old_version), TaskState.SHUTDOWN)
+        self.report(self.task_in_slot(slot), TaskState.RUNNING)
 
 
 def state_of(rollout: Rollout) -> UpdateState:

@@ -31,13 +31,13 @@ from orchestrator.state.actions import (
     SetDesiredState,
     UpdateNodeSpec,
 )
-from tests.builders import Scene, a_node, a_spec, a_task_running
+from tests.builders import Scene, make_node, make_running_task, make_spec
 
 
 def a_drain(spec: ServiceSpec | None = None) -> tuple[Scene, Task]:
-    scene = Scene([a_node("n1"), a_node("n2")])
-    scene.create(spec or a_spec())
-    task = a_task_running(scene, "web-id", "n1")
+    scene = Scene([make_node("n1"), make_node("n2")])
+    scene.create(spec or make_spec())
+    task = make_running_task(scene, "web-id", "n1")
     set_availability(scene, "n1", Availability.DRAIN)
     return scene, task
 
@@ -65,10 +65,10 @@ DATA = TaskSpec(ContainerSpec("db:1", mounts=(Mount("volume", "/data", "data"),)
 @pytest.mark.parametrize(
     "spec",
     [
-        a_spec(ports=PUBLISHED),
-        a_spec(update=START_FIRST),
-        replace(a_spec(update=START_FIRST), task=DATA),
-        replace(a_spec(replicas=3, ports=PUBLISHED), task=DATA),
+        make_spec(ports=PUBLISHED),
+        make_spec(update=START_FIRST),
+        replace(make_spec(update=START_FIRST), task=DATA),
+        replace(make_spec(replicas=3, ports=PUBLISHED), task=DATA),
     ],
     ids=["published", "start-first", "start-first with data", "published with shared data"],
 )
@@ -88,7 +88,7 @@ def test_the_old_task_is_stopped_once_its_replacement_serves(spec: ServiceSpec) 
 
 @pytest.mark.parametrize(
     "spec",
-    [a_spec(), replace(a_spec(ports=PUBLISHED), task=DATA)],
+    [make_spec(), replace(make_spec(ports=PUBLISHED), task=DATA)],
     ids=["stop-first", "published with data of its own"],
 )
 def test_a_task_that_may_not_overlap_terminates_before_its_replacement_starts(spec: ServiceSpec) -> None:
@@ -106,10 +106,10 @@ def test_a_task_that_may_not_overlap_terminates_before_its_replacement_starts(sp
 
 
 def test_the_last_serving_task_is_kept_until_a_replacement_serves() -> None:
-    scene = Scene([a_node("n1"), a_node("n2")])
+    scene = Scene([make_node("n1"), make_node("n2")])
     scene.apply(CreateNetwork(Network("net1", "back", "10.1.0.0/24", 5000)))
-    scene.create(a_spec(replicas=2, networks=(NetworkReference("net1"),)))
-    first, second = (a_task_running(scene, "web-id", "n1", slot=slot) for slot in (1, 2))
+    scene.create(make_spec(replicas=2, networks=(NetworkReference("net1"),)))
+    first, second = (make_running_task(scene, "web-id", "n1", slot=slot) for slot in (1, 2))
     set_availability(scene, "n1", Availability.DRAIN)
     new = [action.task.id for action in step(scene) if isinstance(action, CreateTask)]
     for new_id in new:
@@ -163,14 +163,14 @@ def test_a_paused_node_keeps_its_tasks() -> None:
 
 
 def test_a_task_that_is_never_to_be_restarted_is_only_stopped() -> None:
-    scene, task = a_drain(a_spec(restart=RestartPolicy(RestartCondition.NONE)))
+    scene, task = a_drain(make_spec(restart=RestartPolicy(RestartCondition.NONE)))
     assert step(scene) == (SetDesiredState(task.id, TaskState.SHUTDOWN),)
 
 
 def test_a_changed_label_moves_the_task() -> None:
-    scene = Scene([a_node("n1", labels={"zone": "a"}), a_node("n2", labels={"zone": "a"})])
-    scene.create(a_spec(placement=Placement(("node.labels.zone==a",))))
-    a_task_running(scene, "web-id", "n1")
+    scene = Scene([make_node("n1", labels={"zone": "a"}), make_node("n2", labels={"zone": "a"})])
+    scene.create(make_spec(placement=Placement(("node.labels.zone==a",))))
+    make_running_task(scene, "web-id", "n1")
     assert step(scene) == ()
     node = scene.state.node("n1")
     scene.apply(UpdateNodeSpec("n1", node.version, replace(node.spec, labels=(("zone", "b"),))))
@@ -180,24 +180,24 @@ def test_a_changed_label_moves_the_task() -> None:
 
 @pytest.mark.parametrize("mode", [ServiceMode.REPLICATED, ServiceMode.GLOBAL])
 def test_a_paused_node_that_is_relabelled_keeps_its_tasks(mode: ServiceMode) -> None:
-    scene = Scene([a_node("n1", labels={"zone": "a"}), a_node("n2", labels={"zone": "a"})])
-    scene.create(a_spec(placement=Placement(("node.labels.zone==a",)), mode=mode))
-    task = a_task_running(scene, "web-id", "n1", slot="n1" if mode is ServiceMode.GLOBAL else 1)
+    scene = Scene([make_node("n1", labels={"zone": "a"}), make_node("n2", labels={"zone": "a"})])
+    scene.create(make_spec(placement=Placement(("node.labels.zone==a",)), mode=mode))
+    task = make_running_task(scene, "web-id", "n1", slot="n1" if mode is ServiceMode.GLOBAL else 1)
     set_availability(scene, "n1", Availability.PAUSE)
     node = scene.state.node("n1")
     scene.apply(UpdateNodeSpec("n1", node.version, replace(node.spec, labels=(("zone", "b"),))))
     for decide in (constraint_enforcer.reconcile, per_node.reconcile):
         scene.apply(*decide(scene.situation).actions)
-    assert scene.state.task(task.id).is_wanted
+    assert scene.state.task(task.id).is_desired
     set_availability(scene, "n1", Availability.ACTIVE)
     actions = (*constraint_enforcer.reconcile(scene.situation).actions, *per_node.reconcile(scene.situation).actions)
     assert actions != ()
 
 
 def test_a_node_with_less_memory_evicts_only_the_tasks_that_do_not_fit() -> None:
-    scene = Scene([a_node("n1", resources=Resources(4_000_000_000, 8 << 30)), a_node("n2")])
-    scene.create(a_spec(replicas=2, reservations=Resources(0, 3 << 30)))
-    first, second = (a_task_running(scene, "web-id", "n1", slot=slot) for slot in (1, 2))
+    scene = Scene([make_node("n1", resources=Resources(4_000_000_000, 8 << 30)), make_node("n2")])
+    scene.create(make_spec(replicas=2, reservations=Resources(0, 3 << 30)))
+    first, second = (make_running_task(scene, "web-id", "n1", slot=slot) for slot in (1, 2))
     assert step(scene) == ()
     node = scene.state.node("n1")
     smaller = replace(node.description, resources=Resources(4_000_000_000, 4 << 30))
@@ -212,11 +212,11 @@ def test_a_node_with_less_memory_evicts_only_the_tasks_that_do_not_fit() -> None
 
 
 def test_a_pending_global_task_evicts_no_other_task() -> None:
-    scene = Scene([a_node("n1", resources=Resources(4_000_000_000, 8 << 30)), a_node("n2")])
+    scene = Scene([make_node("n1", resources=Resources(4_000_000_000, 8 << 30)), make_node("n2")])
     most = Resources(0, 5 << 30)
-    scene.create(a_spec(reservations=most))
-    a_task_running(scene, "web-id", "n1")
-    scene.create(a_spec("agent", mode=ServiceMode.GLOBAL, replicas=None, reservations=most))
+    scene.create(make_spec(reservations=most))
+    make_running_task(scene, "web-id", "n1")
+    scene.create(make_spec("agent", mode=ServiceMode.GLOBAL, replicas=None, reservations=most))
     scene.apply(*per_node.reconcile(scene.situation).actions)
     assert [task.status.state for task in scene.state.tasks_on_node("n1")] == [TaskState.RUNNING, TaskState.NEW]
     assert step(scene) == ()

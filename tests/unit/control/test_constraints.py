@@ -2,12 +2,18 @@
 
 import pytest
 
-from orchestrator.control.constraints import Constraint, node_matches, node_suits, parse_constraint, parse_constraints
+from orchestrator.control.constraints import (
+    Constraint,
+    node_is_eligible,
+    node_matches,
+    parse_constraint,
+    parse_constraints,
+)
 from orchestrator.model.errors import BadConstraint, InvalidArgument
 from orchestrator.model.node import NodeRole
-from tests.builders import a_node
+from tests.builders import make_node
 
-NODE = a_node(
+NODE = make_node(
     "abc",
     role=NodeRole.MANAGER,
     labels={"zone": "East", "disk": "ssd"},
@@ -74,8 +80,8 @@ def test_invalid_constraints_are_rejected(text: str, message: str) -> None:
 
 
 def test_a_missing_node_is_not_eligible() -> None:
-    from tests.builders import Scene, a_spec, a_task_running
+    from tests.builders import Scene, make_running_task, make_spec
 
-    scene = Scene([a_node("n1")])
-    scene.create(a_spec())
-    assert not node_suits(None, a_task_running(scene, "web-id", "n1").spec)
+    scene = Scene([make_node("n1")])
+    scene.create(make_spec())
+    assert not node_is_eligible(None, make_running_task(scene, "web-id", "n1").spec)

@@ -28,7 +28,7 @@ class KeepAliveRollout(Rollout):
             MemoryUse(self.free, tuple((task_id, MIB) for task_id in sorted(self.connected))) if self.free else None
         )
         for _ in range(20):
-            self.scene.hear(flows=tuple((task_id, 1) for task_id in sorted(self.connected)), memory=memory)
+            self.scene.record_heartbeats(flows=tuple((task_id, 1) for task_id in sorted(self.connected)), memory=memory)
             plan = loop.reconcile(self.scene.situation)
             if not plan.actions:
                 return plan.wake_at
@@ -60,7 +60,7 @@ def draining_rollout(
     rollout.scene.apply(CreateConfig(ConfigObject("c1", "c1", b"", templating="golang")))
     rollout.connected = frozenset(task.id for task in rollout.tasks())
     rollout.update()
-    rollout.report(rollout.named(1), TaskState.READY)
+    rollout.report(rollout.task_in_slot(1), TaskState.READY)
     assert rollout.started() == []
     rollout.wait(EARLY_START_DELAY_S)
     return rollout
@@ -69,15 +69,15 @@ def draining_rollout(
 def test_the_new_task_starts_while_the_old_one_is_draining() -> None:
     rollout = draining_rollout()
     assert rollout.started() == [1]
-    old = next(task for task in rollout.tasks() if not task.is_wanted)
+    old = next(task for task in rollout.tasks() if not task.is_desired)
     assert old.endpoint is EndpointState.DRAINING
 
 
 def test_no_more_than_half_of_the_slots_have_two_tasks() -> None:
     rollout = draining_rollout()
     for slot in (2, 3):
-        rollout.report(rollout.named(slot - 1), TaskState.RUNNING)
-        rollout.report(rollout.named(slot), TaskState.READY)
+        rollout.report(rollout.task_in_slot(slot - 1), TaskState.RUNNING)
+        rollout.report(rollout.task_in_slot(slot), TaskState.READY)
         rollout.wait(2 * EARLY_START_DELAY_S)
     assert rollout.started() == [1, 2]
     rollout.disconnect(1)
@@ -86,10 +86,10 @@ def test_no_more_than_half_of_the_slots_have_two_tasks() -> None:
 
 def test_a_slot_never_has_three_tasks() -> None:
     rollout = draining_rollout()
-    rollout.report(rollout.named(1), TaskState.RUNNING)
-    rollout.connected |= {rollout.named(1).id}
+    rollout.report(rollout.task_in_slot(1), TaskState.RUNNING)
+    rollout.connected |= {rollout.task_in_slot(1).id}
     rollout.update("web:3")
-    rollout.report(rollout.named(1), TaskState.READY)
+    rollout.report(rollout.task_in_slot(1), TaskState.READY)
     rollout.wait(2 * EARLY_START_DELAY_S)
     assert 1 not in rollout.started()
     rollout.disconnect(1)

@@ -6,14 +6,14 @@ from orchestrator.control.node_liveness import has_handed_over
 from orchestrator.control.slots import new_task
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import AllocateTask, AssignTask, CreateTask, ExplainPending, SetDesiredState
-from tests.builders import Scene, a_node, a_spec, a_task_running
+from tests.builders import Scene, make_node, make_running_task, make_spec
 
 
 def a_scene_with_a_successor() -> Scene:
     """The old task on n1 has terminated, and the task "new" replaces it."""
-    scene = Scene([a_node("n1"), a_node("n2")])
-    service = scene.create(a_spec())
-    old = a_task_running(scene, service.id, "n1")
+    scene = Scene([make_node("n1"), make_node("n2")])
+    service = scene.create(make_spec())
+    old = make_running_task(scene, service.id, "n1")
     new = new_task(service, 1, lambda: "new")
     scene.apply(CreateTask(new), AllocateTask("new", ()))
     scene.apply(SetDesiredState(old.id, TaskState.SHUTDOWN))

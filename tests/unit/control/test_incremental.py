@@ -80,17 +80,17 @@ def test_incremental_withdrawal_matches_a_full_scan() -> None:
                 send_random_heartbeats(scene, random)
                 plan = watch(scene.situation)
                 assert plan == withdrawal.reconcile(scene.situation)
-                found.append(plan.actions or len(scene.state.leaving_tasks))
+                found.append(plan.actions or len(scene.state.withdrawn_tasks))
     # Both outcomes must be covered: passes that produce actions, and passes that still wait for a node.
     assert sum(isinstance(each, tuple) for each in found) > 100
     assert sum(isinstance(each, int) and each > 0 for each in found) > 100
 
 
 def send_random_heartbeats(scene: Scene, random: Random) -> None:
-    newest, leaving = scene.state.network_revision, [task.id for task in scene.state.leaving_tasks]
+    newest, leaving = scene.state.network_revision, [task.id for task in scene.state.withdrawn_tasks]
     for node_id in random.sample(list(scene.state.nodes), random.randint(0, min(3, len(scene.state.nodes)))):
         flows = tuple((task_id, random.randint(1, 3)) for task_id in leaving if random.random() < 0.1)
-        scene.hear(node_id, revision=random.choice((newest, newest, newest - 1)), flows=flows)
+        scene.record_heartbeats(node_id, revision=random.choice((newest, newest, newest - 1)), flows=flows)
 
 
 def test_each_task_gets_the_best_of_all_nodes() -> None:

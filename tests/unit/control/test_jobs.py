@@ -39,7 +39,7 @@ class Rig:
         """Run the decider once, apply its plan, and assign the new tasks."""
         plan = jobs.reconcile(Situation(self.state, self.now, lambda: f"t{next(self._ids)}", {}, 0.0))
         self.do(*plan.actions)
-        for task in [task for task in self.state.unassigned_tasks if task.is_wanted]:
+        for task in [task for task in self.state.unassigned_tasks if task.is_desired]:
             self.do(act.AllocateTask(task.id, ()), act.AssignTask(task.id, task.node_id or "n1"))
         return plan
 

@@ -16,12 +16,12 @@ from orchestrator.state.actions import (
     SetNodeState,
     UpdateService,
 )
-from tests.builders import Scene, a_node, a_spec, a_task_running
+from tests.builders import Scene, make_node, make_running_task, make_spec
 
 
 def test_one_batch_carries_tasks_from_creation_to_their_nodes() -> None:
-    scene = Scene([a_node("n1"), a_node("n2")])
-    scene.create(a_spec(replicas=3, ports=(PortConfig(80),)))
+    scene = Scene([make_node("n1"), make_node("n2")])
+    scene.create(make_spec(replicas=3, ports=(PortConfig(80),)))
     scene.apply(*reconcile(scene.situation).actions)
     states = [task.status.state for task in scene.state.tasks.values()]
     assert states == [TaskState.ASSIGNED] * 3
@@ -29,16 +29,16 @@ def test_one_batch_carries_tasks_from_creation_to_their_nodes() -> None:
 
 
 def test_reconcile_does_not_modify_the_state() -> None:
-    scene = Scene([a_node("n1")])
-    scene.create(a_spec())
+    scene = Scene([make_node("n1")])
+    scene.create(make_spec())
     index, tasks = scene.state.index, dict(scene.state.tasks)
     reconcile(scene.situation)
     assert (scene.state.index, dict(scene.state.tasks)) == (index, tasks)
 
 
 def test_later_deciders_see_the_actions_of_earlier_ones() -> None:
-    scene = Scene([a_node("n1")])
-    service = scene.create(a_spec())
+    scene = Scene([make_node("n1")])
+    service = scene.create(make_spec())
 
     def create(situation: Situation) -> Plan:
         return Plan() if situation.state.tasks else Plan((CreateTask(new_task(service, 1, lambda: "t1")),))
@@ -53,8 +53,8 @@ def test_later_deciders_see_the_actions_of_earlier_ones() -> None:
 
 
 def test_a_decider_with_rejected_actions_does_not_block_the_others() -> None:
-    scene = Scene([a_node("n1")])
-    service = scene.create(a_spec())
+    scene = Scene([make_node("n1")])
+    service = scene.create(make_spec())
 
     def invalid(situation: Situation) -> Plan:
         return Plan((CreateTask(new_task(service, 1, lambda: "half")), RemoveTask("unknown")), wake_at=7.0)
@@ -69,8 +69,8 @@ def test_a_decider_with_rejected_actions_does_not_block_the_others() -> None:
 
 
 def test_a_decider_that_never_converges_does_not_hang_the_leader() -> None:
-    scene = Scene([a_node("n1")])
-    scene.create(a_spec())
+    scene = Scene([make_node("n1")])
+    scene.create(make_spec())
     numbers = iter(range(1000))
 
     def never_converges(situation: Situation) -> Plan:
@@ -82,15 +82,15 @@ def test_a_decider_that_never_converges_does_not_hang_the_leader() -> None:
 
 
 def test_the_incremental_reconciler_detects_changes_and_timeouts() -> None:
-    scene = Scene([a_node("n1")])
+    scene = Scene([make_node("n1")])
     scene.apply(*reconcile(scene.situation).actions)
-    scene.hear()
+    scene.record_heartbeats()
     reconciler = Reconciler()
     assert reconciler(scene.situation).actions == ()
     scene.now += 1.0
-    scene.hear()
+    scene.record_heartbeats()
     assert reconciler(scene.situation).actions == ()
-    scene.create(a_spec())
+    scene.create(make_spec())
     assert reconciler(scene.situation).actions != ()
     scene.apply(*reconciler(scene.situation).actions)
     assert reconciler(scene.situation).actions == ()
@@ -106,11 +106,11 @@ def test_merged_and_earliest() -> None:
 
 
 def test_a_new_task_inherits_the_listening_ports_of_the_last_ready_task() -> None:
-    scene = Scene([a_node("n1")])
-    service = scene.create(a_spec(replicas=3))
+    scene = Scene([make_node("n1")])
+    service = scene.create(make_spec(replicas=3))
     for number, port in enumerate((80, 8080), 1):
         scene.now += 1
-        task = a_task_running(scene, service.id, "n1", number)
+        task = make_running_task(scene, service.id, "n1", number)
         scene.apply(ReportTaskStatus(task.id, task.status.listening_on([port])))
     scene.apply(*reconcile(scene.situation).actions)
     (fresh,) = (task for task in scene.state.tasks.values() if not task.running_since)
@@ -134,14 +134,14 @@ def test_expected_ports_follow_a_changed_target_of_a_published_port(
     known: tuple[tuple[int, ...], tuple[int, ...]],
     ending: TaskState | None,
 ) -> None:
-    scene = Scene([a_node("n1")])
-    service = scene.create(a_spec(replicas=2, ports=(PortConfig(8080, 8000),)))
-    task = a_task_running(scene, service.id, "n1", 1)
+    scene = Scene([make_node("n1")])
+    service = scene.create(make_spec(replicas=2, ports=(PortConfig(8080, 8000),)))
+    task = make_running_task(scene, service.id, "n1", 1)
     status = task.status.listening_on(listens_on, unserved)
     if ending:
         status = replace(status, state=ending, error="exit 1" if ending is TaskState.FAILED else "")
     scene.apply(ReportTaskStatus(task.id, status))
-    spec = a_spec(replicas=2, ports=(PortConfig(80, 8000),))
+    spec = make_spec(replicas=2, ports=(PortConfig(80, 8000),))
     scene.apply(UpdateService(service.id, scene.state.service(service.id).version, spec))
     scene.apply(*reconcile(scene.situation).actions)
     fresh = [task for task in scene.state.tasks.values() if not task.running_since]
@@ -149,8 +149,8 @@ def test_expected_ports_follow_a_changed_target_of_a_published_port(
 
 
 def test_known_ports_survive_when_only_tasks_that_never_ran_remain() -> None:
-    scene = Scene([a_node("n1")])
-    service = scene.create(a_spec(replicas=2, ports=(PortConfig(8080, 8000), PortConfig(8443, 443))))
+    scene = Scene([make_node("n1")])
+    service = scene.create(make_spec(replicas=2, ports=(PortConfig(8080, 8000), PortConfig(8443, 443))))
     failing = new_task(service, 1, lambda: "t1")
     inherited = failing.status.listening_on([8080], unserved=[8443])
     scene.apply(CreateTask(replace(failing, status=inherited)))
@@ -160,8 +160,8 @@ def test_known_ports_survive_when_only_tasks_that_never_ran_remain() -> None:
 
 
 def test_the_first_tasks_have_all_published_ports_marked_as_unserved() -> None:
-    scene = Scene([a_node("n1")])
-    scene.create(a_spec(ports=(PortConfig(8080, 8000), PortConfig(53, 53, "udp"))))
+    scene = Scene([make_node("n1")])
+    scene.create(make_spec(ports=(PortConfig(8080, 8000), PortConfig(53, 53, "udp"))))
     scene.apply(*reconcile(scene.situation).actions)
     (first,) = scene.state.tasks.values()
     assert (first.status.listens_on, first.status.unserved) == ((), (8080,))

@@ -7,7 +7,7 @@ from orchestrator.control.node_liveness import NodeWatch
 from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.node import NodeRole, NodeState, Reachability
 from orchestrator.model.replacing import replace
-from orchestrator.model.session import Machine, NodeObservation
+from orchestrator.model.session import HostProbe, NodeObservation
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import (
     LoseTask,
@@ -17,7 +17,7 @@ from orchestrator.state.actions import (
     SetNodeState,
     SetReachability,
 )
-from tests.builders import Scene, a_node, a_spec, a_task_running
+from tests.builders import Scene, make_node, make_running_task, make_spec
 
 PERIOD = 5.0
 
@@ -27,19 +27,19 @@ def actions(scene: Scene) -> tuple[object, ...]:
 
 
 @pytest.mark.parametrize(
-    ("machine", "periods"), [(Machine.SILENT, 2), (Machine.CONNECTS, 3), (Machine.REFUSES, 3), (None, 3)]
+    ("machine", "periods"), [(HostProbe.NO_RESPONSE, 2), (HostProbe.CONNECTED, 3), (HostProbe.REFUSED, 3), (None, 3)]
 )
 @pytest.mark.parametrize("has_reported", [True, False])
 def test_a_node_is_down_after_three_missed_heartbeats_or_two_if_its_host_is_unreachable(
-    machine: Machine | None, periods: int, has_reported: bool
+    machine: HostProbe | None, periods: int, has_reported: bool
 ) -> None:
-    scene = Scene([a_node("n1")])
+    scene = Scene([make_node("n1")])
     watch = NodeWatch()
     if has_reported:
-        scene.hear()
+        scene.record_heartbeats()
     assert watch(scene.situation).actions == ()
     seen = scene.observations.get("n1", NodeObservation(0.0))
-    scene.observations["n1"] = replace(seen, machine=machine)
+    scene.observations["n1"] = replace(seen, host_probe=machine)
     until = scene.now + periods * PERIOD
     while scene.now < until:
         plan = watch(scene.situation)
@@ -54,11 +54,11 @@ def test_a_node_is_down_after_three_missed_heartbeats_or_two_if_its_host_is_unre
 
 def test_a_node_whose_daemon_restarts_keeps_its_tasks() -> None:
     """The tasks keep serving meanwhile, and may be their service's only ones."""
-    scene = Scene([replace(a_node("n1", role=NodeRole.MANAGER), reachability=Reachability.REACHABLE)])
-    scene.hear()
+    scene = Scene([replace(make_node("n1", role=NodeRole.MANAGER), reachability=Reachability.REACHABLE)])
+    scene.record_heartbeats()
     scene.now += 4 * PERIOD
     observation = scene.observations["n1"]
-    scene.observations["n1"] = replace(observation, lacks_daemon=True)
+    scene.observations["n1"] = replace(observation, daemon_exited=True)
     assert actions(scene) == (SetReachability("n1", Reachability.UNREACHABLE),)
 
     scene.observations["n1"] = observation
@@ -67,7 +67,7 @@ def test_a_node_whose_daemon_restarts_keeps_its_tasks() -> None:
 
 @pytest.mark.parametrize(("period", "timeout"), [(10.0, 30.0), (PERIOD, 15.0), (1.0, 15.0)])
 def test_a_new_leader_gives_nodes_a_minimum_time_to_reconnect(period: float, timeout: float) -> None:
-    scene = Scene([a_node("n1")], ClusterSpec(heartbeat_period=period))
+    scene = Scene([make_node("n1")], ClusterSpec(heartbeat_period=period))
     scene.now = scene.leading_since + timeout - 0.1
     assert actions(scene) == ()
     scene.now += 0.1
@@ -75,90 +75,90 @@ def test_a_new_leader_gives_nodes_a_minimum_time_to_reconnect(period: float, tim
 
 
 def test_heartbeats_from_an_earlier_term_are_ignored() -> None:
-    scene = Scene([a_node("n1")])
-    scene.hear()
+    scene = Scene([make_node("n1")])
+    scene.record_heartbeats()
     scene.now += 20.0
     scene.leading_since = scene.now
     assert actions(scene) == ()
 
 
 def test_a_node_becomes_ready_once_it_acknowledges_the_latest_withdrawal() -> None:
-    scene = Scene([a_node("n1"), a_node("n2", state=NodeState.DOWN)])
-    scene.create(a_spec())
-    task = a_task_running(scene, "web-id", "n1")
+    scene = Scene([make_node("n1"), make_node("n2", state=NodeState.DOWN)])
+    scene.create(make_spec())
+    task = make_running_task(scene, "web-id", "n1")
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
-    scene.hear("n1")
-    scene.hear("n2", revision=scene.state.network_revision - 1)
+    scene.record_heartbeats("n1")
+    scene.record_heartbeats("n2", revision=scene.state.network_revision - 1)
     assert actions(scene) == ()
-    scene.hear("n2")
+    scene.record_heartbeats("n2")
     assert actions(scene) == (SetNodeState("n2", NodeState.READY),)
 
 
 def test_a_host_that_shuts_down_is_down_from_the_end_of_its_tasks_until_it_reboots() -> None:
-    scene = Scene([a_node("n1")])
-    scene.create(a_spec())
-    task = a_task_running(scene, "web-id", "n1")
-    scene.hear()
+    scene = Scene([make_node("n1")])
+    scene.create(make_spec())
+    task = make_running_task(scene, "web-id", "n1")
+    scene.record_heartbeats()
     scene.apply(NoteShutdown("n1", is_shutting_down=True, message="shuts down"))
     assert actions(scene) == ()
     scene.report(task.id, TaskState.SHUTDOWN)
     assert actions(scene) == (SetNodeState("n1", NodeState.DOWN, "shuts down"),)
     scene.apply(*node_liveness.reconcile(scene.situation).actions)
-    scene.hear()
+    scene.record_heartbeats()
     assert actions(scene) == ()
     scene.apply(NoteShutdown("n1", is_shutting_down=False))
-    scene.hear()
+    scene.record_heartbeats()
     assert actions(scene) == (SetNodeState("n1", NodeState.READY),)
 
 
 def test_a_withdrawal_must_be_acknowledged_even_after_its_task_is_reaped() -> None:
-    scene = Scene([a_node("n1"), a_node("n2", state=NodeState.DOWN)])
-    scene.create(a_spec())
-    task = a_task_running(scene, "web-id", "n1")
+    scene = Scene([make_node("n1"), make_node("n2", state=NodeState.DOWN)])
+    scene.create(make_spec())
+    task = make_running_task(scene, "web-id", "n1")
     behind = scene.state.network_revision
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
     scene.report(task.id, TaskState.SHUTDOWN)
     scene.apply(RemoveTask(task.id))
-    scene.hear("n1")
-    scene.hear("n2", revision=behind)
+    scene.record_heartbeats("n1")
+    scene.record_heartbeats("n2", revision=behind)
     assert actions(scene) == ()
 
 
 def test_a_node_that_reports_but_never_acknowledges_is_declared_down() -> None:
-    scene = Scene([a_node("n1"), a_node("n2")])
-    scene.create(a_spec())
-    task = a_task_running(scene, "web-id", "n1")
+    scene = Scene([make_node("n1"), make_node("n2")])
+    scene.create(make_spec())
+    task = make_running_task(scene, "web-id", "n1")
     behind = scene.state.network_revision
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
     revision = scene.state.network_revision
     scene.now += 19.9
-    scene.hear("n1")
-    scene.hear("n2", revision=behind)
+    scene.record_heartbeats("n1")
+    scene.record_heartbeats("n2", revision=behind)
     assert actions(scene) == ()
     scene.now += 0.1
     assert actions(scene) == (SetNodeState("n2", NodeState.DOWN, f"did not acknowledge network revision {revision}"),)
 
 
 def test_a_new_leader_gives_nodes_time_to_acknowledge_an_old_withdrawal() -> None:
-    scene = Scene([a_node("n1")])
-    scene.create(a_spec())
-    task = a_task_running(scene, "web-id", "n1")
+    scene = Scene([make_node("n1")])
+    scene.create(make_spec())
+    task = make_running_task(scene, "web-id", "n1")
     behind = scene.state.network_revision
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
     scene.now += 60.0
     scene.leading_since = scene.now
-    scene.hear(revision=behind)
+    scene.record_heartbeats(revision=behind)
     plan = node_liveness.reconcile(scene.situation)
     assert (plan.actions, plan.wake_at) == ((), scene.now + 15.0)
     scene.now += 20.0
-    scene.hear(revision=behind)
+    scene.record_heartbeats(revision=behind)
     assert [type(action) for action in actions(scene)] == [SetNodeState]
 
 
 def test_tasks_of_a_node_that_is_down_for_a_day_are_orphaned() -> None:
-    scene = Scene([a_node("n1")])
-    scene.create(a_spec())
-    task = a_task_running(scene, "web-id", "n1")
+    scene = Scene([make_node("n1")])
+    scene.create(make_spec())
+    task = make_running_task(scene, "web-id", "n1")
     scene.apply(SetNodeState("n1", NodeState.DOWN))
     down_at = scene.now
     scene.now += 24 * 3600 - 1
@@ -169,9 +169,9 @@ def test_tasks_of_a_node_that_is_down_for_a_day_are_orphaned() -> None:
 
 
 def test_manager_reachability_follows_heartbeats() -> None:
-    manager = replace(a_node("n1", role=NodeRole.MANAGER), reachability=Reachability.UNKNOWN)
+    manager = replace(make_node("n1", role=NodeRole.MANAGER), reachability=Reachability.UNKNOWN)
     scene = Scene([manager])
-    scene.hear()
+    scene.record_heartbeats()
     assert actions(scene) == (SetReachability("n1", Reachability.REACHABLE),)
     scene.now += 3 * PERIOD
     assert SetReachability("n1", Reachability.UNREACHABLE) in actions(scene)

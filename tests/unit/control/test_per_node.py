@@ -10,12 +10,12 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import Placement, ServiceMode
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import CreateTask, SetDesiredState, SetNodeState, UpdateNodeSpec
-from tests.builders import Scene, a_node, a_spec
+from tests.builders import Scene, make_node, make_spec
 
 
 def a_scene(**task: Any) -> Scene:
-    scene = Scene([a_node("n1", labels={"zone": "a"}), a_node("n2")])
-    scene.create(a_spec(mode=ServiceMode.GLOBAL, **task))
+    scene = Scene([make_node("n1", labels={"zone": "a"}), make_node("n2")])
+    scene.create(make_spec(mode=ServiceMode.GLOBAL, **task))
     return scene
 
 

@@ -5,12 +5,12 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import Service
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import CreateTask, SetDesiredState, UpdateService
-from tests.builders import Scene, a_node, a_spec, a_task_running
+from tests.builders import Scene, make_node, make_running_task, make_spec
 
 
 def a_scene(replicas: int) -> Scene:
-    scene = Scene([a_node("n1"), a_node("n2")])
-    scene.create(a_spec(replicas=replicas))
+    scene = Scene([make_node("n1"), make_node("n2")])
+    scene.create(make_spec(replicas=replicas))
     return scene
 
 
@@ -27,8 +27,8 @@ def removed_slots(scene: Scene) -> list[int]:
 
 def test_fills_the_lowest_free_slots() -> None:
     scene = a_scene(4)
-    a_task_running(scene, "web-id", "n1", slot=1)
-    a_task_running(scene, "web-id", "n1", slot=3)
+    make_running_task(scene, "web-id", "n1", slot=1)
+    make_running_task(scene, "web-id", "n1", slot=3)
     plan = replicated.reconcile(scene.situation)
     assert [a.task.slot for a in plan.actions if isinstance(a, CreateTask)] == [2, 4]
 
@@ -41,10 +41,10 @@ def test_no_actions_when_all_slots_are_filled() -> None:
 
 def test_scale_down_removes_non_running_tasks_first() -> None:
     scene = a_scene(3)
-    waiting = a_task_running(scene, "web-id", "n1", slot=1)
+    waiting = make_running_task(scene, "web-id", "n1", slot=1)
     scene.report(waiting.id, TaskState.FAILED)
     for slot in (2, 3):
-        a_task_running(scene, "web-id", f"n{slot - 1}", slot)
+        make_running_task(scene, "web-id", f"n{slot - 1}", slot)
     scale(scene, 2)
     assert removed_slots(scene) == [1]
 
@@ -52,7 +52,7 @@ def test_scale_down_removes_non_running_tasks_first() -> None:
 def test_scale_down_keeps_nodes_balanced() -> None:
     scene = a_scene(3)
     for slot, node_id in ((1, "n1"), (2, "n1"), (3, "n2")):
-        a_task_running(scene, "web-id", node_id, slot)
+        make_running_task(scene, "web-id", node_id, slot)
     scale(scene, 2)
     assert removed_slots(scene) == [2]
 
@@ -60,7 +60,7 @@ def test_scale_down_keeps_nodes_balanced() -> None:
 def test_scale_down_removes_the_highest_slot_on_a_tie() -> None:
     scene = a_scene(4)
     for slot, node_id in ((1, "n1"), (2, "n2"), (3, "n1"), (4, "n2")):
-        a_task_running(scene, "web-id", node_id, slot)
+        make_running_task(scene, "web-id", node_id, slot)
     scale(scene, 3)
     assert removed_slots(scene) == [4]
     scale(scene, 0)
@@ -69,7 +69,7 @@ def test_scale_down_removes_the_highest_slot_on_a_tie() -> None:
 
 def test_a_vacated_slot_is_reused() -> None:
     scene = a_scene(1)
-    a_task_running(scene, "web-id", "n1", slot=1)
+    make_running_task(scene, "web-id", "n1", slot=1)
     scale(scene, 0)
     scene.apply(*replicated.reconcile(scene.situation).actions)
     scale(scene, 1)
@@ -79,8 +79,8 @@ def test_a_vacated_slot_is_reused() -> None:
 
 def test_a_duplicate_task_in_a_slot_is_stopped() -> None:
     scene = a_scene(1)
-    keeps = a_task_running(scene, "web-id", "n1", slot=1)
-    double = a_task_running(scene, "web-id", "n2", slot=1)
+    keeps = make_running_task(scene, "web-id", "n1", slot=1)
+    double = make_running_task(scene, "web-id", "n2", slot=1)
     scene.report(keeps.id, TaskState.RUNNING)
     plan = replicated.reconcile(scene.situation)
     assert plan.actions == (SetDesiredState(double.id, TaskState.SHUTDOWN),)

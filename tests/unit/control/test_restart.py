@@ -16,15 +16,15 @@ from orchestrator.state.actions import (
     UpdateNodeSpec,
     UpdateService,
 )
-from tests.builders import Scene, a_node, a_spec, a_task_running
+from tests.builders import Scene, make_node, make_running_task, make_spec
 
 ANY, ON_FAILURE, NONE = RestartCondition.ANY, RestartCondition.ON_FAILURE, RestartCondition.NONE
 
 
 def a_scene(policy: RestartPolicy | None = None) -> tuple[Scene, Task]:
-    scene = Scene([a_node("n1"), a_node("n2")])
-    scene.create(a_spec(restart=policy))
-    return scene, a_task_running(scene, "web-id", "n1")
+    scene = Scene([make_node("n1"), make_node("n2")])
+    scene.create(make_spec(restart=policy))
+    return scene, make_running_task(scene, "web-id", "n1")
 
 
 def created(scene: Scene) -> list[Task]:
@@ -103,14 +103,14 @@ def test_a_node_failure_does_not_count_as_an_attempt() -> None:
     scene.report(task.id, TaskState.FAILED)
     run(scene)
     second = scene.state.tasks_of_service("web-id")[-1]
-    scene.report_up(second.id, "n1")
+    scene.start_task(second.id, "n1")
     scene.apply(SetNodeState("n1", NodeState.DOWN))
     run(scene)
     third = scene.state.tasks_of_service("web-id")[-1]
     assert third.id != second.id
     assert third.restarts == second.restarts
     scene.apply(SetNodeState("n1", NodeState.READY))
-    scene.report_up(third.id, "n1")
+    scene.start_task(third.id, "n1")
     scene.report(third.id, TaskState.FAILED)
     assert created(scene) == []
 
@@ -138,7 +138,7 @@ def test_attempts_never_expire_without_a_window() -> None:
         scene.report(task.id, TaskState.FAILED)
         run(scene)
         task = scene.state.tasks_of_service("web-id")[-1]
-        scene.report_up(task.id, "n1")
+        scene.start_task(task.id, "n1")
     scene.now += 1000.0
     scene.report(task.id, TaskState.FAILED)
     assert created(scene) == []
@@ -151,7 +151,7 @@ def test_attempts_outside_the_window_do_not_count() -> None:
         scene.report(task.id, TaskState.FAILED)
         run(scene)
         task = scene.state.tasks_of_service("web-id")[-1]
-        scene.report_up(task.id, "n1")
+        scene.start_task(task.id, "n1")
     scene.now += 59.0
     scene.report(task.id, TaskState.FAILED)
     assert created(scene) == []
@@ -168,9 +168,9 @@ def test_a_slot_that_will_not_restart_counts_as_filled() -> None:
 def test_the_replacement_of_an_unhealthy_task_waits_for_its_exit_unless_ports_are_published(
     ports: tuple[PortConfig, ...],
 ) -> None:
-    scene = Scene([a_node("n1"), a_node("n2")])
-    scene.create(a_spec(ports=ports))
-    task = a_task_running(scene, "web-id", "n1")
+    scene = Scene([make_node("n1"), make_node("n2")])
+    scene.create(make_spec(ports=ports))
+    task = make_running_task(scene, "web-id", "n1")
     scene.report(task.id, TaskState.FAILED, still_runs=True)
     run(scene)
     new = scene.state.tasks_of_service("web-id")[-1]

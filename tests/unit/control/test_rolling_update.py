@@ -21,7 +21,7 @@ from orchestrator.model.service import (
 )
 from orchestrator.model.task import EndpointState, TaskState
 from orchestrator.state.actions import AddNode, RemoveService, RollbackService, UpdateNodeSpec, UpdateService
-from tests.builders import Scene, a_node, a_spec
+from tests.builders import Scene, make_node, make_spec
 from tests.unit.control.rollout import Rollout, state_of
 
 
@@ -33,24 +33,24 @@ def test_stop_first_prepares_the_new_task_before_it_withdraws_the_old() -> None:
     rollout = Rollout(UpdateConfig())
     old_version = rollout.service.spec_version
     rollout.update()
-    new, old = rollout.named(1), rollout.named(1, old_version)
+    new, old = rollout.task_in_slot(1), rollout.task_in_slot(1, old_version)
     assert (new.desired_state, old.desired_state) == (TaskState.READY, TaskState.RUNNING)
     rollout.report(new, TaskState.READY)
-    assert rollout.named(1, old_version).endpoint is EndpointState.RELEASED
-    assert rollout.named(1).desired_state is TaskState.READY
+    assert rollout.task_in_slot(1, old_version).endpoint is EndpointState.RELEASED
+    assert rollout.task_in_slot(1).desired_state is TaskState.READY
     rollout.report(old, TaskState.SHUTDOWN)
-    assert rollout.named(1).desired_state is TaskState.RUNNING
+    assert rollout.task_in_slot(1).desired_state is TaskState.RUNNING
 
 
 def test_start_first_withdraws_the_old_task_only_when_the_new_one_runs() -> None:
     rollout = Rollout(UpdateConfig(order=UpdateOrder.START_FIRST))
     old_version = rollout.service.spec_version
     rollout.update()
-    assert rollout.named(1).desired_state is TaskState.RUNNING
-    rollout.report(rollout.named(1), TaskState.STARTING)
-    assert rollout.named(1, old_version).is_wanted
-    rollout.report(rollout.named(1), TaskState.RUNNING)
-    assert not rollout.named(1, old_version).is_wanted
+    assert rollout.task_in_slot(1).desired_state is TaskState.RUNNING
+    rollout.report(rollout.task_in_slot(1), TaskState.STARTING)
+    assert rollout.task_in_slot(1, old_version).is_desired
+    rollout.report(rollout.task_in_slot(1), TaskState.RUNNING)
+    assert not rollout.task_in_slot(1, old_version).is_desired
 
 
 @pytest.mark.parametrize(("parallelism", "expected"), [(1, 1), (2, 2), (0, 3)])
@@ -101,15 +101,15 @@ def test_completes_one_monitor_after_the_last_slot() -> None:
 def test_reverting_an_update_keeps_the_tasks_that_were_not_replaced() -> None:
     rollout = Rollout(UpdateConfig())
     old_version = rollout.service.spec_version
-    untouched = [rollout.named(slot).id for slot in (2, 3)]
+    untouched = [rollout.task_in_slot(slot).id for slot in (2, 3)]
     rollout.update()
     rollout.replace_slot(1, old_version)
     rollout.update("web:1")
     assert rollout.service.spec_version == old_version
-    rollout.play()
+    rollout.run_agents()
     running = [task for task in rollout.tasks() if task.is_live]
     assert {task.spec.container.image for task in running} == {"web:1"}
-    assert [rollout.named(slot).id for slot in (2, 3)] == untouched
+    assert [rollout.task_in_slot(slot).id for slot in (2, 3)] == untouched
 
 
 def images(rollout: Rollout) -> list[str]:
@@ -131,13 +131,13 @@ def test_an_update_skips_a_paused_node_until_it_is_active_again(order: UpdateOrd
 
     set_availability(rollout, Availability.PAUSE)
     rollout.update()
-    rollout.play()
+    rollout.run_agents()
     rollout.wait(1.0)
     assert images(rollout) == ["web:1", "web:2", "web:2"]
     assert state_of(rollout) is UpdateState.COMPLETED
 
     set_availability(rollout, Availability.ACTIVE)
-    rollout.play()
+    rollout.run_agents()
     rollout.wait(1.0)
     assert images(rollout) == ["web:2"] * 3
     assert state_of(rollout) is UpdateState.COMPLETED
@@ -150,13 +150,13 @@ def test_a_node_that_was_paused_after_a_failed_attempt_is_retried() -> None:
     (attempt,) = (task for task in rollout.tasks() if task.node_id == "n1" and task.spec.container.image == "web:2")
     rollout.report(attempt, TaskState.FAILED)
     set_availability(rollout, Availability.PAUSE)
-    rollout.play()
+    rollout.run_agents()
     assert images(rollout) == ["web:1", "web:2", "web:2"]
     assert state_of(rollout) is UpdateState.COMPLETED
 
     set_availability(rollout, Availability.ACTIVE)
     rollout.wait(DEFAULT_RESTART_DELAY_S)
-    rollout.play()
+    rollout.run_agents()
     assert images(rollout) == ["web:2"] * 3
     assert state_of(rollout) is UpdateState.COMPLETED
 
@@ -166,11 +166,11 @@ def test_a_cancelled_drain_does_not_block_the_update() -> None:
     old_version = rollout.service.spec_version
     rollout.update()
     rollout.replace_slot(1, old_version)
-    updated = rollout.named(1)
+    updated = rollout.task_in_slot(1)
     set_availability(rollout, Availability.DRAIN, updated.node_id)
-    assert rollout.named(1).desired_state is TaskState.READY, "the drain prepares no replacement"
+    assert rollout.task_in_slot(1).desired_state is TaskState.READY, "the drain prepares no replacement"
     set_availability(rollout, Availability.ACTIVE, updated.node_id)
-    rollout.play()
+    rollout.run_agents()
     rollout.wait(1.0)
     assert state_of(rollout) is UpdateState.COMPLETED
     assert [task.id for task in rollout.tasks() if task.slot == 1 and task.is_live] == [updated.id]
@@ -193,11 +193,11 @@ def test_a_starting_task_of_an_earlier_update_counts_as_in_progress() -> None:
     rollout = Rollout(UpdateConfig())
     old_version = rollout.service.spec_version
     rollout.update()
-    rollout.report(rollout.named(1), TaskState.READY)
-    rollout.report(rollout.named(1, old_version), TaskState.SHUTDOWN)
+    rollout.report(rollout.task_in_slot(1), TaskState.READY)
+    rollout.report(rollout.task_in_slot(1, old_version), TaskState.SHUTDOWN)
     relabel(rollout)
     assert updated_slots(rollout) == [1]
-    rollout.report(rollout.named(1), TaskState.RUNNING)
+    rollout.report(rollout.task_in_slot(1), TaskState.RUNNING)
     assert updated_slots(rollout) == [1, 2]
 
 
@@ -205,8 +205,8 @@ def test_a_task_of_an_earlier_update_that_waits_for_a_host_port_counts_as_in_pro
     rollout = Rollout(UpdateConfig(), ports=(PortConfig(80, 8080, publish_mode=PublishMode.HOST),))
     old_version = rollout.service.spec_version
     rollout.update()
-    assert not rollout.named(1, old_version).is_wanted
-    assert rollout.named(1).status.state is TaskState.PENDING
+    assert not rollout.task_in_slot(1, old_version).is_desired
+    assert rollout.task_in_slot(1).status.state is TaskState.PENDING
     relabel(rollout)
     assert updated_slots(rollout) == [1]
 
@@ -215,9 +215,9 @@ def test_a_newer_spec_supersedes_the_update_without_leaving_duplicates() -> None
     rollout = Rollout(UpdateConfig())
     first_version = rollout.service.spec_version
     rollout.update("web:2")
-    second = rollout.named(1)
+    second = rollout.task_in_slot(1)
     rollout.update("web:3")
-    assert not rollout.scene.state.task(second.id).is_wanted
+    assert not rollout.scene.state.task(second.id).is_desired
     rollout.replace_slot(1, first_version)
     assert [task.spec_version for task in rollout.tasks() if task.slot == 1 and task.is_live] == [
         rollout.service.spec_version
@@ -229,7 +229,7 @@ def test_a_blocked_start_first_update_continues_after_switching_to_stop_first(mo
     port = PortConfig(80, 8080, publish_mode=PublishMode.HOST)
     rollout = Rollout(UpdateConfig(order=UpdateOrder.START_FIRST), ports=(port,), mode=mode)
     rollout.update()
-    rollout.play()
+    rollout.run_agents()
     new = [task for task in rollout.tasks() if task.spec_version == rollout.service.spec_version]
     assert [task.status.state for task in new] == [TaskState.PENDING]
     assert "host-mode port already in use" in new[0].status.error
@@ -239,7 +239,7 @@ def test_a_blocked_start_first_update_continues_after_switching_to_stop_first(mo
     rollout.settle()
     for _ in range(3):
         rollout.wait(HOST_PORT_NOTICE_S)
-        rollout.play()
+        rollout.run_agents()
     rollout.wait(1.0)
 
     assert state_of(rollout) is UpdateState.COMPLETED
@@ -255,7 +255,7 @@ def test_an_update_without_tasks_completes_immediately() -> None:
 
 
 def test_no_actions_without_an_update() -> None:
-    assert rolling_update.reconcile(Scene([a_node("n1")]).situation).actions == ()
+    assert rolling_update.reconcile(Scene([make_node("n1")]).situation).actions == ()
 
 
 def test_a_rollback_uses_the_rollback_config() -> None:
@@ -263,7 +263,7 @@ def test_a_rollback_uses_the_rollback_config() -> None:
     rollout = Rollout(UpdateConfig(monitor=0.0), rollback=rollback)
     first_version = rollout.service.spec_version
     rollout.update()
-    rollout.play()
+    rollout.run_agents()
     rollout.wait(1.0)
     assert state_of(rollout) is UpdateState.COMPLETED
 
@@ -277,7 +277,7 @@ def test_a_rollback_uses_the_rollback_config() -> None:
     two = [(1, TaskState.RUNNING), (2, TaskState.RUNNING)]
     assert returning() == two
     assert sum(task.endpoint is EndpointState.SERVING for task in rollout.tasks()) == 3
-    rollout.play()
+    rollout.run_agents()
     rollout.wait(29.9)
     assert returning() == two
     rollout.wait(0.1)
@@ -299,7 +299,7 @@ def test_a_placement_change_replaces_only_the_tasks_that_violate_it(mode: Servic
     assert {task.id: task.node_id for task in rollout.tasks()} == before
     assert state_of(rollout) is UpdateState.COMPLETED
     place(rollout, constraints=("node.id!=n2",))
-    rollout.play()
+    rollout.run_agents()
     kept = {task.id: task.node_id for task in rollout.tasks() if task.id in before and task.is_live}
     assert kept == {task_id: node_id for task_id, node_id in before.items() if node_id != "n2"}
     assert sum(task.is_live for task in rollout.tasks()) == (3 if mode is ServiceMode.REPLICATED else 2)
@@ -311,9 +311,9 @@ def test_a_lower_per_node_limit_moves_the_excess_tasks() -> None:
     rollout = Rollout(UpdateConfig(monitor=0.0), replicas=4)
     place(rollout, max_replicas=2)
     assert len(rollout.tasks()) == 4
-    rollout.scene.apply(AddNode(a_node("n4")))
+    rollout.scene.apply(AddNode(make_node("n4")))
     place(rollout, max_replicas=1)
-    rollout.play()
+    rollout.run_agents()
     assert sorted(task.node_id for task in rollout.tasks() if task.is_live) == ["n1", "n2", "n3", "n4"]
     assert len(rollout.tasks()) == 5
 
@@ -325,8 +325,8 @@ def test_the_new_placement_applies_to_tasks_that_were_not_replaced() -> None:
     node = rollout.scene.state.node("n1")
     rollout.scene.apply(UpdateNodeSpec("n1", node.version, replace(node.spec, labels=(("zone", "b"),))))
     rollout.settle()
-    rollout.play()
-    assert not rollout.scene.state.task(moved.id).is_wanted
+    rollout.run_agents()
+    assert not rollout.scene.state.task(moved.id).is_desired
     assert sorted(task.node_id for task in rollout.tasks() if task.is_live)[0] == "n2"
 
 
@@ -335,7 +335,7 @@ def test_a_full_node_does_not_block_the_global_update_of_other_nodes(order: Upda
     rollout = Rollout(UpdateConfig(order=order, monitor=0.0), mode=ServiceMode.GLOBAL)
     scene = rollout.scene
     big = scene.create(
-        a_spec("big", reservations=Resources(memory_bytes=6 << 30), placement=Placement(("node.id==n1",)))
+        make_spec("big", reservations=Resources(memory_bytes=6 << 30), placement=Placement(("node.id==n1",)))
     )
     rollout.settle()
     (blocking,) = scene.state.tasks_of_service(big.id)
@@ -343,7 +343,7 @@ def test_a_full_node_does_not_block_the_global_update_of_other_nodes(order: Upda
     template = replace(rollout.service.spec.task, reservations=Resources(memory_bytes=4 << 30))
     scene.apply(UpdateService("web-id", rollout.service.version, replace(rollout.service.spec, task=template)))
     rollout.settle()
-    rollout.play()
+    rollout.run_agents()
 
     current = [task for task in rollout.tasks() if task.spec_version == rollout.service.spec_version]
     running = {task.node_id for task in current if task.status.state is TaskState.RUNNING}
@@ -353,6 +353,6 @@ def test_a_full_node_does_not_block_the_global_update_of_other_nodes(order: Upda
     scene.apply(RemoveService(big.id))
     rollout.settle()
     rollout.report(blocking, TaskState.SHUTDOWN)
-    rollout.play()
+    rollout.run_agents()
     rollout.wait(1.0)
     assert state_of(rollout) is UpdateState.COMPLETED

@@ -19,13 +19,13 @@ from orchestrator.state.actions import (
     RemoveNode,
     SetNodeState,
 )
-from tests.builders import Scene, a_node
+from tests.builders import Scene, make_node
 
 ROTATION = RootRotation("new root", "new key", "cross-signed", "d" * 50, "new")
 
 
 def scene_of(*node_ids: str) -> Scene:
-    scene = Scene([a_node(node_id) for node_id in node_ids])
+    scene = Scene([make_node(node_id) for node_id in node_ids])
     scene.apply(BeginRootRotation(ROTATION))
     return scene
 

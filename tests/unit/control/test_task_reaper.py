@@ -14,14 +14,14 @@ from orchestrator.state.actions import (
     RemoveTask,
     SetDesiredState,
 )
-from tests.builders import Scene, a_node, a_spec, a_task_running
+from tests.builders import Scene, make_node, make_running_task, make_spec
 
 
 def a_history(scene: Scene, length: int) -> list[str]:
     """Create terminated tasks in one slot, and return their ids."""
     ids = []
     for _ in range(length):
-        task = a_task_running(scene, "web-id", "n1")
+        task = make_running_task(scene, "web-id", "n1")
         scene.report(task.id, TaskState.FAILED)
         scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
         ids.append(task.id)
@@ -29,8 +29,8 @@ def a_history(scene: Scene, length: int) -> list[str]:
 
 
 def a_scene(limit: int = 5) -> Scene:
-    scene = Scene([a_node("n1")], ClusterSpec(task_history_limit=limit))
-    scene.create(a_spec())
+    scene = Scene([make_node("n1")], ClusterSpec(task_history_limit=limit))
+    scene.create(make_spec())
     return scene
 
 
@@ -41,7 +41,7 @@ def actions(scene: Scene) -> tuple[object, ...]:
 def test_the_history_limit_includes_the_running_task() -> None:
     scene = a_scene(limit=5)
     ids = a_history(scene, 6)
-    a_task_running(scene, "web-id", "n1")
+    make_running_task(scene, "web-id", "n1")
     assert actions(scene) == (RemoveTask(ids[0]), RemoveTask(ids[1]))
 
 
@@ -59,7 +59,7 @@ def test_a_negative_limit_keeps_all_tasks() -> None:
 
 def test_tasks_of_a_removed_service_are_reaped_once_terminated() -> None:
     scene = a_scene()
-    task = a_task_running(scene, "web-id", "n1")
+    task = make_running_task(scene, "web-id", "n1")
     scene.apply(RemoveService("web-id"))
     assert actions(scene) == ()
     scene.report(task.id, TaskState.SHUTDOWN)
@@ -68,10 +68,10 @@ def test_tasks_of_a_removed_service_are_reaped_once_terminated() -> None:
 
 def test_a_failed_task_whose_container_still_runs_is_not_reaped() -> None:
     scene = a_scene(limit=1)
-    task = a_task_running(scene, "web-id", "n1")
+    task = make_running_task(scene, "web-id", "n1")
     scene.report(task.id, TaskState.FAILED, still_runs=True)
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
-    a_task_running(scene, "web-id", "n1")
+    make_running_task(scene, "web-id", "n1")
     assert actions(scene) == ()
     scene.apply(ConfirmWithdrawal(task.id), ReleaseEndpoint(task.id))
     assert actions(scene) == ()
@@ -91,6 +91,6 @@ def test_an_unassigned_task_is_shut_down_by_the_reaper() -> None:
 
 def test_tasks_of_a_removed_node_are_orphaned() -> None:
     scene = a_scene()
-    task = a_task_running(scene, "web-id", "n1")
+    task = make_running_task(scene, "web-id", "n1")
     scene.apply(RemoveNode("n1", force=True))
     assert actions(scene) == (LoseTask(task.id, TaskState.ORPHANED, "node was removed"),)

@@ -15,7 +15,7 @@ from orchestrator.model.service import (
 )
 from orchestrator.model.task import EndpointState, TaskState, TaskStatus
 from orchestrator.state.actions import ReportTaskStatus, RollbackService, UpdateService
-from tests.builders import a_spec
+from tests.builders import make_spec
 from tests.unit.control.rollout import Rollout, state_of
 
 
@@ -23,7 +23,7 @@ def test_a_rejected_task_pauses_the_update_and_the_old_one_keeps_running() -> No
     rollout = Rollout(UpdateConfig())
     old_version = rollout.service.spec_version
     rollout.update("no-such-image")
-    bad = rollout.named(1)
+    bad = rollout.task_in_slot(1)
     rollout.report(bad, TaskState.REJECTED)
     status = rollout.service.update_status
     assert status is not None
@@ -37,11 +37,11 @@ def test_a_new_update_resumes_a_paused_one() -> None:
     rollout = Rollout(UpdateConfig())
     old_version = rollout.service.spec_version
     rollout.update("no-such-image")
-    rollout.report(rollout.named(1), TaskState.REJECTED)
+    rollout.report(rollout.task_in_slot(1), TaskState.REJECTED)
     rollout.update("web:3")
     rollout.replace_slot(1, old_version)
     assert state_of(rollout) is UpdateState.UPDATING
-    assert rollout.named(2).desired_state is TaskState.READY
+    assert rollout.task_in_slot(2).desired_state is TaskState.READY
 
 
 def test_a_failure_within_monitor_rolls_back_and_the_old_spec_returns() -> None:
@@ -50,7 +50,7 @@ def test_a_failure_within_monitor_rolls_back_and_the_old_spec_returns() -> None:
     rollout.update()
     rollout.replace_slot(1, old_version)
     rollout.wait(1.0)
-    failed = rollout.named(1)
+    failed = rollout.task_in_slot(1)
     rollout.report(failed, TaskState.FAILED)
     status = rollout.service.update_status
     assert rollout.service.spec_version == old_version
@@ -65,9 +65,9 @@ def test_an_update_that_cannot_be_rolled_back_is_paused_with_the_reason() -> Non
     unpublished = replace(rollout.service.spec, endpoint=None)
     rollout.scene.apply(UpdateService("web-id", rollout.service.version, unpublished))
     rollout.settle()
-    rollout.scene.create(a_spec("other", ports=(PortConfig(80, 8080),)))
+    rollout.scene.create(make_spec("other", ports=(PortConfig(80, 8080),)))
     rollout.replace_slot(1, old_version)
-    failed = rollout.named(1)
+    failed = rollout.task_in_slot(1)
     rollout.report(failed, TaskState.FAILED)
     status = rollout.service.update_status
     assert status is not None
@@ -88,9 +88,9 @@ def test_a_rollback_that_fails_is_paused_and_never_rolled_back() -> None:
     rollout.scene.apply(RollbackService("web-id"))
     rollout.settle()
     second_version = max(task.spec_version for task in rollout.tasks())
-    rollout.report(rollout.named(1), TaskState.READY)
-    rollout.report(rollout.named(1, second_version), TaskState.SHUTDOWN)
-    rollout.report(rollout.named(1), TaskState.FAILED)
+    rollout.report(rollout.task_in_slot(1), TaskState.READY)
+    rollout.report(rollout.task_in_slot(1, second_version), TaskState.SHUTDOWN)
+    rollout.report(rollout.task_in_slot(1), TaskState.FAILED)
     assert state_of(rollout) is UpdateState.ROLLBACK_PAUSED
 
 
@@ -100,29 +100,29 @@ def test_a_failure_after_monitor_does_not_count() -> None:
     rollout.update()
     rollout.replace_slot(1, old_version)
     rollout.wait(5.1)
-    rollout.report(rollout.named(1), TaskState.FAILED)
+    rollout.report(rollout.task_in_slot(1), TaskState.FAILED)
     assert state_of(rollout) is UpdateState.UPDATING
 
 
 def test_failures_up_to_the_ratio_are_recorded_and_tolerated() -> None:
     rollout = Rollout(UpdateConfig(max_failure_ratio=0.4))
     rollout.update()
-    first = rollout.named(1)
+    first = rollout.task_in_slot(1)
     rollout.report(first, TaskState.REJECTED)
     status = rollout.service.update_status
     assert status is not None
     assert (status.state, status.failed_task_ids) == (UpdateState.UPDATING, (first.id,))
-    rollout.report(rollout.named(2), TaskState.REJECTED)
+    rollout.report(rollout.task_in_slot(2), TaskState.REJECTED)
     assert state_of(rollout) is UpdateState.PAUSED
 
 
 def test_continue_updates_the_other_slots_and_retries_after_the_restart_delay() -> None:
     rollout = Rollout(UpdateConfig(failure_action=FailureAction.CONTINUE))
     rollout.update()
-    rollout.report(rollout.named(1), TaskState.REJECTED)
-    assert rollout.named(2).status.state is TaskState.ASSIGNED
-    rollout.report(rollout.named(2), TaskState.REJECTED)
-    rollout.report(rollout.named(3), TaskState.REJECTED)
+    rollout.report(rollout.task_in_slot(1), TaskState.REJECTED)
+    assert rollout.task_in_slot(2).status.state is TaskState.ASSIGNED
+    rollout.report(rollout.task_in_slot(2), TaskState.REJECTED)
+    rollout.report(rollout.task_in_slot(3), TaskState.REJECTED)
     count = len(rollout.tasks())
     rollout.wait(4.9)
     assert len(rollout.tasks()) == count
@@ -134,22 +134,22 @@ def test_a_rollback_to_a_version_that_once_crashed_replaces_one_slot_at_a_time()
     rollout = Rollout(UpdateConfig(monitor=1.0), ports=(PortConfig(80, 8080),))
     first_version = rollout.service.spec_version
     for slot in (1, 2, 3):
-        rollout.report(rollout.named(slot), TaskState.FAILED)
+        rollout.report(rollout.task_in_slot(slot), TaskState.FAILED)
     rollout.wait(5.0)
-    rollout.play()
+    rollout.run_agents()
     rollout.wait(60.0)
     rollout.update()
-    rollout.play()
+    rollout.run_agents()
     rollout.wait(60.0)
-    rollout.play()
+    rollout.run_agents()
     assert state_of(rollout) is UpdateState.COMPLETED
     assert {task.spec_version for task in rollout.tasks() if task.is_live} == {rollout.service.spec_version}
 
     rollout.scene.apply(RollbackService("web-id", rollout.service.version))
     rollout.settle()
     for slot in (1, 2, 3):
-        if rollout.named(slot).is_live:
-            rollout.report(rollout.named(slot), TaskState.READY)
+        if rollout.task_in_slot(slot).is_live:
+            rollout.report(rollout.task_in_slot(slot), TaskState.READY)
     assert rollout.service.spec_version == first_version
     assert sum(task.endpoint is EndpointState.SERVING for task in rollout.tasks()) == 2
 
@@ -158,7 +158,7 @@ def test_simultaneous_failures_are_all_counted() -> None:
     config = UpdateConfig(parallelism=3, max_failure_ratio=0.5, order=UpdateOrder.START_FIRST)
     rollout = Rollout(config)
     rollout.update()
-    new = [rollout.named(slot) for slot in (1, 2, 3)]
+    new = [rollout.task_in_slot(slot) for slot in (1, 2, 3)]
     for task in new:
         rollout.scene.report(task.id, TaskState.REJECTED)
     rollout.settle()
@@ -209,7 +209,7 @@ NOT_LISTENING = TaskStatus(TaskState.STARTING, error="published port 8080/tcp ac
 def test_a_task_that_never_listens_stops_the_update(action: FailureAction, state: UpdateState) -> None:
     rollout = Rollout(UpdateConfig(failure_action=action, order=UpdateOrder.START_FIRST))
     rollout.update()
-    new = rollout.named(1)
+    new = rollout.task_in_slot(1)
     rollout.scene.apply(ReportTaskStatus(new.id, NOT_LISTENING))
     rollout.settle()
     status = rollout.service.update_status
@@ -221,16 +221,16 @@ def test_a_task_that_never_listens_stops_the_update(action: FailureAction, state
 
 def test_a_slow_task_takes_over_though_its_update_was_paused() -> None:
     rollout = Rollout(UpdateConfig(order=UpdateOrder.START_FIRST))
-    old = rollout.named(1)
+    old = rollout.task_in_slot(1)
     rollout.update()
-    new = rollout.named(1)
+    new = rollout.task_in_slot(1)
     rollout.scene.apply(ReportTaskStatus(new.id, NOT_LISTENING))
     rollout.settle()
     assert rollout.scene.state.task(new.id).is_live
     assert rollout.scene.state.task(old.id).is_live
     rollout.report(new, TaskState.RUNNING)
     assert rollout.scene.state.task(new.id).is_live
-    assert not rollout.scene.state.task(old.id).is_wanted
+    assert not rollout.scene.state.task(old.id).is_desired
 
 
 @pytest.mark.parametrize(
@@ -276,9 +276,9 @@ def test_a_server_that_exits_with_zero_is_a_failure_regardless_of_its_restart_po
     rollout = Rollout(UpdateConfig(), ports=(PortConfig(8080, 80),), restart=RestartPolicy(condition, delay=1.0))
     old_version = rollout.service.spec_version
     rollout.update()
-    new = rollout.named(1)
+    new = rollout.task_in_slot(1)
     rollout.report(new, TaskState.READY)
-    rollout.report(rollout.named(1, old_version), TaskState.SHUTDOWN)
+    rollout.report(rollout.task_in_slot(1, old_version), TaskState.SHUTDOWN)
     # Agents preserve the ports that the task inherited from its predecessors.
     rollout.scene.apply(ReportTaskStatus(new.id, replace(new.status, state=TaskState.COMPLETE)))
     rollout.settle()

@@ -14,15 +14,15 @@ from orchestrator.state.actions import (
     SetDesiredState,
     SetNodeState,
 )
-from tests.builders import Scene, a_node, a_spec, a_task_running
+from tests.builders import Scene, make_node, make_running_task, make_spec
 
 
 def a_scene(labels: dict[str, str] | None = None, ports: tuple[PortConfig, ...] = ()) -> tuple[Scene, Task]:
     """Three nodes, and a task on n1 whose withdrawal has just started and is not acknowledged yet."""
-    scene = Scene([a_node("n1"), a_node("n2"), a_node("n3")])
-    scene.create(a_spec(labels=labels, ports=ports))
-    task = a_task_running(scene, "web-id", node_id="n1")
-    scene.hear()
+    scene = Scene([make_node("n1"), make_node("n2"), make_node("n3")])
+    scene.create(make_spec(labels=labels, ports=ports))
+    task = make_running_task(scene, "web-id", node_id="n1")
+    scene.record_heartbeats()
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
     return scene, scene.state.task(task.id)
 
@@ -34,22 +34,22 @@ def actions(scene: Scene) -> tuple[object, ...]:
 def test_waits_until_the_last_live_node_has_acknowledged() -> None:
     scene, task = a_scene()
     assert actions(scene) == ()
-    scene.hear("n1", "n2")
+    scene.record_heartbeats("n1", "n2")
     assert actions(scene) == ()
-    scene.hear("n3")
+    scene.record_heartbeats("n3")
     assert actions(scene) == (ConfirmWithdrawal(task.id),)
 
 
 def test_a_node_that_is_down_is_not_waited_for() -> None:
     scene, task = a_scene()
-    scene.hear("n1", "n2")
+    scene.record_heartbeats("n1", "n2")
     scene.apply(SetNodeState("n3", NodeState.DOWN))
     assert actions(scene) == (ConfirmWithdrawal(task.id),)
 
 
 def test_a_live_node_that_has_not_reported_to_a_new_leader_is_waited_for() -> None:
     scene, _ = a_scene()
-    scene.hear()
+    scene.record_heartbeats()
     del scene.observations["n2"]
     assert actions(scene) == ()
 
@@ -57,12 +57,12 @@ def test_a_live_node_that_has_not_reported_to_a_new_leader_is_waited_for() -> No
 def test_releases_when_no_node_has_connections_left() -> None:
     scene, task = a_scene()
     scene.apply(ConfirmWithdrawal(task.id))
-    scene.hear("n1", "n3")
-    scene.hear("n2", flows=((task.id, 2),))
+    scene.record_heartbeats("n1", "n3")
+    scene.record_heartbeats("n2", flows=((task.id, 2),))
     plan = withdrawal.reconcile(scene.situation)
     assert plan.actions == ()
     assert plan.wake_at == scene.state.task(task.id).withdrawn_at + 60.0
-    scene.hear("n2")
+    scene.record_heartbeats("n2")
     assert actions(scene) == (ReleaseEndpoint(task.id),)
 
 
@@ -75,7 +75,7 @@ def test_external_load_balancers_get_time_to_leave_a_host_port(
 ) -> None:
     scene, task = a_scene(labels, (PortConfig(80, 8080, publish_mode=mode),))
     scene.apply(ConfirmWithdrawal(task.id))
-    scene.hear()
+    scene.record_heartbeats()
     if seconds:
         plan = withdrawal.reconcile(scene.situation)
         assert (plan.actions, plan.wake_at) == ((), task.withdrawn_at + seconds)
@@ -87,18 +87,18 @@ def test_only_the_tasks_own_node_counts_if_clients_retry() -> None:
     """Other nodes see a busy client's packets, but not whether a request is in flight."""
     scene, task = a_scene({"swarm.drain-idle": "0s"})
     scene.apply(ConfirmWithdrawal(task.id))
-    scene.hear("n1", "n2", flows=((task.id, 2),))
-    scene.hear("n3")
+    scene.record_heartbeats("n1", "n2", flows=((task.id, 2),))
+    scene.record_heartbeats("n3")
     assert actions(scene) == ()
-    scene.hear("n1")
+    scene.record_heartbeats("n1")
     assert actions(scene) == (ReleaseEndpoint(task.id),)
 
 
 def test_releases_when_the_drain_times_out() -> None:
     scene, task = a_scene({"swarm.drain-timeout": "10s"})
     scene.apply(ConfirmWithdrawal(task.id))
-    scene.hear("n2", "n3", flows=((task.id, 1),))
-    scene.hear("n1", flows=((task.id, 2),))
+    scene.record_heartbeats("n2", "n3", flows=((task.id, 1),))
+    scene.record_heartbeats("n1", flows=((task.id, 2),))
     scene.now += 9.9
     assert actions(scene) == ()
     scene.now += 0.2
@@ -109,19 +109,19 @@ def test_a_task_on_a_down_node_drains_while_it_has_connections() -> None:
     """Found by simulation, seed 842: a node marked DOWN for a late acknowledgement was still serving connections."""
     scene, task = a_scene()
     scene.apply(ConfirmWithdrawal(task.id), SetNodeState("n1", NodeState.DOWN))
-    scene.hear("n2", "n3")
-    scene.hear("n1", flows=((task.id, 1),))
+    scene.record_heartbeats("n2", "n3")
+    scene.record_heartbeats("n1", flows=((task.id, 1),))
     assert actions(scene) == ()
-    scene.hear("n1")
+    scene.record_heartbeats("n1")
     assert actions(scene) == (ReleaseEndpoint(task.id),)
 
 
 def test_stale_connection_reports_of_a_dead_node_do_not_block_a_drain() -> None:
     scene, task = a_scene()
     scene.apply(ConfirmWithdrawal(task.id), SetNodeState("n3", NodeState.DOWN))
-    scene.hear("n3", flows=((task.id, 1),))
+    scene.record_heartbeats("n3", flows=((task.id, 1),))
     scene.now += 15.0
-    scene.hear("n1", "n2")
+    scene.record_heartbeats("n1", "n2")
     assert actions(scene) == (ReleaseEndpoint(task.id),)
 
 
@@ -133,8 +133,8 @@ def test_nothing_is_confirmed_while_all_nodes_are_down_and_the_tasks_node_report
     scene, task = a_scene()
     behind = scene.state.network_revision - 1
     mark_all_down(scene)
-    scene.hear("n1")
-    scene.hear("n2", "n3", revision=behind)
+    scene.record_heartbeats("n1")
+    scene.record_heartbeats("n2", "n3", revision=behind)
     assert actions(scene) == ()
     assert withdrawal.reconcile(scene.situation).wake_at == task.withdrawn_at + 60.0
     scene.apply(SetNodeState("n1", NodeState.READY))
@@ -145,7 +145,7 @@ def test_down_nodes_block_a_withdrawal_for_at_most_the_drain_timeout() -> None:
     scene, task = a_scene()
     mark_all_down(scene)
     scene.now += 60.0
-    scene.hear("n1")
+    scene.record_heartbeats("n1")
     assert actions(scene) == (ConfirmWithdrawal(task.id),)
 
 
@@ -156,7 +156,7 @@ def test_missing_reports_release_nothing_before_the_drain_timeout(own_node_repor
     mark_all_down(scene)
     scene.observations.clear()
     if own_node_reports:
-        scene.hear("n1", revision=task.withdrawn_revision - 1)
+        scene.record_heartbeats("n1", revision=task.withdrawn_revision - 1)
     plan = withdrawal.reconcile(scene.situation)
     assert (plan.actions, plan.wake_at) == ((), task.withdrawn_at + 60.0)
     scene.now += 60.0
@@ -166,17 +166,17 @@ def test_missing_reports_release_nothing_before_the_drain_timeout(own_node_repor
 def test_a_reporting_node_without_the_withdrawal_blocks_the_release() -> None:
     scene, task = a_scene()
     scene.apply(ConfirmWithdrawal(task.id), SetNodeState("n3", NodeState.DOWN))
-    scene.hear("n1", "n2")
-    scene.hear("n3", revision=task.withdrawn_revision - 1)
+    scene.record_heartbeats("n1", "n2")
+    scene.record_heartbeats("n3", revision=task.withdrawn_revision - 1)
     assert actions(scene) == ()
-    scene.hear("n3")
+    scene.record_heartbeats("n3")
     assert actions(scene) == (ReleaseEndpoint(task.id),)
 
 
 def test_a_task_whose_node_was_removed_is_released() -> None:
     scene, task = a_scene()
     scene.apply(ConfirmWithdrawal(task.id), SetNodeState("n1", NodeState.DOWN), RemoveNode("n1"))
-    scene.hear("n2", "n3")
+    scene.record_heartbeats("n2", "n3")
     assert actions(scene) == (ReleaseEndpoint(task.id),)
 
 
@@ -196,11 +196,11 @@ def test_without_withdrawal_the_drain_needs_only_the_acknowledgement_of_the_task
     scene, task = a_scene({"swarm.withdraw": "off"})
     scene.apply(ConfirmWithdrawal(task.id))
     assert actions(scene) == ()
-    scene.hear("n1", flows=((task.id, 1),))
+    scene.record_heartbeats("n1", flows=((task.id, 1),))
     assert actions(scene) == ()
-    scene.hear("n1")
+    scene.record_heartbeats("n1")
     assert actions(scene) == (ReleaseEndpoint(task.id),)
-    scene.hear("n2", flows=((task.id, 1),))
+    scene.record_heartbeats("n2", flows=((task.id, 1),))
     assert actions(scene) == ()
 
 
@@ -216,13 +216,13 @@ def test_an_invalid_label_leaves_the_safeguard_enabled() -> None:
 
 
 def test_an_unhealthy_task_drains_for_at_most_the_restart_delay() -> None:
-    scene = Scene([a_node("n1"), a_node("n2")])
-    scene.create(a_spec(restart=RestartPolicy(delay=5.0)))
-    task = a_task_running(scene, "web-id", node_id="n1")
+    scene = Scene([make_node("n1"), make_node("n2")])
+    scene.create(make_spec(restart=RestartPolicy(delay=5.0)))
+    task = make_running_task(scene, "web-id", node_id="n1")
     scene.report(task.id, TaskState.FAILED, still_runs=True)
-    scene.hear()
+    scene.record_heartbeats()
     scene.apply(ConfirmWithdrawal(task.id))
-    scene.hear("n1", flows=((task.id, 1),))
+    scene.record_heartbeats("n1", flows=((task.id, 1),))
     scene.now += 4.9
     assert actions(scene) == ()
     scene.now += 0.2

@@ -26,9 +26,9 @@ _PROGRAMS = ("/bin/sh", "/bin/cat", "/bin/sleep")
 _WRITE_LOG = "; ".join(f"echo '{text.strip()}' >&{stream}" for stream, text in LOG)
 _RUN = "trap 'exit 0' TERM; while :; do sleep 0.05; done"
 _SCRIPTS = {
-    Behaviour.ENDS_WELL: "exit 0",
-    Behaviour.ENDS_BADLY: f"exit {EXIT_CODE}",
-    Behaviour.TALKS: _WRITE_LOG,
+    Behaviour.EXITS_WITH_ZERO: "exit 0",
+    Behaviour.EXITS_WITH_ERROR: f"exit {EXIT_CODE}",
+    Behaviour.WRITES_LOG: _WRITE_LOG,
 }
 _HEALTH = {
     Behaviour.BECOMES_HEALTHY: HealthConfig(("CMD-SHELL", "exit 0"), interval=0.1, retries=1),

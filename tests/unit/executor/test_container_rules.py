@@ -226,8 +226,8 @@ def test_invalid_spec_fields_are_rejected(fields: dict[str, object]) -> None:
 
 
 def test_grace_period() -> None:
-    assert TASK.spec.container.stop_grace_period_in_force == 10.0
-    assert with_container(stop_grace_period=0.0).spec.container.stop_grace_period_in_force == 0.0
+    assert TASK.spec.container.effective_stop_grace_period == 10.0
+    assert with_container(stop_grace_period=0.0).spec.container.effective_stop_grace_period == 0.0
 
 
 def test_generic_resources_are_passed_as_environment_variables() -> None:

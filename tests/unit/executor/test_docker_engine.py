@@ -100,7 +100,7 @@ def test_a_bad_template_rejects_the_task() -> None:
 
 def test_the_log_of_a_terminal_is_one_stream() -> None:
     async def scenario(bed: LocalBed) -> None:
-        task = bed.task(Behaviour.TALKS, tty=True)
+        task = bed.task(Behaviour.WRITES_LOG, tty=True)
         await _start(bed, task)
         await bed.engine.wait_exit(task)
         frames = [frame async for frame in bed.engine.logs(LogRequest(1, task.id))]

@@ -18,7 +18,7 @@ def test_task_memory_is_the_sum_of_its_process_tree() -> None:
     with subprocess.Popen([sys.executable, "-c", parent], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == b"ready\n"
-        use = asyncio.run(NodeMemory().look({"t1": process.pid}))
+        use = asyncio.run(NodeMemory().measure({"t1": process.pid}))
         process.communicate()
     ((task_id, used),) = use.used
     assert task_id == "t1"
@@ -28,5 +28,5 @@ def test_task_memory_is_the_sum_of_its_process_tree() -> None:
 
 def test_exited_task_is_omitted(tmp_path: Path) -> None:
     (tmp_path / "meminfo").write_text("MemTotal: 4 kB\nMemAvailable:   2 kB\n")
-    use = asyncio.run(NodeMemory(tmp_path).look({"t1": 77}))
+    use = asyncio.run(NodeMemory(tmp_path).measure({"t1": 77}))
     assert (use.free, use.used) == (2048, ())

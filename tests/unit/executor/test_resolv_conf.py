@@ -40,8 +40,8 @@ def test_a_file_is_written_once_and_erased(tmp_path: Path) -> None:
     before = path.stat().st_ino
     asyncio.run(files.write(TASK, SERVERS))
     assert path.stat().st_ino == before
-    asyncio.run(files.erase("t1"))
-    asyncio.run(files.erase("t1"))
+    asyncio.run(files.remove("t1"))
+    asyncio.run(files.remove("t1"))
     assert not path.exists()
 
 

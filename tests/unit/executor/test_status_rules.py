@@ -31,7 +31,7 @@ def test_observed(inspected: dict[str, Any], state: TaskState, error: str) -> No
 
 
 def test_a_cause_makes_a_clean_exit_a_failure() -> None:
-    status = status_rules.ended_status(container("exited"), 5.0, status_rules.UNHEALTHY)
+    status = status_rules.exited_status(container("exited"), 5.0, status_rules.UNHEALTHY)
     assert (status.state, status.exit_code, status.error) == (TaskState.FAILED, 0, status_rules.UNHEALTHY)
 
 

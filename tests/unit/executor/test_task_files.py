@@ -53,8 +53,8 @@ def test_files_have_the_requested_content_owner_and_mode(directory: Path) -> Non
     assert [path.stat().st_mode & 0o7777 for path in (secret, config, secret.parent)] == [0o400, 0o440, 0o700]
     assert (secret.stat().st_uid, secret.stat().st_gid) == mine
     assert files.task_ids() == ["t1"]
-    files.erase("t1")
-    files.erase("t1")
+    files.remove("t1")
+    files.remove("t1")
     assert not secret.parent.exists()
 
 

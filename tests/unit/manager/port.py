@@ -26,8 +26,8 @@ from orchestrator.state import actions as act
 from tests.fakes.cluster_backend import FakeEngineClient, FakeLifecycle
 from tests.fakes.memory_store import MemoryStore
 
-CLUSTER = authority.found("c1", ClusterSpec(), clock.now())
-FOREIGN = authority.found("c1", ClusterSpec(), clock.now())
+CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
+FOREIGN = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
 """A cluster with the same id and a different CA."""
 
 

@@ -32,7 +32,7 @@ from tests.fakes.cluster_backend import FakeVault
 from tests.fakes.memory_store import MemoryStore
 
 DEADLINE_S = 20.0
-CLUSTER = authority.found("c1", ClusterSpec(heartbeat_period=0.1), clock.now())
+CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(heartbeat_period=0.1), clock.now())
 OWN = authority.issue(CLUSTER, "n1", NodeRole.WORKER, clock.now())
 SPEC = TaskSpec(ContainerSpec("web:1"))
 
@@ -56,13 +56,13 @@ class AgentStub:
     def progress(self) -> Heartbeat:
         return self.heartbeat
 
-    async def obeys(self, term: int) -> bool:
+    async def accepts_leader(self, term: int) -> bool:
         if term < self.term:
             return False
         self.term = term
         return True
 
-    async def assigned(self, assignments: Assignments) -> None:
+    async def apply_assignments(self, assignments: Assignments) -> None:
         self.received.append(assignments)
 
     async def attached(self) -> Mapping[str, str]:

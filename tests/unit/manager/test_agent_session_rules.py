@@ -7,13 +7,13 @@ from orchestrator.control.loop import reconcile
 from orchestrator.earlier import configuration_for
 from orchestrator.manager.agent_session_rules import AgentSession
 from orchestrator.manager.dispatch_rules import Dispatch, Observations
-from orchestrator.model.assembly import Assembly, LostDifference
+from orchestrator.model.assembly import AssignmentAssembler, MissedDelta
 from orchestrator.model.network import Network
 from orchestrator.model.service import NetworkReference, Placement, PortConfig
 from orchestrator.model.session import Difference
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import CreateNetwork, RemoveService, SetDesiredState
-from tests.builders import Scene, a_node, a_spec
+from tests.builders import Scene, make_node, make_spec
 
 NODES = {"n1": "10.9.0.1", "n2": "10.9.0.2"}
 
@@ -22,7 +22,7 @@ class Cluster:
     """Two nodes, each with one service on its own network ("net-n1", "net-n2"). Both are on the ingress network."""
 
     def __init__(self) -> None:
-        self.scene = Scene([a_node(node_id, address=address) for node_id, address in NODES.items()])
+        self.scene = Scene([make_node(node_id, address=address) for node_id, address in NODES.items()])
         self.dispatch = Dispatch(
             lambda: self.scene.state,
             lambda: self.scene.now,
@@ -31,7 +31,7 @@ class Cluster:
             wake_deciders=lambda: None,
         )
         self.sessions = {node_id: AgentSession(node_id) for node_id in NODES}
-        self.assemblies = {node_id: Assembly(node_id, address) for node_id, address in NODES.items()}
+        self.assemblies = {node_id: AssignmentAssembler(node_id, address) for node_id, address in NODES.items()}
         for number, node_id in enumerate(NODES):
             network = Network(f"net-{node_id}", f"net-{node_id}", f"10.1.{number}.0/24", 5000 + number)
             self.scene.apply(CreateNetwork(network))
@@ -39,7 +39,7 @@ class Cluster:
 
     def run(self, name: str, node_id: str, **options: object) -> None:
         """Run a service with two tasks on the node."""
-        self.scene.create(a_spec(name, replicas=2, placement=Placement((f"node.id=={node_id}",)), **options))
+        self.scene.create(make_spec(name, replicas=2, placement=Placement((f"node.id=={node_id}",)), **options))
         while actions := reconcile(self.scene.situation).actions:
             self.scene.apply(*actions)
         for task in self.tasks(name):
@@ -48,10 +48,10 @@ class Cluster:
     def tasks(self, name: str) -> list[str]:
         return [task.id for task in self.scene.state.tasks_of_service(f"{name}-id")]
 
-    def next_message(self, node_id: str, *, is_period_over: bool = False) -> Difference | None:
-        while not self.dispatch.follow():
+    def next_message(self, node_id: str, *, is_heartbeat_due: bool = False) -> Difference | None:
+        while not self.dispatch.sync_catalog():
             pass
-        sent = self.dispatch.next_assignments(self.sessions[node_id], is_period_over=is_period_over)
+        sent = self.dispatch.next_assignments(self.sessions[node_id], is_heartbeat_due=is_heartbeat_due)
         assert sent is None or isinstance(sent, Difference)
         return sent
 
@@ -59,7 +59,7 @@ class Cluster:
         """Deliver the next delta to the agent; returns the names of the services that the agent then has."""
         sent = self.next_message(node_id)
         assert sent is not None
-        assignments = self.assemblies[node_id].take(sent)
+        assignments = self.assemblies[node_id].apply(sent)
         whole = configuration_for(self.scene.state, node_id)
         assert assignments.tasks == tasks_for(self.scene.state, node_id)
         assert (assignments.network.names, assignments.network.peers) == (whole.names, whole.peers)
@@ -97,7 +97,7 @@ def test_an_idle_node_gets_empty_heartbeats_and_no_echo_of_its_reports() -> None
     cluster = Cluster()
     cluster.sync("n1")
     assert cluster.next_message("n1") is None
-    beat = cluster.next_message("n1", is_period_over=True)
+    beat = cluster.next_message("n1", is_heartbeat_due=True)
     assert beat is not None
     assert (beat.services, beat.tasks, beat.rest, beat.nodes) == ((), (), None, None)
     cluster.scene.report(cluster.tasks("on-n1")[0], TaskState.RUNNING)
@@ -113,10 +113,10 @@ def test_a_lost_delta_is_detected(is_quiet: bool) -> None:
     assert cluster.next_message("n1") is not None
     if not is_quiet:
         cluster.scene.apply(SetDesiredState(second, TaskState.SHUTDOWN))
-    following = cluster.next_message("n1", is_period_over=True)
+    following = cluster.next_message("n1", is_heartbeat_due=True)
     assert following is not None
-    with pytest.raises(LostDifference):
-        cluster.assemblies["n1"].take(following)
+    with pytest.raises(MissedDelta):
+        cluster.assemblies["n1"].apply(following)
 
 
 def test_a_session_that_fell_behind_gets_the_whole_service() -> None:
@@ -136,8 +136,8 @@ def test_nothing_is_sent_while_the_catalog_is_partially_updated(monkeypatch: pyt
         cluster.scene.apply(SetDesiredState(cluster.tasks(name)[0], TaskState.SHUTDOWN))
     monkeypatch.setattr("orchestrator.manager.catalog_rules.CHUNK_SIZE", 1)
 
-    assert not cluster.dispatch.follow()
-    assert cluster.dispatch.next_assignments(cluster.sessions["n1"], is_period_over=True) is None
+    assert not cluster.dispatch.sync_catalog()
+    assert cluster.dispatch.next_assignments(cluster.sessions["n1"], is_heartbeat_due=True) is None
     assert cluster.sync("n1") == ["on-n1"]
 
 
@@ -147,7 +147,7 @@ def test_a_change_is_never_sent_with_an_earlier_revision() -> None:
     cluster.sync("n1")
     cluster.run("late", "n1", networks=(NetworkReference("net-n2"),))
 
-    beat = cluster.dispatch.next_assignments(cluster.sessions["n1"], is_period_over=True)
+    beat = cluster.dispatch.next_assignments(cluster.sessions["n1"], is_heartbeat_due=True)
 
     assert isinstance(beat, Difference)
     assert (beat.tasks, beat.rest, beat.services) == ((), None, ())

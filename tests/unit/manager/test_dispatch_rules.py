@@ -15,7 +15,7 @@ from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.state import actions as act
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import LEVEL, SHUTDOWNS
+from orchestrator.state.levels import LEVEL, SHUTDOWN_LEVEL
 
 S = TaskState
 SPEC = TaskSpec(ContainerSpec("web:1"))
@@ -61,10 +61,10 @@ class Leader:
             sizes.append(len(actions))
         return sizes
 
-    def next_message(self, session: AgentSession, *, is_period_over: bool = False) -> Assignments | Difference | None:
-        while not self.dispatch.follow():
+    def next_message(self, session: AgentSession, *, is_heartbeat_due: bool = False) -> Assignments | Difference | None:
+        while not self.dispatch.sync_catalog():
             pass
-        return self.dispatch.next_assignments(session, is_period_over=is_period_over)
+        return self.dispatch.next_assignments(session, is_heartbeat_due=is_heartbeat_due)
 
     def status(self, task_id: str) -> TaskState:
         return self.state.task(task_id).status.state
@@ -80,7 +80,7 @@ def report(**states: TaskState) -> tuple[tuple[str, TaskStatus], ...]:
 def test_a_hello_counts_as_a_heartbeat_only_after_its_statuses_are_committed() -> None:
     leader = Leader()
     hello = Hello("n1", NodeDescription("n1"), "10.1.0.5", revision=7, statuses=report(t1=S.RUNNING), subnets=LAN)
-    proposals = leader.dispatch.greet("n1", hello)
+    proposals = leader.dispatch.register("n1", hello)
     assert leader.commit(next(proposals))
     assert leader.commit(next(proposals))
     assert leader.observations.by_node == {}
@@ -113,19 +113,19 @@ def test_a_second_hello_is_ignored() -> None:
 
 def test_an_older_agent_gets_full_assignments_on_changes_and_once_per_period() -> None:
     leader = Leader()
-    session = AgentSession.begun_with(Hello("n1", NodeDescription("n1"), "10.1.0.5", takes_differences=False))
+    session = AgentSession.from_hello(Hello("n1", NodeDescription("n1"), "10.1.0.5", supports_deltas=False))
     first = leader.next_message(session)
     assert isinstance(first, Assignments)
     assert [task.id for task in first.tasks] == ["t1", "t2"]
     assert leader.next_message(session) is None
-    assert leader.next_message(session, is_period_over=True) == first
+    assert leader.next_message(session, is_heartbeat_due=True) == first
     # A change that does not affect the node is not sent.
     leader.commit([act.CreateTask(Task("t3", "s1", "web", 3, SPEC, leader.state.service("s1").spec_version))])
     assert leader.next_message(session) is None
     leader.commit([act.SetDesiredState("t1", S.SHUTDOWN)])
     changed = leader.next_message(session)
     assert isinstance(changed, Assignments)
-    assert changed.tasks[0].ordered_state is S.SHUTDOWN
+    assert changed.tasks[0].dispatched_state is S.SHUTDOWN
 
 
 def test_an_unchanged_heartbeat_does_not_wake_the_deciders() -> None:
@@ -142,11 +142,11 @@ def test_a_host_may_shut_down_once_its_tasks_have_terminated() -> None:
     node = leader.state.node("n1")
     leader.commit([act.SetNodeState("n1", NodeState.READY)])
     leader.commit([act.UpdateNodeSpec("n1", leader.state.node("n1").version, replace(node.spec, labels=(("a", "b"),)))])
-    hello = Hello("n1", node.description, node.address, takes_differences=True)
+    hello = Hello("n1", node.description, node.address, supports_deltas=True)
 
     def may_shut_down(hello: Hello) -> bool | None:
-        leader.commit_all(leader.dispatch.greet("n1", hello))
-        first = leader.next_message(AgentSession.begun_with(hello))
+        leader.commit_all(leader.dispatch.register("n1", hello))
+        first = leader.next_message(AgentSession.from_hello(hello))
         assert isinstance(first, Difference)
         assert first.rest is not None
         return first.rest.may_shut_down
@@ -154,7 +154,7 @@ def test_a_host_may_shut_down_once_its_tasks_have_terminated() -> None:
     assert may_shut_down(hello) is False
     assert may_shut_down(replace(hello, is_shutting_down=True)) is False
     leaving = leader.state.node("n1")
-    assert (leaving.sheds_tasks, leaving.accepts_tasks, leaving.shown_state) == (True, False, NodeState.DOWN)
+    assert (leaving.evicts_tasks, leaving.accepts_tasks, leaving.reported_state) == (True, False, NodeState.DOWN)
     assert leaving.spec.availability is Availability.ACTIVE
     leader.commit_all(leader.dispatch.receive("n1", StatusReport(report(t1=S.SHUTDOWN, t2=S.SHUTDOWN))))
     assert may_shut_down(replace(hello, is_shutting_down=True)) is False
@@ -162,16 +162,16 @@ def test_a_host_may_shut_down_once_its_tasks_have_terminated() -> None:
     assert may_shut_down(replace(hello, is_shutting_down=True)) is True
     # The host has rebooted.
     assert may_shut_down(hello) is False
-    assert not leader.state.node("n1").sheds_tasks
+    assert not leader.state.node("n1").evicts_tasks
 
 
 def test_the_shutdown_flag_is_ignored_below_its_feature_level() -> None:
     leader = Leader()
-    leader.state.level = SHUTDOWNS - 1
-    hello = Hello("n1", NodeDescription("n1"), "10.1.0.5", takes_differences=True, is_shutting_down=True)
-    assert leader.commit_all(leader.dispatch.greet("n1", hello)) == [1]
+    leader.state.level = SHUTDOWN_LEVEL - 1
+    hello = Hello("n1", NodeDescription("n1"), "10.1.0.5", supports_deltas=True, is_shutting_down=True)
+    assert leader.commit_all(leader.dispatch.register("n1", hello)) == [1]
     assert not leader.state.node("n1").is_shutting_down
-    first = leader.next_message(AgentSession.begun_with(hello))
+    first = leader.next_message(AgentSession.from_hello(hello))
     assert isinstance(first, Difference)
     assert first.rest is not None
     assert first.rest.may_shut_down is None

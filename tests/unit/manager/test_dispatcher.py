@@ -45,7 +45,7 @@ def test_data_plane_progress_wakes_the_deciders_immediately() -> None:
             await until(lambda: "n1" in rig.observations.by_node)
             woken = rig.woken
             rig.agent.heartbeat = Heartbeat(1, (("t1", 2),))
-            session.progressed()
+            session.report_progress()
             await until(lambda: rig.observations.by_node["n1"].revision == 1)
             assert rig.observations.by_node["n1"].flows == (("t1", 2),)
             assert rig.woken > woken
@@ -84,7 +84,7 @@ def test_a_changed_desired_state_is_pushed() -> None:
         async with rig.running():
             await until(lambda: bool(rig.agent.received))
             await rig.store.propose((SetDesiredState("t1", TaskState.SHUTDOWN),))
-            await until(lambda: rig.agent.received[-1].tasks[0].ordered_state is TaskState.SHUTDOWN)
+            await until(lambda: rig.agent.received[-1].tasks[0].dispatched_state is TaskState.SHUTDOWN)
 
     asyncio.run(scenario())
 
@@ -111,7 +111,7 @@ def test_a_change_during_a_send_is_sent_next(monkeypatch: pytest.MonkeyPatch) ->
                 await asyncio.sleep(0.01)
             assert len(held) == 1
             resume.set()
-            await until(lambda: rig.agent.received[-1].tasks[0].ordered_state is TaskState.SHUTDOWN)
+            await until(lambda: rig.agent.received[-1].tasks[0].dispatched_state is TaskState.SHUTDOWN)
 
     asyncio.run(scenario())
 
@@ -209,7 +209,7 @@ def test_assignments_carry_the_term_and_the_agent_leaves_a_deposed_leader() -> N
             assert len(rig.agent.received) == received
             rig.store.elect()
             await until(lambda: len(rig.agent.received) > received)
-            assert rig.agent.received[-1].tasks[0].ordered_state is TaskState.SHUTDOWN
+            assert rig.agent.received[-1].tasks[0].dispatched_state is TaskState.SHUTDOWN
 
     asyncio.run(scenario())
 

@@ -19,10 +19,10 @@ from orchestrator.model.node import NodeRole
 from orchestrator.pki import authority
 from orchestrator.state import objects
 from tests.fakes.memory_store import MemoryStore
-from tests.held_port import held_port
+from tests.reserved_port import reserved_port
 from tests.until import until
 
-CLUSTER = authority.found("c1", ClusterSpec(), clock.now())
+CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
 OWN = authority.issue(CLUSTER, "m1", NodeRole.MANAGER, clock.now())
 RESPONSE_TIMEOUT_S = 5.0
 
@@ -45,16 +45,16 @@ class FollowerStore(MemoryStore):
 
 
 class UnsteadyStore(FollowerStore):
-    """A store that leads at first. Its first `failures` calls of `catch_up` fail, and make another manager lead."""
+    """A store that leads at first. Its first `failures` calls of `read_barrier` fail, and make another manager lead."""
 
     leader = "127.0.0.1"
     failures = 1
     tries = 0
 
-    async def catch_up(self) -> None:
+    async def read_barrier(self) -> None:
         self.tries += 1
         if self.tries <= self.failures:
-            self._leads = False
+            self._is_leader = False
             self.follow("127.0.0.2")
             raise NoLeader
 
@@ -132,7 +132,7 @@ async def rig(monkeypatch: pytest.MonkeyPatch, port: int) -> AsyncIterator[Rig]:
 
 def run(monkeypatch: pytest.MonkeyPatch, scenario: Callable[[Rig], Awaitable[None]]) -> None:
     async def run_it() -> None:
-        with held_port() as port:
+        with reserved_port() as port:
             async with rig(monkeypatch, port) as made:
                 await scenario(made)
 

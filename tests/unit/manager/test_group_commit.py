@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from orchestrator.manager.group_commit import IN_FLIGHT_MAX, GroupCommit
-from orchestrator.manager.rounds import LONGEST_PAUSE_S, Rounds, pause_after
+from orchestrator.manager.rounds import MAX_PAUSE_S, Rounds, pause_after
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.node import Node, NodeDescription, NodeSpec, NodeState
@@ -74,4 +74,4 @@ def test_a_round_after_an_idle_period_notifies_all_agents_immediately() -> None:
 
 def test_the_pause_between_rounds_grows_with_the_number_of_agents() -> None:
     pauses = [pause_after(took, agents) for took, agents in ((0.05, 4), (0.05, 100), (5.0, 1000))]
-    assert pauses == [0.004, 0.05, LONGEST_PAUSE_S]
+    assert pauses == [0.004, 0.05, MAX_PAUSE_S]

@@ -24,7 +24,7 @@ from orchestrator.state.actions import CreateCluster, CreateNetwork, SetNodeStat
 from orchestrator.state.levels import FIRST_LEVEL, LEVEL
 from tests.fakes.memory_store import MemoryStore
 
-CLUSTER = authority.found("c1", ClusterSpec(), clock.now())
+CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
 
 
 def a_request(token: str = CLUSTER.worker_token) -> JoinRequest:
@@ -144,7 +144,7 @@ def test_a_leader_that_is_deposed_while_it_catches_up_redirects() -> None:
         def leader_address(self) -> str | None:
             return "10.1.0.1" if self.is_leader else "10.1.0.2"
 
-        async def catch_up(self) -> None:
+        async def read_barrier(self) -> None:
             self.depose()
             raise NoLeader
 
@@ -156,7 +156,7 @@ def test_a_leader_that_is_deposed_while_it_catches_up_redirects() -> None:
 
 def test_a_manager_with_a_corrupt_state_redirects() -> None:
     class DamagedStore(MemoryStore):
-        async def catch_up(self) -> None:
+        async def read_barrier(self) -> None:
             raise Unavailable("this manager's copy of the swarm's state is damaged")
 
     async def scenario() -> None:

@@ -141,7 +141,7 @@ def test_only_the_leader_runs_the_deciders_and_it_starts_without_observations() 
         async with running(store, deciders, observations):
             await asyncio.sleep(0)
             assert not deciders.situations
-            observations.heard("n1", Heartbeat(3), clock.now())
+            observations.record_heartbeat("n1", Heartbeat(3), clock.now())
             store.elect()
             await deciders.wait_calls(1)
             assert not deciders.situations[0].observations

@@ -10,7 +10,7 @@ import warnings
 import pytest
 
 from orchestrator import clock
-from orchestrator.manager.listener import CONCURRENT_HANDSHAKES_MAX, HANDSHAKE_DEADLINE_S, Listener
+from orchestrator.manager.listener import CONCURRENT_HANDSHAKES_MAX, HANDSHAKE_TIMEOUT_S, Listener
 from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.node import NodeRole
 from orchestrator.pki import authority
@@ -21,7 +21,7 @@ STEPS = range(8)
 
 @pytest.mark.parametrize("steps", STEPS)
 def test_a_connection_that_arrives_during_close_is_closed(steps: int) -> None:
-    cluster = authority.found("c", ClusterSpec(), clock.now())
+    cluster = authority.bootstrap_cluster("c", ClusterSpec(), clock.now())
     context = authority.server_context(authority.issue(cluster, "node-1", NodeRole.MANAGER, clock.now()))
 
     async def scenario() -> None:
@@ -43,7 +43,7 @@ def test_a_connection_that_arrives_during_close_is_closed(steps: int) -> None:
 
 
 def test_stalled_handshakes_do_not_block_other_clients_for_long() -> None:
-    cluster = authority.found("c", ClusterSpec(), clock.now())
+    cluster = authority.bootstrap_cluster("c", ClusterSpec(), clock.now())
     own = authority.issue(cluster, "node-1", NodeRole.MANAGER, clock.now())
     context = authority.server_context(own)
 
@@ -56,7 +56,7 @@ def test_stalled_handshakes_do_not_block_other_clients_for_long() -> None:
         began = clock.monotonic()
         tls: ssl.SSLContext = authority.client_context(own)
         _, writer = await asyncio.open_connection("127.0.0.1", listener.port, ssl=tls)
-        assert clock.monotonic() - began < HANDSHAKE_DEADLINE_S - 1.0
+        assert clock.monotonic() - began < HANDSHAKE_TIMEOUT_S - 1.0
         writer.close()
         await listener.close()
         for each in silent:

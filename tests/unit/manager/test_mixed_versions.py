@@ -35,15 +35,15 @@ def test_an_older_agent_is_sent_everything() -> None:
 
 
 def test_an_older_leader_may_send_everything(monkeypatch: pytest.MonkeyPatch) -> None:
-    begin = AgentSession.begun_with
-    monkeypatch.setattr(AgentSession, "begun_with", lambda hello: begin(replace(hello, takes_differences=False)))
+    begin = AgentSession.from_hello
+    monkeypatch.setattr(AgentSession, "from_hello", lambda hello: begin(replace(hello, supports_deltas=False)))
 
     async def scenario() -> None:
         rig = Rig()
         async with rig.running():
             await until(lambda: bool(rig.agent.received))
             await rig.store.propose((SetDesiredState("t1", TaskState.SHUTDOWN),))
-            await until(lambda: rig.agent.received[-1].tasks[0].ordered_state is TaskState.SHUTDOWN)
+            await until(lambda: rig.agent.received[-1].tasks[0].dispatched_state is TaskState.SHUTDOWN)
 
     asyncio.run(scenario())
 
@@ -53,10 +53,10 @@ def test_an_agent_that_misses_a_delta_is_resynchronized() -> None:
         rig = Rig()
         async with rig.running() as session:
             await until(lambda: bool(rig.agent.received))
-            session._assembly._tasks.clear()
+            session._assembler._tasks.clear()
             await until(lambda: session.connected_to is None)
             await until(lambda: session.connected_to is not None)
             await rig.store.propose((SetDesiredState("t1", TaskState.SHUTDOWN),))
-            await until(lambda: rig.agent.received[-1].tasks[0].ordered_state is TaskState.SHUTDOWN)
+            await until(lambda: rig.agent.received[-1].tasks[0].dispatched_state is TaskState.SHUTDOWN)
 
     asyncio.run(scenario())

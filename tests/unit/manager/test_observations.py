@@ -21,7 +21,7 @@ WEB = (("web", 1),)
 )
 def test_heartbeat_change_detection(heartbeat: Heartbeat, period: float, has_changed: bool) -> None:
     observations = Observations()
-    assert observations.heard("n1", Heartbeat(3, WEB), 100.0, 5.0)
-    assert observations.heard("n1", heartbeat, 101.0, period) is has_changed
-    assert observations.by_node["n1"].last_heard == 101.0
+    assert observations.record_heartbeat("n1", Heartbeat(3, WEB), 100.0, 5.0)
+    assert observations.record_heartbeat("n1", heartbeat, 101.0, period) is has_changed
+    assert observations.by_node["n1"].last_seen == 101.0
     assert observations.by_node["n1"].period == period

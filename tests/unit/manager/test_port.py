@@ -253,7 +253,7 @@ def test_the_unauthenticated_limit_does_not_lock_out_members() -> None:
 def test_garbage_closes_the_connection_and_the_next_client_is_served(
     data: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("orchestrator.manager.listener.HANDSHAKE_DEADLINE_S", 0.3)
+    monkeypatch.setattr("orchestrator.manager.listener.HANDSHAKE_TIMEOUT_S", 0.3)
 
     async def scenario(port: Port) -> None:
         reader, writer = await asyncio.open_connection("127.0.0.1", port.number)

@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.manager import leaving
 from orchestrator.manager.leaving import Leaving
-from orchestrator.manager.roles import RoleKeeper
+from orchestrator.manager.roles import RoleManager
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.container import ContainerSpec
 from orchestrator.model.errors import FailedPrecondition, InvalidArgument, Unavailable
@@ -33,7 +33,7 @@ class Rig:
         self.refusals: list[Exception] = []
         self.stubborn: set[str] = set()
         self.voters = ["10.1.0.2", "10.1.0.3"]
-        self.keeper = RoleKeeper(self.store, self._remove, lambda: list(self.voters))
+        self.keeper = RoleManager(self.store, self._remove, lambda: list(self.voters))
         self.leaving = Leaving(self.store, self.keeper.demote)
 
     async def _remove(self, address: str) -> None:

@@ -8,14 +8,14 @@ import pytest
 
 from orchestrator.control.plan import Situation
 from orchestrator.manager.dispatch_rules import Observations
-from orchestrator.manager.silent_nodes import PATIENCE_S, SilentNodeWatch, is_asked, probe_host
+from orchestrator.manager.silent_nodes import PROBE_WINDOW_S, SilentNodeWatch, probe_host, should_probe
 from orchestrator.model.node import Node, NodeState
 from orchestrator.model.replacing import replace
-from orchestrator.model.session import Heartbeat, Machine, NodeObservation
+from orchestrator.model.session import Heartbeat, HostProbe, NodeObservation
 from orchestrator.state.actions import AddNode, Batch
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
-from tests.builders import a_node
+from tests.builders import make_node
 
 PERIOD = 5.0
 
@@ -29,43 +29,43 @@ def situation_at(
 
 
 @pytest.mark.parametrize(
-    ("now", "probed"), [(107.0, False), (108.0, True), (107.0 + PATIENCE_S, True), (108.0 + PATIENCE_S, False)]
+    ("now", "probed"), [(107.0, False), (108.0, True), (107.0 + PROBE_WINDOW_S, True), (108.0 + PROBE_WINDOW_S, False)]
 )
 def test_a_node_is_probed_for_a_limited_time_after_a_missed_heartbeat(now: float, probed: bool) -> None:
-    observations, node = Observations(), a_node("n1")
-    observations.heard("n1", Heartbeat(3), 100.0, PERIOD)
+    observations, node = Observations(), make_node("n1")
+    observations.record_heartbeat("n1", Heartbeat(3), 100.0, PERIOD)
 
-    assert is_asked(situation_at(now, observations, [node]), node) is probed
+    assert should_probe(situation_at(now, observations, [node]), node) is probed
 
 
 def test_a_new_leader_does_not_probe_a_node_that_has_long_been_down() -> None:
-    down = [replace(a_node(f"n{at}", state=NodeState.DOWN), updated_at=at) for at in (10.0, 90.0)]
+    down = [replace(make_node(f"n{at}", state=NodeState.DOWN), updated_at=at) for at in (10.0, 90.0)]
     now = situation_at(100.0, Observations(), down, leading_since=99.0)
 
-    assert [is_asked(now, node) for node in down] == [False, True]
+    assert [should_probe(now, node) for node in down] == [False, True]
 
 
 def test_a_changed_probe_result_wakes_the_deciders() -> None:
     async def run() -> None:
         observations, wakes = Observations(), []
-        nodes = [a_node("n1", address="10.9.0.1"), a_node("n2", address="10.9.0.2")]
+        nodes = [make_node("n1", address="10.9.0.1"), make_node("n2", address="10.9.0.2")]
         running, now = {"10.9.0.1"}, 100.0
         for node in nodes:
-            observations.heard(node.id, Heartbeat(3), 90.0, PERIOD)
+            observations.record_heartbeat(node.id, Heartbeat(3), 90.0, PERIOD)
 
-        async def probe(address: str) -> Machine:
-            return Machine.CONNECTS if address in running else Machine.SILENT
+        async def probe(address: str) -> HostProbe:
+            return HostProbe.CONNECTED if address in running else HostProbe.NO_RESPONSE
 
         watch = SilentNodeWatch(
             lambda: situation_at(now, observations, nodes), observations, lambda: wakes.append(1), probe
         )
         await watch.probe_all()
         await watch.probe_all()
-        assert {node_id for node_id, seen in observations.by_node.items() if seen.still_balances} == {"n1"}
+        assert {node_id for node_id, seen in observations.by_node.items() if seen.still_routes_traffic} == {"n1"}
         assert len(wakes) == 2
-        now += PATIENCE_S
+        now += PROBE_WINDOW_S
         await watch.probe_all()
-        assert not observations.by_node["n1"].still_balances
+        assert not observations.by_node["n1"].still_routes_traffic
         assert len(wakes) == 4
 
     asyncio.run(run())
@@ -73,26 +73,26 @@ def test_a_changed_probe_result_wakes_the_deciders() -> None:
 
 def test_a_heartbeat_clears_the_probe_result() -> None:
     observations = Observations()
-    assert observations.note_machine("n1", 99.0, Machine.REFUSES)
-    assert observations.heard("n1", Heartbeat(3), 100.0)
+    assert observations.record_host_probe("n1", 99.0, HostProbe.REFUSED)
+    assert observations.record_heartbeat("n1", Heartbeat(3), 100.0)
     assert observations.by_node["n1"] == NodeObservation(100.0, 3)
     # The result of a probe that started before the heartbeat is ignored.
-    assert not observations.note_machine("n1", 99.5, Machine.REFUSES)
+    assert not observations.record_host_probe("n1", 99.5, HostProbe.REFUSED)
 
 
 def test_a_daemon_that_listens_again_still_counts_as_restarting() -> None:
     observations = Observations()
     lacking = []
-    for result in (Machine.CONNECTS, Machine.REFUSES, Machine.CONNECTS, Machine.SILENT):
-        observations.note_machine("n1", 99.0, result)
-        lacking.append(observations.by_node["n1"].lacks_daemon)
+    for result in (HostProbe.CONNECTED, HostProbe.REFUSED, HostProbe.CONNECTED, HostProbe.NO_RESPONSE):
+        observations.record_host_probe("n1", 99.0, result)
+        lacking.append(observations.by_node["n1"].daemon_exited)
 
     assert lacking == [False, True, True, False]
 
 
-@pytest.mark.parametrize(("late", "machine"), [(2, Machine.REFUSES), (3, Machine.SILENT)])
+@pytest.mark.parametrize(("late", "machine"), [(2, HostProbe.REFUSED), (3, HostProbe.NO_RESPONSE)])
 def test_a_single_probe_timeout_does_not_mark_the_host_unreachable(
-    monkeypatch: pytest.MonkeyPatch, late: int, machine: Machine
+    monkeypatch: pytest.MonkeyPatch, late: int, machine: HostProbe
 ) -> None:
     """The delay may be on the prober's side."""
     errors = iter([TimeoutError] * late + [ConnectionRefusedError])
@@ -105,9 +105,9 @@ def test_a_single_probe_timeout_does_not_mark_the_host_unreachable(
     assert asyncio.run(probe_host("10.9.0.1")) is machine
 
 
-@pytest.mark.parametrize(("reason", "machine"), [(errno.EHOSTUNREACH, Machine.SILENT), (errno.EMFILE, None)])
+@pytest.mark.parametrize(("reason", "machine"), [(errno.EHOSTUNREACH, HostProbe.NO_RESPONSE), (errno.EMFILE, None)])
 def test_a_local_probe_error_gives_no_result(
-    monkeypatch: pytest.MonkeyPatch, reason: int, machine: Machine | None
+    monkeypatch: pytest.MonkeyPatch, reason: int, machine: HostProbe | None
 ) -> None:
     async def connect(*_: object) -> None:
         raise OSError(reason, "no connection")
@@ -118,4 +118,4 @@ def test_a_local_probe_error_gives_no_result(
 
 
 def test_a_refused_connection_shows_that_the_host_is_up() -> None:
-    assert asyncio.run(probe_host("127.0.0.1")) is Machine.REFUSES
+    assert asyncio.run(probe_host("127.0.0.1")) is HostProbe.REFUSED

@@ -28,7 +28,7 @@ ORIGINAL = {
 @pytest.fixture
 def net(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(kernel_settings, "_NET", tmp_path / "net")
-    monkeypatch.setattr(kernel_settings, "_FOUND", tmp_path / "run" / "found.json")
+    monkeypatch.setattr(kernel_settings, "_ORIGINALS_FILE", tmp_path / "run" / "found.json")
     boot(tmp_path / "net")
     return tmp_path / "net"
 

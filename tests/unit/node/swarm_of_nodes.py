@@ -18,7 +18,7 @@ from tests.fakes.cluster_backend import FakeEngineClient
 from tests.fakes.fake_data_plane import FakeConnections, FakeDataPlane, FakeMemory
 from tests.fakes.fake_engine import FakeEngine
 from tests.fakes.fake_task_files import FakeTaskFiles
-from tests.fakes.memory_node import TrustingDetector
+from tests.fakes.memory_node import NullFailureDetector
 
 DEADLINE_S = 20.0
 
@@ -28,7 +28,7 @@ def fake_adapters(*, hostname: str = "n1", data_plane: FakeDataPlane | None = No
     return Adapters(
         engine=FakeEngine(hostname=hostname),
         data_plane=data_plane or FakeDataPlane(),
-        failure_detector=TrustingDetector(),
+        failure_detector=NullFailureDetector(),
         connections=FakeConnections(),
         memory=FakeMemory(),
         files=FakeTaskFiles(),

@@ -10,7 +10,7 @@ import pytest
 from orchestrator import clock
 from orchestrator.api.backend import Addresses, InitOptions, LocalNodeState
 from orchestrator.model.files import ConfigObject
-from orchestrator.node.kept_membership import KeptMembership
+from orchestrator.node.membership_storage import MembershipStorage
 from orchestrator.node.swarm_node import SwarmNode
 from orchestrator.pki import authority
 from orchestrator.raft.journal import DurableJournal
@@ -44,10 +44,10 @@ async def shut_down_for_a_year(swarm: Nodes, manager: SwarmNode, issued_at: floa
     cluster = cluster_of(manager)
     managers = [number for number, node in swarm.running.items() if node.manager is not None]
     # Each poll reads megabytes.
-    await until(lambda: all(is_commit_index_saved(swarm.directory(number)) for number in managers), look_s=0.2)
+    await until(lambda: all(is_commit_index_saved(swarm.directory(number)) for number in managers), interval_s=0.2)
     for number, node in swarm.running.items():
         await node.close()
-        storage = KeptMembership(swarm.directory(number))
+        storage = MembershipStorage(swarm.directory(number))
         own, membership = storage.load()
         storage.save(authority.issue(cluster, own.node_id, own.role, clock.now() + issued_at), membership)
 

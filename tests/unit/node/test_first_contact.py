@@ -12,9 +12,9 @@ from orchestrator.model.node import NodeRole
 from orchestrator.node import joining
 from orchestrator.pki import authority
 
-CLUSTER = authority.found("cluster-a", ClusterSpec(), clock.now())
+CLUSTER = authority.bootstrap_cluster("cluster-a", ClusterSpec(), clock.now())
 MANAGER = authority.issue(CLUSTER, "node-m", NodeRole.MANAGER, clock.now())
-OTHER = authority.found("cluster-b", ClusterSpec(), clock.now())
+OTHER = authority.bootstrap_cluster("cluster-b", ClusterSpec(), clock.now())
 
 
 def download(ca_pem: str, token: str) -> str:

@@ -15,10 +15,10 @@ from orchestrator.model.files import ConfigObject
 from orchestrator.model.task import TaskState
 from orchestrator.node import store_waits
 from orchestrator.node.swarm_node import SwarmNode
-from orchestrator.operation.backup import START_DEADLINE_S, backup, restore
+from orchestrator.operation.backup import START_TIMEOUT_S, backup, restore
 from orchestrator.raft import recovery
 from orchestrator.state.actions import CreateConfig, CreateService
-from tests.builders import a_service, a_spec
+from tests.builders import make_service, make_spec
 from tests.unit.node.swarm_of_nodes import Nodes, cluster_of, nodes, ready
 from tests.until import until
 
@@ -87,7 +87,9 @@ async def serve(manager: SwarmNode, service: str) -> None:
     """Create a service with a task for each node."""
     assert manager.manager is not None
     await until(lambda: manager.manager.is_leader and ready(manager) == 2)
-    await manager.manager.propose((CreateService(a_service(a_spec(name=service, replicas=2), service_id=service)),))
+    await manager.manager.propose(
+        (CreateService(make_service(make_spec(name=service, replicas=2), service_id=service)),)
+    )
     await served(manager, service)
 
 
@@ -170,7 +172,7 @@ def test_a_restored_manager_may_read_its_log_for_longer_than_a_new_one(
         await first.close()
         backup(swarm.directory(1), tmp_path / "swarm.tar.gz")
         again = lose_and_restore(swarm, tmp_path / "swarm.tar.gz")
-        monkeypatch.setattr(store_waits, "LEADER_DEADLINE_S", 0.0)
+        monkeypatch.setattr(store_waits, "LEADER_TIMEOUT_S", 0.0)
         await again.start()
         assert again.manager is not None
         assert again.manager.is_leader
@@ -181,7 +183,7 @@ def test_a_restored_manager_may_read_its_log_for_longer_than_a_new_one(
 def test_systemd_lets_a_restored_manager_read_its_log() -> None:
     unit = (Path(store_waits.__file__).parent.parent / "systemd" / "swarmd.service").read_text()
     (limit,) = re.findall(r"^TimeoutStartSec=(\d+)$", unit, re.MULTILINE)
-    assert store_waits.RECOVERY_TIMEOUT_S < int(limit) < START_DEADLINE_S
+    assert store_waits.RECOVERY_TIMEOUT_S < int(limit) < START_TIMEOUT_S
 
 
 @pytest.mark.parametrize("by", ["restore", "force"])
@@ -194,9 +196,9 @@ def test_recovery_with_a_damaged_log_fails_immediately(tmp_path: Path, by: str) 
         shutil.rmtree(log)
         shutil.copytree(tmp_path / "copy" / "raft", log)
         if by == "restore":
-            recovery.stand_alone(log)
+            recovery.force_new_cluster(log)
         again = swarm.make(1)
-        async with asyncio.timeout(store_waits.LEADER_DEADLINE_S / 2):
+        async with asyncio.timeout(store_waits.LEADER_TIMEOUT_S / 2):
             await again.start()
             if by == "force":
                 with pytest.raises(Unavailable, match="cannot become the only manager"):

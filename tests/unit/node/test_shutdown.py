@@ -12,7 +12,7 @@ from orchestrator.node.swarm_node import SwarmNode
 from orchestrator.state.actions import CreateService
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.levels import LEVEL
-from tests.builders import a_service, a_spec
+from tests.builders import make_service, make_spec
 from tests.unit.node.swarm_of_nodes import DEADLINE_S, Nodes, cluster_of, nodes, ready
 from tests.until import until
 
@@ -35,7 +35,7 @@ async def a_swarm_with_a_service(swarm: Nodes) -> tuple[SwarmNode, SwarmNode]:
     second = await swarm.join(2, cluster_of(first).worker_token)
     await until(lambda: ready(first) == 2 and state_of(first).level == LEVEL)
     assert first.manager is not None
-    await first.manager.propose((CreateService(a_service(a_spec(replicas=2))),))
+    await first.manager.propose((CreateService(make_service(make_spec(replicas=2))),))
     await until(lambda: placed(first) == ["n1", "n2"])
     return first, second
 
@@ -46,7 +46,7 @@ def test_tasks_move_away_and_the_node_accepts_tasks_after_its_restart(leaving: i
         async with nodes(tmp_path) as swarm:
             first, _ = await a_swarm_with_a_service(swarm)
             node_id = swarm.running[leaving].local.node_id
-            await swarm.running[leaving].move_tasks_away(DEADLINE_S)
+            await swarm.running[leaving].drain_for_shutdown(DEADLINE_S)
             assert placed(first) == [f"n{3 - leaving}"] * 2
             assert state_of(first).node(node_id).state is NodeState.DOWN
             await swarm.restart(leaving)
@@ -58,12 +58,12 @@ def test_tasks_move_away_and_the_node_accepts_tasks_after_its_restart(leaving: i
 def test_shutdown_does_not_wait_for_managers_without_drain_support(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dispatch_rules, "SHUTDOWNS", LEVEL + 1)
+    monkeypatch.setattr(dispatch_rules, "SHUTDOWN_LEVEL", LEVEL + 1)
 
     async def scenario() -> None:
         async with nodes(tmp_path) as swarm:
             first, second = await a_swarm_with_a_service(swarm)
-            await asyncio.wait_for(second.move_tasks_away(10 * DEADLINE_S), DEADLINE_S)
+            await asyncio.wait_for(second.drain_for_shutdown(10 * DEADLINE_S), DEADLINE_S)
             assert placed(first) == ["n1", "n2"]
 
     asyncio.run(scenario())

@@ -13,7 +13,6 @@ import pytest
 
 from orchestrator.api.app import create_app
 from orchestrator.api.backend import Addresses, InitOptions, JoinOptions, LocalNodeState
-from orchestrator.duties import CRASHED
 from orchestrator.model.errors import InvalidArgument, Unavailable
 from orchestrator.model.node import NodeRole
 from orchestrator.model.replacing import replace
@@ -22,6 +21,7 @@ from orchestrator.raft import recovery
 from orchestrator.raft.node import RAFT_PORT
 from orchestrator.state.actions import UpdateNodeSpec
 from orchestrator.state.cluster_state import ClusterState
+from orchestrator.supervision import CRASHED
 from tests.fakes.cluster_backend import FakeEngineClient
 from tests.fakes.fake_data_plane import FakeDataPlane
 from tests.unit.node.swarm_of_nodes import DEADLINE_S, cluster_of, fake_adapters, nodes, ready
@@ -82,10 +82,10 @@ def test_managers_listen_on_the_configured_ports(tmp_path: Path) -> None:
             assert [peer.data_path for peer in kernel.applied[-1].peers] == ["10.7.0.1"]
             await second.certificate.renew()
             assert second.manager is not None
-            listed = await second.manager.ask_leader("GET", "/nodes", {"filters": '{"role":["manager"]}'})
+            listed = await second.manager.request_leader("GET", "/nodes", {"filters": '{"role":["manager"]}'})
             assert sorted(node["ManagerStatus"]["Addr"] for node in listed) == addresses
             with pytest.raises(Unavailable, match="the leader returned 404 for GET /nodes/none"):
-                await second.manager.ask_leader("GET", "/nodes/none", {})
+                await second.manager.request_leader("GET", "/nodes/none", {})
             assert [node.is_ready for node in first.manager.state.nodes.values()] == [True, True]
 
     asyncio.run(asyncio.wait_for(scenario(), 3 * DEADLINE_S))
@@ -165,7 +165,7 @@ def test_failed_force_new_cluster_leaves_the_manager_running(tmp_path: Path, mon
             addresses = Addresses(listen=f"{swarm.address(1)}:2377", advertise=swarm.address(1))
             force_new_cluster = InitOptions(addresses=addresses, force_new_cluster=True)
             with monkeypatch.context() as patch:
-                patch.setattr(recovery, "stand_alone", fails)
+                patch.setattr(recovery, "force_new_cluster", fails)
                 with pytest.raises(Unavailable, match=r"cannot force a new cluster: .*No space left"):
                     await node.init(force_new_cluster)
             assert state_of(node).network_revision < recovery.FALLBACK_INCREMENT

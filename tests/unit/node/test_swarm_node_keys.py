@@ -15,7 +15,7 @@ from orchestrator.api.backend import LocalNodeState
 from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.errors import InvalidArgument, Unavailable, WrongKey
 from orchestrator.model.node import MANAGEMENT_PORT
-from orchestrator.node.kept_membership import KeptMembership
+from orchestrator.node.membership_storage import MembershipStorage
 from orchestrator.node.swarm_node import SwarmNode
 from orchestrator.pki import authority
 from orchestrator.pki.key_locker import new_unlock_key
@@ -57,7 +57,7 @@ def test_root_rotation_reaches_every_node_and_none_goes_down(tmp_path: Path) -> 
         second = await swarm.join(2, cluster_of(first).manager_token)
         worker = await swarm.join(3, old_token)
         await until(lambda: ready(first) == 3)
-        stolen, _ = KeptMembership(swarm.directory(3)).load()
+        stolen, _ = MembershipStorage(swarm.directory(3)).load()
         assert await get_status(swarm.address(1), authority.client_context(stolen), "/session") == 400
         manager = first.manager
         assert manager is not None

@@ -10,7 +10,7 @@ from orchestrator.operation.metrics_rules import (
     node_metrics,
 )
 from orchestrator.state.actions import ConfirmWithdrawal, ReleaseEndpoint, SetDesiredState
-from tests.builders import Scene, a_node, a_spec, a_task_running
+from tests.builders import Scene, make_node, make_running_task, make_spec
 
 STATISTICS = """\
 # pxname,svname,qcur,qmax,scur,smax,
@@ -36,8 +36,8 @@ def test_large_numbers_lose_no_digit() -> None:
 
 
 def test_tasks_are_counted_by_state() -> None:
-    scene = Scene([a_node("n1")])
-    a_task_running(scene, scene.create(a_spec()).id, "n1")
+    scene = Scene([make_node("n1")])
+    make_running_task(scene, scene.create(make_spec()).id, "n1")
     text = exposition(manager_metrics(scene.state, DrainTimeouts(), is_leader=True))
     lines = text.splitlines()
     assert "swarm_manager_leader 1" in lines
@@ -47,8 +47,8 @@ def test_tasks_are_counted_by_state() -> None:
 
 
 def test_drain_timeout_is_counted_once() -> None:
-    scene = Scene([a_node("n1")])
-    task = a_task_running(scene, scene.create(a_spec()).id, "n1")
+    scene = Scene([make_node("n1")])
+    task = make_running_task(scene, scene.create(make_spec()).id, "n1")
     drains = DrainTimeouts()
     drains.update(scene.state)
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))

@@ -15,10 +15,10 @@ from orchestrator.pki import authority
 from orchestrator.pki.authority import NodeIdentity, PeerIdentity
 
 NOW = time.time()
-CLUSTER = authority.found("cluster-a", ClusterSpec(), NOW)
+CLUSTER = authority.bootstrap_cluster("cluster-a", ClusterSpec(), NOW)
 MANAGER = authority.issue(CLUSTER, "node-m", NodeRole.MANAGER, NOW)
 WORKER = authority.issue(CLUSTER, "node-w", NodeRole.WORKER, NOW)
-OTHER = authority.found("cluster-b", ClusterSpec(), NOW)
+OTHER = authority.bootstrap_cluster("cluster-b", ClusterSpec(), NOW)
 
 
 def certificate(own: NodeIdentity) -> x509.Certificate:

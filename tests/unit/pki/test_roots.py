@@ -20,7 +20,7 @@ from orchestrator.pki.authority import NodeIdentity
 from tests.unit.pki.test_authority import handshake
 
 NOW = clock.now()
-BEFORE = authority.found("c1", ClusterSpec(), NOW)
+BEFORE = authority.bootstrap_cluster("c1", ClusterSpec(), NOW)
 ROTATION = roots.rotation_to(BEFORE, "", "", NOW)
 DURING = authority.with_rotation(BEFORE, ROTATION)
 AFTER = replace(BEFORE, ca_certificate=ROTATION.ca_certificate, ca_key=ROTATION.ca_key)
@@ -64,17 +64,17 @@ def test_certificate_of_the_old_root_is_rejected_afterwards() -> None:
 
 
 def test_node_reports_its_trust_root_and_issuer() -> None:
-    old, new = roots.wanted_trust(BEFORE.ca_certificate, BEFORE.issuer_certificate), ROTATION.issuer_public_key
+    old, new = roots.desired_trust(BEFORE.ca_certificate, BEFORE.issuer_certificate), ROTATION.issuer_public_key
     before, during = (issued(cluster, NodeRole.WORKER, BEFORE) for cluster in (BEFORE, DURING))
     assert roots.trust_of(before.certificate_pem, before.ca_pem) == old
-    wanted = roots.wanted_trust(BEFORE.ca_certificate, DURING.issuer_certificate)
+    wanted = roots.desired_trust(BEFORE.ca_certificate, DURING.issuer_certificate)
     assert roots.trust_of(during.certificate_pem, during.ca_pem) == wanted
     assert (wanted.issuer_public_key, wanted.root) == (new, BEFORE.ca_certificate)
     after = during.trusting(AFTER.ca_certificate)
-    assert roots.trust_of(after.certificate_pem, after.ca_pem) == roots.wanted_trust(
+    assert roots.trust_of(after.certificate_pem, after.ca_pem) == roots.desired_trust(
         AFTER.ca_certificate, AFTER.issuer_certificate
     )
-    foreign = authority.found("c2", ClusterSpec(), NOW).ca_certificate
+    foreign = authority.bootstrap_cluster("c2", ClusterSpec(), NOW).ca_certificate
     assert roots.trust_of(before.certificate_pem, foreign) == NodeTrust(foreign)
 
 

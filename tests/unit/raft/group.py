@@ -14,7 +14,7 @@ from orchestrator.raft.options import RaftTiming
 from orchestrator.raft.tls_socket import PeerTls
 from orchestrator.raft.voters import Voters
 from orchestrator.state.actions import CreateCluster
-from tests.held_port import held_port
+from tests.reserved_port import reserved_port
 
 DEFAULT_TIMING = RaftTiming()
 """The production timeouts."""
@@ -33,14 +33,14 @@ CREATE_CLUSTER = CreateCluster(Cluster(id="c"))
 
 @cache
 def _authority() -> Cluster:
-    return authority.found("c", ClusterSpec(), clock.now())
+    return authority.bootstrap_cluster("c", ClusterSpec(), clock.now())
 
 
 @cache
 def peer_tls(number: int, role: NodeRole = NodeRole.MANAGER) -> PeerTls:
     """The TLS settings of a node with a certificate from the group's root CA."""
     own = authority.issue(_authority(), f"node-{number}", role, clock.now())
-    accepting, connecting = authority.consensus_context(own), authority.client_context(own)
+    accepting, connecting = authority.raft_server_context(own), authority.client_context(own)
     return PeerTls(lambda: accepting, lambda: connecting, authority.manager_of)
 
 
@@ -61,7 +61,7 @@ class Group:
         self.directory = directory
         self.timing = timing
         self.stores: list[RaftStore] = []
-        self._held_port = held_port()
+        self._held_port = reserved_port()
 
     async def __aenter__(self) -> "Group":
         self.port = self._held_port.__enter__()

@@ -54,7 +54,7 @@ def test_leader_time_is_adopted_forward_and_backward() -> None:
 
 def test_time_is_never_before_a_committed_timestamp() -> None:
     machine = Machine()
-    machine.clock.pass_by(5.0)
+    machine.clock.advance_to(5.0)
     assert machine.clock.now() == 1_000_100.0
-    machine.clock.pass_by(1_000_900.0)
+    machine.clock.advance_to(1_000_900.0)
     assert machine.clock.now() == 1_000_900.0

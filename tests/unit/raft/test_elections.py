@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.raft.elections import BEHIND, PRE_VOTE, PROMISE, Elections
+from orchestrator.raft.elections import PRE_VOTE, PRE_VOTE_GRANTED, STALE_TERM, Elections
 from orchestrator.raft.options import RaftTiming
 from orchestrator.raft.peer_discovery import MEMBERS
 from orchestrator.raft.stable_node import StableNode
@@ -22,12 +22,12 @@ class FakeReplica:
     now: float = 100.0
     own_id: str = "own:1"
     term: int = 5
-    leads: bool = False
+    is_leader: bool = False
     leader_id: str | None = "p1:1"
     peer_ids: tuple[str, ...] = PEERS
     last_entry: tuple[int, int] = (5, 9)
     is_vote_durable: bool = True
-    may_lead: bool = True
+    is_electable: bool = True
     is_transfer_target: bool = False
     election_deadline: float = 101.0
     is_quorum_active: bool = True
@@ -46,9 +46,9 @@ class FakeReplica:
     def random(self) -> float:
         return 0.5
 
-    def follow(self, term: int) -> None:
+    def become_follower(self, term: int) -> None:
         if term > self.term:
-            self.term, self.leads, self.leader_id = term, False, None
+            self.term, self.is_leader, self.leader_id = term, False, None
 
     def forget_leader(self) -> None:
         self.leader_id = None
@@ -93,7 +93,7 @@ def test_pre_vote_is_granted_without_a_live_leader(reason: str) -> None:
     else:
         replica.leader_id = None
     tested.admit(NODES["p2:1"], vote_request())
-    assert replica.sent == [("p2:1", {"type": PROMISE, "term": 6})]
+    assert replica.sent == [("p2:1", {"type": PRE_VOTE_GRANTED, "term": 6})]
 
 
 def test_pre_vote_is_rejected_for_a_shorter_log() -> None:
@@ -105,11 +105,11 @@ def test_pre_vote_is_rejected_for_a_shorter_log() -> None:
 def test_pre_vote_in_a_stale_term_returns_the_current_term() -> None:
     replica = FakeReplica(leader_id=None)
     elections(replica).admit(NODES["p2:1"], vote_request(term=5))
-    assert replica.sent == [("p2:1", {"type": BEHIND, "term": 5})]
+    assert replica.sent == [("p2:1", {"type": STALE_TERM, "term": 5})]
 
 
 def test_leader_with_an_active_quorum_grants_no_vote() -> None:
-    replica = FakeReplica(leads=True, leader_id="own:1")
+    replica = FakeReplica(is_leader=True, leader_id="own:1")
     tested = Elections(replica, RaftTiming())
     assert not tested.admit(NODES["p2:1"], vote_request(kind="request_vote"))
     assert tested.admit(NODES["p2:1"], vote_request(kind="request_vote", by_order=True))
@@ -128,7 +128,7 @@ def test_no_pre_vote_is_granted_or_requested_until_the_vote_is_durable() -> None
     assert replica.election_deadline > replica.now
     replica.is_vote_durable = True
     tested.admit(NODES["p2:1"], vote_request())
-    assert [message["type"] for _, message in replica.sent] == [PROMISE]
+    assert [message["type"] for _, message in replica.sent] == [PRE_VOTE_GRANTED]
 
 
 def test_quorum_of_pre_votes_starts_the_election() -> None:
@@ -139,9 +139,9 @@ def test_quorum_of_pre_votes_starts_the_election() -> None:
     assert replica.leader_id is None
     assert [(peer, message["type"]) for peer, message in replica.sent] == [(peer, PRE_VOTE) for peer in PEERS]
     for _ in range(5):
-        assert not tested.admit(NODES["p2:1"], {"type": PROMISE, "term": 6})
+        assert not tested.admit(NODES["p2:1"], {"type": PRE_VOTE_GRANTED, "term": 6})
     assert replica.election_deadline > replica.now
-    tested.admit(NODES["p3:1"], {"type": PROMISE, "term": 6})
+    tested.admit(NODES["p3:1"], {"type": PRE_VOTE_GRANTED, "term": 6})
     assert replica.election_deadline < replica.now
     tested.before_tick()
     assert replica.election_deadline < replica.now, "PySyncObj must start the election in this tick"
@@ -160,7 +160,7 @@ def test_one_of_two_concurrent_pre_candidates_yields(own_id: str, last: tuple[in
     tested.admit(NODES["p2:1"], vote_request(last=last))
     assert bool(replica.sent) is yields
     for peer in PEERS:
-        tested.admit(NODES[peer], {"type": PROMISE, "term": 6})
+        tested.admit(NODES[peer], {"type": PRE_VOTE_GRANTED, "term": 6})
     assert (replica.election_deadline < replica.now) is not yields
 
 
@@ -170,7 +170,7 @@ def test_pre_votes_for_another_term_do_not_count() -> None:
     expire_leader(replica)
     tested.before_tick()
     for peer in PEERS:
-        tested.admit(NODES[peer], {"type": PROMISE, "term": 7})
+        tested.admit(NODES[peer], {"type": PRE_VOTE_GRANTED, "term": 7})
     assert replica.election_deadline > replica.now
 
 
@@ -181,7 +181,7 @@ def test_heartbeat_cancels_the_pre_vote() -> None:
     tested.before_tick()
     tested.admit(NODES["p1:1"], {"type": "append_entries", "term": 5})
     for peer in PEERS:
-        tested.admit(NODES[peer], {"type": PROMISE, "term": 6})
+        tested.admit(NODES[peer], {"type": PRE_VOTE_GRANTED, "term": 6})
     assert replica.election_deadline > replica.now
 
 
@@ -199,7 +199,7 @@ def test_a_vote_counts_once_per_voter_and_term() -> None:
 
 
 def test_responses_of_a_stale_term_are_ignored() -> None:
-    replica = FakeReplica(leads=True)
+    replica = FakeReplica(is_leader=True)
     tested = Elections(replica, RaftTiming())
     assert tested.admit(NODES["p2:1"], {"type": "next_node_idx", "term": 5})
     assert not tested.admit(NODES["p2:1"], {"type": "next_node_idx", "term": 4})
@@ -209,10 +209,10 @@ def test_deposed_leader_learns_the_term_from_a_follower() -> None:
     replica = FakeReplica(term=6)
     tested = Elections(replica, RaftTiming())
     assert not tested.admit(NODES["p1:1"], {"type": "append_entries", "term": 5})
-    assert replica.sent == [("p1:1", {"type": BEHIND, "term": 6})]
-    leader = FakeReplica(leads=True)
-    assert not Elections(leader, RaftTiming()).admit(NODES["p2:1"], {"type": BEHIND, "term": 6})
-    assert (leader.term, leader.leads) == (6, False)
+    assert replica.sent == [("p1:1", {"type": STALE_TERM, "term": 6})]
+    leader = FakeReplica(is_leader=True)
+    assert not Elections(leader, RaftTiming()).admit(NODES["p2:1"], {"type": STALE_TERM, "term": 6})
+    assert (leader.term, leader.is_leader) == (6, False)
 
 
 def test_leader_disconnect_shortens_the_election_timeout() -> None:

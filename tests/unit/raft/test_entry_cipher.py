@@ -10,7 +10,7 @@ from orchestrator.model.cluster import Cluster
 from orchestrator.raft.entry_cipher import EntryCipher
 from orchestrator.raft.node import RaftStore
 from orchestrator.state.actions import CreateCluster
-from tests.held_port import held_port
+from tests.reserved_port import reserved_port
 from tests.unit.raft.group import TIMING, force_snapshot, peer_tls, until
 
 KEY = secret_vault.new_key()
@@ -41,7 +41,7 @@ def test_journal_and_snapshot_contain_no_plaintext(tmp_path: Path) -> None:
         assert again.state.cluster.worker_token == "SWMTKN-in-the-log"
         await again.close()
 
-    with held_port() as port:
+    with reserved_port() as port:
         asyncio.run(scenario(port))
     files = [path for path in tmp_path.rglob("*") if path.is_file()]
     assert files

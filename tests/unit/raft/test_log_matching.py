@@ -59,11 +59,11 @@ def test_known_entries_are_trimmed(message: dict[str, Any], previous: tuple[int,
     ids=["ends before", "ends together", "does not match", "conflicts"],
 )
 def test_a_message_that_ends_before_the_log_conflicts_with_nothing(message: dict[str, Any], covers_less: bool) -> None:
-    assert log_matching.covers_less_than_known(message, FOLLOWER) is covers_less
+    assert log_matching.ends_before_log(message, FOLLOWER) is covers_less
 
 
 def test_heartbeat_keeps_only_the_given_commit_index() -> None:
-    heartbeat = log_matching.sign_of_life(append(3, 1, *entries(3, first=4), commit=4), 3)
+    heartbeat = log_matching.as_heartbeat(append(3, 1, *entries(3, first=4), commit=4), 3)
     assert heartbeat == {"type": "append_entries", "term": 3, "commit_index": 3}
 
 

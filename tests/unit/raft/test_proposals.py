@@ -8,11 +8,11 @@ from orchestrator.state.actions import Batch, UpdateService
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.codec import decode_batch
 from orchestrator.state.levels import FIRST_LEVEL, LEVEL
-from tests.builders import a_spec
+from tests.builders import make_spec
 
 
 def test_batch_that_a_manager_does_not_support_is_rejected() -> None:
-    batch = Batch(1.0, (UpdateService("web-id", 1, a_spec(), repeats=True),))
+    batch = Batch(1.0, (UpdateService("web-id", 1, make_spec(), repeats=True),))
     with pytest.raises(FailedPrecondition, match=r"some do not support UpdateService\.repeats yet"):
         validate_and_encode(batch, ClusterState(FIRST_LEVEL))
     assert decode_batch(validate_and_encode(batch, ClusterState(LEVEL))) == batch
@@ -20,5 +20,5 @@ def test_batch_that_a_manager_does_not_support_is_rejected() -> None:
 
 def test_batch_that_the_current_state_rejects_is_still_proposed() -> None:
     """An earlier uncommitted entry may still make the batch valid."""
-    batch = Batch(1.0, (UpdateService("web-id", 1, a_spec()),))
+    batch = Batch(1.0, (UpdateService("web-id", 1, make_spec()),))
     assert decode_batch(validate_and_encode(batch, ClusterState(FIRST_LEVEL))) == batch

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from orchestrator.raft.read_index import IN_TERM, ROUND, ReadIndex
+from orchestrator.raft.read_index import CONFIRM_ACK, CONFIRM_REQUEST, ReadIndex
 
 
 class Peer:
@@ -15,7 +15,7 @@ class Leader:
 
     now = 0.0
     term = 3
-    leads = True
+    is_leader = True
     commit_index = 7
     has_committed_in_term = True
     leader_node = None
@@ -34,25 +34,25 @@ class Leader:
 def test_read_completes_when_the_last_unresponsive_peer_is_removed() -> None:
     leader, indexes = Leader("n2"), []
     reads = ReadIndex(leader, retry_period=0.1)
-    reads.ask(indexes.append)
+    reads.request(indexes.append)
     reads.before_tick()
-    assert [message["type"] for message in leader.sent] == [ROUND]
+    assert [message["type"] for message in leader.sent] == [CONFIRM_REQUEST]
     assert indexes == []
 
     leader.peer_ids = ()
     reads.before_tick()
     assert indexes == [7]
-    reads.ask(indexes.append)
+    reads.request(indexes.append)
     assert indexes == [7, 7]
 
 
 def test_ack_of_a_removed_manager_does_not_count() -> None:
     leader, indexes = Leader("n2", "n3", "n4", "n5"), []
     reads = ReadIndex(leader, retry_period=0.1)
-    reads.ask(indexes.append)
-    reads.admit(Peer("n2"), {"type": IN_TERM, "term": 3, "number": 1})
+    reads.request(indexes.append)
+    reads.admit(Peer("n2"), {"type": CONFIRM_ACK, "term": 3, "number": 1})
     leader.peer_ids = ("n4", "n5")
     reads.before_tick()
     assert indexes == []
-    reads.admit(Peer("n4"), {"type": IN_TERM, "term": 3, "number": 1})
+    reads.admit(Peer("n4"), {"type": CONFIRM_ACK, "term": 3, "number": 1})
     assert indexes == [7]

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.raft.recovery import FALLBACK_INCREMENT, stand_alone
+from orchestrator.raft.recovery import FALLBACK_INCREMENT, force_new_cluster
 from orchestrator.state.actions import RotateJoinTokens
 from orchestrator.state.codec import encode_state
 from tests.unit.raft.group import Group, force_snapshot, token, until, wait_caught_up, wait_for_leader, wait_for_token
@@ -26,7 +26,7 @@ def test_follower_forces_a_new_cluster_with_the_whole_state(tmp_path: Path, comp
             for store in (first, third, second):
                 await store.close()
             before = encode_state(second.state)
-            stand_alone(tmp_path / "2")
+            force_new_cluster(tmp_path / "2")
             alone = group.start(2)
             await until(alone, lambda: alone.is_leader)
             assert encode_state(alone.state) == before

@@ -103,7 +103,7 @@ def test_reads_are_linearizable_on_every_manager(tmp_path: Path) -> None:
             stores = await group.start_three()
             for number in range(50):
                 await stores[0].propose([RotateJoinTokens(worker_token=str(number))])
-                await asyncio.gather(*(store.catch_up() for store in stores))
+                await asyncio.gather(*(store.read_barrier() for store in stores))
                 assert [token(store) for store in stores] == [str(number)] * 3
 
     asyncio.run(scenario())
@@ -114,7 +114,7 @@ def test_reads_write_nothing(tmp_path: Path) -> None:
         async with Group(tmp_path) as group:
             first, second, _ = await group.start_three()
             length = len(first._replica.journal)  # type: ignore[union-attr]
-            await asyncio.gather(*(store.catch_up() for store in (first, second) for _ in range(100)))
+            await asyncio.gather(*(store.read_barrier() for store in (first, second) for _ in range(100)))
             assert len(first._replica.journal) == length  # type: ignore[union-attr]
 
     asyncio.run(scenario())
@@ -127,9 +127,9 @@ def test_read_without_a_quorum_fails(tmp_path: Path) -> None:
             await second.close()
             await third.close()
             with pytest.raises(NoLeader):
-                await first.catch_up()
+                await first.read_barrier()
             with pytest.raises(NoLeader):
-                await second.catch_up()
+                await second.read_barrier()
 
     asyncio.run(scenario())
 
@@ -187,9 +187,9 @@ def test_diverged_manager_serves_no_reads_until_it_is_repaired(tmp_path: Path) -
             await until(second, lambda: bool(second.damage))
             assert "this manager's copy of the swarm's state is damaged" in second.damage
             with pytest.raises(Unavailable, match="state is damaged"):
-                await second.catch_up()
+                await second.read_barrier()
             await until(second, lambda: not second.damage)
-            await second.catch_up()
+            await second.read_barrier()
             assert encode_state(second.state) == encode_state(first.state)
 
     asyncio.run(scenario())

@@ -66,7 +66,7 @@ def run(directory: Path, scenario: Callable[[Group], Awaitable[None]]) -> None:
 
 def test_manager_at_its_own_address_is_accepted(tmp_path: Path) -> None:
     async def scenario(group: Group) -> None:
-        assert not await is_rejected(group, peer_tls(2).connecting(), f"127.0.0.2:{group.port}")
+        assert not await is_rejected(group, peer_tls(2).client_context(), f"127.0.0.2:{group.port}")
 
     run(tmp_path, scenario)
 
@@ -78,7 +78,7 @@ def test_manager_at_its_own_address_is_accepted(tmp_path: Path) -> None:
 )
 def test_other_certificates_are_rejected(tmp_path: Path, number: int, role: NodeRole) -> None:
     async def scenario(group: Group) -> None:
-        assert await is_rejected(group, peer_tls(number, role).connecting(), f"127.0.0.2:{group.port}")
+        assert await is_rejected(group, peer_tls(number, role).client_context(), f"127.0.0.2:{group.port}")
 
     run(tmp_path, scenario)
 
@@ -88,8 +88,8 @@ def test_rejoined_machine_is_accepted_from_its_own_address(tmp_path: Path) -> No
 
     async def scenario(group: Group) -> None:
         first_message = f"127.0.0.2:{group.port}"
-        assert not await is_rejected(group, peer_tls(9).connecting(), first_message, source="127.0.0.2")
-        assert await is_rejected(group, peer_tls(3).connecting(), first_message, source="127.0.0.2")
+        assert not await is_rejected(group, peer_tls(9).client_context(), first_message, source="127.0.0.2")
+        assert await is_rejected(group, peer_tls(3).client_context(), first_message, source="127.0.0.2")
 
     run(tmp_path, scenario)
 
@@ -97,7 +97,7 @@ def test_rejoined_machine_is_accepted_from_its_own_address(tmp_path: Path) -> No
 @pytest.mark.parametrize("first_message", ["readonly", "127.0.0.7:1", ["status"], {}], ids=repr)
 def test_first_message_must_be_a_known_address(tmp_path: Path, first_message: object) -> None:
     async def scenario(group: Group) -> None:
-        assert await is_rejected(group, peer_tls(2).connecting(), first_message)
+        assert await is_rejected(group, peer_tls(2).client_context(), first_message)
 
     run(tmp_path, scenario)
 
@@ -123,8 +123,8 @@ def pair() -> tuple[TlsSocket, TlsSocket]:
         raw.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2**16)
     tls = peer_tls(1)
     return (
-        secure(accepting, tls.accepting(), lambda _: "client", server_side=True),
-        secure(connecting, tls.connecting(), lambda _: "server", server_side=False),
+        secure(accepting, tls.server_context(), lambda _: "client", server_side=True),
+        secure(connecting, tls.client_context(), lambda _: "server", server_side=False),
     )
 
 
@@ -179,8 +179,8 @@ def test_admit_callback_can_reject_the_peer() -> None:
     for raw in (accepting, connecting):
         raw.setblocking(False)
     tls = peer_tls(1)
-    server = secure(accepting, tls.accepting(), refuse, server_side=True)
-    client = secure(connecting, tls.connecting(), lambda _: "server", server_side=False)
+    server = secure(accepting, tls.server_context(), refuse, server_side=True)
+    client = secure(connecting, tls.client_context(), lambda _: "server", server_side=False)
 
     def handshake() -> None:
         client.send(b"name")

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from orchestrator.model.errors import FailedPrecondition, Unavailable
-from orchestrator.raft.named_sync_obj import decode_conf_change, is_conf_change
+from orchestrator.raft.replica_base import decode_conf_change, is_conf_change
 from orchestrator.raft.snapshots import read_members
 from orchestrator.raft.stable_node import StableNode
 from orchestrator.raft.transport import ManagerTransport
@@ -77,7 +77,10 @@ def test_connected_but_unresponsive_peer_does_not_count_toward_the_quorum(tmp_pa
                     await asyncio.sleep(TIMING.tick_period)
             assert first.peers[second.address]
             assert first.status is not None
-            assert [(peer.connected, peer.answered) for peer in first.status.peers] == [(True, False), (True, True)]
+            assert [(peer.connected, peer.recently_active) for peer in first.status.peers] == [
+                (True, False),
+                (True, True),
+            ]
             with pytest.raises(FailedPrecondition, match="loss of quorum"):
                 await Voters(first).remove_manager(third.address)
             assert sorted(first.peers) == [second.address, third.address]

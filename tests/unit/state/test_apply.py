@@ -38,12 +38,12 @@ from orchestrator.state.actions import (
 )
 from orchestrator.state.codec import decode_state, encode_state
 from orchestrator.state.levels import FIRST_LEVEL, LEVEL
-from tests.builders import Scene, a_node, a_service, a_spec, a_task_running
+from tests.builders import Scene, make_node, make_running_task, make_service, make_spec
 
 
 def a_scene() -> Scene:
-    scene = Scene([a_node("n1"), a_node("n2")])
-    scene.create(a_spec())
+    scene = Scene([make_node("n1"), make_node("n2")])
+    scene.create(make_spec())
     return scene
 
 
@@ -54,8 +54,8 @@ def test_a_batch_is_atomic() -> None:
         scene.apply(
             SetNodeState("n1", NodeState.DOWN),
             RemoveService("web-id"),
-            CreateService(a_service()),
-            CreateService(a_service()),
+            CreateService(make_service()),
+            CreateService(make_service()),
         )
     assert (scene.state.index, dict(scene.state.services), dict(scene.state.nodes)) == before
 
@@ -63,7 +63,7 @@ def test_a_batch_is_atomic() -> None:
 def test_a_running_task_starts_serving_in_a_new_network_revision() -> None:
     scene = a_scene()
     before = scene.state.network_revision
-    task = a_task_running(scene, "web-id", "n1")
+    task = make_running_task(scene, "web-id", "n1")
     assert task.endpoint is EndpointState.SERVING
     assert task.running_since == scene.now
     assert scene.state.network_revision > before
@@ -83,22 +83,22 @@ def test_revisions_can_be_skipped() -> None:
 
 def test_a_stop_is_withheld_until_the_endpoint_is_released() -> None:
     scene = a_scene()
-    task = a_task_running(scene, "web-id", "n1")
+    task = make_running_task(scene, "web-id", "n1")
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
     task = scene.state.task(task.id)
-    assert (task.endpoint, task.ordered_state) == (EndpointState.WITHDRAWING, TaskState.RUNNING)
+    assert (task.endpoint, task.dispatched_state) == (EndpointState.WITHDRAWING, TaskState.RUNNING)
     assert task.withdrawn_revision == scene.state.network_revision
     scene.apply(ConfirmWithdrawal(task.id))
-    assert scene.state.task(task.id).ordered_state is TaskState.RUNNING
+    assert scene.state.task(task.id).dispatched_state is TaskState.RUNNING
     scene.apply(ReleaseEndpoint(task.id))
-    assert scene.state.task(task.id).ordered_state is TaskState.SHUTDOWN
+    assert scene.state.task(task.id).dispatched_state is TaskState.SHUTDOWN
 
 
 def test_a_task_that_never_served_stops_immediately() -> None:
     scene = a_scene()
     scene.apply(CreateTask(new_task(scene.state.service("web-id"), 1, lambda: "t1")))
     scene.apply(SetDesiredState("t1", TaskState.SHUTDOWN))
-    assert scene.state.task("t1").ordered_state is TaskState.SHUTDOWN
+    assert scene.state.task("t1").dispatched_state is TaskState.SHUTDOWN
 
 
 def test_a_task_that_is_shutting_down_never_starts_serving() -> None:
@@ -113,7 +113,7 @@ def test_a_task_that_is_shutting_down_never_starts_serving() -> None:
 
 def test_a_terminated_task_is_released_immediately() -> None:
     scene = a_scene()
-    task = a_task_running(scene, "web-id", "n1")
+    task = make_running_task(scene, "web-id", "n1")
     revision = scene.state.network_revision
     scene.report(task.id, TaskState.FAILED)
     assert scene.state.task(task.id).endpoint is EndpointState.RELEASED
@@ -122,32 +122,32 @@ def test_a_terminated_task_is_released_immediately() -> None:
 
 def test_an_unhealthy_task_is_withdrawn_like_a_stopped_one() -> None:
     scene = a_scene()
-    task = a_task_running(scene, "web-id", "n1")
+    task = make_running_task(scene, "web-id", "n1")
     scene.report(task.id, TaskState.FAILED, still_runs=True)
     failed = scene.state.task(task.id)
-    assert (failed.endpoint, failed.is_gone) == (EndpointState.WITHDRAWING, False)
+    assert (failed.endpoint, failed.is_reapable) == (EndpointState.WITHDRAWING, False)
     assert failed.withdrawn_revision == scene.state.network_revision
     with pytest.raises(TransitionRefused, match="its endpoint is withdrawing"):
         scene.apply(RemoveTask(task.id))
     scene.apply(ConfirmWithdrawal(task.id), ReleaseEndpoint(task.id))
-    assert scene.state.task(task.id).is_gone
+    assert scene.state.task(task.id).is_reapable
     scene.apply(RemoveTask(task.id))
 
 
 def test_a_task_that_turns_unhealthy_while_draining_keeps_draining() -> None:
     scene = a_scene()
-    task = a_task_running(scene, "web-id", "n1")
+    task = make_running_task(scene, "web-id", "n1")
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
     scene.apply(ConfirmWithdrawal(task.id))
     scene.report(task.id, TaskState.FAILED, still_runs=True)
     assert scene.state.task(task.id).endpoint is EndpointState.DRAINING
     scene.report(task.id, TaskState.FAILED)
-    assert scene.state.task(task.id).is_gone
+    assert scene.state.task(task.id).is_reapable
 
 
 def test_the_desired_state_is_monotonic() -> None:
     scene = a_scene()
-    task = a_task_running(scene, "web-id", "n1")
+    task = make_running_task(scene, "web-id", "n1")
     scene.apply(SetDesiredState(task.id, TaskState.REMOVE))
     scene.apply(SetDesiredState(task.id, TaskState.RUNNING))
     assert scene.state.task(task.id).desired_state is TaskState.REMOVE
@@ -155,12 +155,12 @@ def test_the_desired_state_is_monotonic() -> None:
 
 def test_a_changed_template_starts_an_update_and_a_scale_does_not() -> None:
     scene = a_scene()
-    a_task_running(scene, "web-id", "n1")
+    make_running_task(scene, "web-id", "n1")
     service = scene.state.service("web-id")
     scene.apply(UpdateService(service.id, service.version, replace(service.spec, replicas=3)))
     scaled = scene.state.service("web-id")
     assert (scaled.spec_version, scaled.update_status) == (service.spec_version, None)
-    scene.apply(UpdateService(service.id, scaled.version, a_spec(image="web:2")))
+    scene.apply(UpdateService(service.id, scaled.version, make_spec(image="web:2")))
     updated = scene.state.service("web-id")
     assert updated.spec_version > service.spec_version
     assert updated.update_status is not None
@@ -187,9 +187,9 @@ def test_registry_credentials_do_not_change_the_template() -> None:
 
 def test_a_rollback_restores_the_previous_spec_version() -> None:
     scene = a_scene()
-    a_task_running(scene, "web-id", "n1")
+    make_running_task(scene, "web-id", "n1")
     service = scene.state.service("web-id")
-    scene.apply(UpdateService(service.id, service.version, a_spec(image="web:2")))
+    scene.apply(UpdateService(service.id, service.version, make_spec(image="web:2")))
     scene.apply(RollbackService(service.id))
     rolled_back = scene.state.service("web-id")
     assert (rolled_back.spec, rolled_back.spec_version) == (service.spec, service.spec_version)
@@ -199,7 +199,7 @@ def test_a_rollback_restores_the_previous_spec_version() -> None:
 def test_a_stale_action_of_the_updater_is_rejected() -> None:
     scene = a_scene()
     service = scene.state.service("web-id")
-    scene.apply(UpdateService(service.id, service.version, a_spec(image="web:2")))
+    scene.apply(UpdateService(service.id, service.version, make_spec(image="web:2")))
     status = UpdateStatus(UpdateState.COMPLETED, 1.0)
     with pytest.raises(OutOfSequence):
         scene.apply(SetUpdateStatus(service.id, service.spec_version, status))
@@ -212,14 +212,14 @@ def test_orchestrator_writes_do_not_conflict_with_a_user_update(level: int) -> N
     """Docker's CLI does not retry on "update out of sequence". At the first level, all managers must still reject."""
     scene = a_scene()
     scene.state.level = level
-    a_task_running(scene, "web-id", "n1")
-    scene.apply(UpdateService("web-id", scene.state.service("web-id").version, a_spec(image="web:2", replicas=0)))
+    make_running_task(scene, "web-id", "n1")
+    scene.apply(UpdateService("web-id", scene.state.service("web-id").version, make_spec(image="web:2", replicas=0)))
     read = scene.state.service("web-id")
     assert read.update_status is not None
     done = replace(read.update_status, state=UpdateState.COMPLETED)
     scene.apply(SetUpdateStatus("web-id", read.spec_version, done))
     scene.apply(AllocateService("web-id", ports=()))
-    update = UpdateService("web-id", read.version, a_spec(image="web:2", replicas=3))
+    update = UpdateService("web-id", read.version, make_spec(image="web:2", replicas=3))
     if level == FIRST_LEVEL:
         with pytest.raises(OutOfSequence):
             scene.apply(update)
@@ -231,8 +231,8 @@ def test_orchestrator_writes_do_not_conflict_with_a_user_update(level: int) -> N
 
 def test_the_status_of_a_superseded_update_is_rejected() -> None:
     scene = a_scene()
-    a_task_running(scene, "web-id", "n1")
-    spec = a_spec(image="web:2")
+    make_running_task(scene, "web-id", "n1")
+    spec = make_spec(image="web:2")
     for _ in range(2):
         scene.now += 1.0
         scene.apply(UpdateService("web-id", scene.state.service("web-id").version, spec))
@@ -251,7 +251,7 @@ def test_a_task_with_a_superseded_spec_is_rejected() -> None:
     scene = a_scene()
     service = scene.state.service("web-id")
     late = CreateTask(new_task(service, 1, lambda: "t1"))
-    scene.apply(UpdateService(service.id, service.version, a_spec(image="web:2")))
+    scene.apply(UpdateService(service.id, service.version, make_spec(image="web:2")))
     with pytest.raises(TransitionRefused, match="newer spec"):
         scene.apply(late)
 
@@ -260,12 +260,12 @@ def test_a_task_with_a_superseded_spec_is_rejected() -> None:
     ("action", "error", "message"),
     [
         (
-            CreateService(a_service()),
+            CreateService(make_service()),
             AlreadyExists,
             "name conflicts with an existing object: service web already exists",
         ),
-        (UpdateService("web-id", 0, a_spec()), OutOfSequence, "update out of sequence"),
-        (UpdateService("gone", 0, a_spec()), NotFound, "service gone not found"),
+        (UpdateService("web-id", 0, make_spec()), OutOfSequence, "update out of sequence"),
+        (UpdateService("gone", 0, make_spec()), NotFound, "service gone not found"),
         (RollbackService("web-id"), FailedPrecondition, "service web does not have a previous spec"),
         (RemoveTask("gone"), NotFound, "task gone not found"),
         (AssignTask("t1", "n1"), TransitionRefused, "task: scheduler may not move new to assigned"),
@@ -285,46 +285,46 @@ def test_invalid_actions_are_rejected(action: object, error: type[ClusterError],
 
 def test_a_port_is_published_once() -> None:
     scene = a_scene()
-    scene.create(a_spec("first", ports=(PortConfig(80, 8080),)))
+    scene.create(make_spec("first", ports=(PortConfig(80, 8080),)))
     with pytest.raises(InvalidArgument, match=r"port '8080' is already in use by service 'first' \(first-id\)"):
-        scene.create(a_spec("second", ports=(PortConfig(81, 8080),)))
+        scene.create(make_spec("second", ports=(PortConfig(81, 8080),)))
 
 
 def test_an_update_claims_its_new_port_and_releases_the_old_one_on_commit() -> None:
     scene = a_scene()
-    web = scene.create(a_spec("shop", ports=(PortConfig(80, 8080),)))
+    web = scene.create(make_spec("shop", ports=(PortConfig(80, 8080),)))
     scene.apply(AllocateService(web.id, web.spec.ports))
-    moved = a_spec("shop", ports=(PortConfig(80, 8081),))
+    moved = make_spec("shop", ports=(PortConfig(80, 8081),))
     scene.apply(UpdateService(web.id, scene.state.service(web.id).version, moved))
     with pytest.raises(InvalidArgument, match="port '8081' is already in use by service 'shop'"):
-        scene.create(a_spec("other", ports=(PortConfig(80, 8081),)))
-    scene.create(a_spec("other", ports=(PortConfig(80, 8080),)))
+        scene.create(make_spec("other", ports=(PortConfig(80, 8081),)))
+    scene.create(make_spec("other", ports=(PortConfig(80, 8080),)))
 
 
 def test_a_dynamic_port_is_held_while_the_spec_requests_one() -> None:
     scene = a_scene()
-    web = scene.create(a_spec("shop", ports=(PortConfig(80), PortConfig(81, 8081))))
+    web = scene.create(make_spec("shop", ports=(PortConfig(80), PortConfig(81, 8081))))
     scene.apply(AllocateService(web.id, (PortConfig(80, 30000), PortConfig(81, 8081))))
     with pytest.raises(InvalidArgument, match="port '30000' is already in use by service 'shop'"):
-        scene.create(a_spec("other", ports=(PortConfig(80, 30000),)))
-    scene.apply(UpdateService(web.id, scene.state.service(web.id).version, a_spec("shop")))
-    scene.create(a_spec("other", ports=(PortConfig(80, 30000),)))
+        scene.create(make_spec("other", ports=(PortConfig(80, 30000),)))
+    scene.apply(UpdateService(web.id, scene.state.service(web.id).version, make_spec("shop")))
+    scene.create(make_spec("other", ports=(PortConfig(80, 30000),)))
 
 
 def test_a_manager_is_demoted_before_it_is_removed() -> None:
     scene = a_scene()
-    scene.apply(AddNode(a_node("m1", role=NodeRole.MANAGER, state=NodeState.DOWN)))
+    scene.apply(AddNode(make_node("m1", role=NodeRole.MANAGER, state=NodeState.DOWN)))
     with pytest.raises(FailedPrecondition, match="must be demoted to worker before removal"):
         scene.apply(RemoveNode("m1", force=True))
 
 
 def test_a_snapshot_round_trips() -> None:
     scene = a_scene()
-    task = a_task_running(scene, "web-id", "n1")
+    task = make_running_task(scene, "web-id", "n1")
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
     again = decode_state(encode_state(scene.state))
     assert encode_state(again) == encode_state(scene.state)
-    assert again.leaving_tasks == scene.state.leaving_tasks
+    assert again.withdrawn_tasks == scene.state.withdrawn_tasks
     assert again.tasks_on_node("n1") == scene.state.tasks_on_node("n1")
 
 
@@ -335,15 +335,15 @@ def test_writes_to_a_draft_do_not_affect_the_state() -> None:
     assert encode_state(draft) == before
     twin = Scene([])
     twin.state = draft
-    twin.create(a_spec("other"))
-    a_task_running(twin, "other-id", "n1")
+    twin.create(make_spec("other"))
+    make_running_task(twin, "other-id", "n1")
     assert encode_state(scene.state) == before
     assert scene.state.tasks_on_node("n1") == []
 
 
 def test_the_withdrawn_revision_survives_the_removal_of_its_task() -> None:
     scene = a_scene()
-    task = a_task_running(scene, "web-id", "n1")
+    task = make_running_task(scene, "web-id", "n1")
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
     withdrawn = scene.state.task(task.id).withdrawn_revision
     scene.report(task.id, TaskState.SHUTDOWN)
@@ -351,15 +351,15 @@ def test_the_withdrawn_revision_survives_the_removal_of_its_task() -> None:
     assert scene.state.withdrawn_revision == withdrawn
     assert scene.state.draft().withdrawn_revision == withdrawn
     assert decode_state(encode_state(scene.state)).withdrawn_revision == withdrawn
-    other = a_task_running(scene, "web-id", "n2")
+    other = make_running_task(scene, "web-id", "n2")
     with pytest.raises(AlreadyExists):
-        scene.apply(SetDesiredState(other.id, TaskState.SHUTDOWN), CreateService(a_service()))
+        scene.apply(SetDesiredState(other.id, TaskState.SHUTDOWN), CreateService(make_service()))
     assert scene.state.withdrawn_revision == withdrawn
 
 
 def test_a_removed_service_is_tracked_until_its_last_task_is_removed() -> None:
     scene = a_scene()
-    task = a_task_running(scene, "web-id", "n1")
+    task = make_running_task(scene, "web-id", "n1")
     scene.apply(RemoveService("web-id"))
     assert "web-id" in scene.state.services_changed_since(0)
     scene.report(task.id, TaskState.SHUTDOWN)
@@ -372,7 +372,7 @@ def test_a_removed_service_is_tracked_until_its_last_task_is_removed() -> None:
 
 def test_a_removed_node_is_tracked_until_its_last_task_is_removed() -> None:
     scene = a_scene()
-    task = a_task_running(scene, "web-id", "n1")
+    task = make_running_task(scene, "web-id", "n1")
     scene.apply(RemoveNode("n1", force=True))
     assert "n1" in scene.state.nodes_changed_since(0)
     scene.report(task.id, TaskState.SHUTDOWN)
@@ -382,10 +382,10 @@ def test_a_removed_node_is_tracked_until_its_last_task_is_removed() -> None:
 
 def test_a_node_change_marks_its_services_and_all_global_services() -> None:
     scene = a_scene()
-    scene.create(a_spec("elsewhere"))
-    scene.create(a_spec("agent", mode=ServiceMode.GLOBAL))
+    scene.create(make_spec("elsewhere"))
+    scene.create(make_spec("agent", mode=ServiceMode.GLOBAL))
     for service_id, node_id in (("web-id", "n1"), ("elsewhere-id", "n2")):
-        a_task_running(scene, service_id, node_id)
+        make_running_task(scene, service_id, node_id)
     before = scene.state.mutations
     scene.apply(SetNodeState("n1", NodeState.DOWN))
     assert sorted(scene.state.services_changed_since(before)) == ["agent-id", "web-id"]

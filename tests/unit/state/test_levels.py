@@ -9,8 +9,8 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import ServiceMode
 from orchestrator.state.actions import CreateService, RaiseLevel, RemoveService
 from orchestrator.state.codec import decode_batch, decode_state, encode_state
-from orchestrator.state.levels import FIRST_LEVEL, LEVEL, SINCE, NotUnderstood, refuse_newer
-from tests.builders import Scene, a_node, a_service, a_spec
+from orchestrator.state.levels import FIRST_LEVEL, LEVEL, SINCE, UnsupportedFeature, reject_unsupported
+from tests.builders import Scene, make_node, make_service, make_spec
 from tests.unit.state.stored_names import stored_names
 
 FIRST_NAMES = Path(__file__).with_name("first_level.txt")
@@ -34,15 +34,17 @@ def test_every_addition_to_the_stored_state_has_a_level() -> None:
 
 @pytest.mark.parametrize("newer", ["CreateService", "ServiceSpec.replicas", "ServiceMode=global"])
 def test_a_feature_above_the_cluster_level_is_rejected(newer: str) -> None:
-    spec = replace(a_spec(replicas=3), mode=ServiceMode.GLOBAL)
+    spec = replace(make_spec(replicas=3), mode=ServiceMode.GLOBAL)
     with pytest.raises(FailedPrecondition, match=f"upgrade all managers first: some do not support {newer} yet"):
-        refuse_newer([CreateService(a_service(spec))], 2, {newer: 3})
-    refuse_newer([CreateService(a_service(spec))], 3, {newer: 3})
-    refuse_newer([CreateService(a_service(a_spec(replicas=None))), RemoveService("a")], 2, {"ServiceSpec.replicas": 3})
+        reject_unsupported([CreateService(make_service(spec))], 2, {newer: 3})
+    reject_unsupported([CreateService(make_service(spec))], 3, {newer: 3})
+    reject_unsupported(
+        [CreateService(make_service(make_spec(replicas=None))), RemoveService("a")], 2, {"ServiceSpec.replicas": 3}
+    )
 
 
 def test_the_level_never_decreases() -> None:
-    scene = Scene([a_node("n1")])
+    scene = Scene([make_node("n1")])
     scene.state.level = FIRST_LEVEL
     scene.apply(RaiseLevel(LEVEL))
     for level in (FIRST_LEVEL, LEVEL):
@@ -53,25 +55,25 @@ def test_the_level_never_decreases() -> None:
 
 def test_a_level_change_reseeds_the_digest_from_the_state() -> None:
     """Managers of two versions may have hashed different fields before."""
-    scenes = [Scene([a_node("n1")]) for _ in range(2)]
+    scenes = [Scene([make_node("n1")]) for _ in range(2)]
     scenes[1].state.digest = "of another version"
     for scene in scenes:
         scene.state.level = FIRST_LEVEL
         scene.apply(RaiseLevel(LEVEL))
     assert scenes[0].state.digest == scenes[1].state.digest
-    scenes[1].create(a_spec())
+    scenes[1].create(make_spec())
     assert scenes[0].state.digest != scenes[1].state.digest
 
 
 def test_unsupported_data_of_a_newer_version_is_named_in_the_error() -> None:
-    scene = Scene([a_node("n1")])
-    with pytest.raises(NotUnderstood, match=rf"changes of level {LEVEL + 1} \(it supports levels up to {LEVEL}\)"):
+    scene = Scene([make_node("n1")])
+    with pytest.raises(UnsupportedFeature, match=rf"changes of level {LEVEL + 1} \(it supports levels up to {LEVEL}\)"):
         scene.apply(RaiseLevel(LEVEL + 1))
     assert scene.state.level <= LEVEL
-    with pytest.raises(NotUnderstood, match="the change Teleport"):
+    with pytest.raises(UnsupportedFeature, match="the change Teleport"):
         decode_batch(b'{"at": 1.0, "actions": [["Teleport", {}]]}')
-    with pytest.raises(NotUnderstood, match="a change SetNodeState: Invalid enum value 'asleep'"):
+    with pytest.raises(UnsupportedFeature, match="a change SetNodeState: Invalid enum value 'asleep'"):
         decode_batch(b'{"at": 1.0, "actions": [["SetNodeState", {"node_id": "n1", "state": "asleep"}]]}')
     scene.state.level = LEVEL + 1
-    with pytest.raises(NotUnderstood):
+    with pytest.raises(UnsupportedFeature):
         decode_state(encode_state(scene.state))

@@ -12,7 +12,7 @@ from orchestrator.api.backend import LocalNode, LocalNodeState
 from orchestrator.model.network import AttachedNetwork, NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.model.resolver_settings import ResolverSettings
-from tests.fakes.cluster_backend import FakeLifecycle, cluster_of_one
+from tests.fakes.cluster_backend import FakeLifecycle, single_node_cluster
 from tests.unit.api.client import Api, manager, run
 from tests.unit.api.networks_engine import LOCAL, Engine, create
 from tests.until import until
@@ -84,7 +84,7 @@ def run_on(api: Api, network: str) -> Any:
 
 @pytest.mark.parametrize("text", ["webnet", "id"])
 def test_create_waits_for_a_new_network(text: str) -> None:
-    engine, lifecycle = ContainerEngine(), manager(cluster_of_one())
+    engine, lifecycle = ContainerEngine(), manager(single_node_cluster())
 
     async def scenario(api: Api) -> None:
         network_id = await create(api, "webnet", Attachable=True)
@@ -120,7 +120,7 @@ def test_worker_waits_for_a_network_that_it_does_not_know_yet() -> None:
 
 def test_unknown_network_is_passed_to_the_engine_after_a_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(known_networks, "UNKNOWN_NETWORK_TIMEOUT_S", 0.1)
-    for lifecycle in (FakeLifecycle(), FakeLifecycle(local=WORKER), manager(cluster_of_one())):
+    for lifecycle in (FakeLifecycle(), FakeLifecycle(local=WORKER), manager(single_node_cluster())):
         engine = ContainerEngine()
 
         async def scenario(api: Api, engine: ContainerEngine = engine) -> None:
@@ -132,7 +132,7 @@ def test_unknown_network_is_passed_to_the_engine_after_a_timeout(monkeypatch: py
 
 @pytest.mark.parametrize(("address", "expected"), [("10.0.1.250", 201), ("10.0.1.7", 400), ("x", 201), ("", 201)])
 def test_static_address_must_be_in_the_node_range(address: str, expected: int) -> None:
-    engine, lifecycle = ContainerEngine(), manager(cluster_of_one())
+    engine, lifecycle = ContainerEngine(), manager(single_node_cluster())
 
     async def scenario(api: Api) -> None:
         network_id = await create(api, "webnet", Attachable=True)

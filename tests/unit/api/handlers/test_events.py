@@ -14,7 +14,7 @@ from orchestrator.model.container import ContainerSpec
 from orchestrator.model.node import Availability, NodeSpec, NodeState
 from orchestrator.model.service import Service, ServiceSpec, TaskSpec
 from orchestrator.state import actions as act
-from tests.fakes.cluster_backend import START, FakeEngineClient, FakeLifecycle, add_node, cluster_of_one
+from tests.fakes.cluster_backend import START, FakeEngineClient, FakeLifecycle, add_node, single_node_cluster
 from tests.unit.api.client import Api, manager, run
 from tests.unit.api.served import served
 from tests.until import wait_until
@@ -28,7 +28,7 @@ def parse_events(text: bytes) -> list[dict[str, Any]]:
 
 def past(filters: str = "") -> list[dict[str, Any]]:
     """All events of a small history, as `docker events --since --until` shows it."""
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     node_id = add_node(backend, "n2")
     node = backend.state.node(node_id)
     backend.apply(act.UpdateNodeSpec(node_id, node.version, NodeSpec(availability=Availability.DRAIN)))
@@ -78,7 +78,7 @@ def test_filters(filters: str, count: int) -> None:
 
 def test_noop_update_emits_an_event() -> None:
     """A second `docker stack deploy` of the same file makes such updates."""
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     engine = FakeEngineClient()
     engine.stream_ends.set()
 
@@ -103,7 +103,7 @@ def test_noop_update_emits_an_event() -> None:
 
 
 def test_internal_bookkeeping_emits_no_event() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     network = backend.state.ingress
     assert network is not None
     assert backend.leader_node_id is not None
@@ -166,7 +166,7 @@ def test_client_disconnect_is_not_logged_as_a_failure(
     path: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(context, "DISCONNECT_CHECK_S", 0.01)
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     backend.apply(act.CreateService(Service("s", ServiceSpec("web", TaskSpec(ContainerSpec("nginx:1"))), 1)))
     with served(manager(backend), tmp_path / "api"), socket.socket(socket.AF_UNIX) as client:
         client.connect(str(tmp_path / "api"))

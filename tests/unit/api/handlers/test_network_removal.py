@@ -10,7 +10,7 @@ from orchestrator.api.errors import BadRequest
 from orchestrator.api.handlers import networks
 from orchestrator.model.task import NetworkAttachment, Task, TaskState, TaskStatus
 from orchestrator.state import actions as act
-from tests.fakes.cluster_backend import FakeClusterBackend, cluster_of_one
+from tests.fakes.cluster_backend import FakeClusterBackend, single_node_cluster
 from tests.unit.api.client import IMAGE_SPEC, Api, manager, run
 from tests.unit.api.networks_engine import Engine, create
 from tests.until import until
@@ -34,7 +34,7 @@ def test_network_in_use_cannot_be_removed() -> None:
 
 @pytest.mark.parametrize("forwards", [True, False])
 def test_standalone_container_on_any_node_blocks_removal(forwards: bool) -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
 
     async def scenario(api: Api) -> None:
         for name in ("held", "free"):
@@ -68,7 +68,7 @@ def test_prune_skips_bridges_and_networks_in_use() -> None:
 
 
 def test_prune_skips_networks_newer_than_until() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
 
     async def scenario(api: Api) -> None:
         await create(api, "old")
@@ -82,7 +82,7 @@ def test_prune_skips_networks_newer_than_until() -> None:
 
 
 def test_prune_on_a_follower_is_also_forwarded_to_the_leader() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     backend.is_leader = False
 
     async def scenario(api: Api) -> None:
@@ -170,10 +170,10 @@ def test_subnet_of_a_live_network_is_rejected_immediately() -> None:
     ],
 )
 def test_until_filter_formats(text: str, timestamp: float) -> None:
-    assert networks.until_moment(text, NOW) == pytest.approx(timestamp, abs=1e-3)
+    assert networks.parse_until(text, NOW) == pytest.approx(timestamp, abs=1e-3)
 
 
 @pytest.mark.parametrize("text", ["", "soon", "h", "1d"])
 def test_invalid_until_filter(text: str) -> None:
     with pytest.raises(BadRequest, match="failed to parse"):
-        networks.until_moment(text, NOW)
+        networks.parse_until(text, NOW)

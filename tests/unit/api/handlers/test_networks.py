@@ -15,7 +15,7 @@ from orchestrator.api.backend import LocalNode, LocalNodeState
 from orchestrator.api.routes import is_swarm_path
 from orchestrator.model.network import AttachedNetwork, NetworkConfiguration
 from orchestrator.state.actions import Action
-from tests.fakes.cluster_backend import FakeClusterBackend, FakeLifecycle, cluster_of_one
+from tests.fakes.cluster_backend import FakeClusterBackend, FakeLifecycle, single_node_cluster
 from tests.unit.api.client import IMAGE_SPEC, Api, manager, run
 from tests.unit.api.networks_engine import LOCAL, Engine, create
 from tests.unit.api.served import served
@@ -113,7 +113,7 @@ def test_invalid_create_requests(body: dict[str, Any], status: int, message: str
 
 def slow_cluster() -> FakeClusterBackend:
     """A backend with slow commits, so that concurrent requests all read the same state."""
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     commit = backend.propose
 
     async def propose(actions: Sequence[Action]) -> None:
@@ -294,7 +294,7 @@ def test_worker_sees_its_attached_networks() -> None:
 
 
 def test_follower_forwards_requests_that_it_cannot_serve() -> None:
-    lifecycle = manager(cluster_of_one())
+    lifecycle = manager(single_node_cluster())
     backend = lifecycle.backend
     assert backend is not None
     backend.is_leader = False
@@ -352,7 +352,7 @@ def test_docker_py_drives_networks(tmp_path: Path) -> None:
 
 def test_manager_without_a_leader_fails_cluster_network_requests() -> None:
     """Networks may have been created or removed since the manager last had contact with a leader."""
-    lifecycle = manager(cluster_of_one())
+    lifecycle = manager(single_node_cluster())
     assert lifecycle.backend is not None
     lifecycle.backend.has_leader = False
     attached = AttachedNetwork("n" * 25, "web", "10.0.9.0/24", 4097, "10.0.9.1")

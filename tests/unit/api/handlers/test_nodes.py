@@ -4,12 +4,12 @@ import pytest
 
 from orchestrator.model.node import NodeRole, NodeState
 from orchestrator.state import actions as act
-from tests.fakes.cluster_backend import add_node, cluster_of_one
+from tests.fakes.cluster_backend import add_node, single_node_cluster
 from tests.unit.api.client import Api, manager, run
 
 
 def test_list_shows_leader_and_manager_status() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     add_node(backend, "n2", NodeRole.MANAGER, "127.0.0.3")
     add_node(backend, "n3")
 
@@ -39,7 +39,7 @@ def test_list_shows_leader_and_manager_status() -> None:
     ],
 )
 def test_filters(filters: str, found: list[str]) -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     add_node(backend, "n2")
 
     async def scenario(api: Api) -> None:
@@ -91,7 +91,7 @@ def test_rejected_updates(query: str, spec: dict[str, str], status: int, message
 
 @pytest.mark.parametrize("state", [NodeState.READY, NodeState.UNKNOWN])
 def test_removing_a_worker_that_is_not_down_requires_force(state: NodeState) -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     node_id = add_node(backend, "n2")
     backend.apply(act.SetNodeState(node_id, state))
 
@@ -104,7 +104,7 @@ def test_removing_a_worker_that_is_not_down_requires_force(state: NodeState) -> 
 
 
 def test_down_worker_is_removed_without_force() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     backend.apply(act.SetNodeState(add_node(backend, "n2"), NodeState.DOWN))
 
     async def scenario(api: Api) -> None:

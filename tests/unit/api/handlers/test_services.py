@@ -11,8 +11,8 @@ from orchestrator.model.node import NodeState
 from orchestrator.model.service import PortConfig, ServiceMode, UpdateState, UpdateStatus
 from orchestrator.model.task import TaskState
 from orchestrator.state import actions as act
-from tests.builders import Scene, a_node, a_spec, a_task_running
-from tests.fakes.cluster_backend import START, cluster_of_one
+from tests.builders import Scene, make_node, make_running_task, make_spec
+from tests.fakes.cluster_backend import START, single_node_cluster
 from tests.unit.api.client import IMAGE_SPEC, Api, manager, run
 from tests.unit.api.served import run_tasks
 
@@ -244,7 +244,7 @@ def test_remove() -> None:
 
 
 def test_jobs_show_their_execution() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
 
     async def scenario(api: Api) -> None:
         await api.create(Mode={"ReplicatedJob": {"TotalCompletions": 4}})
@@ -268,10 +268,10 @@ def test_generated_names_are_valid_and_unique() -> None:
 
 @pytest.mark.parametrize("mode", [ServiceMode.REPLICATED, ServiceMode.GLOBAL])
 def test_tasks_on_a_down_node_do_not_count_as_running(mode: ServiceMode) -> None:
-    scene = Scene([a_node("n1"), a_node("n2")])
-    scene.create(a_spec(replicas=2, mode=mode))
-    a_task_running(scene, "web-id", "n1", slot=1)
-    a_task_running(scene, "web-id", "n2", slot=2)
+    scene = Scene([make_node("n1"), make_node("n2")])
+    scene.create(make_spec(replicas=2, mode=mode))
+    make_running_task(scene, "web-id", "n1", slot=1)
+    make_running_task(scene, "web-id", "n2", slot=2)
     assert status_of(scene.state.service("web-id"), scene.state)["RunningTasks"] == 2
     scene.apply(act.SetNodeState("n1", NodeState.DOWN, "heartbeat failure"))
     assert status_of(scene.state.service("web-id"), scene.state)["RunningTasks"] == 1

@@ -12,7 +12,7 @@ from orchestrator.model.errors import JoinRefused
 from orchestrator.model.node import NodeRole
 from orchestrator.model.replacing import replace
 from orchestrator.state.actions import FinishRootRotation
-from tests.fakes.cluster_backend import UNLOCK_KEY, FakeLifecycle, add_node, cluster_of_one
+from tests.fakes.cluster_backend import UNLOCK_KEY, FakeLifecycle, add_node, single_node_cluster
 from tests.unit.api.client import Api, manager, run
 
 INIT = {"ListenAddr": "0.0.0.0:2377", "AdvertiseAddr": "127.0.0.1", "RemoteAddrs": None, "DefaultAddrPool": None}
@@ -200,7 +200,7 @@ def test_raft_settings_are_stored_unchanged() -> None:
 
 
 def test_a_manager_leaves_only_by_force() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
 
     async def scenario(api: Api) -> None:
         status, response = await api.call("POST", "/swarm/leave")
@@ -259,7 +259,7 @@ def test_swarm_is_unlocked_by_default() -> None:
 
 
 def test_root_rotation_is_shown_until_it_completes() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
 
     async def scenario(api: Api) -> None:
         _, before = await api.call("GET", "/swarm")
@@ -332,7 +332,7 @@ def test_locked_manager_reports_locked_until_unlocked() -> None:
 
 def test_manager_with_unusable_state_reports_the_error_and_no_cluster_info() -> None:
     """The manager forwards its requests to the leader, so it remains active."""
-    lifecycle = manager(cluster_of_one())
+    lifecycle = manager(single_node_cluster())
     lifecycle.local = replace(lifecycle.local, error="upgrade it")
 
     async def scenario(api: Api) -> None:

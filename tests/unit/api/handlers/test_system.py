@@ -20,7 +20,7 @@ STATUS = ConsensusStatus(
     state_damage="",
     is_ready=True,
     election_in=0.5,
-    peers=(PeerStatus("10.0.0.2:2378", connected=True, answered=False, next_index=9, match_index=4),),
+    peers=(PeerStatus("10.0.0.2:2378", connected=True, recently_active=False, next_index=9, match_index=4),),
 )
 
 
@@ -42,7 +42,7 @@ def test_manager_reports_its_raft_status() -> None:
 
     run(
         scenario,
-        lifecycle=FakeLifecycle(consensus_now=lambda: STATUS, network_configuration=NetworkConfiguration(revision=5)),
+        lifecycle=FakeLifecycle(get_consensus=lambda: STATUS, network_configuration=NetworkConfiguration(revision=5)),
     )
 
 

@@ -10,7 +10,7 @@ from orchestrator.api import context
 from orchestrator.model.session import LogFrame, LogRequest
 from orchestrator.model.task import TaskState, TaskStatus
 from orchestrator.state import actions as act
-from tests.fakes.cluster_backend import FakeClusterBackend, cluster_of_one
+from tests.fakes.cluster_backend import FakeClusterBackend, single_node_cluster
 from tests.unit.api.client import IMAGE_SPEC, Api, manager, run
 from tests.unit.api.served import run_tasks
 
@@ -108,7 +108,7 @@ def test_filters() -> None:
 
 
 def with_logs() -> FakeClusterBackend:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     backend.log_frames = lambda request: (LogFrame(0, 1, "out\n"), LogFrame(0, 2, "err\n"))
     return backend
 
@@ -135,7 +135,7 @@ def test_log_lines_are_framed_with_their_origin() -> None:
 
 
 def test_missing_logs_are_reported_at_the_end() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     lost = LogFrame(0, end=True, error="node n2 is not available")
     backend.log_frames = lambda request: (LogFrame(0, 1, "out\n"), lost)
 
@@ -165,7 +165,7 @@ def test_tty_logs_are_raw() -> None:
 
 
 def test_options_reach_the_nodes() -> None:
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     requested: list[LogRequest] = []
     backend.log_frames = lambda request: requested.append(request) or ()  # type: ignore[func-returns-value]
 
@@ -213,7 +213,7 @@ def test_idle_log_stream_ends_when_the_client_disconnects(monkeypatch: pytest.Mo
             finally:
                 closed.set()
 
-    backend = cluster_of_one()
+    backend = single_node_cluster()
     quiet = Quiet(state=backend.state, leader_node_id=backend.leader_node_id)
 
     async def scenario(api: Api) -> None:

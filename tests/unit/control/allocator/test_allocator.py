@@ -20,7 +20,7 @@ from orchestrator.state.actions import (
     SetDesiredState,
     UpdateService,
 )
-from tests.builders import Scene, a_node, a_spec
+from tests.builders import Scene, make_node, make_spec
 
 WEB = (PortConfig(80, 8080),)
 
@@ -35,9 +35,9 @@ def settle(scene: Scene) -> None:
 
 
 def a_scene(nodes: int = 2, spec: ServiceSpec | None = None) -> tuple[Scene, Service]:
-    scene = Scene([a_node(f"n{i}") for i in range(1, nodes + 1)])
+    scene = Scene([make_node(f"n{i}") for i in range(1, nodes + 1)])
     settle(scene)
-    service = scene.create(spec or a_spec(ports=WEB))
+    service = scene.create(spec or make_spec(ports=WEB))
     settle(scene)
     return scene, scene.state.service(service.id)
 
@@ -61,7 +61,7 @@ def test_a_new_cluster_gets_the_ingress_network_and_a_gateway_for_every_node() -
 
 
 def test_dynamic_ports_are_allocated_and_kept() -> None:
-    spec = a_spec(ports=(PortConfig(80), PortConfig(81, 8081), PortConfig(82)))
+    spec = make_spec(ports=(PortConfig(80), PortConfig(81, 8081), PortConfig(82)))
     scene, service = a_scene(spec=spec)
     assert [port.published_port for port in service.ports] == [30000, 8081, 30001]
     endpoint = EndpointSpec(ports=(PortConfig(82), PortConfig(83)))
@@ -73,7 +73,7 @@ def test_dynamic_ports_are_allocated_and_kept() -> None:
 def test_services_allocated_in_one_pass_get_distinct_resources() -> None:
     scene, _ = a_scene()
     for name in ("one", "two", "three"):
-        scene.create(a_spec(name, ports=(PortConfig(80),)))
+        scene.create(make_spec(name, ports=(PortConfig(80),)))
     scene.apply(*allocator.reconcile(scene.situation).actions)
     services = [scene.state.service(f"{name}-id") for name in ("one", "two", "three")]
     assert len({port.published_port for service in services for port in service.ports}) == 3
@@ -81,7 +81,7 @@ def test_services_allocated_in_one_pass_get_distinct_resources() -> None:
 
 
 def test_unspecified_host_ports_are_left_to_the_engine() -> None:
-    _, service = a_scene(spec=a_spec(ports=(PortConfig(80, publish_mode=PublishMode.HOST),)))
+    _, service = a_scene(spec=make_spec(ports=(PortConfig(80, publish_mode=PublishMode.HOST),)))
     assert service.ports[0].published_port == 0
     assert service.virtual_addresses == ()
 
@@ -93,7 +93,7 @@ def test_a_service_in_the_mesh_has_a_virtual_address_there() -> None:
 
 
 def test_a_service_without_load_balancer_has_none() -> None:
-    spec = replace(a_spec(), endpoint=EndpointSpec(EndpointMode.DNSRR))
+    spec = replace(make_spec(), endpoint=EndpointSpec(EndpointMode.DNSRR))
     assert a_scene(spec=spec)[1].virtual_addresses == ()
 
 
@@ -103,7 +103,7 @@ def test_task_addresses_are_allocated_round_robin() -> None:
 
 
 def test_a_service_without_published_ports_needs_no_address() -> None:
-    scene, _ = a_scene(spec=a_spec())
+    scene, _ = a_scene(spec=make_spec())
     task = a_task(scene, "t1")
     assert (task.attachments, task.status.state) == ((), TaskState.PENDING)
 
@@ -143,7 +143,7 @@ def test_an_exhausted_network_leaves_the_task_new_with_a_reason_until_an_address
 
 def test_an_exhausted_network_does_not_stall_the_leader() -> None:
     """The default ingress subnet has 253 addresses. Each pass must not scan them for every one of 1,000 nodes."""
-    scene = Scene([a_node(f"n{number}") for number in range(1000)])
+    scene = Scene([make_node(f"n{number}") for number in range(1000)])
     settle(scene)
     began = time.process_time()
 
@@ -154,9 +154,9 @@ def test_an_exhausted_network_does_not_stall_the_leader() -> None:
 
 
 def test_ports_of_a_removed_service_are_free_again() -> None:
-    scene, _ = a_scene(spec=a_spec(ports=(PortConfig(80),)))
+    scene, _ = a_scene(spec=make_spec(ports=(PortConfig(80),)))
     scene.apply(RemoveService("web-id"))
-    scene.create(a_spec("next", ports=(PortConfig(80),)))
+    scene.create(make_spec("next", ports=(PortConfig(80),)))
     settle(scene)
     assert scene.state.service("next-id").ports[0].published_port == 30000
 

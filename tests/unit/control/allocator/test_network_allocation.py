@@ -5,7 +5,7 @@ from ipaddress import IPv4Address, IPv4Network
 import pytest
 
 from orchestrator.admission.service_admission import admit_rollback
-from orchestrator.assignments.network_configuration import reached_services
+from orchestrator.assignments.network_configuration import reachable_services
 from orchestrator.control.allocator.addresses import AddressPool
 from orchestrator.control.allocator.allocator import FIRST_NODE_TIMEOUT_S
 from orchestrator.control.allocator.allocator import reconcile as allocate
@@ -37,7 +37,7 @@ from orchestrator.state.actions import (
     SetNodeState,
     UpdateService,
 )
-from tests.builders import Scene, a_node, a_spec
+from tests.builders import Scene, make_node, make_spec
 
 
 def a_network(name: str = "front", number: int = 1, **options: object) -> Network:
@@ -46,12 +46,12 @@ def a_network(name: str = "front", number: int = 1, **options: object) -> Networ
 
 def on(*networks: str, **options: object) -> ServiceSpec:
     references = tuple(NetworkReference(f"{name}-id") for name in networks)
-    return a_spec(networks=references, **options)  # type: ignore[arg-type]
+    return make_spec(networks=references, **options)  # type: ignore[arg-type]
 
 
 @pytest.fixture
 def scene() -> Scene:
-    scene = Scene([a_node("n1"), a_node("n2")])
+    scene = Scene([make_node("n1"), make_node("n2")])
     settle(scene)
     scene.apply(CreateNetwork(a_network()), CreateNetwork(a_network("back", 2)))
     return scene
@@ -92,7 +92,7 @@ def test_dns_round_robin_has_no_virtual_address(scene: Scene) -> None:
     serve(scene, service)
     assert scene.state.service(service.id).virtual_addresses == ()
     assert balanced_services(scene.state) == ()
-    (reached,) = reached_services(scene.state)
+    (reached,) = reachable_services(scene.state)
     assert [endpoint.address_on("front-id") for endpoint in reached.endpoints] == [
         task.attachments[0].address for task in scene.state.tasks_of_service(service.id)
     ]
@@ -134,7 +134,7 @@ def test_the_block_size_follows_the_subnet_size(subnet: str, length: int) -> Non
 
 def shares_of(network: Network, nodes: int) -> list[str]:
     """Each node's block for standalone containers; empty for a node without one."""
-    scene = Scene([a_node(f"n{number}") for number in range(nodes)])
+    scene = Scene([make_node(f"n{number}") for number in range(nodes)])
     settle(scene)
     scene.apply(CreateNetwork(network))
     settle(scene)
@@ -154,7 +154,7 @@ def test_blocks_are_within_the_ip_range() -> None:
 def test_allocation_respects_reserved_addresses_and_the_ip_range() -> None:
     reserved = (("nas", "10.1.1.133"),)
     network = a_network(gateway="10.1.1.130", address_range="10.1.1.128/29", reserved_addresses=reserved)
-    scene = Scene([a_node("n1")])
+    scene = Scene([make_node("n1")])
     scene.apply(CreateNetwork(network))
     pool = AddressPool(scene.state, network)
     given = [pool.next() for _ in range(7)]
@@ -163,7 +163,7 @@ def test_allocation_respects_reserved_addresses_and_the_ip_range() -> None:
 
 def running_on(nodes: int, subnet: str, **options: object) -> tuple[int, int, Scene]:
     """(tasks of 20 that got an address, those of them on a node attached to the network, the converged scene)."""
-    scene = Scene([a_node(f"n{number}") for number in range(1, nodes + 1)])
+    scene = Scene([make_node(f"n{number}") for number in range(1, nodes + 1)])
     settle(scene)
     scene.apply(CreateNetwork(replace(a_network(), subnet=subnet)))
     scene.create(on("front", replicas=20, **options))
@@ -209,7 +209,7 @@ def test_on_a_full_network_a_terminated_task_frees_an_address_for_its_successor(
 
 
 def test_attachment_blocks_leave_a_gateway_for_every_node() -> None:
-    scene = Scene([a_node(f"n{number}") for number in range(8)])
+    scene = Scene([make_node(f"n{number}") for number in range(8)])
     settle(scene)
     scene.apply(CreateNetwork(replace(a_network(attachable=True), subnet="10.1.1.0/28")))
     settle(scene)
@@ -230,7 +230,7 @@ def test_a_gateway_does_not_reuse_a_recently_released_task_address(scene: Scene)
 
 def test_gateways_are_allocated_outside_the_ip_range() -> None:
     network = a_network(address_range="10.1.1.128/29")
-    scene = Scene([a_node("n1")])
+    scene = Scene([make_node("n1")])
     scene.apply(CreateNetwork(network))
     pool = AddressPool(scene.state, network)
     assert [pool.next_gateway(), pool.next_gateway(), pool.next()] == ["10.1.1.2", "10.1.1.3", "10.1.1.129"]
@@ -315,7 +315,7 @@ def test_a_removed_network_remains_until_its_last_task_terminates(scene: Scene) 
     scene.apply(CreateNetwork(Network("new-id", "front", "10.1.9.0/24", 4200)))
     with pytest.raises(NotFound):
         scene.create(on("front", name="late"))
-    scene.hear()
+    scene.record_heartbeats()
     scene.apply(*reconcile(scene.situation).actions)
     scene.report(task.id, TaskState.SHUTDOWN)
     settle(scene)
@@ -358,7 +358,7 @@ def test_a_free_subnet_avoids_host_subnets_if_possible() -> None:
 
 
 def test_ingress_allocation_waits_for_the_host_subnets_of_the_first_node() -> None:
-    scene = Scene([a_node("n1", state=NodeState.UNKNOWN)])
+    scene = Scene([make_node("n1", state=NodeState.UNKNOWN)])
     plan = allocate(scene.situation)
     assert (plan.actions, plan.wake_at) == ((), scene.now + FIRST_NODE_TIMEOUT_S)
 

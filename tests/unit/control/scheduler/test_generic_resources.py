@@ -5,14 +5,14 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.service import Resources
 from orchestrator.model.task import Task
 from orchestrator.state.actions import Action, AllocateTask, AssignTask, CreateTask, ExplainPending
-from tests.builders import Scene, a_node, a_spec
+from tests.builders import Scene, make_node, make_spec
 
 HAS = Resources(4_000_000_000, 8 << 30, generic=(("SSD", 4),), named=(("GPU", "uuid-1"), ("GPU", "uuid-2")))
 
 
 def placed(*wanted: tuple[str, int], tasks: int = 1) -> tuple[Action, ...]:
-    scene = Scene([a_node("n1", resources=HAS)])
-    spec = a_spec(replicas=tasks)
+    scene = Scene([make_node("n1", resources=HAS)])
+    spec = make_spec(replicas=tasks)
     service = scene.create(replace(spec, task=replace(spec.task, reservations=Resources(generic=wanted))))
     for number in range(tasks):
         task = Task(f"t{number}", service.id, service.name, number + 1, service.spec.task, service.spec_version)
@@ -43,8 +43,8 @@ def test_a_task_stays_pending_if_no_node_has_the_resource_kind() -> None:
 
 def test_a_reservation_of_a_named_resource_is_never_satisfied() -> None:
     """As in swarm mode, the reservation is accepted, and the task stays pending."""
-    scene = Scene([a_node("n1", resources=HAS)])
-    spec = a_spec(replicas=1)
+    scene = Scene([make_node("n1", resources=HAS)])
+    spec = make_spec(replicas=1)
     service = scene.create(replace(spec, task=replace(spec.task, reservations=Resources(named=(("GPU", "uuid-1"),)))))
     task = Task("t0", service.id, service.name, 1, service.spec.task, service.spec_version)
     scene.apply(CreateTask(task), AllocateTask(task.id, ()))
@@ -53,8 +53,8 @@ def test_a_reservation_of_a_named_resource_is_never_satisfied() -> None:
 
 
 def test_the_resources_of_a_running_task_stay_reserved() -> None:
-    scene = Scene([a_node("n1", resources=HAS)])
-    spec = a_spec(replicas=2)
+    scene = Scene([make_node("n1", resources=HAS)])
+    spec = make_spec(replicas=2)
     service = scene.create(replace(spec, task=replace(spec.task, reservations=Resources(generic=(("GPU", 1),)))))
     for number, expected in enumerate(("uuid-1", "uuid-2")):
         task = Task(f"t{number}", service.id, service.name, number + 1, service.spec.task, service.spec_version)

@@ -1,16 +1,16 @@
 """Load balancer and DNS configuration while nodes are considered dead."""
 
-from orchestrator.model.names import NamedService, NamedTask, NetworkNames
+from orchestrator.model.names import DnsZone, ServiceRecords, TaskRecords
 from orchestrator.model.network import AttachedNetwork, BalancedService, Endpoint, NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig
 from orchestrator.network.balancing.avoidance_rules import without_nodes
 from orchestrator.network.balancing.ingress_rules import ingress_script
-from orchestrator.network.names.dns_rules import Asker, NameTable, RecordType
+from orchestrator.network.names.dns_rules import ClientSettings, NameTable, RecordType
 
 NODE_OF = {"t1": "n1", "t2": "n2", "t3": "n3"}
 PORTS = (PortConfig(80, 8080),)
-CLIENT = Asker(("net",))
+CLIENT = ClientSettings(("net",))
 
 
 def endpoint(task_id: str, *, deviating: tuple[tuple[str, int, int], ...] = ()) -> Endpoint:
@@ -30,12 +30,12 @@ def configuration(*task_ids: str, draining: tuple[str, ...] = ()) -> NetworkConf
     )
     addresses = tuple(f"10.0.1.{task_id[1:]}" for task_id in task_ids)
     tasks = tuple(
-        NamedTask(
+        TaskRecords(
             f"web.{t[1:]}.{t}", f"10.0.1.{t[1:]}", aliases=("old",), hostnames=("app", f"app-{t}"), node_id=NODE_OF[t]
         )
         for t in (*task_ids, *draining)
     )
-    names = NetworkNames("net", "backend", (NamedService("web", "", addresses),), tasks)
+    names = DnsZone("net", "backend", (ServiceRecords("web", "", addresses),), tasks)
     network = AttachedNetwork("net", "backend", "10.0.1.0/24", 4097, "10.0.1.254")
     return NetworkConfiguration(7, networks=(network,), services=(service,), names=(names,))
 

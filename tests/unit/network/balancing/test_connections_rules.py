@@ -10,7 +10,7 @@ from orchestrator.network.balancing.connections_rules import (
     SocketState,
     TcpSocket,
     accepts_on,
-    count_under_way,
+    count_in_flight,
     keep_alive_connections,
     listening_ports,
     parse_sockets,
@@ -85,22 +85,22 @@ def test_without_a_port_any_listener_counts(line: str, accepts: bool) -> None:
     ],
 )
 def test_connection_counts_while_its_response_may_be_in_flight(state: SocketState, count: int) -> None:
-    assert count_under_way(table(LISTEN_80, f"{TASK}:0050 {CLIENT}:C9F8 {state:02X}")) == count
+    assert count_in_flight(table(LISTEN_80, f"{TASK}:0050 {CLIENT}:C9F8 {state:02X}")) == count
 
 
 def test_outgoing_connections_do_not_count() -> None:
-    assert count_under_way(table(LISTEN_80, f"{TASK}:C9F8 {CLIENT}:0050 01")) == 0
+    assert count_in_flight(table(LISTEN_80, f"{TASK}:C9F8 {CLIENT}:0050 01")) == 0
 
 
 @pytest.mark.parametrize("line", ["0100007F:0050 0100007F:C9F8 01", f"{TASK}:0050 {TASK}:C9F8 01"])
 def test_connections_within_the_namespace_do_not_count(line: str) -> None:
-    assert count_under_way(table(LISTEN_80, line)) == 0
+    assert count_in_flight(table(LISTEN_80, line)) == 0
 
 
 def test_port_of_a_closed_listener_still_counts() -> None:
     sockets = table(f"{TASK}:0050 {CLIENT}:C9F8 01")
-    assert count_under_way(sockets) == 0
-    assert count_under_way(sockets, [80]) == 1
+    assert count_in_flight(sockets) == 0
+    assert count_in_flight(sockets, [80]) == 1
 
 
 def test_listening_ports_are_sorted_and_unique() -> None:
@@ -115,13 +115,13 @@ def idle_socket(address: str, port: int, idle_s: float) -> TcpSocket:
 
 def test_idle_connections_are_not_in_flight() -> None:
     sockets = [idle_socket("10.0.1.11", 80, 1.0), idle_socket("10.0.1.11", 80, 9.0)]
-    assert count_under_way(sockets, [80]) == 2
-    assert count_under_way(sockets, [80], idle_after=5.0) == 1
-    assert count_under_way(sockets, [80], idle_after=5.0, known={("10.0.1.11", 80)}) == 0
+    assert count_in_flight(sockets, [80]) == 2
+    assert count_in_flight(sockets, [80], idle_after=5.0) == 1
+    assert count_in_flight(sockets, [80], idle_after=5.0, known={("10.0.1.11", 80)}) == 0
 
 
 def test_half_closed_client_counts_as_in_flight() -> None:
-    assert count_under_way([replace(idle_socket("10.0.1.11", 80, 9.0), state=SocketState.CLOSE_WAIT)], [80], 5.0) == 1
+    assert count_in_flight([replace(idle_socket("10.0.1.11", 80, 9.0), state=SocketState.CLOSE_WAIT)], [80], 5.0) == 1
 
 
 def test_keep_alive_connections_of_clients() -> None:

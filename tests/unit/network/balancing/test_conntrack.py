@@ -4,8 +4,8 @@ import struct
 
 from orchestrator.network.balancing.conntrack import (
     delete_request,
+    flow_dump_request,
     get_request,
-    list_request,
     parse_flow,
 )
 from orchestrator.network.balancing.flow_rules import Flow, TcpState
@@ -23,7 +23,7 @@ FLOW = Flow(
     protocol=6,
     endpoint="10.0.1.11",
     state=TcpState.FIN_WAIT,
-    is_answered=True,
+    seen_reply=True,
     server_closed_first=True,
     reply_tuple=TUPLE,
     identity=0x31D2C58D,
@@ -53,6 +53,6 @@ def test_get_request_has_only_the_tuple() -> None:
 
 
 def test_dump_request_filters_by_mark() -> None:
-    message = list_request(0x53000000, 0xFF000000)
+    message = flow_dump_request(0x53000000, 0xFF000000)
     assert struct.unpack_from("=HH", message, 4) == (0x101, 0x301)
     assert message[20:] == struct.pack("=HH", 8, 8) + b"S\0\0\0" + struct.pack("=HH", 8, 21) + b"\xff\0\0\0"

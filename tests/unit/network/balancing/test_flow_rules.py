@@ -10,13 +10,13 @@ from orchestrator.network.balancing.flow_rules import (
     PROTOCOL_TCP,
     SYN_REPLY_TIMEOUT_S,
     UDP_REPLY_TIMEOUT_S,
-    Fate,
     Flow,
+    FlowAction,
     TcpState,
     action_for_dumped,
+    action_for_lingering,
+    action_for_withdrawn,
     covering_mark,
-    fate_of_lingering,
-    fate_of_withdrawn,
     idle_time,
 )
 
@@ -27,38 +27,38 @@ UDP = Flow(17, "10.0.1.11", 0, False, False, b"tuple", 1)
 @pytest.mark.parametrize(
     ("state", "fate"),
     [
-        (TcpState.SYN_SENT, Fate.OPEN),
-        (TcpState.SYN_RECV, Fate.OPEN),
-        (TcpState.ESTABLISHED, Fate.OPEN),
-        (TcpState.FIN_WAIT, Fate.OPEN),
-        (TcpState.CLOSE_WAIT, Fate.OPEN),
-        (TcpState.LAST_ACK, Fate.OPEN),
-        (TcpState.SYN_SENT2, Fate.OPEN),
-        (TcpState.TIME_WAIT, Fate.IGNORE),
-        (TcpState.CLOSE, Fate.DELETE),
+        (TcpState.SYN_SENT, FlowAction.OPEN),
+        (TcpState.SYN_RECV, FlowAction.OPEN),
+        (TcpState.ESTABLISHED, FlowAction.OPEN),
+        (TcpState.FIN_WAIT, FlowAction.OPEN),
+        (TcpState.CLOSE_WAIT, FlowAction.OPEN),
+        (TcpState.LAST_ACK, FlowAction.OPEN),
+        (TcpState.SYN_SENT2, FlowAction.OPEN),
+        (TcpState.TIME_WAIT, FlowAction.IGNORE),
+        (TcpState.CLOSE, FlowAction.DELETE),
     ],
 )
-def test_a_connection_is_open_until_both_sides_ended_it(state: TcpState, fate: Fate) -> None:
-    assert fate_of_withdrawn(replace(TCP, state=state), 0.0) is fate
+def test_a_connection_is_open_until_both_sides_ended_it(state: TcpState, fate: FlowAction) -> None:
+    assert action_for_withdrawn(replace(TCP, state=state), 0.0) is fate
 
 
 def test_connection_closed_by_the_server_does_not_delay_the_stop() -> None:
     closed_by_server = replace(TCP, state=TcpState.CLOSE_WAIT, server_closed_first=True)
-    assert fate_of_withdrawn(closed_by_server, 0.0) is Fate.WATCH
-    assert fate_of_withdrawn(replace(closed_by_server, state=TcpState.FIN_WAIT), 0.0) is Fate.OPEN
+    assert action_for_withdrawn(closed_by_server, 0.0) is FlowAction.WATCH
+    assert action_for_withdrawn(replace(closed_by_server, state=TcpState.FIN_WAIT), 0.0) is FlowAction.OPEN
 
 
 def test_only_the_node_of_the_task_counts_an_idle_connection() -> None:
     week = 432_000
     established = TcpState.ESTABLISHED
     assert idle_time(established, week - 1, week) < IDLE_AFTER_S <= idle_time(established, week - 2, week)
-    assert fate_of_withdrawn(replace(TCP, idle_s=IDLE_AFTER_S), 0.0) is Fate.WATCH
-    assert fate_of_withdrawn(replace(TCP, state=TcpState.LAST_ACK, idle_s=IDLE_AFTER_S), 0.0) is Fate.OPEN
+    assert action_for_withdrawn(replace(TCP, idle_s=IDLE_AFTER_S), 0.0) is FlowAction.WATCH
+    assert action_for_withdrawn(replace(TCP, state=TcpState.LAST_ACK, idle_s=IDLE_AFTER_S), 0.0) is FlowAction.OPEN
 
 
 def test_a_connection_attempt_that_the_task_does_not_accept_is_not_waited_for() -> None:
-    assert fate_of_withdrawn(replace(TCP, state=TcpState.SYN_SENT), SYN_REPLY_TIMEOUT_S) is Fate.DELETE
-    assert fate_of_withdrawn(replace(TCP, state=TcpState.SYN_RECV), SYN_REPLY_TIMEOUT_S) is Fate.OPEN
+    assert action_for_withdrawn(replace(TCP, state=TcpState.SYN_SENT), SYN_REPLY_TIMEOUT_S) is FlowAction.DELETE
+    assert action_for_withdrawn(replace(TCP, state=TcpState.SYN_RECV), SYN_REPLY_TIMEOUT_S) is FlowAction.OPEN
 
 
 def test_entry_with_unacknowledged_data_is_not_idle() -> None:
@@ -71,22 +71,22 @@ def test_closed_connection_is_deleted_before_the_engine_deletes_it() -> None:
     """The engine would mistake a new connection from the same port for the closed one."""
     just_now = replace(TCP, state=TcpState.TIME_WAIT, idle_s=idle_time(TcpState.TIME_WAIT, 59, 60))
     long_ago = replace(just_now, idle_s=idle_time(TcpState.TIME_WAIT, 58, 60))
-    assert action_for_dumped(just_now, {TCP.endpoint}, {TCP.endpoint}) is Fate.WATCH
-    assert action_for_dumped(long_ago, {TCP.endpoint}, {TCP.endpoint}) is Fate.DELETE
-    assert action_for_dumped(long_ago, {TCP.endpoint}, set()) is Fate.IGNORE
+    assert action_for_dumped(just_now, {TCP.endpoint}, {TCP.endpoint}) is FlowAction.WATCH
+    assert action_for_dumped(long_ago, {TCP.endpoint}, {TCP.endpoint}) is FlowAction.DELETE
+    assert action_for_dumped(long_ago, {TCP.endpoint}, set()) is FlowAction.IGNORE
 
 
 def test_unreplied_datagram_counts_for_a_few_seconds() -> None:
-    assert fate_of_withdrawn(UDP, 0.0) is Fate.OPEN
-    assert fate_of_withdrawn(UDP, UDP_REPLY_TIMEOUT_S) is Fate.DELETE
-    assert fate_of_withdrawn(replace(UDP, is_answered=True), 0.0) is Fate.DELETE
+    assert action_for_withdrawn(UDP, 0.0) is FlowAction.OPEN
+    assert action_for_withdrawn(UDP, UDP_REPLY_TIMEOUT_S) is FlowAction.DELETE
+    assert action_for_withdrawn(replace(UDP, seen_reply=True), 0.0) is FlowAction.DELETE
 
 
 def test_pending_handshake_to_a_lingering_endpoint_is_rebalanced() -> None:
-    assert fate_of_lingering(replace(TCP, state=TcpState.SYN_SENT)) is Fate.UNREPLIED
-    assert fate_of_lingering(replace(TCP, state=TcpState.CLOSE)) is Fate.DELETE
-    assert fate_of_lingering(TCP) is Fate.IGNORE
-    assert fate_of_lingering(UDP) is Fate.DELETE
+    assert action_for_lingering(replace(TCP, state=TcpState.SYN_SENT)) is FlowAction.UNREPLIED
+    assert action_for_lingering(replace(TCP, state=TcpState.CLOSE)) is FlowAction.DELETE
+    assert action_for_lingering(TCP) is FlowAction.IGNORE
+    assert action_for_lingering(UDP) is FlowAction.DELETE
 
 
 @given(st.lists(st.integers(0, 0xFFFFFFFF), min_size=1))

@@ -50,7 +50,7 @@ class FakeConntrack:
             if now is not None and now.identity == before.identity
         ]
 
-    def forget(self, flows: Sequence[Flow]) -> None:
+    def delete(self, flows: Sequence[Flow]) -> None:
         """Delete the entries that have not been replaced."""
         for flow in self._same(flows):
             del self.entries[flow.reply_tuple]
@@ -77,11 +77,11 @@ class Fixture:
         self.now = 100.0
         self.tracking = FakeConntrack()
         self.table = FlowTable(self.tracking, lambda: self.now)
-        self.follow(SERVING)
+        self.sync(SERVING)
         self.tracking.dumps = 0
 
-    def follow(self, desired: NetworkConfiguration) -> None:
-        asyncio.run(self.table.follow(desired))
+    def sync(self, desired: NetworkConfiguration) -> None:
+        asyncio.run(self.table.sync(desired))
 
     def open(self, desired: NetworkConfiguration = WITHDRAWN) -> dict[str, int]:
         return dict(asyncio.run(self.table.open(desired)))
@@ -92,7 +92,7 @@ def test_open_connections_are_counted_by_task_until_they_end() -> None:
     fixture.tracking.add(b"a", OLD, TcpState.ESTABLISHED)
     fixture.tracking.add(b"b", OLD, TcpState.SYN_SENT)
     fixture.tracking.add(b"c", NEW, TcpState.ESTABLISHED)
-    fixture.follow(WITHDRAWN)
+    fixture.sync(WITHDRAWN)
     assert fixture.open() == {f"task-{OLD}": 2}
     fixture.tracking.move(b"a", TcpState.TIME_WAIT)
     fixture.tracking.move(b"b", TcpState.CLOSE)
@@ -103,12 +103,12 @@ def test_open_connections_are_counted_by_task_until_they_end() -> None:
 def test_table_is_dumped_once_per_withdrawal() -> None:
     fixture = Fixture()
     fixture.tracking.add(b"a", OLD, TcpState.ESTABLISHED)
-    fixture.follow(WITHDRAWN)
+    fixture.sync(WITHDRAWN)
     for _ in range(5):
         fixture.open()
-    fixture.follow(WITHDRAWN)
-    fixture.follow(configuration([NEW, LOST], lingering=[OLD]))
-    fixture.follow(configuration([NEW, LOST]))
+    fixture.sync(WITHDRAWN)
+    fixture.sync(configuration([NEW, LOST], lingering=[OLD]))
+    fixture.sync(configuration([NEW, LOST]))
     assert (fixture.tracking.dumps, fixture.tracking.entries) == (1, {})
 
 
@@ -116,9 +116,9 @@ def test_a_flow_that_is_reset_during_the_drain_is_deleted_when_its_task_stops() 
     fixture = Fixture()
     fixture.tracking.add(b"reset", OLD, TcpState.ESTABLISHED)
     fixture.tracking.add(b"open", OLD, TcpState.ESTABLISHED)
-    fixture.follow(WITHDRAWN)
+    fixture.sync(WITHDRAWN)
     fixture.tracking.move(b"reset", TcpState.CLOSE)
-    fixture.follow(configuration([NEW, LOST], lingering=[OLD]))
+    fixture.sync(configuration([NEW, LOST], lingering=[OLD]))
     assert sorted(fixture.tracking.entries) == [b"open"]
 
 
@@ -126,19 +126,19 @@ def test_old_flows_of_a_withdrawn_task_on_another_node_end_with_it() -> None:
     fixture, peers = Fixture(), (Peer("n1", "192.168.0.1"),)
     fixture.tracking.add(b"long ago", OLD, TcpState.TIME_WAIT)
     fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], idle_s=IDLE_AFTER_S)
-    fixture.follow(replace(WITHDRAWN, peers=peers))
-    fixture.follow(replace(configuration([NEW, LOST], lingering=[OLD]), peers=peers))
+    fixture.sync(replace(WITHDRAWN, peers=peers))
+    fixture.sync(replace(configuration([NEW, LOST], lingering=[OLD]), peers=peers))
     assert (fixture.tracking.looked_up, sorted(fixture.tracking.entries)) == ([], [b"long ago"])
-    fixture.follow(configuration([NEW, LOST]))
+    fixture.sync(configuration([NEW, LOST]))
     assert fixture.tracking.entries == {}
 
 
 def test_reused_address_is_dumped_again() -> None:
     fixture = Fixture()
-    fixture.follow(WITHDRAWN)
-    fixture.follow(SERVING)
+    fixture.sync(WITHDRAWN)
+    fixture.sync(SERVING)
     fixture.tracking.add(b"of the next task", OLD, TcpState.ESTABLISHED)
-    fixture.follow(WITHDRAWN)
+    fixture.sync(WITHDRAWN)
     assert fixture.open() == {f"task-{OLD}": 1}
 
 
@@ -148,7 +148,7 @@ def test_long_closed_flow_is_deleted_without_another_lookup() -> None:
     fixture.tracking.add(b"open", OLD, TcpState.ESTABLISHED)
     fixture.tracking.add(b"long ago", OLD, TcpState.TIME_WAIT)
     fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], idle_s=IDLE_AFTER_S)
-    fixture.follow(WITHDRAWN)
+    fixture.sync(WITHDRAWN)
     assert fixture.tracking.looked_up == [b"open"]
     assert sorted(fixture.tracking.entries) == [b"open"]
 
@@ -159,21 +159,21 @@ def test_long_closed_flow_stays_if_its_task_is_on_another_node(desired: NetworkC
     fixture = Fixture()
     fixture.tracking.add(b"long ago", LOST, TcpState.TIME_WAIT)
     fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], idle_s=IDLE_AFTER_S)
-    fixture.follow(replace(desired, peers=(Peer("n1", "192.168.0.1"),)))
+    fixture.sync(replace(desired, peers=(Peer("n1", "192.168.0.1"),)))
     assert fixture.tracking.looked_up == []
     assert sorted(fixture.tracking.entries) == [b"long ago"]
 
 
 def test_no_dump_without_a_withdrawal() -> None:
     fixture = Fixture()
-    fixture.follow(configuration([OLD, NEW, LOST]))
+    fixture.sync(configuration([OLD, NEW, LOST]))
     assert fixture.tracking.dumps == 0
 
 
 def test_entry_replaced_for_another_endpoint_is_neither_counted_nor_deleted() -> None:
     fixture = Fixture()
     fixture.tracking.add(b"a", OLD, TcpState.ESTABLISHED)
-    fixture.follow(WITHDRAWN)
+    fixture.sync(WITHDRAWN)
     fixture.tracking.entries[b"a"] = replace(fixture.tracking.entries[b"a"], endpoint=NEW, identity=99)
     assert fixture.open() == {}
     assert fixture.tracking.entries[b"a"].endpoint == NEW
@@ -183,7 +183,7 @@ def test_pending_handshakes_to_an_unreachable_task_are_rebalanced() -> None:
     fixture = Fixture()
     fixture.tracking.add(b"connecting", LOST, TcpState.SYN_SENT)
     fixture.tracking.add(b"connected", LOST, TcpState.ESTABLISHED)
-    fixture.follow(configuration([OLD], lingering=[LOST]))
+    fixture.sync(configuration([OLD], lingering=[LOST]))
     assert sorted(fixture.tracking.entries) == [b"connected"]
 
 
@@ -193,7 +193,7 @@ def test_handshake_that_completes_during_the_wait_is_kept() -> None:
 
     async def follow() -> None:
         asyncio.get_running_loop().call_later(0.01, fixture.tracking.move, b"connecting", TcpState.ESTABLISHED)
-        await fixture.table.follow(configuration([OLD], lingering=[LOST]))
+        await fixture.table.sync(configuration([OLD], lingering=[LOST]))
 
     asyncio.run(follow())
     assert sorted(fixture.tracking.entries) == [b"connecting"]
@@ -208,7 +208,7 @@ def test_only_a_client_that_is_connecting_is_waited_for(monkeypatch: pytest.Monk
 
     async def follow() -> None:
         async with asyncio.timeout(10):
-            await fixture.table.follow(configuration([OLD], lingering=[LOST]))
+            await fixture.table.sync(configuration([OLD], lingering=[LOST]))
 
     asyncio.run(follow())
     assert fixture.tracking.entries == {}
@@ -221,10 +221,10 @@ def test_no_flow_outlives_its_task() -> None:
     fixture.tracking.add(b"cut off", OLD, TcpState.LAST_ACK)
     fixture.tracking.add(b"answered", OLD, TcpState.TIME_WAIT)
     fixture.tracking.add(b"died by itself", LOST, TcpState.ESTABLISHED)
-    fixture.follow(WITHDRAWN)
-    fixture.follow(configuration([NEW, LOST], lingering=[OLD]))
+    fixture.sync(WITHDRAWN)
+    fixture.sync(configuration([NEW, LOST], lingering=[OLD]))
     assert len(fixture.tracking.entries) == 5
-    fixture.follow(configuration([NEW]))
+    fixture.sync(configuration([NEW]))
     assert sorted(fixture.tracking.entries) == [b"serving"]
 
 
@@ -235,7 +235,7 @@ def test_flows_to_unknown_addresses_are_dumped_once_at_startup() -> None:
     tracking.add(b"ended", LOST, TcpState.ESTABLISHED)
     tracking.add(b"old", OLD, TcpState.ESTABLISHED)
     tracking.add(b"new", NEW, TcpState.SYN_SENT)
-    asyncio.run(table.follow(configuration([NEW], [OLD])))
+    asyncio.run(table.sync(configuration([NEW], [OLD])))
     assert sorted(tracking.entries) == [b"new", b"old"]
     assert dict(asyncio.run(table.open(configuration([NEW], [OLD])))) == {f"task-{OLD}": 1}
     assert tracking.dumps == 1
@@ -244,7 +244,7 @@ def test_flows_to_unknown_addresses_are_dumped_once_at_startup() -> None:
 def test_unreplied_datagram_delays_its_task_temporarily() -> None:
     fixture = Fixture()
     fixture.tracking.add(b"u", OLD, TcpState.NONE, protocol=17)
-    fixture.follow(WITHDRAWN)
+    fixture.sync(WITHDRAWN)
     assert fixture.open() == {f"task-{OLD}": 1}
     fixture.now += UDP_REPLY_TIMEOUT_S
     assert fixture.open() == {}

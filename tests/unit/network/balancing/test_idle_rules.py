@@ -33,8 +33,8 @@ def test_new_connection_is_expected_to_send_a_request() -> None:
 
 def test_recent_request_can_be_ignored() -> None:
     in_flight = replace(RESPONDED, sent=40.0, received=0.5, acknowledged=0.5)
-    assert is_idle(in_flight, 0.0, in_hand_for=1.0)
-    assert not is_idle(replace(in_flight, received=1.5), 0.0, in_hand_for=1.0)
+    assert is_idle(in_flight, 0.0, min_request_age=1.0)
+    assert not is_idle(replace(in_flight, received=1.5), 0.0, min_request_age=1.0)
 
 
 def test_pending_data_counts_as_in_flight() -> None:

@@ -1,9 +1,9 @@
 """Which updates the broadcast queue transmits, and how often."""
 
 from orchestrator.network.gossip.members_rules import BroadcastQueue
-from orchestrator.network.gossip.message_rules import Standing, Update
+from orchestrator.network.gossip.message_rules import MemberState, Update
 
-ALIVE, SUSPECT, DEAD = Standing.ALIVE, Standing.SUSPECT, Standing.DEAD
+ALIVE, SUSPECT, DEAD = MemberState.ALIVE, MemberState.SUSPECT, MemberState.DEAD
 
 
 def drained(queue: BroadcastQueue, members: int = 4) -> list[Update]:

@@ -12,9 +12,9 @@ from orchestrator.model.gossip import GossipConfiguration, Keyring
 from orchestrator.model.network import Peer
 from orchestrator.network.gossip import gossip
 from orchestrator.network.gossip.gossip import GossipNode
-from orchestrator.network.gossip.message_rules import Kind, Message, Standing, Update
+from orchestrator.network.gossip.message_rules import Kind, MemberState, Message, Update
 from orchestrator.network.gossip.messages import MAX_DATAGRAM_BYTES, NONCE_BYTES, Sealer
-from tests.held_port import held_port
+from tests.reserved_port import reserved_port
 from tests.until import until
 
 DEADLINE_S = 20.0
@@ -41,7 +41,7 @@ class Nodes:
         self.dead_ever: dict[str, frozenset[str]] = dict.fromkeys(NAMES, frozenset())
 
     def start(self, name: str, keyring: Keyring = KEYRING) -> None:
-        self.nodes[name].follow(configuration(name, keyring))
+        self.nodes[name].configure(configuration(name, keyring))
         self.running[name] = asyncio.create_task(self.nodes[name].run())
 
     async def stop(self, name: str) -> None:
@@ -60,7 +60,7 @@ class Nodes:
 
     async def wait_handshakes(self) -> None:
         """Wait until all nodes have responded to one another. Until then no member can be suspected."""
-        await until(lambda: all(len(self.nodes[name].heard) == len(self.running) - 1 for name in self.running))
+        await until(lambda: all(len(self.nodes[name].responded) == len(self.running) - 1 for name in self.running))
 
     async def refused(self, name: str, reason: str) -> None:
         """Wait until the node has dropped a datagram for this reason."""
@@ -75,7 +75,7 @@ class Nodes:
 @contextlib.asynccontextmanager
 async def stopped_nodes() -> AsyncIterator[Nodes]:
     """Yield nodes that are not running yet, and stop any running ones on exit."""
-    with held_port() as port:
+    with reserved_port() as port:
         nodes = Nodes(port)
         try:
             yield nodes
@@ -123,7 +123,7 @@ def test_key_rotation_causes_no_false_positives(monkeypatch: pytest.MonkeyPatch)
         async with running() as nodes:
             for keyring in (NEXT, ROTATED, Keyring("cluster", ("second", "third"))):
                 for name in NAMES:
-                    nodes.nodes[name].follow(configuration(name, keyring))
+                    nodes.nodes[name].configure(configuration(name, keyring))
                     opened.clear()
                     await until(lambda: len(opened) == len(NAMES) * (len(NAMES) - 1))
             assert all(node.dead == frozenset() for node in nodes.nodes.values())
@@ -137,7 +137,7 @@ def test_key_rotation_causes_no_false_positives(monkeypatch: pytest.MonkeyPatch)
 def test_datagrams_from_non_members_are_dropped_and_counted() -> None:
     async def scenario() -> None:
         async with running() as nodes:
-            declaration = Message("b", 1, 1, Kind.GOSSIP, 0, updates=(Update("c", Standing.DEAD, 2**30, "b"),))
+            declaration = Message("b", 1, 1, Kind.GOSSIP, 0, updates=(Update("c", MemberState.DEAD, 2**30, "b"),))
             nonce = os.urandom(NONCE_BYTES)
             for datagram, source, reason in (
                 (b"hello", NON_MEMBER, "stranger"),
@@ -189,7 +189,7 @@ def test_failed_run_restarts_with_the_last_configuration(monkeypatch: pytest.Mon
             nodes.start("a")
             with monkeypatch.context() as broken:
                 broken.setattr(asyncio.get_running_loop(), "create_datagram_endpoint", None)
-                nodes.nodes["b"].follow(configuration("b"))
+                nodes.nodes["b"].configure(configuration("b"))
                 with pytest.raises(TypeError):
                     await nodes.nodes["b"].run()
             nodes.running["b"] = asyncio.create_task(nodes.nodes["b"].run())

@@ -4,7 +4,7 @@ import random
 import statistics
 
 from orchestrator.network.gossip.gossip_rules import MAX_HEALTH_SCORE, Gossip, Outcome
-from orchestrator.network.gossip.message_rules import Kind, Message, Standing, Update
+from orchestrator.network.gossip.message_rules import Kind, MemberState, Message, Update
 from tests.fakes.simulated_gossip import SimulatedGossip
 
 DEADLINE_S = 20.0
@@ -12,7 +12,7 @@ DEADLINE_S = 20.0
 
 def a_node(*others: str) -> Gossip:
     node = Gossip("me", 7, random.Random(1).random)
-    node.follow(0.0, ["me", *others])
+    node.set_members(0.0, ["me", *others])
     return node
 
 
@@ -62,7 +62,7 @@ def test_unresponsive_member_is_probed_indirectly_and_then_suspected() -> None:
     number = 5000
     while not suspected:
         outcome = node.tick(node.wake_at)
-        suspected += [change.member for change in outcome.changes if change.standing is Standing.SUSPECT]
+        suspected += [change.member for change in outcome.changes if change.state is MemberState.SUSPECT]
         for to, message in outcome.sends:
             number += 1
             if message.kind is Kind.PING_REQUEST and message.sequence == ping.sequence:
@@ -94,31 +94,31 @@ def test_relay_forwards_the_ack_or_sends_a_nack() -> None:
 def test_suspected_node_refutes_with_a_higher_incarnation() -> None:
     node = a_node("a")
     handshake(node, "a")
-    suspicion = Update("me", Standing.SUSPECT, 0, "a")
+    suspicion = Update("me", MemberState.SUSPECT, 0, "a")
     outcome = node.receive(node.wake_at, Message("a", 99, 2, Kind.PING, 0, 5, updates=(suspicion,)))
     ((_, ack),) = outcome.sends
     assert ack.incarnation == 1
-    assert Update("me", Standing.ALIVE, 1) in ack.updates
+    assert Update("me", MemberState.ALIVE, 1) in ack.updates
 
 
 def test_higher_incarnation_overrides_and_stale_update_is_ignored() -> None:
     node = a_node("a", "b")
     handshake(node, "a", "b")
-    node.receive(node.wake_at, Message("b", 99, 2000, Kind.GOSSIP, 0, updates=(Update("a", Standing.DEAD, 0, "b"),)))
+    node.receive(node.wake_at, Message("b", 99, 2000, Kind.GOSSIP, 0, updates=(Update("a", MemberState.DEAD, 0, "b"),)))
     assert node.dead == {"a"}
-    refuted = Message("b", 99, 2001, Kind.GOSSIP, 0, updates=(Update("a", Standing.ALIVE, 1),))
-    assert [(c.member, c.standing) for c in node.receive(node.wake_at, refuted).changes] == [("a", Standing.ALIVE)]
-    node.receive(node.wake_at, Message("b", 99, 2002, Kind.GOSSIP, 0, updates=(Update("a", Standing.DEAD, 0, "b"),)))
+    refuted = Message("b", 99, 2001, Kind.GOSSIP, 0, updates=(Update("a", MemberState.ALIVE, 1),))
+    assert [(c.member, c.state) for c in node.receive(node.wake_at, refuted).changes] == [("a", MemberState.ALIVE)]
+    node.receive(node.wake_at, Message("b", 99, 2002, Kind.GOSSIP, 0, updates=(Update("a", MemberState.DEAD, 0, "b"),)))
     assert node.dead == frozenset()
 
 
 def test_every_message_to_a_dead_member_includes_its_state() -> None:
     node = a_node("a", "b")
     handshake(node, "a", "b")
-    node.receive(node.wake_at, Message("b", 99, 2000, Kind.GOSSIP, 0, updates=(Update("a", Standing.DEAD, 3, "b"),)))
+    node.receive(node.wake_at, Message("b", 99, 2000, Kind.GOSSIP, 0, updates=(Update("a", MemberState.DEAD, 3, "b"),)))
     for number in range(2001, 2020):
         ((_, ack),) = node.receive(node.wake_at, Message("a", 99, number, Kind.PING, 3, 5)).sends
-        assert ack.updates[0] == Update("a", Standing.DEAD, 3, "me")
+        assert ack.updates[0] == Update("a", MemberState.DEAD, 3, "me")
 
 
 def test_member_that_never_responded_is_not_suspected() -> None:
@@ -127,15 +127,15 @@ def test_member_that_never_responded_is_not_suspected() -> None:
         world.start(name)
     world.kill("n0")
     world.run(10)
-    assert world.verdicts == []
+    assert world.state_changes == []
 
 
 def test_replayed_message_is_dropped() -> None:
     node = a_node("a", "b")
     handshake(node, "a", "b")
-    gossip = Message("b", 99, 3000, Kind.GOSSIP, 0, updates=(Update("a", Standing.SUSPECT, 0, "b"),))
+    gossip = Message("b", 99, 3000, Kind.GOSSIP, 0, updates=(Update("a", MemberState.SUSPECT, 0, "b"),))
     assert node.receive(node.wake_at, gossip).changes
-    cleared = Message("b", 99, 3001, Kind.GOSSIP, 0, updates=(Update("a", Standing.ALIVE, 1),))
+    cleared = Message("b", 99, 3001, Kind.GOSSIP, 0, updates=(Update("a", MemberState.ALIVE, 1),))
     node.receive(node.wake_at, cleared)
     again = node.receive(node.wake_at, gossip)
     assert (again.dropped, again.changes, again.sends) == ("replayed", (), ())
@@ -144,7 +144,7 @@ def test_replayed_message_is_dropped() -> None:
 def test_session_is_trusted_only_after_it_acknowledges_a_ping() -> None:
     node = a_node("a", "b")
     handshake(node, "a", "b")
-    recorded = Message("b", 55, 9, Kind.GOSSIP, 0, updates=(Update("a", Standing.DEAD, 0, "b"),))
+    recorded = Message("b", 55, 9, Kind.GOSSIP, 0, updates=(Update("a", MemberState.DEAD, 0, "b"),))
     outcome = node.receive(node.wake_at, recorded)
     assert outcome.dropped == "unproven"
     assert outcome.changes == ()
@@ -152,7 +152,7 @@ def test_session_is_trusted_only_after_it_acknowledges_a_ping() -> None:
     assert (to, handshake_ping.kind) == ("b", Kind.PING)
     proof = Message("b", 55, 10, Kind.ACK, 0, handshake_ping.sequence)
     assert node.receive(node.wake_at, proof).dropped == ""
-    later = Message("b", 55, 11, Kind.GOSSIP, 0, updates=(Update("a", Standing.DEAD, 0, "b"),))
+    later = Message("b", 55, 11, Kind.GOSSIP, 0, updates=(Update("a", MemberState.DEAD, 0, "b"),))
     assert node.receive(node.wake_at, later).changes
 
 
@@ -170,8 +170,8 @@ def test_non_members_are_dropped() -> None:
 def test_removed_member_is_not_reported_as_dead() -> None:
     node = a_node("a", "b")
     handshake(node, "a", "b")
-    node.receive(node.wake_at, Message("b", 99, 2000, Kind.GOSSIP, 0, updates=(Update("a", Standing.DEAD, 0, "b"),)))
-    node.follow(node.wake_at, ["b"])
+    node.receive(node.wake_at, Message("b", 99, 2000, Kind.GOSSIP, 0, updates=(Update("a", MemberState.DEAD, 0, "b"),)))
+    node.set_members(node.wake_at, ["b"])
     assert node.dead == frozenset()
 
 
@@ -202,7 +202,9 @@ def test_failure_is_detected_everywhere_in_about_a_second() -> None:
             world = SimulatedGossip(size, seed)
             world.run(3.0)
             world.kill("n0")
-            seconds.append(world.run_until(lambda w=world: len(w.holders("n0")) == len(w.nodes), DEADLINE_S))  # type: ignore[misc]
+            seconds.append(
+                world.run_until(lambda w=world: len(w.members_declaring_dead("n0")) == len(w.nodes), DEADLINE_S)
+            )  # type: ignore[misc]
         assert statistics.median(seconds) < 1.1, (size, seconds)
         assert max(seconds) < 2.0, (size, seconds)
 
@@ -211,9 +213,9 @@ def test_restarted_node_rejoins_without_any_state() -> None:
     world = SimulatedGossip(4, seed=2)
     world.run(3.0)
     world.kill("n0")
-    world.run_until(lambda: len(world.holders("n0")) == 3, DEADLINE_S)
+    world.run_until(lambda: len(world.members_declaring_dead("n0")) == 3, DEADLINE_S)
     world.start("n0")
-    assert world.run_until(lambda: not world.holders("n0"), DEADLINE_S) < 1.5
+    assert world.run_until(lambda: not world.members_declaring_dead("n0"), DEADLINE_S) < 1.5
     assert world.nodes["n0"].dead == frozenset()
 
 
@@ -249,7 +251,7 @@ def test_one_task_makes_all_nodes_probe_quickly() -> None:
         world.use("n1")
         world.run(1.0)
         world.kill("n0")
-        seconds.append(world.run_until(lambda w=world: len(w.holders("n0")) == len(w.nodes), DEADLINE_S))  # type: ignore[misc]
+        seconds.append(world.run_until(lambda w=world: len(w.members_declaring_dead("n0")) == len(w.nodes), DEADLINE_S))  # type: ignore[misc]
     assert statistics.median(seconds) < 1.1, seconds
     assert max(seconds) < 2.0, seconds
 
@@ -261,7 +263,7 @@ def test_detection_takes_a_second_longer_without_tasks() -> None:
         world.use()
         world.run(10.0)
         world.kill("n0")
-        seconds.append(world.run_until(lambda w=world: len(w.holders("n0")) == len(w.nodes), DEADLINE_S))  # type: ignore[misc]
+        seconds.append(world.run_until(lambda w=world: len(w.members_declaring_dead("n0")) == len(w.nodes), DEADLINE_S))  # type: ignore[misc]
         world.run(5.0)
         assert sent_by_each(world) < 4.0
     assert statistics.median(seconds) < 2.0, seconds
@@ -271,7 +273,7 @@ def test_detection_takes_a_second_longer_without_tasks() -> None:
 def test_member_without_the_in_use_field_is_assumed_to_have_tasks() -> None:
     node = a_node("a")
     handshake(node, "a")
-    node.follow(node.wake_at, ["me", "a"], in_use=False)
+    node.set_members(node.wake_at, ["me", "a"], in_use=False)
     number = 100
     for in_use in (True, False):
         pings: list[float] = []
@@ -287,7 +289,7 @@ def test_last_remaining_member_has_no_timers() -> None:
     node = a_node("a")
     handshake(node, "a")
     node.receive(
-        node.wake_at, Message("a", 99, 2000, Kind.GOSSIP, 0, updates=(Update("me", Standing.SUSPECT, 0, "a"),))
+        node.wake_at, Message("a", 99, 2000, Kind.GOSSIP, 0, updates=(Update("me", MemberState.SUSPECT, 0, "a"),))
     )
-    node.follow(node.wake_at, ["me"])
+    node.set_members(node.wake_at, ["me"])
     assert node.wake_at == float("inf")

@@ -9,12 +9,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from orchestrator.model.gossip import Keyring
-from orchestrator.network.gossip.message_rules import MAX_UPDATES, Kind, Message, Standing, Update
+from orchestrator.network.gossip.message_rules import MAX_UPDATES, Kind, MemberState, Message, Update
 from orchestrator.network.gossip.messages import MAX_DATAGRAM_BYTES, NONCE_BYTES, Refused, Sealer
 
 NODE = "n" * 25
 KEYS = Keyring("cluster", ("first", "second"))
-MESSAGE = Message("m" * 25, 2**61, 2**40, Kind.PING, 3, 2**61, updates=(Update("x", Standing.DEAD, 1, "y"),))
+MESSAGE = Message("m" * 25, 2**61, 2**40, Kind.PING, 3, 2**61, updates=(Update("x", MemberState.DEAD, 1, "y"),))
 
 
 def sealed(message: Message = MESSAGE, to: str = NODE, keyring: Keyring = KEYS) -> bytes:
@@ -53,7 +53,7 @@ def test_sizes_have_limits() -> None:
     assert rejection_reason(bytes(MAX_DATAGRAM_BYTES + 1)) == "oversize"
     assert rejection_reason(b"") == "garbage"
     assert rejection_reason(b"\x02" + bytes(100)) == "garbage"
-    most = tuple(Update("m" * 25, Standing.SUSPECT, 2**32, "b" * 25) for _ in range(MAX_UPDATES))
+    most = tuple(Update("m" * 25, MemberState.SUSPECT, 2**32, "b" * 25) for _ in range(MAX_UPDATES))
     full = Message("m" * 25, 2**62 - 1, 2**62, Kind.PING_REQUEST, 2**32, 2**62, "t" * 25, most)
     assert len(sealed(full)) < MAX_DATAGRAM_BYTES
     assert Sealer(KEYS).open(sealed(full), NODE) == full

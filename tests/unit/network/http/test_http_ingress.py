@@ -6,12 +6,12 @@ from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any
 
-from orchestrator.duties import FAILING
 from orchestrator.model.http_ingress import HttpPort
 from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig
 from orchestrator.network.http.http_ingress import HaproxyProcess, HttpIngress
+from orchestrator.supervision import FAILING
 from tests.unit.network.http.fake_haproxy import Haproxy
 
 ENDPOINTS = tuple(Endpoint(f"t{number}", f"web.{number}", "n1", f"10.0.0.{number}") for number in (1, 2))

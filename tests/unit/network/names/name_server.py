@@ -11,13 +11,13 @@ import dns.message
 import dns.rcode
 import dns.rrset
 
-from orchestrator.model.names import NameClient, NamedService, NamedTask, NetworkNames
+from orchestrator.model.names import DnsClient, DnsZone, ServiceRecords, TaskRecords
 from orchestrator.model.network import AttachedNetwork, NetworkConfiguration
 from orchestrator.network.names import forwarding
 from orchestrator.network.names import server as names_server
 from orchestrator.network.names.forwarding import Forwarder
 from orchestrator.network.names.server import NameServer
-from tests.held_port import held_port
+from tests.reserved_port import reserved_port
 
 GATEWAY = "127.0.0.8"
 INNER_GATEWAY = "127.0.0.3"
@@ -29,18 +29,18 @@ MANY = tuple(f"10.0.1.{number}" for number in range(1, 121))
 
 
 def configuration(revision: int = 1, *, web: tuple[str, ...] = ("10.0.1.5", "10.0.1.6")) -> NetworkConfiguration:
-    inner = NetworkNames(
+    inner = DnsZone(
         "net2",
         "inner",
-        (NamedService("vault", "10.0.2.100", ()),),
-        clients=(NameClient("t2", CONFINED, is_confined=True),),
+        (ServiceRecords("vault", "10.0.2.100", ()),),
+        clients=(DnsClient("t2", CONFINED, is_confined=True),),
     )
-    names = NetworkNames(
+    names = DnsZone(
         "net1",
         "webnet",
-        (NamedService("many", "", MANY), NamedService("web", "10.0.1.100", web)),
-        tuple(NamedTask(f"web.{n}.task", address) for n, address in enumerate(web)),
-        (NameClient("t1", "127.0.0.2", (RESOLVER,)),),
+        (ServiceRecords("many", "", MANY), ServiceRecords("web", "10.0.1.100", web)),
+        tuple(TaskRecords(f"web.{n}.task", address) for n, address in enumerate(web)),
+        (DnsClient("t1", "127.0.0.2", (RESOLVER,)),),
     )
     networks = (
         AttachedNetwork("net1", "webnet", "10.0.1.0/24", 4097, GATEWAY),
@@ -109,7 +109,7 @@ async def serving(upstream: Upstream | None = None, **limits: float) -> AsyncIte
     upstream = upstream or Upstream()
     loop = asyncio.get_running_loop()
     with ExitStack() as stack:
-        port = stack.enter_context(held_port())
+        port = stack.enter_context(reserved_port())
         transport, _ = await loop.create_datagram_endpoint(lambda: upstream, local_addr=(RESOLVER, port))
         streams = await asyncio.start_server(upstream.serve, RESOLVER, port)
         defaults = {"RESOLVER_TIMEOUT_S": 0.2, "MAX_PENDING": 8, "MAX_PENDING_PER_CLIENT": 2, "RETRY_INTERVAL_S": 0.01}

@@ -2,36 +2,38 @@
 
 import pytest
 
-from orchestrator.model.names import NameClient, NamedService, NamedTask, NetworkNames
+from orchestrator.model.names import DnsClient, DnsZone, ServiceRecords, TaskRecords
 from orchestrator.model.network import AttachedNetwork, NetworkConfiguration
-from orchestrator.network.names.dns_rules import Answer, Asker, NameTable, Outcome, RecordType
+from orchestrator.network.names.dns_rules import Answer, ClientSettings, NameTable, Outcome, RecordType
 
 TASK_1 = "web.1.aaaaaaaaaaaaaaaaaaaaaaaaa"
 TASK_2 = "web.2.bbbbbbbbbbbbbbbbbbbbbbbbb"
 GONE = "web.3.ccccccccccccccccccccccccc"
 
-WEB_NETWORK = NetworkNames(
+WEB_NETWORK = DnsZone(
     "net1",
     "webnet",
     services=(
-        NamedService("db", "", ("10.0.1.8",), aliases=("store", "web")),
-        NamedService("idle", "", ()),
-        NamedService("web", "10.0.1.100", ("10.0.1.5", "10.0.1.6"), aliases=("front", "shared")),
-        NamedService("web2", "10.0.1.101", (), aliases=("shared",)),
+        ServiceRecords("db", "", ("10.0.1.8",), aliases=("store", "web")),
+        ServiceRecords("idle", "", ()),
+        ServiceRecords("web", "10.0.1.100", ("10.0.1.5", "10.0.1.6"), aliases=("front", "shared")),
+        ServiceRecords("web2", "10.0.1.101", (), aliases=("shared",)),
     ),
     tasks=(
-        NamedTask(TASK_1, "10.0.1.5", aliases=("canary",), hostnames=("0a1b2c3d4e5f", "app", "app.example.com", "db")),
-        NamedTask(TASK_2, "10.0.1.6", aliases=("canary", "front"), hostnames=("app", "canary")),
-        NamedTask(GONE, "10.0.1.7", hostnames=("app", "left"), is_leaving=True),
+        TaskRecords(
+            TASK_1, "10.0.1.5", aliases=("canary",), hostnames=("0a1b2c3d4e5f", "app", "app.example.com", "db")
+        ),
+        TaskRecords(TASK_2, "10.0.1.6", aliases=("canary", "front"), hostnames=("app", "canary")),
+        TaskRecords(GONE, "10.0.1.7", hostnames=("app", "left"), is_leaving=True),
     ),
-    clients=(NameClient("t1", "10.0.1.5", ("9.9.9.9",)),),
+    clients=(DnsClient("t1", "10.0.1.5", ("9.9.9.9",)),),
 )
-BACK_NETWORK = NetworkNames(
+BACK_NETWORK = DnsZone(
     "net2",
     "Back",
-    services=(NamedService("web", "10.0.2.100", ("10.0.2.5",)), NamedService("hidden", "10.0.2.101", ())),
-    tasks=(NamedTask(TASK_1, "10.0.2.5"),),
-    clients=(NameClient("t1", "10.0.2.5", ("9.9.9.9",)), NameClient("t9", "10.0.2.9")),
+    services=(ServiceRecords("web", "10.0.2.100", ("10.0.2.5",)), ServiceRecords("hidden", "10.0.2.101", ())),
+    tasks=(TaskRecords(TASK_1, "10.0.2.5"),),
+    clients=(DnsClient("t1", "10.0.2.5", ("9.9.9.9",)), DnsClient("t9", "10.0.2.9")),
 )
 TABLE = NameTable(
     NetworkConfiguration(
@@ -44,16 +46,16 @@ TABLE = NameTable(
         names=(WEB_NETWORK, BACK_NETWORK),
     )
 )
-ON_WEBNET = Asker(("net1",))
+ON_WEBNET = ClientSettings(("net1",))
 NXDOMAIN = Answer(Outcome.NO_SUCH_NAME)
 EXTERNAL = Answer(Outcome.EXTERNAL)
 
 
-def resolve(name: str, client: Asker = ON_WEBNET, kind: RecordType = RecordType.ADDRESS) -> Answer:
+def resolve(name: str, client: ClientSettings = ON_WEBNET, kind: RecordType = RecordType.ADDRESS) -> Answer:
     return TABLE.resolve(client, name, kind)
 
 
-def addresses(name: str, client: Asker = ON_WEBNET) -> tuple[str, ...]:
+def addresses(name: str, client: ClientSettings = ON_WEBNET) -> tuple[str, ...]:
     answer = resolve(name, client)
     assert answer.outcome is Outcome.FOUND
     return answer.addresses
@@ -158,7 +160,7 @@ def test_other_reverse_names_are_external(name: str) -> None:
 
 def test_task_sees_all_its_networks_with_the_queried_one_first() -> None:
     first, second = TABLE.client("10.0.1.5", "net1"), TABLE.client("10.0.2.5", "net2")
-    assert first == Asker(("net1", "net2"), ("9.9.9.9",))
+    assert first == ClientSettings(("net1", "net2"), ("9.9.9.9",))
     assert addresses("web", first) == ("10.0.1.100",)
     assert addresses("web", second) == ("10.0.2.100",)
     assert addresses("web.back", first) == ("10.0.2.100",)
@@ -167,12 +169,12 @@ def test_task_sees_all_its_networks_with_the_queried_one_first() -> None:
 
 
 def test_standalone_container_sees_the_queried_network() -> None:
-    assert TABLE.client("10.0.2.77", "net2") == Asker(("net2",))
+    assert TABLE.client("10.0.2.77", "net2") == ClientSettings(("net2",))
     assert addresses("web", TABLE.client("10.0.2.77", "net2")) == ("10.0.2.100",)
 
 
 def test_external_names_are_blocked_on_internal_networks() -> None:
-    confined = Asker(("net1",), is_confined=True)
+    confined = ClientSettings(("net1",), is_confined=True)
     assert addresses("web", confined) == ("10.0.1.100",)
     assert resolve("nobody", confined) == NXDOMAIN
     for name in ("example.com", "8.8.8.8.in-addr.arpa", ""):

@@ -1,53 +1,51 @@
 """Which addresses of exited tasks a node takes over, and how it responds to each client."""
 
-from orchestrator.model.names import NamedTask, NetworkNames
+from orchestrator.model.names import DnsZone, TaskRecords
 from orchestrator.model.network import AttachedNetwork, BalancedService, Endpoint, NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.network.balancing.ingress_rules import ingress_script
-from orchestrator.network.overlay.released_addresses_rules import ANSWERED_FOR_S, ReleasedAddresses, stopping_addresses
+from orchestrator.network.overlay.released_addresses_rules import TAKEOVER_S, ReleasedAddresses, stopping_addresses
 
 NETWORK = AttachedNetwork("front0000000000", "front", "10.0.4.0/24", 4096, "10.0.4.2")
 BRIDGE_ADDRESS = ("sw-front0000000", "10.0.4.11")
 OLD = Endpoint("t1", "web.1", "n1", "", ((NETWORK.network_id, "10.0.4.11"),))
 NEW = Endpoint("t2", "web.1", "n2", "", ((NETWORK.network_id, "10.0.4.12"),))
 WEB = BalancedService("s1", "web", (), (NEW,), (OLD,), ((NETWORK.network_id, "10.0.4.200"),))
-DRAINING = NetworkConfiguration(
-    1, networks=(NETWORK,), services=(WEB,), names=(NetworkNames(NETWORK.network_id, "front"),)
-)
+DRAINING = NetworkConfiguration(1, networks=(NETWORK,), services=(WEB,), names=(DnsZone(NETWORK.network_id, "front"),))
 EXITED = replace(DRAINING, revision=2, services=(replace(WEB, draining=()),))
 
 
 def test_address_of_an_exited_task_is_taken_over_temporarily() -> None:
     released = ReleasedAddresses()
-    assert released.follow(DRAINING, 0.0) == {}
-    assert released.follow(EXITED, 10.0) == {BRIDGE_ADDRESS: ANSWERED_FOR_S}
-    assert released.follow(EXITED, 15.0) == {BRIDGE_ADDRESS: ANSWERED_FOR_S - 5}
-    assert released.follow(EXITED, 10.0 + ANSWERED_FOR_S) == {}
+    assert released.update(DRAINING, 0.0) == {}
+    assert released.update(EXITED, 10.0) == {BRIDGE_ADDRESS: TAKEOVER_S}
+    assert released.update(EXITED, 15.0) == {BRIDGE_ADDRESS: TAKEOVER_S - 5}
+    assert released.update(EXITED, 10.0 + TAKEOVER_S) == {}
 
 
 def test_expiry_is_detected() -> None:
     """Otherwise a continuously active client would be redirected forever, and fail at the worst time."""
     released = ReleasedAddresses()
-    released.follow(DRAINING, 0.0)
-    released.follow(EXITED, 10.0)
+    released.update(DRAINING, 0.0)
+    released.update(EXITED, 10.0)
     assert not released.has_expired(10.0)
-    assert released.has_expired(10.0 + ANSWERED_FOR_S)
-    released.follow(EXITED, 10.0 + ANSWERED_FOR_S)
-    assert not released.has_expired(10.0 + ANSWERED_FOR_S)
+    assert released.has_expired(10.0 + TAKEOVER_S)
+    released.update(EXITED, 10.0 + TAKEOVER_S)
+    assert not released.has_expired(10.0 + TAKEOVER_S)
 
 
 def test_address_of_a_stopping_task_is_not_taken_over() -> None:
     released = ReleasedAddresses()
-    released.follow(DRAINING, 0.0)
-    assert released.follow(replace(DRAINING, services=(replace(WEB, draining=(), lingering=(OLD,)),)), 1.0) == {}
+    released.update(DRAINING, 0.0)
+    assert released.update(replace(DRAINING, services=(replace(WEB, draining=(), lingering=(OLD,)),)), 1.0) == {}
 
 
 def test_address_is_released_when_a_starting_task_gets_it() -> None:
     released = ReleasedAddresses()
-    released.follow(DRAINING, 0.0)
-    released.follow(EXITED, 1.0)
-    names = NetworkNames(NETWORK.network_id, "front", tasks=(NamedTask("api.1", "10.0.4.11"),))
-    assert released.follow(replace(EXITED, names=(names,)), 2.0) == {}
+    released.update(DRAINING, 0.0)
+    released.update(EXITED, 1.0)
+    names = DnsZone(NETWORK.network_id, "front", tasks=(TaskRecords("api.1", "10.0.4.11"),))
+    assert released.update(replace(EXITED, names=(names,)), 2.0) == {}
 
 
 def script(released: ReleasedAddresses, configuration: NetworkConfiguration) -> str:
@@ -56,10 +54,10 @@ def script(released: ReleasedAddresses, configuration: NetworkConfiguration) -> 
 
 def test_keep_alive_clients_are_redirected_and_others_are_reset() -> None:
     released = ReleasedAddresses()
-    released.follow(DRAINING, 0.0)
-    released.note_idle_clients({"10.0.4.11": frozenset({"10.0.4.50"})})
-    released.note_idle_clients({"10.0.4.11": frozenset({"10.0.4.51"})})
-    released.follow(EXITED, 1.0)
+    released.update(DRAINING, 0.0)
+    released.record_idle_clients({"10.0.4.11": frozenset({"10.0.4.50"})})
+    released.record_idle_clients({"10.0.4.11": frozenset({"10.0.4.51"})})
+    released.update(EXITED, 1.0)
     text = script(released, EXITED)
     assert "ip saddr { 10.0.4.50, 10.0.4.51 } ip daddr 10.0.4.11 meta l4proto tcp" in text
     assert "ip daddr 10.0.4.11 meta l4proto tcp reject with tcp reset" in text
@@ -67,19 +65,19 @@ def test_keep_alive_clients_are_redirected_and_others_are_reset() -> None:
 
 def test_without_a_virtual_address_clients_are_not_redirected() -> None:
     released = ReleasedAddresses()
-    released.follow(DRAINING, 0.0)
-    released.note_idle_clients({"10.0.4.11": frozenset({"10.0.4.50"})})
-    released.follow(EXITED, 1.0)
+    released.update(DRAINING, 0.0)
+    released.record_idle_clients({"10.0.4.11": frozenset({"10.0.4.50"})})
+    released.update(EXITED, 1.0)
     alone = replace(EXITED, services=(replace(WEB, draining=(), virtual_addresses=()),))
     assert "10.0.4.50" not in script(released, alone)
 
 
 def test_reassigned_address_is_announced_once() -> None:
     released = ReleasedAddresses()
-    released.follow(DRAINING, 0.0)
-    released.follow(EXITED, 1.0)
+    released.update(DRAINING, 0.0)
+    released.update(EXITED, 1.0)
     assert released.pop_reassigned({"10.0.4.12"}) == []
-    released.follow(replace(EXITED, services=(replace(WEB, endpoints=(NEW, OLD), draining=()),)), 2000.0)
+    released.update(replace(EXITED, services=(replace(WEB, endpoints=(NEW, OLD), draining=()),)), 2000.0)
     assert released.pop_reassigned({"10.0.4.12"}) == []
     assert released.pop_reassigned({"10.0.4.11"}) == [BRIDGE_ADDRESS]
     assert released.pop_reassigned({"10.0.4.11"}) == []

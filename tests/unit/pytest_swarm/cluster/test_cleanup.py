@@ -20,7 +20,7 @@ from pytest_swarm.host import entry_point
 from pytest_swarm.host.folders import cache_directory, new_folder, staging_folder
 from pytest_swarm.host.ownership import LABEL, Owner, OwnerState
 from pytest_swarm.images.node import node_run_options
-from tests.cluster.remains import find_dead_owners
+from tests.cluster.run_resources import find_dead_owners
 
 # The id of a process that is there belongs to another one than before.
 DEAD = dataclasses.replace(Owner.current(), run="0badcafe", process_id=1, start_ticks=7)

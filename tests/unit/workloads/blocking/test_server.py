@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.held_port import held_port
+from tests.reserved_port import reserved_port
 from tests.until import wait_until
 from workloads.blocking import server as blocking
 
@@ -63,7 +63,7 @@ def start() -> Iterator[Start]:
     with contextlib.ExitStack() as cleanup:
 
         def start_service(**environment: str) -> Service:
-            port = cleanup.enter_context(held_port())
+            port = cleanup.enter_context(reserved_port())
             process = cleanup.enter_context(
                 subprocess.Popen(
                     [sys.executable, "-I", "-S", str(Path(blocking.__file__))],
@@ -304,7 +304,7 @@ def test_graceful_stop_serves_a_request_in_transit_on_a_keep_alive_connection(st
 def test_health_check_probes_the_running_server(start: Start) -> None:
     service = start()
     check = [sys.executable, "-I", "-S", str(Path(blocking.__file__)), "--check"]
-    with held_port() as unused:
+    with reserved_port() as unused:
         for port, status in ((service.port, 0), (unused, 1)):
             assert subprocess.run(check, env={"PORT": str(port)}, timeout=SECONDS, check=False).returncode == status
 

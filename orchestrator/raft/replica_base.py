@@ -16,7 +16,7 @@ Message = Mapping[str, Any]
 """A Raft message: its `type`, and the fields of that type."""
 
 
-class NamedSyncObj(SyncObjInternals):
+class ReplicaBase(SyncObjInternals):
     """A replica's state machine, log and peers."""
 
     state: ClusterState
@@ -28,14 +28,14 @@ class NamedSyncObj(SyncObjInternals):
     """The connections to the peers. Do not send on it directly: `send` goes through `DurableTransport`."""
 
     @property
-    def may_lead(self) -> bool:
+    def is_electable(self) -> bool:
         """Whether this replica's state is intact, so that it may become leader."""
         raise NotImplementedError
 
     @property
     def is_vote_durable(self) -> bool:
         """Whether the current term and vote are on disk."""
-        return self.journal.has_vote
+        return self.journal.is_vote_durable
 
     def broadcast(self, message: Message) -> None:
         """Send a message to all peers, in order of their names."""
@@ -66,10 +66,10 @@ class NamedSyncObj(SyncObjInternals):
         return int(self.journal[position][2]) if 0 <= position < len(self.journal) else None
 
     @property
-    def reaches_leader(self) -> bool:
+    def is_connected_to_leader(self) -> bool:
         """Whether this replica is the leader or is connected to it."""
         leader = self.leader_node
-        return self.leads or (leader is not None and bool(self.isNodeConnected(leader)))
+        return self.is_leader or (leader is not None and bool(self.isNodeConnected(leader)))
 
     def peer_status(self, peer_id: str, since: float) -> PeerStatus:
         """The replication status of a peer. Only responses after `since` count."""
@@ -77,7 +77,7 @@ class NamedSyncObj(SyncObjInternals):
         return PeerStatus(
             peer_id,
             connected=self.is_connected(peer_id),
-            answered=self.leads and self.has_responded(peer_id, since),
+            recently_active=self.is_leader and self.has_responded(peer_id, since),
             next_index=self.next_index(peer),
             match_index=self.match_index(peer),
         )

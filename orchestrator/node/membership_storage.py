@@ -17,7 +17,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from orchestrator.durable_files import draft_of, remove, write_atomically
+from orchestrator.durable_files import remove, temporary_path, write_atomically
 from orchestrator.model.node import MANAGEMENT_PORT, NodeRole
 from orchestrator.model.replacing import replace
 from orchestrator.pki.authority import NodeIdentity
@@ -35,7 +35,7 @@ FORMAT = 1
 would misread."""
 
 
-class Remembered(Struct, frozen=True):
+class MemberSettings(Struct, frozen=True):
     """A member's persistent settings, stored next to its identity."""
 
     address: str
@@ -65,7 +65,7 @@ class _Content(Struct, frozen=True):
     """
 
     identity: NodeIdentity
-    remembered: Remembered
+    remembered: MemberSettings
     format: int = FORMAT
 
 
@@ -75,7 +75,7 @@ class _Version(Struct, frozen=True):
     format: int = FORMAT
 
 
-class KeptMembership:
+class MembershipStorage:
     """This node's membership, in memory and on its disk. Every method that writes raises `OSError`."""
 
     def __init__(self, directory: Path) -> None:
@@ -83,7 +83,7 @@ class KeptMembership:
         self._locker = KeyLocker(directory / _LOCK)
         self.identity: NodeIdentity | None = None
         """None before `save` or `load`, and after `forget` or `relock`; so is `settings`."""
-        self.settings: Remembered | None = None
+        self.settings: MemberSettings | None = None
         self._writing = threading.RLock()
         self._settings_lock = threading.Lock()
         """Guards `settings`, which a thread and the event loop both change. Never held during disk I/O."""
@@ -91,7 +91,7 @@ class KeptMembership:
         """Whether the latest `set_unlock_key` is completely on disk."""
 
     @property
-    def pair(self) -> tuple[NodeIdentity, Remembered]:
+    def pair(self) -> tuple[NodeIdentity, MemberSettings]:
         """The identity and the settings. The node must be a member."""
         assert self.identity is not None
         assert self.settings is not None
@@ -105,19 +105,19 @@ class KeptMembership:
     def is_locked(self) -> bool:
         return self._locker.is_locked
 
-    def save(self, identity: NodeIdentity, settings: Remembered) -> None:
+    def save(self, identity: NodeIdentity, settings: MemberSettings) -> None:
         """Write the identity and settings, then adopt them in memory. A crash leaves the old or the new ones."""
         with self._writing:
             self._write(identity, settings)
             self.identity, self.settings = identity, settings
 
     async def renew(
-        self, identity: NodeIdentity, change: Callable[[Remembered], Remembered] = lambda current: current
+        self, identity: NodeIdentity, change: Callable[[MemberSettings], MemberSettings] = lambda current: current
     ) -> None:
         """Like `save`, but in a thread; `change` is applied to the settings that are current at that time."""
         await asyncio.to_thread(self._renew, identity, change)
 
-    def _renew(self, identity: NodeIdentity, change: Callable[[Remembered], Remembered]) -> None:
+    def _renew(self, identity: NodeIdentity, change: Callable[[MemberSettings], MemberSettings]) -> None:
         with self._writing:
             self._write(identity, change(self.pair[1]))
             with self._settings_lock:
@@ -132,7 +132,7 @@ class KeptMembership:
         """Save the term of the accepted leader. A disk error is only logged."""
         await self._update_settings("leader's term", lambda current: replace(current, term=term))
 
-    async def _update_settings(self, what: str, change: Callable[[Remembered], Remembered]) -> None:
+    async def _update_settings(self, what: str, change: Callable[[MemberSettings], MemberSettings]) -> None:
         with self._settings_lock:
             if self.settings is None:
                 return
@@ -149,14 +149,14 @@ class KeptMembership:
             if identity is not None and settings is not None:
                 self._write(identity, settings)
 
-    def load(self) -> tuple[NodeIdentity, Remembered]:
+    def load(self) -> tuple[NodeIdentity, MemberSettings]:
         """Read the membership. Raises `OSError` when there is none, `ValueError` when it is damaged or locked."""
         identity, settings = self.load_sealed()
         unsealed = replace(settings, secrets_key=self._locker.open(settings.secrets_key))
         self.identity, self.settings = replace(identity, key_pem=self._locker.open(identity.key_pem)), unsealed
         return self.pair
 
-    def load_sealed(self) -> tuple[NodeIdentity, Remembered]:
+    def load_sealed(self) -> tuple[NodeIdentity, MemberSettings]:
         """As `load`, but with the keys still sealed, and without keeping anything in memory."""
         data = self._path.read_bytes()
         try:
@@ -219,7 +219,7 @@ class KeptMembership:
             # Delete this file first: a manager that has lost only its log would bootstrap a swarm of its own.
             remove(self._path)
         for file in (self._directory / name for name in OWN_FILES):
-            for path in (file, draft_of(file)):
+            for path in (file, temporary_path(file)):
                 shutil.rmtree(path, ignore_errors=True)
                 with contextlib.suppress(OSError):
                     path.unlink()
@@ -228,7 +228,7 @@ class KeptMembership:
     def _path(self) -> Path:
         return self._directory / MEMBERSHIP
 
-    def _write(self, identity: NodeIdentity, settings: Remembered) -> None:
+    def _write(self, identity: NodeIdentity, settings: MemberSettings) -> None:
         seal = self._locker.seal
         content = _Content(
             replace(identity, key_pem=seal(identity.key_pem)),

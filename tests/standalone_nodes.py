@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def bare_nodes(
+def standalone_nodes(
     session: Session, host: docker.DockerClient, image: str, names: Sequence[str]
 ) -> Iterator[tuple[Node, ...]]:
     """Boot standalone nodes with these names, and remove them on exit."""

@@ -4,12 +4,12 @@ from typing import Any
 
 import pytest
 
-from orchestrator.api.container_answers_rules import carried_networks, engine_filters, rewrite_container, rewrite_event
+from orchestrator.api.container_response_rules import bridged_networks, engine_filters, rewrite_container, rewrite_event
 
 BRIDGE = "b" * 64
 CLUSTER = "n" * 25
 LABELS = {"com.docker.swarm.network.id": CLUSTER, "com.docker.swarm.network.name": "web"}
-BRIDGED = carried_networks(
+BRIDGED = bridged_networks(
     [
         {"Id": BRIDGE, "Name": f"swarm-{CLUSTER}", "Labels": LABELS, "IPAM": {"Config": [{"Gateway": "10.0.1.2"}]}},
         {"Id": "o" * 64, "Name": "own", "Labels": None},

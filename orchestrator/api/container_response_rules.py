@@ -14,7 +14,7 @@ from typing import Any
 from msgspec import Struct
 
 from orchestrator.model.docker import LABEL_NETWORK_ID, LABEL_NETWORK_NAME
-from orchestrator.model.resolver_settings import passing_on
+from orchestrator.model.resolver_settings import forwarding_options
 
 
 class BridgedNetwork(Struct, frozen=True):
@@ -31,7 +31,7 @@ BridgedNetworks = Mapping[str, BridgedNetwork]
 """Keyed by the engine's network id."""
 
 
-def carried_networks(listed: Iterable[Mapping[str, Any]]) -> dict[str, BridgedNetwork]:
+def bridged_networks(listed: Iterable[Mapping[str, Any]]) -> dict[str, BridgedNetwork]:
     """The engine's networks that implement cluster networks, by engine id."""
     return {
         item["Id"]: BridgedNetwork(item["Labels"][LABEL_NETWORK_ID], _name_of(item), item["Name"], _gateway_of(item))
@@ -55,25 +55,25 @@ def network_ids(container: Mapping[str, Any]) -> list[str]:
 
 
 def rewrite_container(
-    container: Mapping[str, Any], bridged: BridgedNetworks, own_files: Sequence[str]
+    container: Mapping[str, Any], bridged: BridgedNetworks, managed_mount_dirs: Sequence[str]
 ) -> dict[str, Any]:
     """Rewrite a container from an inspect or list response to show the cluster's networks.
 
-    Mounts from `own_files` and the cluster's DNS servers are hidden.
+    Mounts from `managed_mount_dirs` and the cluster's DNS servers are hidden.
     """
     rewritten = dict(container)
     if endpoints := _endpoints(container):
         networks = dict(_rewrite_endpoint(*item, endpoints, bridged) for item in endpoints.items())
         rewritten["NetworkSettings"] = {**container["NetworkSettings"], "Networks": networks}
     if container.get("Mounts"):
-        rewritten["Mounts"] = _user_mounts(container["Mounts"], own_files)
+        rewritten["Mounts"] = _user_mounts(container["Mounts"], managed_mount_dirs)
     host = dict(container.get("HostConfig") or {})
     if host.get("Mounts"):
-        host["Mounts"] = _user_mounts(host["Mounts"], own_files)
+        host["Mounts"] = _user_mounts(host["Mounts"], managed_mount_dirs)
     own_servers = {network.gateway for network in bridged.values()}
     if not own_servers.isdisjoint(host.get("Dns") or ()):
         host["Dns"] = [server for server in host["Dns"] if server not in own_servers]
-        if host.get("DnsOptions") == passing_on(()):
+        if host.get("DnsOptions") == forwarding_options(()):
             host["DnsOptions"] = []
     if host.get("NetworkMode"):
         names = {network.bridge_name: network.name for network in bridged.values()}
@@ -95,8 +95,8 @@ def _endpoints(container: Mapping[str, Any]) -> Mapping[str, Any]:
     return (container.get("NetworkSettings") or {}).get("Networks") or {}
 
 
-def _user_mounts(mounts: Iterable[Mapping[str, Any]], own_files: Sequence[str]) -> list[Mapping[str, Any]]:
-    ours = tuple(f"{directory}/" for directory in own_files)
+def _user_mounts(mounts: Iterable[Mapping[str, Any]], managed_mount_dirs: Sequence[str]) -> list[Mapping[str, Any]]:
+    ours = tuple(f"{directory}/" for directory in managed_mount_dirs)
     return [mount for mount in mounts if not str(mount.get("Source", "")).startswith(ours)]
 
 

@@ -9,12 +9,12 @@ from orchestrator import clock
 
 
 class Backoff:
-    """Exponential backoff: each delay is twice the previous one, up to `longest`."""
+    """Exponential backoff: each delay is twice the previous one, up to `maximum`."""
 
-    def __init__(self, first: float, longest: float) -> None:
-        self._initial = first
-        self._maximum = longest
-        self._delay = first
+    def __init__(self, initial: float, maximum: float) -> None:
+        self._initial = initial
+        self._maximum = maximum
+        self._delay = initial
 
     def next(self) -> float:
         """The next delay, in seconds."""
@@ -29,18 +29,18 @@ class Backoff:
 First = TypeVar("First")
 Second = TypeVar("Second")
 
-FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 10.0
+BACKOFF_MIN_S, BACKOFF_MAX_S = 0.1, 10.0
 HEALTHY_AFTER_S = 30.0
 """A job that ran this long without a failure counts as healthy again."""
 
-FAILING = "failing duty"
+FAILING = "failing job"
 """Key in the context of the event loop's exception handler: the name of a failed job that will be restarted."""
-CRASHED = "crashed duty"
+CRASHED = "crashed component"
 """Key in the same context: the name of a component whose in-memory state cannot be trusted. The daemon then exits with
 an error, so that it is restarted."""
 
 
-def start_duty(job: Callable[[], Coroutine[Any, Any, None]], name: str) -> asyncio.Task[None]:
+def start_supervised(job: Callable[[], Coroutine[Any, Any, None]], name: str) -> asyncio.Task[None]:
     """Run the job in a task until it returns. If it raises, it is restarted with backoff.
 
     The job must therefore be able to resume from any partial state that a failed attempt left.
@@ -54,13 +54,13 @@ def report_failure(name: str, error: Exception) -> None:
     asyncio.get_running_loop().call_exception_handler(context)
 
 
-class FailingDuties:
+class FailingJobs:
     """The jobs that failed recently, for `docker info`."""
 
     def __init__(self) -> None:
         self._failures: dict[str, tuple[float, Exception]] = {}
 
-    def note(self, name: str, error: Exception) -> None:
+    def record(self, name: str, error: Exception) -> None:
         self._expire()
         self._failures[name] = (clock.monotonic(), error)
 
@@ -73,12 +73,12 @@ class FailingDuties:
         ]
 
     def _expire(self) -> None:
-        recent = clock.monotonic() - LONGEST_PAUSE_S - HEALTHY_AFTER_S
+        recent = clock.monotonic() - BACKOFF_MAX_S - HEALTHY_AFTER_S
         self._failures = {name: failure for name, failure in self._failures.items() if failure[0] > recent}
 
 
 async def _supervise(job: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
-    backoff = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S)
+    backoff = Backoff(BACKOFF_MIN_S, BACKOFF_MAX_S)
     while True:
         started_at = clock.monotonic()
         try:
@@ -92,25 +92,25 @@ async def _supervise(job: Callable[[], Coroutine[Any, Any, None]], name: str) ->
         await asyncio.sleep(backoff.next())
 
 
-async def end_duties(*tasks: asyncio.Task[Any]) -> None:
+async def cancel_and_wait(*tasks: asyncio.Task[Any]) -> None:
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
 @overload
-async def first_ended(
+async def first_completed(
     first: Coroutine[Any, Any, First], second: Coroutine[Any, Any, Second], /, *, timeout_s: float | None = None
 ) -> tuple[asyncio.Task[First] | None, asyncio.Task[Second] | None]: ...
 
 
 @overload
-async def first_ended(
+async def first_completed(
     *jobs: Coroutine[Any, Any, First], timeout_s: float | None = None
 ) -> Sequence[asyncio.Task[First] | None]: ...
 
 
-async def first_ended(
+async def first_completed(
     *jobs: Coroutine[Any, Any, Any], timeout_s: float | None = None
 ) -> Sequence[asyncio.Task[Any] | None]:
     """Run the jobs concurrently until the first completes or the timeout expires, then cancel and await the rest.
@@ -122,7 +122,7 @@ async def first_ended(
     try:
         ended, _ = await asyncio.wait(tasks, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
     finally:
-        await end_duties(*tasks)
+        await cancel_and_wait(*tasks)
     return tuple(task if task in ended else None for task in tasks)
 
 

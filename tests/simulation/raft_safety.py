@@ -83,7 +83,7 @@ class SafetyChecker:
         """Request a linearizable read from the manager; it is checked when it completes."""
         read = _Read(name, len(self.acknowledged))
         self._reads.append(read)
-        self.managers.replicas[name].reads.ask(read.complete)
+        self.managers.replicas[name].reads.request(read.complete)
 
     def _check_reads(self) -> None:
         for read in [read for read in self._reads if read.is_complete]:

@@ -1,20 +1,20 @@
 """Deltas of the service and node information that agents receive.
 
-The leader computes each service's delta once for all nodes, and agents apply it: `applied` is the inverse of
-`difference`.
+The leader computes each service's delta once for all nodes, and agents apply it: `apply_delta` is the inverse of
+`compute_delta`.
 """
 
 from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
 
-from orchestrator.model.names import NamedService, NamedTask
+from orchestrator.model.names import ServiceRecords, TaskRecords
 from orchestrator.model.network import BalancedService, Endpoint, Peer
 from orchestrator.model.replacing import replace
 
 Key = tuple[str, ...]
-Fact = BalancedService | Endpoint | NamedService | NamedTask
-Facts = Mapping[Key, Fact]
+Record = BalancedService | Endpoint | ServiceRecords | TaskRecords
+Records = Mapping[Key, Record]
 """The records that nodes receive about one service, by key:
 
 - ("service",): the load-balanced service, without its endpoints
@@ -39,8 +39,8 @@ class ServiceChange(Struct, frozen=True):
     service: BalancedService | None = None
     """This field and the next three hold new or changed records. Records that are absent are unchanged."""
     endpoints: tuple[tuple[str, Endpoint], ...] = ()
-    names: tuple[tuple[str, NamedService], ...] = ()
-    tasks: tuple[tuple[str, str, NamedTask], ...] = ()
+    names: tuple[tuple[str, ServiceRecords], ...] = ()
+    tasks: tuple[tuple[str, str, TaskRecords], ...] = ()
     gone: tuple[Key, ...] = ()
 
 
@@ -58,26 +58,26 @@ class NodesChange(Struct, frozen=True):
     """Sorted ids of all nodes that are down."""
 
 
-def facts_of(
+def service_records(
     service: BalancedService | None,
-    names: Iterable[tuple[str, NamedService]],
-    tasks: Iterable[tuple[str, str, NamedTask]],
-) -> Facts:
+    names: Iterable[tuple[str, ServiceRecords]],
+    tasks: Iterable[tuple[str, str, TaskRecords]],
+) -> Records:
     """Build a service's records. `service` is None if no load balancer needs it."""
-    facts: dict[Key, Fact] = {}
+    records: dict[Key, Record] = {}
     if service is not None:
-        facts[(SERVICE,)] = replace(service, endpoints=(), draining=(), lingering=())
+        records[(SERVICE,)] = replace(service, endpoints=(), draining=(), lingering=())
         for field in ENDPOINT_FIELDS:
-            facts.update(((field, endpoint.task_id), endpoint) for endpoint in getattr(service, field))
-    facts.update(((NAME, network_id), named) for network_id, named in names)
-    facts.update(((TASK, network_id, task_id), named) for network_id, task_id, named in tasks)
-    return facts
+            records.update(((field, endpoint.task_id), endpoint) for endpoint in getattr(service, field))
+    records.update(((NAME, network_id), named) for network_id, named in names)
+    records.update(((TASK, network_id, task_id), named) for network_id, task_id, named in tasks)
+    return records
 
 
-def networks_of(facts: Facts) -> frozenset[str]:
+def networks_of(records: Records) -> frozenset[str]:
     """Ids of the networks on which the service or one of its tasks is reachable."""
     found: dict[str, None] = {}
-    for key, fact in facts.items():
+    for key, fact in records.items():
         if isinstance(fact, BalancedService):
             found.update((network_id, None) for network_id, _ in fact.virtual_addresses)
         elif isinstance(fact, Endpoint):
@@ -87,8 +87,8 @@ def networks_of(facts: Facts) -> frozenset[str]:
     return frozenset(found)
 
 
-def difference(
-    service_id: str, version: int, after: Facts, before: Facts | None = None, since: int = 0
+def compute_delta(
+    service_id: str, version: int, after: Records, before: Records | None = None, since: int = 0
 ) -> ServiceChange:
     """The delta from `before` (at version `since`) to `after`; without `before`, a full snapshot of `after`."""
     known = before or {}
@@ -100,30 +100,30 @@ def difference(
         since,
         service if isinstance(service, BalancedService) else None,
         tuple((key[0], fact) for key, fact in changed.items() if isinstance(fact, Endpoint)),
-        tuple((key[1], fact) for key, fact in changed.items() if isinstance(fact, NamedService)),
-        tuple((key[1], key[2], fact) for key, fact in changed.items() if isinstance(fact, NamedTask)),
+        tuple((key[1], fact) for key, fact in changed.items() if isinstance(fact, ServiceRecords)),
+        tuple((key[1], key[2], fact) for key, fact in changed.items() if isinstance(fact, TaskRecords)),
         tuple(key for key in known if key not in after),
     )
 
 
-def applied(change: ServiceChange, before: Facts) -> Facts:
+def apply_delta(change: ServiceChange, before: Records) -> Records:
     """Apply a delta and return the resulting records."""
-    facts = {key: fact for key, fact in before.items() if key not in change.gone} if change.since else {}
+    records = {key: fact for key, fact in before.items() if key not in change.gone} if change.since else {}
     if change.service is not None:
-        facts[(SERVICE,)] = change.service
-    facts.update(((field, endpoint.task_id), endpoint) for field, endpoint in change.endpoints)
-    facts.update(((NAME, network_id), named) for network_id, named in change.names)
-    facts.update(((TASK, network_id, task_id), named) for network_id, task_id, named in change.tasks)
-    return facts
+        records[(SERVICE,)] = change.service
+    records.update(((field, endpoint.task_id), endpoint) for field, endpoint in change.endpoints)
+    records.update(((NAME, network_id), named) for network_id, named in change.names)
+    records.update(((TASK, network_id, task_id), named) for network_id, task_id, named in change.tasks)
+    return records
 
 
-def balanced_in(facts: Facts) -> BalancedService | None:
+def balanced_service_of(records: Records) -> BalancedService | None:
     """Rebuild the load-balanced service from its records, with its endpoints sorted by task id."""
-    service = facts.get((SERVICE,))
+    service = records.get((SERVICE,))
     if not isinstance(service, BalancedService):
         return None
     found: dict[str, list[Endpoint]] = {field: [] for field in ENDPOINT_FIELDS}
-    for key, fact in facts.items():
+    for key, fact in records.items():
         if isinstance(fact, Endpoint):
             found[key[0]].append(fact)
     serving, draining, lingering = (

@@ -9,7 +9,7 @@ _RESERVATION_ADDRESS = "127.7.46.98"
 
 
 @contextmanager
-def held_port() -> Iterator[int]:
+def reserved_port() -> Iterator[int]:
     """Reserve a port that servers can bind explicitly and repeatedly; TCP needs `SO_REUSEADDR`, which asyncio sets.
 
     A port that was merely free a moment ago can become another program's ephemeral port. The kernel never assigns a

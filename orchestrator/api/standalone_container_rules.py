@@ -11,11 +11,11 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from orchestrator.model.docker import PREDEFINED_NETWORKS, RESOLVER_FILE
-from orchestrator.model.network import AttachedNetwork, is_ipv4, subnet_of
-from orchestrator.model.resolver_settings import ResolverSettings, passing_on
+from orchestrator.model.network import AttachedNetwork, is_ipv4, parse_subnet
+from orchestrator.model.resolver_settings import ResolverSettings, forwarding_options
 
 
-def networks_asked(body: Mapping[str, Any]) -> tuple[str, ...]:
+def requested_networks(body: Mapping[str, Any]) -> tuple[str, ...]:
     """Sorted names or ids of the networks in a container-create request, excluding the predefined networks."""
     requested = {str(_object(body, "HostConfig").get("NetworkMode", "")), *map(str, _endpoints(body))}
     return tuple(
@@ -39,25 +39,29 @@ def with_network_names(body: Mapping[str, Any], names: Mapping[str, str]) -> dic
 
 def networks_joined(body: Mapping[str, Any], attached: Sequence[AttachedNetwork]) -> tuple[AttachedNetwork, ...]:
     """The cluster's attachable networks that a container-create request joins, by name or id."""
-    requested = set(networks_asked(body))
+    requested = set(requested_networks(body))
     return tuple(n for n in attached if n.attachable and n.gateway and not requested.isdisjoint((n.name, n.network_id)))
 
 
-def wrong_addresses(body: Mapping[str, Any], networks: Sequence[AttachedNetwork]) -> list[str]:
-    """The `wrong_address` errors for all static addresses in a container-create request."""
+def address_errors(body: Mapping[str, Any], networks: Sequence[AttachedNetwork]) -> list[str]:
+    """The `address_error` errors for all static addresses in a container-create request."""
     ranges = {name: network.attachment_range for network in networks for name in (network.name, network.network_id)}
     chosen = ((name, _object(_object(_endpoints(body), name), "IPAMConfig")) for name in _endpoints(body))
-    found = (wrong_address(str(ipam.get("IPv4Address") or ""), ranges.get(name, "")) for name, ipam in chosen)
+    found = (address_error(str(ipam.get("IPv4Address") or ""), ranges.get(name, "")) for name, ipam in chosen)
     return [problem for problem in found if problem]
 
 
-def wrong_address(requested: str, address_range: str) -> str:
+def address_error(requested: str, address_range: str) -> str:
     """The error for an address outside the node's range on the network, which may be allocated to a task.
 
     Returns "" if the address is in range, if there is no address or range, or if the address is malformed, which the
     engine rejects.
     """
-    if not address_range or not is_ipv4(requested) or subnet_of(f"{requested}/32").subnet_of(subnet_of(address_range)):
+    if (
+        not address_range
+        or not is_ipv4(requested)
+        or parse_subnet(f"{requested}/32").subnet_of(parse_subnet(address_range))
+    ):
         return ""
     return f"address {requested} is outside this node's range on the network: choose from {address_range}"
 
@@ -86,11 +90,11 @@ def with_dns_servers(body: Mapping[str, Any], networks: Sequence[AttachedNetwork
     if not all(isinstance(host.get(key), list | None) for key in ("Dns", "DnsOptions")):
         return dict(body)
     settings = resolver_settings(body, networks)
-    added = {"Dns": list(settings.nameservers), "DnsOptions": passing_on(settings.options)}
+    added = {"Dns": list(settings.nameservers), "DnsOptions": forwarding_options(settings.options)}
     return {**body, "HostConfig": {**host, **added}}
 
 
-def lost_settings(body: Mapping[str, Any], networks: Sequence[AttachedNetwork]) -> list[str]:
+def ineffective_setting_warnings(body: Mapping[str, Any], networks: Sequence[AttachedNetwork]) -> list[str]:
     """A warning for each setting in the request that has no effect on these cluster networks."""
     found = [
         f"network-scoped aliases are not supported on network {text}: standalone containers have no DNS names there"
@@ -110,7 +114,7 @@ def lost_settings(body: Mapping[str, Any], networks: Sequence[AttachedNetwork]) 
     known = {text for network in networks for text in (network.name, network.network_id)}
     found += [
         f"container names on network {text} do not resolve in a container that is also on network {joined[0]}"
-        for text in networks_asked(body)
+        for text in requested_networks(body)
         if text not in known
     ]
     return found

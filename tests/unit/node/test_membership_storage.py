@@ -20,15 +20,15 @@ from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.errors import WrongKey
 from orchestrator.model.node import NodeRole
 from orchestrator.model.replacing import replace
-from orchestrator.node import kept_membership
-from orchestrator.node.kept_membership import KeptMembership, Remembered
+from orchestrator.node import membership_storage
+from orchestrator.node.membership_storage import MemberSettings, MembershipStorage
 from orchestrator.pki import authority
 from orchestrator.pki.key_locker import KeyLocker, new_unlock_key
 from tests.until import until
 
-CLUSTER = authority.found("c1", ClusterSpec(), clock.now())
+CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
 IDENTITY = authority.issue(CLUSTER, "n1", NodeRole.MANAGER, clock.now())
-SETTINGS = Remembered("10.1.0.1", ("10.1.0.1:2377",), secret_vault.new_key())
+SETTINGS = MemberSettings("10.1.0.1", ("10.1.0.1:2377",), secret_vault.new_key())
 SECRETS = (IDENTITY.key_pem.encode()[40:80], SETTINGS.secrets_key.encode())
 KEY = new_unlock_key()
 WITHOUT_FORMAT = "71513b5fc8e9fa4d11684809d1e7181e13714782"
@@ -40,7 +40,7 @@ def in_plaintext(directory: Path) -> set[bytes]:
     return {secret for secret in SECRETS for text in texts if secret in text}
 
 
-def lock(storage: KeptMembership, unlock_key: str) -> bool:
+def lock(storage: MembershipStorage, unlock_key: str) -> bool:
     return asyncio.run(storage.set_unlock_key(unlock_key))
 
 
@@ -59,10 +59,10 @@ def disk(monkeypatch: pytest.MonkeyPatch) -> threading.Event:
 
 
 def test_membership_round_trip(tmp_path: Path) -> None:
-    storage = KeptMembership(tmp_path / "swarm")
+    storage = MembershipStorage(tmp_path / "swarm")
     assert not storage.exists
     storage.save(IDENTITY, SETTINGS)
-    again = KeptMembership(tmp_path / "swarm")
+    again = MembershipStorage(tmp_path / "swarm")
     assert (again.exists, again.is_locked, again.load()) == (True, False, (IDENTITY, SETTINGS))
     assert [(file.name, file.stat().st_mode & 0o777) for file in (tmp_path / "swarm").iterdir()] == [
         ("membership.json", 0o600)
@@ -73,21 +73,21 @@ def test_membership_round_trip(tmp_path: Path) -> None:
 
 
 def test_damaged_file_is_detected(tmp_path: Path) -> None:
-    storage = KeptMembership(tmp_path)
+    storage = MembershipStorage(tmp_path)
     storage.save(IDENTITY, SETTINGS)
     (tmp_path / "membership.json").write_text("{")
     with pytest.raises(ValueError, match="truncated"):
-        KeptMembership(tmp_path).load()
+        MembershipStorage(tmp_path).load()
 
 
 def test_newer_format_is_rejected(tmp_path: Path) -> None:
-    KeptMembership(tmp_path).save(IDENTITY, SETTINGS)
+    MembershipStorage(tmp_path).save(IDENTITY, SETTINGS)
     path = tmp_path / "membership.json"
     content = json.loads(path.read_text())
     assert content["format"] == 1
     path.write_text(json.dumps(content | {"format": 2, "identity": "of another kind"}))
     with pytest.raises(ValueError, match=r"membership\.json was written by a newer swarmd \(format 2, this"):
-        KeptMembership(tmp_path).load()
+        MembershipStorage(tmp_path).load()
 
 
 def test_version_without_format_numbers_reads_and_rewrites_the_file(tmp_path: Path) -> None:
@@ -99,21 +99,21 @@ def test_version_without_format_numbers_reads_and_rewrites_the_file(tmp_path: Pa
         pytest.skip(f"the history of this checkout does not reach back to {WITHOUT_FORMAT[:7]}")
     with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as tar:
         tar.extractall(tmp_path, filter="data")
-    KeptMembership(tmp_path / "swarm").save(IDENTITY, SETTINGS)
+    MembershipStorage(tmp_path / "swarm").save(IDENTITY, SETTINGS)
     source = (
         "from pathlib import Path; from orchestrator.node.kept_membership import KeptMembership\n"
         "kept = KeptMembership(Path('swarm')); kept.save(*kept.load())"
     )
     subprocess.run([sys.executable, "-c", source], cwd=tmp_path, check=True)
     assert "format" not in json.loads((tmp_path / "swarm" / "membership.json").read_text())
-    assert KeptMembership(tmp_path / "swarm").load() == (IDENTITY, SETTINGS)
+    assert MembershipStorage(tmp_path / "swarm").load() == (IDENTITY, SETTINGS)
 
 
 def test_full_disk_leaves_the_membership_unchanged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    storage = KeptMembership(tmp_path)
+    storage = MembershipStorage(tmp_path)
     storage.save(IDENTITY, SETTINGS)
     changed = replace(IDENTITY, role=NodeRole.WORKER)
-    monkeypatch.setattr(kept_membership, "write_atomically", Mock(side_effect=OSError("no space left on device")))
+    monkeypatch.setattr(membership_storage, "write_atomically", Mock(side_effect=OSError("no space left on device")))
     with pytest.raises(OSError, match="no space"):
         storage.save(changed, SETTINGS)
     with pytest.raises(OSError, match="no space"):
@@ -121,11 +121,11 @@ def test_full_disk_leaves_the_membership_unchanged(tmp_path: Path, monkeypatch: 
     # The term still applies in memory, until the daemon restarts.
     asyncio.run(storage.save_term(7))
     assert storage.pair == (IDENTITY, replace(SETTINGS, term=7))
-    assert KeptMembership(tmp_path).load() == (IDENTITY, SETTINGS)
+    assert MembershipStorage(tmp_path).load() == (IDENTITY, SETTINGS)
 
 
 def test_a_slow_disk_does_not_stop_the_daemon(tmp_path: Path, disk: threading.Event) -> None:
-    storage = KeptMembership(tmp_path)
+    storage = MembershipStorage(tmp_path)
     storage.save(IDENTITY, SETTINGS)
     disk.clear()
 
@@ -137,11 +137,11 @@ def test_a_slow_disk_does_not_stop_the_daemon(tmp_path: Path, disk: threading.Ev
         await asyncio.gather(*storing)
 
     asyncio.run(scenario())
-    assert KeptMembership(tmp_path).load() == (IDENTITY, replace(SETTINGS, term=7, managers=("n2",)))
+    assert MembershipStorage(tmp_path).load() == (IDENTITY, replace(SETTINGS, term=7, managers=("n2",)))
 
 
 def test_renewal_on_a_slow_disk_keeps_concurrent_changes(tmp_path: Path, disk: threading.Event) -> None:
-    storage, renewed = KeptMembership(tmp_path), replace(IDENTITY, role=NodeRole.WORKER)
+    storage, renewed = MembershipStorage(tmp_path), replace(IDENTITY, role=NodeRole.WORKER)
     storage.save(IDENTITY, SETTINGS)
     disk.clear()
 
@@ -157,11 +157,11 @@ def test_renewal_on_a_slow_disk_keeps_concurrent_changes(tmp_path: Path, disk: t
 
     asyncio.run(scenario())
     assert storage.pair == (renewed, replace(SETTINGS, secrets_key="", term=7))
-    assert KeptMembership(tmp_path).load() == storage.pair
+    assert MembershipStorage(tmp_path).load() == storage.pair
 
 
 def test_late_term_write_does_not_restore_a_deleted_membership(tmp_path: Path) -> None:
-    storage = KeptMembership(tmp_path)
+    storage = MembershipStorage(tmp_path)
     storage.save(IDENTITY, SETTINGS)
 
     async def scenario() -> None:
@@ -176,7 +176,7 @@ def test_late_term_write_does_not_restore_a_deleted_membership(tmp_path: Path) -
 
 
 def test_locked_directory_has_no_plaintext_key_and_needs_the_unlock_key(tmp_path: Path) -> None:
-    storage = KeptMembership(tmp_path)
+    storage = MembershipStorage(tmp_path)
     storage.save(IDENTITY, SETTINGS)
     assert in_plaintext(tmp_path) == set(SECRETS)
     assert lock(storage, KEY)
@@ -185,7 +185,7 @@ def test_locked_directory_has_no_plaintext_key_and_needs_the_unlock_key(tmp_path
     # Later writes are sealed too.
     storage.save(IDENTITY, SETTINGS)
     assert in_plaintext(tmp_path) == set()
-    again = KeptMembership(tmp_path)
+    again = MembershipStorage(tmp_path)
     assert (again.exists, again.is_locked) == (True, True)
     with pytest.raises(ValueError, match="locked"):
         again.load()
@@ -198,22 +198,22 @@ def test_locked_directory_has_no_plaintext_key_and_needs_the_unlock_key(tmp_path
 
 
 def test_unlock_key_is_rotated_and_removed(tmp_path: Path) -> None:
-    storage, other = KeptMembership(tmp_path), new_unlock_key()
+    storage, other = MembershipStorage(tmp_path), new_unlock_key()
     storage.save(IDENTITY, SETTINGS)
     lock(storage, KEY)
     lock(storage, other)
-    again = KeptMembership(tmp_path)
+    again = MembershipStorage(tmp_path)
     with pytest.raises(WrongKey):
         again.unlock(KEY)
     again.unlock(other)
     again.load()
     lock(again, "")
     assert in_plaintext(tmp_path) == set(SECRETS)
-    assert not KeptMembership(tmp_path).is_locked
+    assert not MembershipStorage(tmp_path).is_locked
 
 
 def test_full_disk_leaves_the_lock_unchanged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    storage = KeptMembership(tmp_path)
+    storage = MembershipStorage(tmp_path)
     storage.save(IDENTITY, SETTINGS)
     lock(storage, KEY)
 
@@ -221,20 +221,20 @@ def test_full_disk_leaves_the_lock_unchanged(tmp_path: Path, monkeypatch: pytest
         raise OSError("no space left on device")
 
     with monkeypatch.context() as patch:
-        patch.setattr(KeptMembership, "_write", fail)
+        patch.setattr(MembershipStorage, "_write", fail)
         with pytest.raises(OSError, match="no space"):
             lock(storage, "")
     assert not storage.is_locked
-    assert KeptMembership(tmp_path).is_locked
+    assert MembershipStorage(tmp_path).is_locked
     assert lock(storage, "")
-    assert not KeptMembership(tmp_path).is_locked
+    assert not MembershipStorage(tmp_path).is_locked
 
 
 def test_keys_that_could_not_be_sealed_are_sealed_the_next_time(tmp_path: Path) -> None:
-    storage = KeptMembership(tmp_path)
+    storage = MembershipStorage(tmp_path)
     storage.save(IDENTITY, SETTINGS)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(KeptMembership, "_write", Mock(side_effect=OSError("no space left on device")))
+        patch.setattr(MembershipStorage, "_write", Mock(side_effect=OSError("no space left on device")))
         with pytest.raises(OSError, match="no space"):
             lock(storage, KEY)
     assert in_plaintext(tmp_path) == set(SECRETS)
@@ -243,9 +243,9 @@ def test_keys_that_could_not_be_sealed_are_sealed_the_next_time(tmp_path: Path) 
 
 
 def test_keys_that_a_crash_left_in_plaintext_are_sealed_after_the_unlock(tmp_path: Path) -> None:
-    KeptMembership(tmp_path).save(IDENTITY, SETTINGS)
+    MembershipStorage(tmp_path).save(IDENTITY, SETTINGS)
     KeyLocker(tmp_path / "lock").lock_with(KEY)
-    again = KeptMembership(tmp_path)
+    again = MembershipStorage(tmp_path)
     again.unlock(KEY)
     again.load()
     assert lock(again, KEY)
@@ -253,7 +253,7 @@ def test_keys_that_a_crash_left_in_plaintext_are_sealed_after_the_unlock(tmp_pat
 
 
 def test_late_lock_affects_neither_a_worker_nor_a_node_that_has_left(tmp_path: Path) -> None:
-    storage = KeptMembership(tmp_path)
+    storage = MembershipStorage(tmp_path)
     storage.save(IDENTITY, SETTINGS)
 
     async def scenario(change: Callable[[], None]) -> None:
@@ -270,7 +270,7 @@ def test_late_lock_affects_neither_a_worker_nor_a_node_that_has_left(tmp_path: P
 
 
 def test_slow_disk_does_not_block_a_manager_while_it_seals_its_keys(tmp_path: Path, disk: threading.Event) -> None:
-    storage = KeptMembership(tmp_path)
+    storage = MembershipStorage(tmp_path)
     storage.save(IDENTITY, SETTINGS)
     disk.clear()
 

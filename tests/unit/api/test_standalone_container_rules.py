@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from orchestrator.api.hand_started_rules import (
+from orchestrator.api.standalone_container_rules import (
     has_own_resolver,
-    lost_settings,
-    networks_asked,
+    ineffective_setting_warnings,
     networks_joined,
+    requested_networks,
     resolver_settings,
     with_dns_servers,
     with_network_names,
@@ -44,14 +44,14 @@ def test_requested_networks_are_renamed_for_the_engine() -> None:
         "HostConfig": {"NetworkMode": "id1", "Dns": ["9.9.9.9"]},
         "NetworkingConfig": {"EndpointsConfig": {"id1": {"Aliases": ["x"]}, "mine": None}},
     }
-    assert networks_asked(body) == ("id1", "mine")
+    assert requested_networks(body) == ("id1", "mine")
     assert with_network_names(body, {"id1": "att"}) == {
         "HostConfig": {"NetworkMode": "att", "Dns": ["9.9.9.9"]},
         "NetworkingConfig": {"EndpointsConfig": {"att": {"Aliases": ["x"]}, "mine": None}},
     }
     for mode in ("", "default", "bridge", "host", "none", "container:c"):
         untouched: dict[str, Any] = {"HostConfig": {"NetworkMode": mode}}
-        assert networks_asked(untouched) == ()
+        assert requested_networks(untouched) == ()
         assert with_network_names(untouched, {}) == untouched
 
 
@@ -116,10 +116,10 @@ def test_nothing_else_of_the_request_changes() -> None:
 )
 def test_ineffective_settings_produce_warnings(endpoint: dict[str, Any], host: dict[str, Any], warning: str) -> None:
     body = {"HostConfig": {"NetworkMode": "att", **host}, "NetworkingConfig": {"EndpointsConfig": {"att": endpoint}}}
-    (found,) = lost_settings(body, [ATT])
+    (found,) = ineffective_setting_warnings(body, [ATT])
     assert warning in found
 
 
 def test_own_resolv_conf_produces_no_warnings() -> None:
     host = {"NetworkMode": "att", "Dns": ["192.0.2.7"], "Binds": ["/mine:/etc/resolv.conf"]}
-    assert lost_settings({"HostConfig": host}, [ATT]) == []
+    assert ineffective_setting_warnings({"HostConfig": host}, [ATT]) == []

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from msgspec import Struct
 
 
-def shown_without(*hidden: str) -> Callable[[Struct], str]:
+def redacted_repr(*hidden: str) -> Callable[[Struct], str]:
     """Return a `__repr__` that omits the given fields."""
 
     def shown(self: Struct) -> str:

@@ -6,15 +6,15 @@ from typing import Any
 
 import pytest
 
-from orchestrator import clock, duties
-from orchestrator.duties import (
+from orchestrator import clock, supervision
+from orchestrator.supervision import (
     CRASHED,
     FAILING,
     Backoff,
-    FailingDuties,
-    end_duties,
-    first_ended,
-    start_duty,
+    FailingJobs,
+    cancel_and_wait,
+    first_completed,
+    start_supervised,
     wait_until,
 )
 from tests import virtual_time
@@ -45,7 +45,7 @@ class _Endless:
 def test_first_completed_job_is_returned_and_the_other_cancelled() -> None:
     async def scenario() -> None:
         endless = _Endless()
-        first, second = await first_ended(_value(), endless.run())
+        first, second = await first_completed(_value(), endless.run())
         assert first is not None
         assert first.result() == "done"
         assert second is None
@@ -57,7 +57,7 @@ def test_first_completed_job_is_returned_and_the_other_cancelled() -> None:
 def test_a_failure_is_left_to_the_caller() -> None:
     async def scenario() -> None:
         endless = _Endless()
-        first, second = await first_ended(endless.run(), _failure())
+        first, second = await first_completed(endless.run(), _failure())
         assert first is None
         assert second is not None
         with pytest.raises(OSError, match="no route"):
@@ -69,7 +69,7 @@ def test_a_failure_is_left_to_the_caller() -> None:
 def test_timeout_returns_no_task() -> None:
     async def scenario() -> None:
         one, other = _Endless(), _Endless()
-        assert await first_ended(one.run(), other.run(), timeout_s=0.0) == (None, None)
+        assert await first_completed(one.run(), other.run(), timeout_s=0.0) == (None, None)
 
     asyncio.run(scenario())
 
@@ -77,7 +77,7 @@ def test_timeout_returns_no_task() -> None:
 def test_a_cancelled_caller_leaves_nothing_behind() -> None:
     async def scenario() -> None:
         one, other = _Endless(), _Endless()
-        caller = asyncio.ensure_future(first_ended(one.run(), other.run()))
+        caller = asyncio.ensure_future(first_completed(one.run(), other.run()))
         while len(asyncio.all_tasks()) < 4:
             await asyncio.sleep(0)
         await asyncio.sleep(0)
@@ -90,7 +90,7 @@ def test_a_cancelled_caller_leaves_nothing_behind() -> None:
 
 
 def test_failed_job_restarts_while_the_others_continue(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(duties, "FIRST_PAUSE_S", 0.001)
+    monkeypatch.setattr(supervision, "BACKOFF_MIN_S", 0.001)
     reported: list[dict[str, Any]] = []
     attempts: list[int] = []
 
@@ -102,10 +102,10 @@ def test_failed_job_restarts_while_the_others_continue(monkeypatch: pytest.Monke
     async def scenario() -> None:
         asyncio.get_running_loop().set_exception_handler(lambda _, context: reported.append(context))
         endless = _Endless()
-        other = start_duty(endless.run, "other")
-        await start_duty(fails_twice, "network")
+        other = start_supervised(endless.run, "other")
+        await start_supervised(fails_twice, "network")
         assert not other.done()
-        await end_duties(other)
+        await cancel_and_wait(other)
         assert endless.was_cancelled
 
     asyncio.run(scenario())
@@ -117,16 +117,16 @@ def test_failed_job_restarts_while_the_others_continue(monkeypatch: pytest.Monke
 def test_failing_job_is_reported_until_it_is_healthy_again(monkeypatch: pytest.MonkeyPatch) -> None:
     now = 1000.0
     monkeypatch.setattr(clock, "monotonic", lambda: now)
-    failing = FailingDuties()
+    failing = FailingJobs()
     assert failing.warnings() == []
-    failing.note("session", RuntimeError())
-    failing.note("network", OSError("no bridge"))
-    failing.note("network", OSError("no table"))
+    failing.record("session", RuntimeError())
+    failing.record("network", OSError("no bridge"))
+    failing.record("network", OSError("no table"))
     assert failing.warnings() == [
         "WARNING: swarmd: network is failing and will be retried: no table",
         "WARNING: swarmd: session is failing and will be retried: RuntimeError",
     ]
-    now += duties.LONGEST_PAUSE_S + duties.HEALTHY_AFTER_S + 1
+    now += supervision.BACKOFF_MAX_S + supervision.HEALTHY_AFTER_S + 1
     assert failing.warnings() == []
 
 

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import IO
 
 
-def run_apart(work: Callable[[], int], *, timeout: float = 120.0) -> subprocess.CompletedProcess[str]:
+def run_forked(work: Callable[[], int], *, timeout: float = 120.0) -> subprocess.CompletedProcess[str]:
     """Run `work` in a forked process; return its exit status and output. An exception gives status 1."""
     with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryFile("w+") as errors:
         child = multiprocessing.get_context("fork").Process(target=_run_child, args=(work, output, errors))
