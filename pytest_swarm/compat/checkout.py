@@ -17,7 +17,13 @@ MOVED = {
     "workloads.edge.image": "tests.cluster.proxies.edge",
 }
 RENAMED = {
-    "pytest_swarm.cluster.cleanup": {"find_dead_owners": "tests.cluster.remains"},
+    "pytest_swarm.cluster.cleanup": {"find_dead_owners": "tests.cluster.run_resources"},
     "pytest_swarm.images.node": {"ensure_edge_image": "tests.cluster.proxies.edge"},
-    "tests.fakes.simulated_raft": {"Weather": "tests.fakes.simulated_links"},
+    "tests.fakes.cluster_backend": {"cluster_of_one": "single_node_cluster"},
+    "tests.fakes.conformance_engine": {
+        "tells_the_log": "streams_the_log",
+        "ends_the_log_of_nothing": "returns_an_empty_log_without_a_container",
+    },
+    "tests.fakes.simulated_agent": {"CRASHING_IMAGE": "tests.fakes.simulated_container"},
+    "tests.fakes.simulated_raft": {"Weather": "tests.fakes.simulated_links:LinkFaults"},
 }

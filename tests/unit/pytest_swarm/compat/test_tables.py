@@ -16,6 +16,10 @@ from tests import earlier_code
 PACKAGES = ("orchestrator", "pytest_swarm", "workloads")
 PUBLIC = re.compile(r"^(?:async def|def|class) ([A-Za-z]\w*)", re.MULTILINE)
 """The functions and classes of a module. The old sources never change, and parsing them finds the same names."""
+CONSTANTS = re.compile(r"^([A-Z][A-Z0-9_]*(?:, [A-Z][A-Z0-9_]*)*)(?::| =)", re.MULTILINE)
+"""The constants of a module, of which one line can assign several."""
+REMOVED_CONSTANTS = {"INTERRUPTIBLE", "REMOVE_SCRIPT", "TOTAL_S"}
+"""The orchestrator no longer has the mechanisms that these configured."""
 LOCUST_HOOKS = {"add_arguments"}
 """Only Locust called these, to declare options that the configuration file has replaced."""
 
@@ -30,6 +34,10 @@ for module, names in json.load(sys.stdin):
 """
 
 
+def constants_in(source: str) -> list[str]:
+    return [name for line in CONSTANTS.findall(source) for name in line.split(", ") if name not in REMOVED_CONSTANTS]
+
+
 def earlier_names() -> Iterator[tuple[str, list[str]]]:
     for package in PACKAGES:
         with tarfile.open(fileobj=io.BytesIO(earlier_code.source_at(earlier_code.OLDEST, package))) as tar:
@@ -38,7 +46,9 @@ def earlier_names() -> Iterator[tuple[str, list[str]]]:
                 if file is not None and member.name.endswith(".py") and "__main__" not in member.name:
                     module = f"{package}/{member.name}".removesuffix(".py").removesuffix("/__init__").replace("/", ".")
                     hooks = LOCUST_HOOKS if module.startswith("workloads.locustfiles") else ()
-                    yield module, [name for name in PUBLIC.findall(file.read().decode()) if name not in hooks]
+                    source = file.read().decode()
+                    names = [name for name in PUBLIC.findall(source) if name not in hooks]
+                    yield module, names + (constants_in(source) if package == "orchestrator" else [])
 
 
 def test_every_old_name_and_every_alias_can_be_imported() -> None:
