@@ -201,8 +201,8 @@ def wait_until_furnished(client: docker.DockerClient, service_id: str, but: str 
             status, output = found[0].exec_run(["python3", "-c", READ, "/run/secrets/key", "/notice"])
         except engine_errors() as error:
             return NotYet(str(error))
-        is_request_source = (status, output) == (0, b"of the door beware of the dog")
-        return Done(str(found[0].id)) if is_request_source else NotYet(f"{output!r}")
+        is_there = (status, output) == (0, b"of the door beware of the dog")
+        return Done(str(found[0].id)) if is_there else NotYet(f"{output!r}")
 
     return wait_until(look, what="a task with its secret and its config", timeout=UPGRADE_SECONDS)
 

@@ -161,6 +161,6 @@ def test_both_versions_read_what_the_other_wrote(
         refusal
         == {
             FIRST_LEVEL: f"DamagedData: the snapshot {given / 'later-dump'} is damaged",
-            3: "UnsupportedFeature: changes of level 4, and this version knows those up to 3",
+            3: "NotUnderstood: changes of level 4, and this version knows those up to 3",
         }[level]
     )
