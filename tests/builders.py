@@ -1,4 +1,4 @@
-"""Small objects for tests: what matters is said, the rest is ordinary."""
+"""Builders of model objects: a test passes the relevant fields, and the others have defaults."""
 
 from collections.abc import Mapping, Sequence
 from itertools import count
@@ -37,7 +37,7 @@ from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.levels import LEVEL
 
 
-def a_node(
+def make_node(
     node_id: str,
     *,
     role: NodeRole = NodeRole.WORKER,
@@ -50,7 +50,7 @@ def a_node(
     plugins: tuple[tuple[str, str], ...] = (),
     gateways: tuple[tuple[str, str], ...] = (),
 ) -> Node:
-    """A ready worker called after its id, unless said otherwise."""
+    """A node named after its ID; by default a ready worker."""
     return Node(
         id=node_id,
         spec=NodeSpec(role, availability, tuple(sorted((labels or {}).items()))),
@@ -67,7 +67,7 @@ def a_node(
     )
 
 
-def a_spec(
+def make_spec(
     name: str = "web",
     *,
     image: str = "web:1",
@@ -80,7 +80,7 @@ def a_spec(
     ports: tuple[PortConfig, ...] = (),
     **task: object,
 ) -> ServiceSpec:
-    """A service's wish; further keywords go to its `TaskSpec`."""
+    """A service spec; additional keywords are passed to `TaskSpec`."""
     return ServiceSpec(
         name=name,
         task=TaskSpec(ContainerSpec(image), restart=restart, **task),  # type: ignore[arg-type]
@@ -93,14 +93,14 @@ def a_spec(
     )
 
 
-def a_service(spec: ServiceSpec | None = None, service_id: str = "") -> Service:
-    """A service not yet in any cluster."""
-    spec = spec or a_spec()
+def make_service(spec: ServiceSpec | None = None, service_id: str = "") -> Service:
+    """A service that has not been added to a cluster state."""
+    spec = spec or make_spec()
     return Service(service_id or f"{spec.name}-id", spec, spec_version=0)
 
 
 class Scene:
-    """A state, a clock in the test's hand, and the means to change both: a cluster in slow motion."""
+    """A cluster state with a manual clock, which a test changes step by step."""
 
     def __init__(self, nodes: Sequence[Node] = (), spec: ClusterSpec | None = None, now: float = 1000.0) -> None:
         self.state = ClusterState(LEVEL)
@@ -115,53 +115,53 @@ class Scene:
         apply(self.state, Batch(self.now, actions))
 
     def create(self, spec: ServiceSpec) -> Service:
-        """Create a service and return it as the state has it."""
-        service = a_service(spec)
+        """Create a service and return the stored object."""
+        service = make_service(spec)
         self.apply(CreateService(service))
         return self.state.service(service.id)
 
     def report(self, task_id: str, state: TaskState, *, still_runs: bool = False) -> None:
-        """Let the task's node report a state."""
+        """Report a task state, as the task's node would."""
         self.apply(ReportTaskStatus(task_id, TaskStatus(state, at=self.now, still_runs=still_runs)))
 
-    def report_up(self, task_id: str, node_id: str) -> None:
+    def start_task(self, task_id: str, node_id: str) -> None:
         """Bring a new task to RUNNING on the node."""
         self.apply(AllocateTask(task_id, ()), AssignTask(task_id, node_id))
         self.report(task_id, TaskState.RUNNING)
 
-    def hear(
+    def record_heartbeats(
         self,
         *node_ids: str,
         revision: int | None = None,
         flows: tuple[tuple[str, int], ...] = (),
-        counts_askers: bool = False,
-        counts_all_askers: bool = False,
+        tracks_dns_clients: bool = False,
+        tracks_all_dns_clients: bool = False,
         memory: MemoryUse | None = None,
     ) -> None:
-        """Let nodes (all, if none is named) say that they live and have taken the revision (the newest)."""
+        """Record a heartbeat that acknowledges `revision` (default: the latest) from these nodes (default: all)."""
         revision = self.state.network_revision if revision is None else revision
         for node_id in node_ids or tuple(self.state.nodes):
             self.observations[node_id] = NodeObservation(
                 self.now,
                 revision,
                 flows,
-                counts_askers=counts_askers,
-                counts_all_askers=counts_all_askers,
+                tracks_dns_clients=tracks_dns_clients,
+                tracks_all_dns_clients=tracks_all_dns_clients,
                 memory=memory,
             )
 
     @property
     def situation(self) -> Situation:
-        """What a decider sees now."""
+        """The current input of the control loops."""
         return Situation(
             self.state, self.now, lambda: f"id{next(self._ids):03}", dict(self.observations), self.leading_since
         )
 
 
-def a_task_running(scene: Scene, service_id: str, node_id: str, slot: int | str = 1) -> Task:
-    """A task of the service, brought to RUNNING on the node."""
+def make_running_task(scene: Scene, service_id: str, node_id: str, slot: int | str = 1) -> Task:
+    """Create a task of the service and bring it to RUNNING on the node."""
     service = scene.state.service(service_id)
-    made = new_task(service, slot, scene.situation.new_id)
-    scene.apply(CreateTask(made))
-    scene.report_up(made.id, node_id)
-    return scene.state.task(made.id)
+    task = new_task(service, slot, scene.situation.new_id)
+    scene.apply(CreateTask(task))
+    scene.start_task(task.id, node_id)
+    return scene.state.task(task.id)

@@ -1,4 +1,4 @@
-"""The HTTP application: routes, and the handling that all responses share."""
+"""The HTTP application: its routes, middleware and common response headers."""
 
 import logging
 from collections.abc import Awaitable, Callable
@@ -8,7 +8,7 @@ from aiohttp import web
 
 from orchestrator.api.backend import ClusterBackend, EngineClient, Lifecycle
 from orchestrator.api.context import API_VERSION, CONTEXT, MIN_API_VERSION, Context, EngineNetworks, api_version
-from orchestrator.api.errors import BadRequest, RequestError, answer_to
+from orchestrator.api.errors import BadRequest, RequestError, status_and_message
 from orchestrator.api.requests import message_response
 from orchestrator.api.routes import add_routes
 from orchestrator.model.errors import ClusterError
@@ -27,12 +27,14 @@ def create_app(
     *,
     forwards: bool = True,
 ) -> web.Application:
-    """The Docker Engine API for swarm mode.
+    """Create the Docker Engine API application for swarm mode.
 
     `cluster` returns the cluster while this node is a running manager, else None. `forwards` is False for the instance
-    that answers other managers: a request is forwarded at most once.
+    that serves other managers, so that a request is forwarded at most once.
     """
-    application = web.Application(middlewares=[refusals, versions], client_max_size=MAX_API_BODY_BYTES)
+    application = web.Application(
+        middlewares=[error_middleware, version_middleware], client_max_size=MAX_API_BODY_BYTES
+    )
     application[CONTEXT] = Context(lifecycle, cluster, engine, EngineNetworks(engine), forwards)
     application.on_response_prepare.append(_add_headers)
     add_routes(application)
@@ -40,14 +42,16 @@ def create_app(
 
 
 @web.middleware
-async def refusals(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Turn refusals into Docker's JSON, and a bug into one line for the user and a traceback in the log."""
+async def error_middleware(request: web.Request, handler: Handler) -> web.StreamResponse:
+    """Convert errors to Docker's JSON. An unexpected exception yields a one-line response and a logged traceback."""
     try:
         return await handler(request)
     except (ClusterError, RequestError) as error:
-        status, message = answer_to(error)
-        # It is escaped and shortened: it may repeat parts of the request, which may be long or look like log lines.
-        _logger.info("refused: %r", message[:_LOGGED_CHARACTERS], extra={"method": request.method, "status": status})
+        status, message = status_and_message(error)
+        # The message is escaped and truncated, because it may echo request data that is long or resembles log lines.
+        _logger.info(
+            "request rejected: %r", message[:_LOGGED_CHARACTERS], extra={"method": request.method, "status": status}
+        )
         return message_response(status, message)
     except web.RequestPayloadError:
         return message_response(HTTPStatus.BAD_REQUEST, "invalid request body: it does not match the request headers")
@@ -63,8 +67,8 @@ async def refusals(request: web.Request, handler: Handler) -> web.StreamResponse
 
 
 @web.middleware
-async def versions(request: web.Request, handler: Handler) -> web.StreamResponse:
-    """Refuse API versions that we do not support."""
+async def version_middleware(request: web.Request, handler: Handler) -> web.StreamResponse:
+    """Reject unsupported API versions."""
     version = api_version(request)
     if version > API_VERSION:
         raise BadRequest(
@@ -84,7 +88,7 @@ async def _add_headers(request: web.Request, response: web.StreamResponse) -> No
     response.headers.setdefault("Ostype", "linux")
     response.headers["Server"] = "swarmd (linux)"
     if response.content_length is None and response.status != HTTPStatus.NO_CONTENT:
-        # The node's proxy keeps a connection only if it knows where the answer ends.
+        # The node's proxy can keep a connection alive only if it knows the response's length.
         response.headers["Connection"] = "close"
         response.force_close()
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from orchestrator.model.node import NodeDescription
-from orchestrator.model.service import Resources, added_up
+from orchestrator.model.service import Resources, sum_by_kind
 from orchestrator.model.task import TaskState, TaskStatus
 
 UNHEALTHY = "dockerexec: unhealthy container"
@@ -17,13 +17,13 @@ _LIVE_STATES = ("running", "paused", "restarting")
 
 
 def exit_error(exit_code: int, cause: str = "") -> str:
-    """The error text for an ended container; empty for exit code 0 without a cause."""
+    """The error message for an exited container; empty for exit code 0 without a cause."""
     if exit_code == 0:
         return cause
     return f"task: non-zero exit ({exit_code})" + (f": {cause}" if cause else "")
 
 
-def ended_status(container: Mapping[str, Any], now: float, cause: str = "") -> TaskStatus:
+def exited_status(container: Mapping[str, Any], now: float, cause: str = "") -> TaskStatus:
     """COMPLETE or FAILED for the inspected container. With a `cause`, exit code 0 is a failure, too."""
     state = container["State"]
     exit_code = int(state.get("ExitCode", 0))
@@ -40,7 +40,7 @@ def ended_status(container: Mapping[str, Any], now: float, cause: str = "") -> T
 
 
 def running_status(container: Mapping[str, Any], now: float) -> TaskStatus:
-    """RUNNING, with the process id (0 when it has already ended again) and the host ports in use."""
+    """The RUNNING status, with the process id (0 if the container has already exited) and the bound host ports."""
     return TaskStatus(
         state=TaskState.RUNNING,
         message="started",
@@ -58,15 +58,15 @@ def observed_status(container: Mapping[str, Any], now: float) -> TaskStatus:
         return running_status(container, now)
     if state == "created":
         return TaskStatus(state=TaskState.READY, message="prepared", at=now, container_id=container["Id"])
-    return ended_status(container, now)
+    return exited_status(container, now)
 
 
 def has_started(container: Mapping[str, Any]) -> bool:
     return bool(container["State"]["Status"] != "created")
 
 
-def has_ended(container: Mapping[str, Any]) -> bool:
-    """Whether the inspected container ran and no longer does."""
+def has_exited(container: Mapping[str, Any]) -> bool:
+    """Whether the inspected container has started and exited."""
     return has_started(container) and container["State"]["Status"] not in _LIVE_STATES
 
 
@@ -82,16 +82,16 @@ def host_ports(container: Mapping[str, Any]) -> tuple[tuple[str, int, int], ...]
 
 
 def has_healthcheck(container: Mapping[str, Any]) -> bool:
-    """Whether the inspected container has a healthcheck that is not switched off."""
+    """Whether the inspected container has a healthcheck that is not disabled."""
     test = ((container.get("Config") or {}).get("Healthcheck") or {}).get("Test") or []
     return bool(test) and test[0] != "NONE"
 
 
 def health_seconds(container: Mapping[str, Any]) -> float:
-    """Seconds after the start by which the engine has decided whether the container is healthy, plus one probe.
+    """Seconds from the start until the engine has determined the container's health, plus one probe.
 
-    Failed probes count after the start period. Then `retries` in a row decide, one every `interval` (Docker's
-    HEALTHCHECK reference, which also has the defaults).
+    Failed probes count after the start period. Then `retries` consecutive failures, one every `interval`, make the
+    container unhealthy (Docker's HEALTHCHECK reference, which also has the defaults).
     """
     check = container["Config"]["Healthcheck"]
     interval, timeout = ((check.get(name) or _HEALTH_NANOSECONDS) / 1e9 for name in ("Interval", "Timeout"))
@@ -101,7 +101,7 @@ def health_seconds(container: Mapping[str, Any]) -> float:
 
 
 def health_of(container: Mapping[str, Any]) -> str:
-    """ "starting", "healthy", "unhealthy"; empty without a healthcheck."""
+    """The health status: "starting", "healthy" or "unhealthy"; empty without a healthcheck."""
     return str((container["State"].get("Health") or {}).get("Status", ""))
 
 
@@ -130,6 +130,6 @@ def _resources(info: Mapping[str, Any]) -> Resources:
     return Resources(
         nano_cpus=int(info["NCPU"]) * 1_000_000_000,
         memory_bytes=int(info["MemTotal"]),
-        generic=added_up((amount["Kind"], int(amount["Value"])) for amount in amounts),
+        generic=sum_by_kind((amount["Kind"], int(amount["Value"])) for amount in amounts),
         named=tuple(sorted((name["Kind"], name["Value"]) for name in names)),
     )

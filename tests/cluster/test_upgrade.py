@@ -116,7 +116,7 @@ def swarm(fresh_swarm: Cluster) -> Cluster:
 
 
 @pytest.fixture(autouse=True)
-def no_daemon_ends_by_itself(request: pytest.FixtureRequest) -> Iterator[None]:
+def fail_on_daemon_crash(request: pytest.FixtureRequest) -> Iterator[None]:
     """As everywhere, but only of the present version.
 
     The old one may fail while it is told to end: it loads some modules late, and their files are replaced by then.

@@ -1,4 +1,4 @@
-"""A `Store` of one manager that commits at once: for tests of what stands on the store."""
+"""A single-manager `Store` that commits immediately, for tests of the store's users."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -11,55 +11,53 @@ from orchestrator.state.levels import LEVEL
 
 
 class MemoryStore:
-    """Applies proposals to its own state; the test may take the leadership away."""
+    """Applies proposals to a local state; the test controls leadership with `depose` and `elect`."""
 
     def __init__(self, address: str = "10.1.0.1", clock: Callable[[], float] = lambda: 0.0) -> None:
         self._address = address
         self._clock = clock
         self._state = ClusterState(LEVEL)
-        self._leads = True
+        self._is_leader = True
         self._term = 1
         self._subscribers: list[Callable[[], None]] = []
         self.batches: list[Batch] = []
-        """Every batch that was committed, refused ones excluded."""
+        """Every committed batch, without the rejected ones."""
 
     @property
     def state(self) -> ClusterState:
-        """The one replica."""
         return self._state
 
     @property
     def is_leader(self) -> bool:
-        """As the test set it; at first true."""
-        return self._leads
+        """True initially, and false after `depose`."""
+        return self._is_leader
 
     @property
-    def is_followed(self) -> bool:
-        """There is nobody else to follow."""
-        return self._leads
+    def has_recent_quorum(self) -> bool:
+        """The leader is its own quorum."""
+        return self._is_leader
 
     @property
     def leader_address(self) -> str | None:
-        """Its own address, or None after `depose`."""
-        return self._address if self._leads else None
+        """The store's address, or None after `depose`."""
+        return self._address if self._is_leader else None
 
     @property
     def leading_term(self) -> int | None:
-        """Rises with each `elect`."""
-        return self._term if self._leads else None
+        """The term, which each `elect` increments; None after `depose`."""
+        return self._term if self._is_leader else None
 
     def now(self) -> float:
-        """What the test's clock says."""
         return self._clock()
 
-    async def catch_up(self) -> None:
-        """The one replica has it all. Raises `NoLeader` after `depose`."""
-        if not self._leads:
+    async def read_barrier(self) -> None:
+        """Return immediately, because the only replica is current. Raises `NoLeader` after `depose`."""
+        if not self._is_leader:
             raise NoLeader
 
     async def propose(self, actions: Sequence[Action], *, at: float | None = None) -> None:
-        """Apply at once. Raises what `apply` raises, and `Unavailable` after `depose`."""
-        if not self._leads:
+        """Apply immediately. Raises the errors of `apply`, and `Unavailable` after `depose`."""
+        if not self._is_leader:
             raise Unavailable("this manager is not the leader")
         batch = Batch(self._clock() if at is None else at, tuple(actions))
         apply(self._state, batch)
@@ -67,18 +65,18 @@ class MemoryStore:
         self._notify()
 
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
-        """Call back soon after every batch and change of leadership."""
+        """Schedule the callback after every batch and every leadership change."""
         self._subscribers.append(callback)
         return lambda: self._subscribers.remove(callback)
 
     def depose(self) -> None:
-        """Take the leadership away."""
-        self._leads = False
+        """Step down as leader."""
+        self._is_leader = False
         self._notify()
 
     def elect(self) -> None:
-        """Give the leadership back, in a new term."""
-        self._leads = True
+        """Become leader in a new term."""
+        self._is_leader = True
         self._term += 1
         self._notify()
 

@@ -1,4 +1,4 @@
-"""The article's nodes: engines that belong to no swarm yet, under the names that the author gave to his."""
+"""The article's nodes: standalone engines with the names that its author used."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ import pytest
 
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.plugin.stash import session_of
-from tests.bare_nodes import bare_nodes
 from tests.seed.alpine import add_alpine
+from tests.standalone_nodes import standalone_nodes
 
 if TYPE_CHECKING:
     import docker
@@ -23,7 +23,7 @@ FEWEST_NODES = 3
 def archives(
     request: pytest.FixtureRequest, swarm_host: docker.DockerClient, tmp_path_factory: pytest.TempPathFactory
 ) -> Mapping[str, Path]:
-    """The images of the session, as the archives that `docker import` takes; `alpine` is one made for it."""
+    """The session's images as archives for `docker import`, including the substitute `alpine`."""
     from pytest_swarm.images.node import ensure_service_images
 
     built = ensure_service_images(swarm_host, progress=session_of(request.config).progress)
@@ -40,5 +40,5 @@ def nodes(
     session = session_of(request.config)
     count = max(session.options.nodes, FEWEST_NODES)
     names = ["manager-1", *(f"worker-{number}" for number in range(1, count))]
-    with bare_nodes(session, swarm_host, swarm_node_image, names) as started:
+    with standalone_nodes(session, swarm_host, swarm_node_image, names) as started:
         yield started

@@ -1,4 +1,4 @@
-"""The fake engine passes the suite of the real one, and does what a test tells it."""
+"""The fake engine passes the real engine's conformance suite, and can be controlled by a test."""
 
 import asyncio
 
@@ -11,18 +11,18 @@ from tests.fakes.conformance_engine import CHECKS, EXIT_CODE, LOG, Behaviour, Ch
 from tests.fakes.fake_engine import FakeEngine, Script
 
 SCRIPTS: dict[str, Script] = {
-    Behaviour.ENDS_WELL: Script(exit_code=0),
-    Behaviour.ENDS_BADLY: Script(exit_code=EXIT_CODE),
+    Behaviour.EXITS_WITH_ZERO: Script(exit_code=0),
+    Behaviour.EXITS_WITH_ERROR: Script(exit_code=EXIT_CODE),
     Behaviour.HAS_NO_IMAGE: Script(rejection=f"No such image: {Behaviour.HAS_NO_IMAGE}"),
     Behaviour.HAS_NO_COMMAND: Script(start_failure="no such file or directory"),
     Behaviour.BECOMES_HEALTHY: Script(has_healthcheck=True, is_healthy=True),
     Behaviour.BECOMES_UNHEALTHY: Script(has_healthcheck=True, is_healthy=False),
-    Behaviour.TALKS: Script(exit_code=0, log=tuple((stream, text.encode()) for stream, text in LOG)),
+    Behaviour.WRITES_LOG: Script(exit_code=0, log=tuple((stream, text.encode()) for stream, text in LOG)),
 }
 
 
 class FakeBed:
-    """`EngineBed` in memory: the image's name is the behaviour."""
+    """An in-memory `EngineBed`; the image name selects the behaviour."""
 
     def __init__(self) -> None:
         self.engine = FakeEngine(SCRIPTS)
@@ -39,7 +39,7 @@ def test_conforms(check: Check) -> None:
     asyncio.run(run_check(check, FakeBed()))
 
 
-def test_a_test_ends_a_container_and_reads_the_calls() -> None:
+def test_container_exit_can_be_triggered_and_calls_are_recorded() -> None:
     async def scenario() -> None:
         bed = FakeBed()
         task = bed.task(Behaviour.RUNS)

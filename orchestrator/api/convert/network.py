@@ -3,19 +3,19 @@
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 
-from orchestrator.api.convert.units import cluster_object, counterpart, labels, timestamp
+from orchestrator.api.convert.units import cluster_object, convert_struct, labels, timestamp
 from orchestrator.api.errors import BadRequest
 from orchestrator.api.wire.common import JSONObject, docker_object
 from orchestrator.api.wire.swarm import IPAMConfig, NetworkCreate
 from orchestrator.model.docker import OPTION_VNI
-from orchestrator.model.network import AttachedNetwork, BalancedService, Network, subnet_of
+from orchestrator.model.network import AttachedNetwork, BalancedService, Network, parse_subnet
 from orchestrator.state.cluster_state import ClusterState
 
 
 @lru_cache(maxsize=256)
 def network_to_wire(network: Network) -> JSONObject:
-    """A network of the cluster, as its tasks show it: a list of tasks has few networks, and each many times."""
-    config = docker_object(subnet=network.subnet, gateway=_shown_gateway(network))
+    """Convert a network as it appears in tasks. Cached, because a task list repeats a few networks many times."""
+    config = docker_object(subnet=network.subnet, gateway=_displayed_gateway(network))
     ipam = docker_object(driver={"Name": "default"}, configs=[config])
     return cluster_object(
         network,
@@ -34,8 +34,8 @@ def network_to_wire(network: Network) -> JSONObject:
     )
 
 
-def wish_from_wire(body: NetworkCreate) -> Network:
-    """The wish in a request. Raises `BadRequest` for options that the cluster's networks do not have."""
+def requested_network_from_wire(body: NetworkCreate) -> Network:
+    """The requested network. Raises `BadRequest` for options that cluster networks do not support."""
     if body.driver not in ("", "overlay"):
         raise BadRequest(f"driver {body.driver} is not supported for swarm-scoped networks: use overlay")
     if body.config_only or body.config_from.get("Network"):
@@ -48,7 +48,7 @@ def wish_from_wire(body: NetworkCreate) -> Network:
     if len(configs) > 1:
         raise BadRequest("overlay networks of this cluster have one subnet")
     config = configs[0] if configs else IPAMConfig()
-    return counterpart(
+    return convert_struct(
         body,
         Network,
         id="",
@@ -63,14 +63,14 @@ def wish_from_wire(body: NetworkCreate) -> Network:
 
 
 def network_from_attached(attached: AttachedNetwork) -> Network:
-    """A network, as far as a worker that carries it knows."""
-    # Its gateway is this node's own, not one that the user asked for.
-    return counterpart(attached, Network, id=attached.network_id, gateway="")
+    """A network, with the fields that an attached worker knows."""
+    # The attachment's gateway is this node's bridge address, not a gateway that the user requested.
+    return convert_struct(attached, Network, id=attached.network_id, gateway="")
 
 
 def resource_of(network: Network) -> JSONObject:
-    """The network as `GET /networks` shows it."""
-    config: JSONObject = {"Subnet": network.subnet, "Gateway": _shown_gateway(network)}
+    """Convert a network to the format of `GET /networks`."""
+    config: JSONObject = {"Subnet": network.subnet, "Gateway": _displayed_gateway(network)}
     if network.address_range:
         config["IPRange"] = network.address_range
     if network.reserved_addresses:
@@ -95,16 +95,16 @@ def resource_of(network: Network) -> JSONObject:
 
 
 def peers_of(network_id: str, state: ClusterState) -> list[JSONObject]:
-    """The nodes that carry the network."""
+    """The nodes that are attached to the network."""
     return [
         {"Name": node.id[:12], "IP": node.address}
         for node in sorted(state.nodes.values(), key=lambda node: node.id)
-        if any(carried == network_id for carried, _ in node.gateways)
+        if any(attached_id == network_id for attached_id, _ in node.gateways)
     ]
 
 
 def services_on(network_id: str, services: Iterable[BalancedService], addresses: Mapping[str, str]) -> JSONObject:
-    """Service name -> its virtual address, ports and tasks there. `addresses` has the nodes' addresses by id."""
+    """Service name -> its VIP, ports and tasks on the network. `addresses` maps node ids to addresses."""
     found = {}
     for service in services:
         tasks = [
@@ -128,5 +128,5 @@ def services_on(network_id: str, services: Iterable[BalancedService], addresses:
     return found
 
 
-def _shown_gateway(network: Network) -> str:
-    return network.gateway or str(next(subnet_of(network.subnet).hosts()))
+def _displayed_gateway(network: Network) -> str:
+    return network.gateway or str(next(parse_subnet(network.subnet).hosts()))

@@ -3,7 +3,7 @@
 from typing import Any
 
 from orchestrator.api.convert.container import container_from_wire, container_to_wire
-from orchestrator.api.convert.units import choice, cluster_object, counterpart, timestamp, where_given
+from orchestrator.api.convert.units import choice, cluster_object, convert_struct, map_optional, timestamp
 from orchestrator.api.errors import BadRequest
 from orchestrator.api.wire import common
 from orchestrator.api.wire import service as wire
@@ -22,7 +22,7 @@ from orchestrator.model.service import (
     ServiceSpec,
     TaskSpec,
     UpdateStatus,
-    added_up,
+    sum_by_kind,
 )
 
 _PROTOCOLS = ("tcp", "udp", "sctp")
@@ -30,33 +30,32 @@ _CONTAINER = "container"
 
 
 def spec_from_wire(spec: wire.ServiceSpec) -> ServiceSpec:
-    """A service spec. Network targets stay as the user wrote them. Raises `BadRequest`."""
+    """Convert a service spec, leaving network targets unresolved. Raises `BadRequest`."""
     template = spec.task_template or wire.TaskSpec()
     task = template_from_wire(replace(template, networks=template.networks or spec.networks))
     mode = _mode_from_wire(spec.mode or wire.ServiceMode())
-    asked = counterpart(spec, ServiceSpec, task=task, endpoint=None, **mode)
-    return replace(asked, endpoint=where_given(_endpoint_from_wire, spec.endpoint))
+    converted = convert_struct(spec, ServiceSpec, task=task, endpoint=None, **mode)
+    return replace(converted, endpoint=map_optional(_endpoint_from_wire, spec.endpoint))
 
 
 def spec_to_wire(spec: ServiceSpec) -> wire.ServiceSpec:
-    """A service spec."""
     template = template_to_wire(spec.task, of_service=True)
-    return counterpart(spec, wire.ServiceSpec, task_template=template, mode=_mode_to_wire(spec))
+    return convert_struct(spec, wire.ServiceSpec, task_template=template, mode=_mode_to_wire(spec))
 
 
 def service_to_wire(service: Service, status: JSONObject | None = None) -> JSONObject:
-    """A service, with counts of its tasks if the client asked for them."""
+    """Convert a service, including its task counts if the client requested them."""
     spec = spec_to_wire(service.spec)
     return cluster_object(
         service,
         spec=spec,
-        previous_spec=where_given(spec_to_wire, service.last_spec),
+        previous_spec=map_optional(spec_to_wire, service.last_spec),
         endpoint=docker_object(
             spec=spec.endpoint or {},
-            ports=[counterpart(port, common.PortConfig) for port in service.ports],
+            ports=[convert_struct(port, common.PortConfig) for port in service.ports],
             virtual_ips=[docker_object(network_id=network, addr=addr) for network, addr in service.virtual_addresses],
         ),
-        update_status=where_given(_status_to_wire, service.update_status),
+        update_status=map_optional(_status_to_wire, service.update_status),
         service_status=status,
         job_status={
             "JobIteration": docker_object(index=service.job_iteration),
@@ -68,12 +67,12 @@ def service_to_wire(service: Service, status: JSONObject | None = None) -> JSONO
 
 
 def _port_from_wire(port: common.PortConfig) -> PortConfig:
-    # Upper or lower case, as in moby.
+    # Case-insensitive, as in moby.
     protocol = port.protocol.lower() or "tcp"
     if protocol not in _PROTOCOLS:
         raise BadRequest(f'invalid port protocol: "{port.protocol}"')
     publish_mode = choice(PublishMode, port.publish_mode.lower(), PublishMode.INGRESS)
-    return counterpart(port, PortConfig, protocol=protocol, publish_mode=publish_mode)
+    return convert_struct(port, PortConfig, protocol=protocol, publish_mode=publish_mode)
 
 
 def _endpoint_from_wire(endpoint: wire.EndpointSpec) -> EndpointSpec:
@@ -84,7 +83,7 @@ def _endpoint_from_wire(endpoint: wire.EndpointSpec) -> EndpointSpec:
 
 
 def _mode_from_wire(mode: wire.ServiceMode) -> dict[str, Any]:
-    """The fields of a service spec that say how many tasks there are."""
+    """The fields of a service spec that determine the number of tasks."""
     if sum(part is not None for part in (mode.replicated, mode.global_, mode.replicated_job, mode.global_job)) > 1:
         raise BadRequest("must specify only one service mode")
     if mode.global_ is not None:
@@ -92,9 +91,9 @@ def _mode_from_wire(mode: wire.ServiceMode) -> dict[str, Any]:
     if mode.global_job is not None:
         return {"mode": ServiceMode.GLOBAL_JOB}
     if (job := mode.replicated_job) is not None:
-        at_a_time = 1 if job.max_concurrent is None else job.max_concurrent
-        total = at_a_time if job.total_completions is None else job.total_completions
-        return {"mode": ServiceMode.REPLICATED_JOB, "max_concurrent": at_a_time, "total_completions": total}
+        max_concurrent = 1 if job.max_concurrent is None else job.max_concurrent
+        total = max_concurrent if job.total_completions is None else job.total_completions
+        return {"mode": ServiceMode.REPLICATED_JOB, "max_concurrent": max_concurrent, "total_completions": total}
     replicas = 1 if mode.replicated is None or mode.replicated.replicas is None else mode.replicated.replicas
     return {"mode": ServiceMode.REPLICATED, "replicas": replicas}
 
@@ -106,7 +105,7 @@ def _mode_to_wire(spec: ServiceSpec) -> wire.ServiceMode:
         case ServiceMode.GLOBAL:
             return wire.ServiceMode(global_=wire.GlobalService())
         case ServiceMode.REPLICATED_JOB:
-            return wire.ServiceMode(replicated_job=counterpart(spec, wire.ReplicatedJob))
+            return wire.ServiceMode(replicated_job=convert_struct(spec, wire.ReplicatedJob))
         case ServiceMode.GLOBAL_JOB:
             return wire.ServiceMode(global_job=wire.GlobalService())
 
@@ -115,13 +114,13 @@ def _status_to_wire(status: UpdateStatus) -> JSONObject:
     return docker_object(
         state=status.state,
         started_at=timestamp(status.started_at),
-        completed_at=where_given(timestamp, status.completed_at),
+        completed_at=map_optional(timestamp, status.completed_at),
         message=status.message,
     )
 
 
 def template_from_wire(template: wire.TaskSpec) -> TaskSpec:
-    """A task template. Raises `BadRequest`."""
+    """Convert a task template. Raises `BadRequest`."""
     if template.runtime == "plugin" or template.plugin_spec is not None:
         raise NotSupported("services that install plugins are not supported: only containers run as tasks")
     if template.runtime not in ("", _CONTAINER):
@@ -131,35 +130,35 @@ def template_from_wire(template: wire.TaskSpec) -> TaskSpec:
     if template.container_spec is None:
         raise BadRequest("mismatched Runtime and *Spec fields")
     resources = template.resources or wire.ResourceRequirements()
-    return counterpart(
+    return convert_struct(
         template,
         TaskSpec,
         container=container_from_wire(template.container_spec),
-        limits=where_given(lambda limits: counterpart(limits, Resources), resources.limits),
-        reservations=where_given(resources_from_wire, resources.reservations),
-        placement=where_given(_placement_from_wire, template.placement),
+        limits=map_optional(lambda limits: convert_struct(limits, Resources), resources.limits),
+        reservations=map_optional(resources_from_wire, resources.reservations),
+        placement=map_optional(_placement_from_wire, template.placement),
     )
 
 
 def template_to_wire(template: TaskSpec, *, of_service: bool) -> wire.TaskSpec:
-    """A task template. Only services show the runtime."""
-    return counterpart(
+    """Convert a task template. The runtime is included only for services."""
+    return convert_struct(
         template,
         wire.TaskSpec,
         container_spec=container_to_wire(template.container),
-        # The object is there without limits and reservations, too: the stock clients always send one.
-        resources=counterpart(
+        # The object is present even without limits and reservations, because the stock clients always send it.
+        resources=convert_struct(
             template,
             wire.ResourceRequirements,
-            reservations=where_given(resources_to_wire, template.reservations),
+            reservations=map_optional(resources_to_wire, template.reservations),
         ),
-        placement=where_given(_placement_to_wire, template.placement),
+        placement=map_optional(_placement_to_wire, template.placement),
         runtime=_CONTAINER if of_service else "",
     )
 
 
 def _placement_from_wire(placement: wire.Placement) -> Placement:
-    return counterpart(
+    return convert_struct(
         placement,
         Placement,
         spread=tuple(each.spread.spread_descriptor for each in placement.preferences if each.spread is not None),
@@ -168,7 +167,7 @@ def _placement_from_wire(placement: wire.Placement) -> Placement:
 
 
 def _placement_to_wire(placement: Placement) -> wire.Placement:
-    return counterpart(
+    return convert_struct(
         placement,
         wire.Placement,
         preferences=tuple(
@@ -179,25 +178,25 @@ def _placement_to_wire(placement: Placement) -> wire.Placement:
 
 
 def resources_from_wire(resources: common.Resources) -> Resources:
-    """What a task reserves; amounts of one kind are added up."""
+    """Convert a task's reservations, summing the amounts of each kind."""
     amounts = (item.discrete_resource_spec for item in resources.generic_resources)
     names = (item.named_resource_spec for item in resources.generic_resources)
-    return counterpart(
+    return convert_struct(
         resources,
         Resources,
-        generic=added_up((amount.kind, amount.value) for amount in amounts if amount is not None),
+        generic=sum_by_kind((amount.kind, amount.value) for amount in amounts if amount is not None),
         named=tuple(sorted((name.kind, name.value) for name in names if name is not None)),
     )
 
 
 def resources_to_wire(resources: Resources) -> common.Resources:
-    """What a node has or a task reserves."""
+    """Convert a node's resources or a task's reservations."""
     generic = (*map(_amount, resources.generic), *map(_name, resources.named))
-    return counterpart(resources, common.Resources, generic_resources=generic)
+    return convert_struct(resources, common.Resources, generic_resources=generic)
 
 
 def claims_to_wire(claims: tuple[tuple[str, str], ...]) -> common.GenericResources:
-    """The generic resources that a task got. As in the engine, a number is an amount, never a name."""
+    """Convert a task's assigned generic resources. As in the engine, a number is an amount, never a name."""
     return tuple(
         _amount((kind, int(value))) if value.isascii() and value.isdigit() else _name((kind, value))
         for kind, value in claims

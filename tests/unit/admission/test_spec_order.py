@@ -1,4 +1,4 @@
-"""Of which lists another order is no change, and of which it is one."""
+"""Normalization of unordered lists in a service spec."""
 
 from typing import Any
 
@@ -8,16 +8,16 @@ from orchestrator.admission.spec_order import in_known_order
 from orchestrator.model.container import ContainerSpec, DNSConfig, FileReference, Mount, Ulimit
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import EndpointSpec, NetworkReference, Placement, PortConfig, ServiceSpec
-from tests.builders import a_spec
+from tests.builders import make_spec
 
 
 def with_container(**changes: Any) -> ServiceSpec:
-    spec = a_spec()
+    spec = make_spec()
     return replace(spec, task=replace(spec.task, container=ContainerSpec("web:1", **changes)))
 
 
 def with_placement(**changes: Any) -> ServiceSpec:
-    return a_spec(placement=Placement(**changes))
+    return make_spec(placement=Placement(**changes))
 
 
 @pytest.mark.parametrize(
@@ -34,21 +34,21 @@ def with_placement(**changes: Any) -> ServiceSpec:
         (with_container, "ulimits", (Ulimit("nproc", 1, 2), Ulimit("nofile", 1, 2))),
         (with_placement, "constraints", ("node.role==worker", "node.id!=x")),
         (with_placement, "platforms", (("amd64", "linux"), ("arm64", "linux"))),
-        (a_spec, "networks", (NetworkReference("n2", ("y", "x")), NetworkReference("n1"))),
-        (a_spec, "ports", (PortConfig(80, 8080), PortConfig(443, 8443))),
+        (make_spec, "networks", (NetworkReference("n2", ("y", "x")), NetworkReference("n1"))),
+        (make_spec, "ports", (PortConfig(80, 8080), PortConfig(443, 8443))),
     ],
 )
-def test_lists_that_are_sets(build: Any, field: str, items: tuple[Any, ...]) -> None:
-    present, sorted_anew, other = build(**{field: items}), build(**{field: items[::-1]}), build(**{field: items[:1]})
-    assert sorted_anew != present
-    assert in_known_order(sorted_anew, present) == present
-    assert in_known_order(sorted_anew, other, None, present) == present
+def test_unordered_lists_are_normalized(build: Any, field: str, items: tuple[Any, ...]) -> None:
+    present, reordered, other = build(**{field: items}), build(**{field: items[::-1]}), build(**{field: items[:1]})
+    assert reordered != present
+    assert in_known_order(reordered, present) == present
+    assert in_known_order(reordered, other, None, present) == present
     assert in_known_order(other, present) == other
 
 
-def test_aliases_are_a_set_as_well() -> None:
-    present = a_spec(networks=(NetworkReference("n1", ("y", "x")),))
-    assert in_known_order(a_spec(networks=(NetworkReference("n1", ("x", "y")),)), present) == present
+def test_aliases_are_unordered() -> None:
+    present = make_spec(networks=(NetworkReference("n1", ("y", "x")),))
+    assert in_known_order(make_spec(networks=(NetworkReference("n1", ("x", "y")),)), present) == present
 
 
 @pytest.mark.parametrize(
@@ -56,19 +56,19 @@ def test_aliases_are_a_set_as_well() -> None:
     [
         (with_container, "command", ("b", "a")),
         (with_container, "args", ("b", "a")),
-        # The last value of a variable counts, and the first address of a name.
+        # A variable's last value wins, as does a hostname's first address.
         (with_container, "env", ("A=1", "A=2")),
         (with_container, "hosts", ("10.0.0.9 db", "10.0.0.8 db")),
         (with_container, "dns", (DNSConfig(("10.0.0.9", "10.0.0.8")), DNSConfig(("10.0.0.8", "10.0.0.9")))),
         (with_placement, "spread", ("node.labels.zone", "node.labels.rack")),
     ],
 )
-def test_lists_whose_order_means_something(build: Any, field: str, items: tuple[Any, ...]) -> None:
+def test_ordered_lists_are_preserved(build: Any, field: str, items: tuple[Any, ...]) -> None:
     one, other = items if field == "dns" else (items, items[::-1])
     changed = build(**{field: other})
     assert in_known_order(changed, build(**{field: one})) == changed
 
 
-def test_what_has_no_ports_keeps_its_endpoint() -> None:
-    spec = replace(a_spec(), endpoint=EndpointSpec())
-    assert in_known_order(spec, a_spec(ports=(PortConfig(80),))) == spec
+def test_endpoint_without_ports_is_preserved() -> None:
+    spec = replace(make_spec(), endpoint=EndpointSpec())
+    assert in_known_order(spec, make_spec(ports=(PortConfig(80),))) == spec

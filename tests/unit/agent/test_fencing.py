@@ -1,4 +1,4 @@
-"""Orders of a deposed leader are refused, by a restarted daemon too."""
+"""Assignments from a deposed leader are rejected, even after a restart."""
 
 import asyncio
 from unittest.mock import AsyncMock, Mock, call
@@ -6,27 +6,27 @@ from unittest.mock import AsyncMock, Mock, call
 from orchestrator.agent.agent import Agent
 
 
-def test_an_earlier_term_is_refused_and_a_later_one_remembered() -> None:
+def test_lower_term_is_rejected_and_higher_term_is_persisted() -> None:
     remember = AsyncMock()
     agent = Agent(
         "n1",
         "10.0.0.1",
         Mock(),
         managers=(),
-        remember_managers=AsyncMock(),
+        persist_managers=AsyncMock(),
         term=4,
-        remember_term=remember,
+        persist_term=remember,
         tls=Mock(),
         certificates=Mock(),
     )
 
     async def scenario() -> None:
-        assert not await agent.obeys(3)
-        assert await agent.obeys(4)
+        assert not await agent.accepts_leader(3)
+        assert await agent.accepts_leader(4)
         remember.assert_not_awaited()
-        assert await agent.obeys(6)
-        assert not await agent.obeys(5)
-        assert await agent.obeys(6)
+        assert await agent.accepts_leader(6)
+        assert not await agent.accepts_leader(5)
+        assert await agent.accepts_leader(6)
 
     asyncio.run(scenario())
     assert remember.await_args_list == [call(6)]

@@ -1,13 +1,19 @@
-"""Placement constraints, with swarmkit's keys and words."""
+"""Placement constraints, with swarmkit's keys and error messages."""
 
 import pytest
 
-from orchestrator.control.constraints import Constraint, node_matches, node_suits, parse_constraint, parse_constraints
+from orchestrator.control.constraints import (
+    Constraint,
+    node_is_eligible,
+    node_matches,
+    parse_constraint,
+    parse_constraints,
+)
 from orchestrator.model.errors import BadConstraint, InvalidArgument
 from orchestrator.model.node import NodeRole
-from tests.builders import a_node
+from tests.builders import make_node
 
-NODE = a_node(
+NODE = make_node(
     "abc",
     role=NodeRole.MANAGER,
     labels={"zone": "East", "disk": "ssd"},
@@ -45,7 +51,7 @@ def test_match(text: str, expected: bool) -> None:
     assert node_matches(NODE, [text]) is expected
 
 
-def test_all_must_hold() -> None:
+def test_all_constraints_must_match() -> None:
     assert node_matches(NODE, ["node.labels.zone==east", "node.labels.disk==ssd"])
     assert not node_matches(NODE, ["node.labels.zone==east", "node.labels.disk==hdd"])
 
@@ -66,16 +72,16 @@ def test_parse() -> None:
         ("node.role==m%r", "value 'm%r' is invalid"),
     ],
 )
-def test_refusals(text: str, message: str) -> None:
+def test_invalid_constraints_are_rejected(text: str, message: str) -> None:
     with pytest.raises(BadConstraint) as refusal:
         parse_constraint(text)
     assert str(refusal.value) == message
     assert isinstance(refusal.value, InvalidArgument)
 
 
-def test_a_node_that_is_gone_suits_no_task() -> None:
-    from tests.builders import Scene, a_spec, a_task_running
+def test_a_missing_node_is_not_eligible() -> None:
+    from tests.builders import Scene, make_running_task, make_spec
 
-    scene = Scene([a_node("n1")])
-    scene.create(a_spec())
-    assert not node_suits(None, a_task_running(scene, "web-id", "n1").spec)
+    scene = Scene([make_node("n1")])
+    scene.create(make_spec())
+    assert not node_is_eligible(None, make_running_task(scene, "web-id", "n1").spec)

@@ -1,4 +1,4 @@
-"""What tasks that fail do to the update that made them, on one service whose tasks obey the test."""
+"""How task failures affect the update that created the tasks."""
 
 import pytest
 
@@ -15,15 +15,15 @@ from orchestrator.model.service import (
 )
 from orchestrator.model.task import EndpointState, TaskState, TaskStatus
 from orchestrator.state.actions import ReportTaskStatus, RollbackService, UpdateService
-from tests.builders import a_spec
+from tests.builders import make_spec
 from tests.unit.control.rollout import Rollout, state_of
 
 
-def test_a_rejected_task_pauses_the_update_and_the_old_one_runs_on() -> None:
+def test_a_rejected_task_pauses_the_update_and_the_old_one_keeps_running() -> None:
     rollout = Rollout(UpdateConfig())
     old_version = rollout.service.spec_version
     rollout.update("no-such-image")
-    bad = rollout.named(1)
+    bad = rollout.task_in_slot(1)
     rollout.report(bad, TaskState.REJECTED)
     status = rollout.service.update_status
     assert status is not None
@@ -33,15 +33,15 @@ def test_a_rejected_task_pauses_the_update_and_the_old_one_runs_on() -> None:
     assert all(task.is_live for task in old)
 
 
-def test_a_paused_update_goes_on_when_it_is_asked_for_again() -> None:
+def test_a_new_update_resumes_a_paused_one() -> None:
     rollout = Rollout(UpdateConfig())
     old_version = rollout.service.spec_version
     rollout.update("no-such-image")
-    rollout.report(rollout.named(1), TaskState.REJECTED)
+    rollout.report(rollout.task_in_slot(1), TaskState.REJECTED)
     rollout.update("web:3")
     rollout.replace_slot(1, old_version)
     assert state_of(rollout) is UpdateState.UPDATING
-    assert rollout.named(2).desired_state is TaskState.READY
+    assert rollout.task_in_slot(2).desired_state is TaskState.READY
 
 
 def test_a_failure_within_monitor_rolls_back_and_the_old_spec_returns() -> None:
@@ -50,7 +50,7 @@ def test_a_failure_within_monitor_rolls_back_and_the_old_spec_returns() -> None:
     rollout.update()
     rollout.replace_slot(1, old_version)
     rollout.wait(1.0)
-    failed = rollout.named(1)
+    failed = rollout.task_in_slot(1)
     rollout.report(failed, TaskState.FAILED)
     status = rollout.service.update_status
     assert rollout.service.spec_version == old_version
@@ -59,15 +59,15 @@ def test_a_failure_within_monitor_rolls_back_and_the_old_spec_returns() -> None:
     assert status.message == f"update rolled back due to failure or early termination of task {failed.id}"
 
 
-def test_an_update_that_cannot_be_rolled_back_is_paused_and_says_why() -> None:
+def test_an_update_that_cannot_be_rolled_back_is_paused_with_the_reason() -> None:
     rollout = Rollout(UpdateConfig(failure_action=FailureAction.ROLLBACK), ports=(PortConfig(80, 8080),))
     old_version = rollout.service.spec_version
     unpublished = replace(rollout.service.spec, endpoint=None)
     rollout.scene.apply(UpdateService("web-id", rollout.service.version, unpublished))
     rollout.settle()
-    rollout.scene.create(a_spec("other", ports=(PortConfig(80, 8080),)))
+    rollout.scene.create(make_spec("other", ports=(PortConfig(80, 8080),)))
     rollout.replace_slot(1, old_version)
-    failed = rollout.named(1)
+    failed = rollout.task_in_slot(1)
     rollout.report(failed, TaskState.FAILED)
     status = rollout.service.update_status
     assert status is not None
@@ -88,9 +88,9 @@ def test_a_rollback_that_fails_is_paused_and_never_rolled_back() -> None:
     rollout.scene.apply(RollbackService("web-id"))
     rollout.settle()
     second_version = max(task.spec_version for task in rollout.tasks())
-    rollout.report(rollout.named(1), TaskState.READY)
-    rollout.report(rollout.named(1, second_version), TaskState.SHUTDOWN)
-    rollout.report(rollout.named(1), TaskState.FAILED)
+    rollout.report(rollout.task_in_slot(1), TaskState.READY)
+    rollout.report(rollout.task_in_slot(1, second_version), TaskState.SHUTDOWN)
+    rollout.report(rollout.task_in_slot(1), TaskState.FAILED)
     assert state_of(rollout) is UpdateState.ROLLBACK_PAUSED
 
 
@@ -100,29 +100,29 @@ def test_a_failure_after_monitor_does_not_count() -> None:
     rollout.update()
     rollout.replace_slot(1, old_version)
     rollout.wait(5.1)
-    rollout.report(rollout.named(1), TaskState.FAILED)
+    rollout.report(rollout.task_in_slot(1), TaskState.FAILED)
     assert state_of(rollout) is UpdateState.UPDATING
 
 
-def test_failures_up_to_the_ratio_are_noted_and_tolerated() -> None:
+def test_failures_up_to_the_ratio_are_recorded_and_tolerated() -> None:
     rollout = Rollout(UpdateConfig(max_failure_ratio=0.4))
     rollout.update()
-    first = rollout.named(1)
+    first = rollout.task_in_slot(1)
     rollout.report(first, TaskState.REJECTED)
     status = rollout.service.update_status
     assert status is not None
     assert (status.state, status.failed_task_ids) == (UpdateState.UPDATING, (first.id,))
-    rollout.report(rollout.named(2), TaskState.REJECTED)
+    rollout.report(rollout.task_in_slot(2), TaskState.REJECTED)
     assert state_of(rollout) is UpdateState.PAUSED
 
 
-def test_continue_goes_on_with_the_other_slots_and_tries_again_after_the_restart_delay() -> None:
+def test_continue_updates_the_other_slots_and_retries_after_the_restart_delay() -> None:
     rollout = Rollout(UpdateConfig(failure_action=FailureAction.CONTINUE))
     rollout.update()
-    rollout.report(rollout.named(1), TaskState.REJECTED)
-    assert rollout.named(2).status.state is TaskState.ASSIGNED
-    rollout.report(rollout.named(2), TaskState.REJECTED)
-    rollout.report(rollout.named(3), TaskState.REJECTED)
+    rollout.report(rollout.task_in_slot(1), TaskState.REJECTED)
+    assert rollout.task_in_slot(2).status.state is TaskState.ASSIGNED
+    rollout.report(rollout.task_in_slot(2), TaskState.REJECTED)
+    rollout.report(rollout.task_in_slot(3), TaskState.REJECTED)
     count = len(rollout.tasks())
     rollout.wait(4.9)
     assert len(rollout.tasks()) == count
@@ -130,35 +130,35 @@ def test_continue_goes_on_with_the_other_slots_and_tries_again_after_the_restart
     assert len(rollout.tasks()) == count + 1
 
 
-def test_the_way_back_to_a_version_that_once_crashed_takes_one_slot_at_a_time() -> None:
+def test_a_rollback_to_a_version_that_once_crashed_replaces_one_slot_at_a_time() -> None:
     rollout = Rollout(UpdateConfig(monitor=1.0), ports=(PortConfig(80, 8080),))
     first_version = rollout.service.spec_version
     for slot in (1, 2, 3):
-        rollout.report(rollout.named(slot), TaskState.FAILED)
+        rollout.report(rollout.task_in_slot(slot), TaskState.FAILED)
     rollout.wait(5.0)
-    rollout.play()
+    rollout.run_agents()
     rollout.wait(60.0)
     rollout.update()
-    rollout.play()
+    rollout.run_agents()
     rollout.wait(60.0)
-    rollout.play()
+    rollout.run_agents()
     assert state_of(rollout) is UpdateState.COMPLETED
     assert {task.spec_version for task in rollout.tasks() if task.is_live} == {rollout.service.spec_version}
 
     rollout.scene.apply(RollbackService("web-id", rollout.service.version))
     rollout.settle()
     for slot in (1, 2, 3):
-        if rollout.named(slot).is_live:
-            rollout.report(rollout.named(slot), TaskState.READY)
+        if rollout.task_in_slot(slot).is_live:
+            rollout.report(rollout.task_in_slot(slot), TaskState.READY)
     assert rollout.service.spec_version == first_version
     assert sum(task.endpoint is EndpointState.SERVING for task in rollout.tasks()) == 2
 
 
-def test_failures_that_arrive_together_count_each() -> None:
+def test_simultaneous_failures_are_all_counted() -> None:
     config = UpdateConfig(parallelism=3, max_failure_ratio=0.5, order=UpdateOrder.START_FIRST)
     rollout = Rollout(config)
     rollout.update()
-    new = [rollout.named(slot) for slot in (1, 2, 3)]
+    new = [rollout.task_in_slot(slot) for slot in (1, 2, 3)]
     for task in new:
         rollout.scene.report(task.id, TaskState.REJECTED)
     rollout.settle()
@@ -177,7 +177,7 @@ def test_failures_that_arrive_together_count_each() -> None:
     ids=["none", "two more"],
 )
 @pytest.mark.parametrize("mode", [ServiceMode.REPLICATED, ServiceMode.GLOBAL])
-def test_an_update_that_goes_on_ends_when_the_restart_policy_grants_no_other_attempt(
+def test_continue_completes_once_the_restart_attempts_are_exhausted(
     policy: RestartPolicy, attempts: int, mode: ServiceMode
 ) -> None:
     rollout = Rollout(UpdateConfig(failure_action=FailureAction.CONTINUE), mode=mode)
@@ -209,7 +209,7 @@ NOT_LISTENING = TaskStatus(TaskState.STARTING, error="published port 8080/tcp ac
 def test_a_task_that_never_listens_stops_the_update(action: FailureAction, state: UpdateState) -> None:
     rollout = Rollout(UpdateConfig(failure_action=action, order=UpdateOrder.START_FIRST))
     rollout.update()
-    new = rollout.named(1)
+    new = rollout.task_in_slot(1)
     rollout.scene.apply(ReportTaskStatus(new.id, NOT_LISTENING))
     rollout.settle()
     status = rollout.service.update_status
@@ -221,16 +221,16 @@ def test_a_task_that_never_listens_stops_the_update(action: FailureAction, state
 
 def test_a_slow_task_takes_over_though_its_update_was_paused() -> None:
     rollout = Rollout(UpdateConfig(order=UpdateOrder.START_FIRST))
-    old = rollout.named(1)
+    old = rollout.task_in_slot(1)
     rollout.update()
-    new = rollout.named(1)
+    new = rollout.task_in_slot(1)
     rollout.scene.apply(ReportTaskStatus(new.id, NOT_LISTENING))
     rollout.settle()
     assert rollout.scene.state.task(new.id).is_live
     assert rollout.scene.state.task(old.id).is_live
     rollout.report(new, TaskState.RUNNING)
     assert rollout.scene.state.task(new.id).is_live
-    assert not rollout.scene.state.task(old.id).is_wanted
+    assert not rollout.scene.state.task(old.id).is_desired
 
 
 @pytest.mark.parametrize(
@@ -242,10 +242,10 @@ def test_a_slow_task_takes_over_though_its_update_was_paused() -> None:
     ],
 )
 @pytest.mark.parametrize("has_run", [True, False])
-def test_a_task_that_may_end_and_ends_well_is_no_failure(
+def test_a_one_off_task_that_exits_with_zero_is_not_a_failure(
     condition: RestartCondition, state: UpdateState, has_run: bool
 ) -> None:
-    """A migration runs for a moment with each new version."""
+    """A migration runs briefly with each new version."""
     rollout = Rollout(UpdateConfig(), replicas=2, restart=RestartPolicy(condition, delay=1.0))
     for image in ("web:2", "web:3"):
         before = {task.id for task in rollout.tasks()}
@@ -269,15 +269,17 @@ def test_a_task_that_may_end_and_ends_well_is_no_failure(
 
 
 @pytest.mark.parametrize("condition", [RestartCondition.ON_FAILURE, RestartCondition.NONE])
-def test_a_server_that_ends_well_is_a_failure_whatever_its_restart_policy_says(condition: RestartCondition) -> None:
-    """The new image prints its help, say."""
+def test_a_server_that_exits_with_zero_is_a_failure_regardless_of_its_restart_policy(
+    condition: RestartCondition,
+) -> None:
+    """For example, the new image prints its usage and exits."""
     rollout = Rollout(UpdateConfig(), ports=(PortConfig(8080, 80),), restart=RestartPolicy(condition, delay=1.0))
     old_version = rollout.service.spec_version
     rollout.update()
-    new = rollout.named(1)
+    new = rollout.task_in_slot(1)
     rollout.report(new, TaskState.READY)
-    rollout.report(rollout.named(1, old_version), TaskState.SHUTDOWN)
-    # Nodes keep what they were told of the tasks before.
+    rollout.report(rollout.task_in_slot(1, old_version), TaskState.SHUTDOWN)
+    # Agents preserve the ports that the task inherited from its predecessors.
     rollout.scene.apply(ReportTaskStatus(new.id, replace(new.status, state=TaskState.COMPLETE)))
     rollout.settle()
     assert state_of(rollout) is UpdateState.PAUSED

@@ -31,7 +31,7 @@ def test_observed(inspected: dict[str, Any], state: TaskState, error: str) -> No
 
 
 def test_a_cause_makes_a_clean_exit_a_failure() -> None:
-    status = status_rules.ended_status(container("exited"), 5.0, status_rules.UNHEALTHY)
+    status = status_rules.exited_status(container("exited"), 5.0, status_rules.UNHEALTHY)
     assert (status.state, status.exit_code, status.error) == (TaskState.FAILED, 0, status_rules.UNHEALTHY)
 
 
@@ -54,7 +54,7 @@ def test_healthcheck(test: list[str] | None, expected: bool) -> None:
         ({"Interval": 180 * 10**9, "Timeout": 10**9, "Retries": 1, "StartPeriod": 300 * 10**9}, 843.0),
     ],
 )
-def test_a_healthcheck_says_how_long_it_may_take(check: dict[str, int], seconds: float) -> None:
+def test_health_timeout_follows_the_healthcheck_settings(check: dict[str, int], seconds: float) -> None:
     assert status_rules.health_seconds({"Config": {"Healthcheck": {"Test": ["CMD", "true"], **check}}}) == seconds
 
 

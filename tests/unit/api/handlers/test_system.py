@@ -1,4 +1,4 @@
-"""What a node tells of itself for diagnosis."""
+"""`GET /debug/swarm`."""
 
 from orchestrator.model.consensus import ConsensusStatus, PeerStatus
 from orchestrator.model.network import NetworkConfiguration
@@ -20,15 +20,15 @@ STATUS = ConsensusStatus(
     state_damage="",
     is_ready=True,
     election_in=0.5,
-    peers=(PeerStatus("10.0.0.2:2378", connected=True, answered=False, next_index=9, match_index=4),),
+    peers=(PeerStatus("10.0.0.2:2378", connected=True, recently_active=False, next_index=9, match_index=4),),
 )
 
 
-def test_a_manager_tells_how_it_stands() -> None:
+def test_manager_reports_its_raft_status() -> None:
     async def scenario(api: Api) -> None:
-        status, answer = await api.call("GET", "/debug/swarm")
+        status, response = await api.call("GET", "/debug/swarm")
         assert status == 200
-        assert answer["consensus"]["peers"] == [
+        assert response["consensus"]["peers"] == [
             {
                 "address": "10.0.0.2:2378",
                 "connected": True,
@@ -37,19 +37,19 @@ def test_a_manager_tells_how_it_stands() -> None:
                 "match_index": 4,
             }
         ]
-        assert (answer["consensus"]["state_index"], answer["consensus"]["state_digest"]) == (5, "0f")
-        assert answer["network"]["revision"] == 5
+        assert (response["consensus"]["state_index"], response["consensus"]["state_digest"]) == (5, "0f")
+        assert response["network"]["revision"] == 5
 
     run(
         scenario,
-        lifecycle=FakeLifecycle(consensus_now=lambda: STATUS, network_configuration=NetworkConfiguration(revision=5)),
+        lifecycle=FakeLifecycle(get_consensus=lambda: STATUS, network_configuration=NetworkConfiguration(revision=5)),
     )
 
 
-def test_what_is_no_manager_has_no_part_in_the_consensus() -> None:
+def test_non_manager_has_no_raft_status() -> None:
     async def scenario(api: Api) -> None:
-        _, answer = await api.call("GET", "/v1.45/debug/swarm")
-        assert answer["consensus"] is None
-        assert answer["local"]["state"] == "inactive"
+        _, response = await api.call("GET", "/v1.45/debug/swarm")
+        assert response["consensus"] is None
+        assert response["local"]["state"] == "inactive"
 
     run(scenario, lifecycle=FakeLifecycle())
