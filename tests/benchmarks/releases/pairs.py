@@ -25,6 +25,8 @@ class Application:
     """`{version}` is the release. A Python application has `requirements/` instead."""
     debian_packages: tuple[str, ...] = ()
     """The same for a PHP application, without its server. Dependencies are not added."""
+    is_held_out: bool = False
+    """Whether the check was developed without it. Unset this when one of its results leads to a change."""
 
     @property
     def folder(self) -> Path:
@@ -100,6 +102,19 @@ MEDIAWIKI = Application(
     login="Ann:correct-horse",
     debian_packages=("mediawiki=1:{version}*", "mediawiki-classes=1:{version}*"),
 )
+HELPDESK = Application(
+    "helpdesk",
+    "django-helpdesk",
+    "Django ticket tracker; PostgreSQL, one-shot migration",
+    login="ann:correct-horse",
+    is_held_out=True,
+)
+OPTUNA = Application(
+    "optuna",
+    "Optuna Dashboard",
+    "React single-page application on Bottle; PostgreSQL, one-shot migration",
+    is_held_out=True,
+)
 
 PAIRS = {
     pair.name: pair
@@ -119,5 +134,9 @@ PAIRS = {
         Pair(WORDPRESS, "6.1.9", "6.1.17", "has security fixes, and no migration"),
         Pair(WORDPRESS, "6.1.17", "6.8.13", "raises the database's version, and changes the password hash"),
         Pair(MEDIAWIKI, "1.39.17", "1.43.14", "drops a table that links revisions to their comments"),
+        Pair(HELPDESK, "2.5.1", "2.6.0", "adds a required column to users' settings, and replaces scripts"),
+        Pair(HELPDESK, "2.6.0", "2.6.1", "has no migration"),
+        Pair(OPTUNA, "0.9.2", "0.10.2", "comes with Optuna 3.2 in place of 3.1, which adds an index to trials"),
+        Pair(OPTUNA, "0.10.2", "0.10.3", "has no migration"),
     )
 }
