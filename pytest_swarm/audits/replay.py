@@ -37,6 +37,11 @@ class ReplayCode(FindingKind):
         "{count} of {total} routes were skipped in the combination {combination}: raise rate limits and quotas",
     )
     NOT_REPLAYED = Severity.UNPROVEN, "the recording was not replayed after the change"
+    ASSETS_FAIL_ON_OLD = (
+        Severity.CAVEAT,
+        "{count} of {total} scripts and stylesheets fail on the old version, such as {example}: pages may not have "
+        "worked during the recording",
+    )
     NOT_SIDE_BY_SIDE = Severity.NOTE, "the versions were replayed one after the other, not side by side: {reason}"
     LOCAL_STATE = (
         Severity.NOTE,

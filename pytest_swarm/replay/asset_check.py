@@ -29,7 +29,7 @@ def missing(assets: Iterable[Request], new: Send, old: Send | None, mask: Mask) 
         is_refused = asks_for_login(record_of(response, mask)) or response.status == HTTPStatus.BAD_REQUEST
         is_signed_out = is_refused and not (old and _serves(old(request)))
         if not is_signed_out and response.status != HTTPStatus.TOO_MANY_REQUESTS:
-            yield MissingAsset(path=_shown(request.path, mask), status=response.status)
+            yield MissingAsset(path=shown(request.path, mask), status=response.status)
 
 
 def _serves(response: Response) -> bool:
@@ -38,7 +38,7 @@ def _serves(response: Response) -> bool:
     return is_code(response) or is_moved or response.status == HTTPStatus.NOT_MODIFIED
 
 
-def _shown(path: str, mask: Mask) -> str:
+def shown(path: str, mask: Mask) -> str:
     """A folder may be a token, as in a link that shares a page. The hash in a file's name is none."""
     folder, slash, name = path.rpartition("/")
     return safe_path(location_without_secrets(folder + slash) + name, mask)

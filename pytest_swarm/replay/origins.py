@@ -42,6 +42,9 @@ class Origins:
         dropped += [name.lower() for name, _ in self.headers]
         own = [(name, _replace(value, self.proxy, self.public)) for name, value in without(request.headers, dropped)]
         added = [*without(self.headers, ("host", "cookie"))]
+        if request.header("accept-encoding") and without(added, ["accept-encoding"]) == tuple(added):
+            # Browsers always send this header, and some servers fail without it.
+            added.append(("Accept-Encoding", "identity"))
         if cookies := _merged_cookies(self.headers, request.headers):
             added.append(("Cookie", cookies))
         return dataclasses.replace(

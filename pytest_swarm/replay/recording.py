@@ -85,7 +85,8 @@ class Recorder:
             if self.scope.excludes(request.target):
                 self.limits["requests that match --exclude were not recorded"] = None
             elif is_asset(request, response) and not self.is_explicit:
-                if is_code(response) and request.target not in self.assets:
+                has_failed = response.status >= 500 and request.path.endswith((".js", ".mjs", ".css"))
+                if (is_code(response) or has_failed) and request.target not in self.assets:
                     self._add_asset(request)
             elif len(request.body) > MAX_BODY_BYTES:
                 self.limits[f"requests with a body of more than {MAX_BODY_BYTES // 2**20} MB were not recorded"] = None

@@ -19,7 +19,7 @@ from pytest_swarm.replay.matrix import notice
 from pytest_swarm.replay.messages import Request
 from pytest_swarm.replay.proxy import serving
 from pytest_swarm.replay.recording import NothingRecorded, Recorder, Sources, visit
-from pytest_swarm.replay.replayer import Attempt, Replayer, Routing
+from pytest_swarm.replay.replayer import Attempt, Replayer, Routing, Send
 from pytest_swarm.replay.steps import MAX_ROUTES, Step, around_writes, is_logged_in, secrets_of, steps_of
 from pytest_swarm.replay.suite import SuiteRun
 from pytest_swarm.replay.versions import Probe, Version
@@ -122,7 +122,7 @@ def establish(
                 raise
             notices.append(notice(ReplayCode.RECORDING_LIMITED, limit=f"nothing was replayed: {error}"))
     captured = as_load.capture(replayer, replays.control.attempts if replays else _as_recorded(steps, reruns), old.send)
-    assets = asset_check.served(visited.recorder.assets.values(), old.send)
+    assets = _served_assets(list(visited.recorder.assets.values()), old.send, replayer.mask, notices)
     try:
         if not stages.alone:
             twin = _compare_tasks(stages, [each for each in (reruns, replays) if each], tally)
@@ -150,6 +150,15 @@ def establish(
         mask=replayer.mask,
         seconds=time.time() - started,
     )
+
+
+def _served_assets(recorded: Sequence[Request], old: Send, mask: Mask, notices: list[Notice]) -> list[Request]:
+    """Return the assets that the old version serves again, and add a notice of the others."""
+    served = asset_check.served(recorded, old)
+    if failing := [each for each in recorded if each not in served]:
+        example = asset_check.shown(failing[0].path, mask)
+        notices.append(notice(ReplayCode.ASSETS_FAIL_ON_OLD, count=len(failing), total=len(recorded), example=example))
+    return served
 
 
 def _replayer(recorder: Recorder, stages: Stages) -> tuple[Replayer, list[Notice]]:

@@ -37,7 +37,7 @@ class SkewCause(_Text, enum.Enum):
     MIGRATION = (
         "migration",
         "the migration breaks the old version",
-        "expand and contract: give a new column a default, and remove what the old version uses one release later",
+        "keep the schema usable by the old version: only add to it, with defaults, and let that version accept it",
     )
     MIGRATION_OF_BOTH = (
         "migration",

@@ -51,7 +51,7 @@ class Task:
         database.writes += request.method == "POST"
         session = request.headers.get("Cookie", "").removeprefix("sessionid=")
         if request.path == "/app.js":
-            return self.script()
+            return (500, {}, "") if "broken script" in database.faults else self.script()
         if request.path == "/login":
             if request.method == "GET":
                 return 200, PAGE, '<html><input type="password" name="password"></html>'

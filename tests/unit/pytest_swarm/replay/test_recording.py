@@ -84,6 +84,13 @@ def test_a_conditional_request_gets_its_status_and_is_recorded_whole(condition: 
     assert [each.body for _, each in recorder.exchanges] == [b"page"]
 
 
+@pytest.mark.parametrize(("given", "expected"), [((), "identity"), ((("accept-encoding", "gzip"),), "gzip")])
+def test_a_request_keeps_an_encoding_header(given: tuple, expected: str) -> None:
+    sent = Request("GET", "/", headers=(("Accept-Encoding", "gzip, br"),))
+
+    assert [value for _, value in Origins("http://127.0.0.1:1", PUBLIC, given).inbound(sent).headers[1:]] == [expected]
+
+
 def test_given_headers_win_and_given_cookies_join_those_of_the_client() -> None:
     origins = Origins("http://127.0.0.1:1", PUBLIC, (("Accept-Language", "de"), ("Cookie", "sid=given; lang=de")))
     sent = Request("GET", "/", headers=(("accept-language", "en"), ("Cookie", "csrf=1; sid=renewed")))

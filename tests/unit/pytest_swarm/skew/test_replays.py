@@ -152,6 +152,13 @@ def test_a_script_that_the_new_version_lacks_has_its_own_limit(check: Check, fau
     assert audit.metrics() == {"routes_failed": 0, "assets_missing": 1}
 
 
+def test_a_script_that_fails_on_the_old_version_is_a_warning(check: Check) -> None:
+    audits, *_ = check("broken script")
+
+    assert (problems_of(audited(audits)), codes(audits.replay)) == ([], ["assets-fail-on-old"])
+    assert "such as /app.js" in conclusion_of(audited(audits)).warnings[0]
+
+
 @pytest.mark.parametrize(
     ("fault", "notes"),
     [

@@ -50,7 +50,7 @@ def test_a_missing_part_has_an_instruction(monkeypatch: pytest.MonkeyPatch) -> N
     with pytest.raises(ExpectedError, match="playwright install chromium"):
         require_browser()
     monkeypatch.setattr(importlib.util, "find_spec", lambda _: None)
-    with pytest.raises(ExpectedError, match=r"pytest-swarm-rollout\[browser\]"):
+    with pytest.raises(ExpectedError, match="the extra `browser`"):
         require_browser()
 
 
