@@ -70,7 +70,7 @@ class Series:
             self._close_targets()
         finally:
             self._stop_prepared()
-        if not self._targets and has_local_network(self._swarm) and self._swarm.services:
+        if not self._targets and self._swarm.services and has_local_network(self._swarm):
             results = self._configure("load1").results
             failures = save_logs_of(self._swarm, self._swarm.services, results)
             for note in notes_on_logs(results, failures):

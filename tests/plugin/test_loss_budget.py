@@ -15,6 +15,7 @@ FAKE_LOAD = """
     from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput
     from pytest_swarm.analysis.ledger import balance
     from pytest_swarm.analysis.phases import split_into_phases
+    from pytest_swarm.cluster.log_archive import LogArchive
     from pytest_swarm.measure import series
     from pytest_swarm.measure.result import Observation
 
@@ -43,7 +44,8 @@ FAKE_LOAD = """
         directory = tmp_path_factory.mktemp("cluster")
         engine = SimpleNamespace(name="orchestrator")
         return SimpleNamespace(
-            directory=directory, services=[], reset=nothing, heal=nothing, engine=engine, confidential=set()
+            directory=directory, services=[], reset=nothing, heal=nothing, engine=engine, confidential=set(),
+            _log_archive=LogArchive(), progress=print,
         )
 
 

@@ -24,9 +24,9 @@ def watch(server: Http2Server, how: str, *options: str) -> int:
 
     def end_one() -> None:
         try:
-            wait_until(lambda: shared(server) == 2, limit_s=30)
+            wait_until(lambda: shared(server) == 2, timeout_s=30)
             server.end_the_shared(how)
-            wait_until(lambda: shared(server) > 2, limit_s=30)
+            wait_until(lambda: shared(server) > 2, timeout_s=30)
         finally:
             Path("replaced").touch()
 

@@ -115,7 +115,7 @@ def terminal_with(words):
 
 
 def appears(name):
-    wait_until(Path(name).exists, limit_s=90)
+    wait_until(Path(name).exists, timeout_s=90)
 
 
 @pytest.mark.parametrize(

@@ -92,5 +92,6 @@ def test_keep_alive_is_not_mentioned_if_no_connection_closes(capfd: pytest.Captu
     assert set(seen.values()) == {1}
     assert "keep-alive" not in unwrapped(capfd.readouterr().out, *run["conclusion"]["facts"])
     kept = [record for record in records() if record.get("keeps")]
-    assert len(kept) == len(seen) // KEEP_ALIVE_EVERY
+    # After a stall, all keep-alive clients may be busy, and a request then opens a new connection.
+    assert 0.8 * len(seen) // KEEP_ALIVE_EVERY <= len(kept) <= len(seen) // KEEP_ALIVE_EVERY
     assert sum(record["reused"] for record in kept) >= len(kept) - 4

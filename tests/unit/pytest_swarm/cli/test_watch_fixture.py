@@ -40,7 +40,7 @@ class Shop:
 
     def serve(self, count):
         goal = self.server.seen.total() + count
-        wait_until(lambda: self.server.seen.total() >= goal, limit_s=30)
+        wait_until(lambda: self.server.seen.total() >= goal, timeout_s=30)
 
 
 @pytest.fixture
@@ -70,7 +70,7 @@ def test_lossy(watch):
 
     with visited_server(respond) as server, watch(f"http://127.0.0.1:{server.port}/", assets=True, **QUICK):
         page[0] = "<script src=/new.js></script>"
-        wait_until(lambda: server.seen["/new.js"] >= 3, limit_s=30)
+        wait_until(lambda: server.seen["/new.js"] >= 3, timeout_s=30)
 
 
 def test_nothing_deployed(shop, watch):
@@ -100,7 +100,7 @@ def test_long_deploy(shop, watch):
     with watch(shop.url, after=0.5) as run:
         shop.action = "newer"
         target = run._measurement.target
-        wait_until(lambda: target._rate_file.read_text() == "20.0", limit_s=60)
+        wait_until(lambda: target._rate_file.read_text() == "20.0", timeout_s=60)
         assert target.generator.reader.counts().total() >= 400
         shop.serve(20)
 """
