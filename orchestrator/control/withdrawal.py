@@ -31,14 +31,10 @@ from orchestrator.control.plan import Plan, Situation, merged
 from orchestrator.control.slots import restart_policy
 from orchestrator.model.errors import InvalidArgument
 from orchestrator.model.names import DNS_CACHE_WAIT_S
-from orchestrator.model.service import PublishMode
 from orchestrator.model.task import EndpointState, Task
 from orchestrator.model.zero_loss import ZeroLossSwitches, switches_of
 from orchestrator.state.actions import ConfirmWithdrawal, ReleaseEndpoint
 from orchestrator.state.cluster_state import ClusterState
-
-HOST_PORT_NOTICE_S = 1.0
-"""The time that an external load balancer gets to stop routing to a withdrawn task's host-mode port."""
 
 
 def reconcile(situation: Situation) -> Plan:
@@ -195,33 +191,32 @@ def _advance(situation: Situation, task: Task, reports: _Reports) -> Plan:
         if situation.now < deadline:
             return Plan(wake_at=deadline)
         cut_off = reports.connections(task.id)
-    release_at = max(_dns_expires_at(situation.state, task, switches, reports), _notice_until(task, switches))
+    release_at = _selectable_until(situation.state, task, switches, reports)
     if situation.now < release_at:
         return Plan(wake_at=release_at)
     return Plan((ReleaseEndpoint(task.id, cut_off),))
 
 
-def _notice_until(task: Task, switches: ZeroLossSwitches) -> float:
-    has_host_port = task.status.is_up and any(port.publish_mode is PublishMode.HOST for port in task.ports)
-    return task.withdrawn_at + (HOST_PORT_NOTICE_S if has_host_port and switches.withdraw else 0.0)
+def _selectable_until(state: ClusterState, task: Task, switches: ZeroLossSwitches, reports: _Reports) -> float:
+    """Until when a client outside our load balancers may still choose the task, in seconds since the epoch."""
+    if not switches.withdraw:
+        return task.confirmed_at
+    notice = switches.host_port_notice if task.status.is_up and task.host_mode_ports else 0.0
+    dns_wait = DNS_CACHE_WAIT_S if _may_be_in_dns_cache(state, task, switches, reports) else 0.0
+    return max(task.withdrawn_at + notice, task.confirmed_at + dns_wait)
 
 
-def _dns_expires_at(state: ClusterState, task: Task, switches: ZeroLossSwitches, reports: _Reports) -> float:
-    """When all cached DNS responses with the task's address have expired, in seconds since the epoch.
+def _may_be_in_dns_cache(state: ClusterState, task: Task, switches: ZeroLossSwitches, reports: _Reports) -> bool:
+    """Whether a client may still have a cached DNS response with the task's address.
 
     Nodes count clients with such a response as connections, so none is left if the drain has waited for all nodes. If
     clients retry requests, the drain has waited only for the task's own node, so the other nodes are checked here: only
     for DNS responses, because a busy client's connections through their load balancers never pause.
     """
-    if not switches.withdraw or not state.is_on_named_network(task):
-        return task.confirmed_at
-    if (
-        switches.drain
-        and effective_drain_timeout(state, task) >= DNS_CACHE_WAIT_S
-        and _has_no_dns_clients(task, switches, reports)
-    ):
-        return task.confirmed_at
-    return task.confirmed_at + DNS_CACHE_WAIT_S
+    if not state.is_on_named_network(task):
+        return False
+    has_drained_clients = switches.drain and effective_drain_timeout(state, task) >= DNS_CACHE_WAIT_S
+    return not (has_drained_clients and _has_no_dns_clients(task, switches, reports))
 
 
 def _has_no_dns_clients(task: Task, switches: ZeroLossSwitches, reports: _Reports) -> bool:

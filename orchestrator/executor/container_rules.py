@@ -17,7 +17,7 @@ from orchestrator.model.container_options import Privileges, SELinuxContext, rea
 from orchestrator.model.errors import InvalidArgument
 from orchestrator.model.node import NodeDescription
 from orchestrator.model.resolver_settings import ResolverSettings, forwarding_options
-from orchestrator.model.service import LogDriver, NetworkReference, PortConfig, PublishMode, TaskSpec
+from orchestrator.model.service import LogDriver, NetworkReference, PortConfig, TaskSpec
 from orchestrator.model.task import NetworkAttachment, Task
 from orchestrator.model.templates import expand_container
 
@@ -48,7 +48,7 @@ def create_body(
     Raises `InvalidArgument` when the task cannot be expressed: a bad template, malformed options.
     """
     container = expand_container(task, node)
-    host_ports = tuple(port for port in task.ports if port.publish_mode is PublishMode.HOST)
+    host_ports = task.host_mode_ports
     body: JSONObject = {
         "Image": container.image,
         "Hostname": container.hostname,

@@ -11,7 +11,7 @@ from msgspec import Struct, field
 
 from orchestrator.model.labels import Labels
 from orchestrator.model.replacing import replace
-from orchestrator.model.service import PortConfig, TaskSpec
+from orchestrator.model.service import PortConfig, PublishMode, TaskSpec
 
 
 class TaskState(IntEnum):
@@ -212,6 +212,11 @@ class Task(Struct, frozen=True):
     def published_targets(self) -> list[int]:
         """The sorted target ports of the task's published TCP ports."""
         return sorted({port.target_port for port in self.ports if port.protocol == "tcp"})
+
+    @property
+    def host_mode_ports(self) -> tuple[PortConfig, ...]:
+        """The ports that the task publishes on its own node, outside the routing mesh."""
+        return tuple(port for port in self.ports if port.publish_mode is PublishMode.HOST)
 
     @property
     def is_desired(self) -> bool:

@@ -13,6 +13,7 @@ from orchestrator.model.labels import Labels
 DEFAULT_DRAIN_TIMEOUT_S = 60.0
 DEFAULT_DRAIN_IDLE_S = 5.0
 DEFAULT_READINESS_TIMEOUT_S = 120.0
+DEFAULT_HOST_PORT_NOTICE_S = 1.0
 
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
 _MAX_DURATION_LENGTH = 64
@@ -38,6 +39,8 @@ class ZeroLossSwitches(Struct, frozen=True):
     """`swarm.drain-idle`: idle seconds after a response, after which a connection no longer keeps a task running."""
     early_start: bool = True
     """`swarm.early-start`: a stop-first update may start a task while the old one is only waiting for its clients."""
+    host_port_notice: float = DEFAULT_HOST_PORT_NOTICE_S
+    """`swarm.host-port-notice`: seconds that an external load balancer gets to stop routing to a host-mode port."""
 
     @property
     def clients_retry(self) -> bool:
@@ -78,4 +81,5 @@ def switches_of(labels: Labels) -> ZeroLossSwitches:
         readiness_timeout=_seconds(given, "swarm.readiness-timeout", DEFAULT_READINESS_TIMEOUT_S),
         drain_idle=_seconds(given, "swarm.drain-idle", DEFAULT_DRAIN_IDLE_S),
         early_start=_is_on(given, "swarm.early-start"),
+        host_port_notice=_seconds(given, "swarm.host-port-notice", DEFAULT_HOST_PORT_NOTICE_S),
     )

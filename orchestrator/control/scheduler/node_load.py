@@ -6,7 +6,7 @@ from msgspec import Struct, field
 
 from orchestrator.model.node import Node
 from orchestrator.model.replacing import replace
-from orchestrator.model.service import PublishMode, Resources
+from orchestrator.model.service import Resources
 from orchestrator.model.task import Task, TaskState
 from orchestrator.state.actions import AssignTask
 from orchestrator.state.cluster_state import ClusterState
@@ -101,11 +101,7 @@ class NodeLoad(Struct):
 
 def host_ports(task: Task) -> list[PortKey]:
     """The task's host-mode ports."""
-    return [
-        (port.protocol, port.published_port)
-        for port in task.ports
-        if port.publish_mode is PublishMode.HOST and port.published_port
-    ]
+    return [(port.protocol, port.published_port) for port in task.host_mode_ports if port.published_port]
 
 
 def overcommitted_tasks(state: ClusterState, node: Node) -> frozenset[str]:

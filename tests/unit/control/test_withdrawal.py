@@ -68,7 +68,12 @@ def test_releases_when_no_node_has_connections_left() -> None:
 
 @pytest.mark.parametrize(
     ("mode", "labels", "seconds"),
-    [(PublishMode.HOST, {}, 1.0), (PublishMode.HOST, {"swarm.withdraw": "off"}, 0.0), (PublishMode.INGRESS, {}, 0.0)],
+    [
+        (PublishMode.HOST, {}, 1.0),
+        (PublishMode.HOST, {"swarm.withdraw": "off"}, 0.0),
+        (PublishMode.INGRESS, {}, 0.0),
+        (PublishMode.HOST, {"swarm.host-port-notice": "15s"}, 15.0),
+    ],
 )
 def test_external_load_balancers_get_time_to_leave_a_host_port(
     mode: PublishMode, labels: dict[str, str], seconds: float
@@ -80,7 +85,16 @@ def test_external_load_balancers_get_time_to_leave_a_host_port(
         plan = withdrawal.reconcile(scene.situation)
         assert (plan.actions, plan.wake_at) == ((), task.withdrawn_at + seconds)
         scene.now += seconds
+        scene.record_heartbeats()
     assert actions(scene) == (ReleaseEndpoint(task.id),)
+
+
+def test_a_task_that_has_exited_gets_no_host_port_notice() -> None:
+    scene, task = a_scene(ports=(PortConfig(80, 8080, publish_mode=PublishMode.HOST),))
+    scene.apply(ConfirmWithdrawal(task.id))
+    scene.report(task.id, TaskState.FAILED)
+    assert scene.state.task(task.id).endpoint is EndpointState.RELEASED
+    assert withdrawal.reconcile(scene.situation).wake_at is None
 
 
 def test_only_the_tasks_own_node_counts_if_clients_retry() -> None:
