@@ -32,6 +32,9 @@ def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
         draft = Draft(Rank.RELEASE, problem.cause, capitalized(problem.message), sentence(problem.fix))
         draft.age = problem.version
         draft.steps = set(map(step_of, problem.combinations))
+        if problem.cause == "new-data":
+            # What the new version wrote outlasts a rollback, although a fresh session may not meet it.
+            draft.steps.add(Step.ROLLBACK)
         if problem.tests or problem.routes or problem.errors:
             _add_symptoms(draft, problem, replay, versions)
         elif problem.cause == "restart":

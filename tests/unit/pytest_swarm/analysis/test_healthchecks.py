@@ -15,6 +15,7 @@ import yaml
 
 from orchestrator.model.node import NodeRole
 from pytest_swarm.analysis.healthchecks import candidate_checks, compose_lines, default_check
+from tests.reserved_port import reserved_port
 from tests.unit.manager.port import self_signed
 
 COUNT = len(list(candidate_checks(80, "/")))
@@ -31,7 +32,7 @@ def secure(tmp_path_factory: pytest.TempPathFactory) -> ssl.SSLContext:
 
 
 @contextlib.contextmanager
-def server(status: int, secure: ssl.SSLContext | None) -> Iterator[int]:
+def server(status: int, secure: ssl.SSLContext | None, port: int = 0) -> Iterator[int]:
     """Answers everything with this status. Returns its port."""
 
     class Shop(BaseHTTPRequestHandler):
@@ -43,7 +44,7 @@ def server(status: int, secure: ssl.SSLContext | None) -> Iterator[int]:
         def log_message(self, *_: object) -> None:
             """Not in the test's output."""
 
-    with HTTPServer(("127.0.0.1", 0), Shop) as shop:
+    with HTTPServer(("127.0.0.1", port), Shop) as shop:
         if secure:
             shop.socket = secure.wrap_socket(shop.socket, server_side=True)
         thread = threading.Thread(target=shop.serve_forever, kwargs={"poll_interval": 0.01})
@@ -63,12 +64,13 @@ def passes(check: Sequence[str]) -> bool:
 def test_a_check_passes_only_while_the_service_responds(index: int, secure: ssl.SSLContext) -> None:
     words = " ".join(list(candidate_checks(80, "/"))[index])
     context = secure if "https://" in words else None
-    with server(200, context) as port:
+    with reserved_port() as port:  # or another process may listen there as soon as the server has closed
         check = list(candidate_checks(port, "/"))[index]
         if shutil.which(check[0]) is None:
             pytest.skip(f"this machine has no {check[0]}")
-        assert passes(check)
-    assert not passes(check)
+        with server(200, context, port):
+            assert passes(check)
+        assert not passes(check)
 
     with server(503, context) as port:
         check = list(candidate_checks(port, "/"))[index]

@@ -145,6 +145,10 @@ def test_a_failed_migration_quotes_its_exception() -> None:
         (release(Audits(), (Cause.NEW_VERSION_BROKEN, range(160, 280))), ("unsafe", "safe")),
         (release(Audits(), (Cause.NO_WAY_BACK, range(300, 350))), ("safe", "unsafe")),
         (release(Audits(), (Cause.STOPPED_BUSY, range(160, 162)), budget="lost=2"), ("within budget", "safe")),
+        (
+            release(Audits(**checked(problem("new-data", "GET /", combinations=(Combination.NEW_WRITES,))))),
+            ("unsafe", "unsafe"),
+        ),
         (release(budget="p99=1ms"), ("unsafe", "unproven")),
         (dataclasses.replace(release(), findings=(Code.NO_TASK_REPLACED(),)), ("unproven", "unproven")),
     ],
