@@ -36,4 +36,5 @@ def test_the_breaking_release_fails_and_the_corrected_one_passes() -> None:
     assert (corrected["status"], corrected["problems"]) == ("passed", [])
     starts = ("FAILED", "PASSED", "1. ", "   log ", "   fix ")
     sample = [each for each in (CHECKOUT / "README.md").read_text().splitlines() if each.startswith(starts)]
-    assert (len(sample), set(sample) - set(result.stdout.splitlines())) == (len(starts), set())
+    # The title may end with a count of lost requests.
+    assert (len(sample), [each for each in sample if each not in result.stdout]) == (len(starts), [])
