@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.audits import skew
@@ -64,7 +64,7 @@ def _add_symptoms(draft: Draft, problem: skew.Problem, replay: ReplayAudit, vers
     # The logs name the service, so their lines come first.
     draft.logged += [Logged(f"{each.version} {each.service}".strip(), each.line) for each in problem.errors]
     _add_routes(draft, [each for each in own if f"{each.method} {each.route}" in problem.routes], versions)
-    draft.add("when", _when(problem.combinations))
+    draft.add("when", _when(problem))
     for test in problem.tests:
         draft.add("test", f"{test.name}: {test.message}")
         draft.add("requests", "; ".join(test.requests))
@@ -96,10 +96,11 @@ def _add_assets(draft: Draft, replay: ReplayAudit) -> None:
     draft.keys.add("assets_missing")
 
 
-def _when(combinations: Collection[Combination]) -> str:
+def _when(problem: skew.Problem) -> str:
     """The first combination has the fewest new parts, and the last tells whether a rollback helps."""
-    first, *others = combinations
-    parts = [first.describe("old", "new")]
+    first, *others = problem.combinations
+    has_old_workers = problem.cause == "services" and first is Combination.NEW
+    parts = [first.describe("old", "new") + " with the old workers" * has_old_workers]
     if Combination.ROLLED_BACK in others:
         others.remove(Combination.ROLLED_BACK)
         parts.append("after the rollback")
