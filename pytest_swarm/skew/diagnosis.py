@@ -56,7 +56,7 @@ class SkewCause(_Text, enum.Enum):
     )
     RESTART = (
         "restart",
-        "the old version cannot start after the release has begun, so it cannot be restarted or rolled back",
+        "the old version cannot start again once the migration or the new version has run",
         "let the old version start on a newer schema, and release that first",
     )
     NEW_DATA = (
@@ -96,8 +96,8 @@ class SkewCause(_Text, enum.Enum):
     )
     NEW_VERSION = (
         "new-version",
-        "the new version fails by itself, on the data that the old version and the migration have left",
-        "correct the new version or its migration, and keep what existing clients send and read for one release",
+        "the new version fails on the existing data and clients, even without the old one beside it",
+        "look for a bug in the new version, rows that its migration missed, or a change that clients notice",
     )
 
 

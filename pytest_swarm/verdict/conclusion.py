@@ -37,7 +37,7 @@ _UNTIMED = (OVER_BUDGET, WRITES_LOST, WRITES_DISTURBED)
 """These problems count against the rollout, but a rollback in the same run may have caused them."""
 _CHANGES_SHOWN = 5
 NOT_DOCKER = "this result does not apply to Docker's swarm mode: test that with {prefix}engine=docker"
-NO_UPDATE = "no rolling update was measured: `swarm-rollout check` and `watch` count its lost requests"
+NO_UPDATE = "requests lost in the rolling update itself were not measured: `check` and `watch` do that"
 _ONLY_ACCEPTED = Message(
     "the writes got 202, but were found at once: if a read only shows that the job is queued, name the text of a "
     "finished one with {use.read_back_contains}"
@@ -114,7 +114,7 @@ def _is_tested(step: Step, run: Measured) -> bool:
 def _lost(run: Measured) -> str:
     ledger = run.ledger
     if not run.measures_update:
-        return f"{ledger.lost} of {ledger.sent} lost in the migration." if ledger.sent else ""
+        return ""
     if run.change.failure or run.change.exit_status or run.change.was_interrupted:
         return f"{ledger.lost} of {ledger.sent} lost so far."
     # The sample size would claim an update that the run has not shown.
@@ -126,6 +126,8 @@ def _lost(run: Measured) -> str:
 
 def _facts(run: Measured) -> Iterator[str]:
     """What the user has asked to measure comes first."""
+    if run.ledger.sent and not run.measures_update:
+        yield f"requests during the migration: {run.ledger.lost} of {run.ledger.sent} lost"
     if writes := run.audits.writes:
         yield f"writes: {', '.join(writes.counts())}"
     yield from clients.held_lines(run.ledger)

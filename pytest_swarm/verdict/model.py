@@ -55,7 +55,7 @@ class Problem(_Part, frozen=True, kw_only=True):
 
     @property
     def heading(self) -> str:
-        return f"{self.title} ({self.lost} lost)" if self.lost else self.title
+        return f"{self.title} ({self.lost} request{'s' * (self.lost > 1)} lost)" if self.lost else self.title
 
     def first_and_other_evidence(self) -> tuple[list[Evidence], list[Evidence]]:
         """Split off the first evidence of each label."""

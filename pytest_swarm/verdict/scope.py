@@ -24,7 +24,7 @@ def tested(run: Measured) -> str:
         return f"Tested {_coverage(*_of_load(run))}."
     writes = sum(each.method not in SAFE_METHODS and not each.is_query for each in replay.routes)
     coverage = _coverage(len(replay.routes), writes, replay.is_logged_in)
-    where = counted(len(replay.combinations), "combination")
+    where = counted(len(replay.combinations), "combination" if run.measures_update else "version combination")
     if skew and Method.RERUN in skew.methods:
         return f"Reran {counted(len(skew.tests), 'test')} in {where}: {coverage}."
     return f"Replayed in {where}: {coverage}."

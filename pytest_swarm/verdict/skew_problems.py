@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.advice import Cause
@@ -15,7 +16,7 @@ from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.wording import Versions, capitalized, counted, listed, sentence
 
 _OF_A_ROLLBACK = {Combination.OLD_RESTARTED, Combination.ROLLED_BACK}
-_CDN = f" If a CDN keeps them, allow this with the budget lost=0,assets_missing={MAX_ASSETS}."
+_CDN = f" If a CDN keeps them, allow this with the loss budget lost=0,assets_missing={MAX_ASSETS}."
 
 
 def step_of(combination: Combination) -> Step:
@@ -39,7 +40,9 @@ def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
             _add_symptoms(draft, problem, replay, versions)
         elif problem.cause == "restart":
             draft.logged.append(Logged("old", replay.restart_failure))
-            draft.add("fails", f"all {counted(len(replay.routes), 'route')}, because no task of old starts")
+            draft.add(
+                "fails", f"all {counted(len(replay.routes), 'route')}, as soon as a container of old is restarted"
+            )
             draft.keys.add("routes_failed")
         else:
             _add_assets(draft, replay)
@@ -67,7 +70,7 @@ def _add_symptoms(draft: Draft, problem: skew.Problem, replay: ReplayAudit, vers
     draft.add("when", _when(problem))
     for test in problem.tests:
         draft.add("test", f"{test.name}: {test.message}")
-        draft.add("requests", "; ".join(test.requests))
+        draft.add("requests", "; ".join(each for each, _ in itertools.groupby(test.requests)))
     draft.keys |= {"errors_logged", "tests_failed"}
 
 
@@ -103,7 +106,7 @@ def _when(problem: skew.Problem) -> str:
     parts = [first.describe("old", "new") + " with the old workers" * has_old_workers]
     if Combination.ROLLED_BACK in others:
         others.remove(Combination.ROLLED_BACK)
-        parts.append("after the rollback")
+        parts.append(", and after the rollback")
     if others:
-        parts.append(f"in {counted(len(others), 'more combination')}")
-    return ", ".join(parts)
+        parts.append(f" (and {counted(len(others), 'more version combination')})")
+    return "".join(parts)

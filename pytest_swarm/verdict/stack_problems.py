@@ -45,7 +45,7 @@ def crash_drafts(run: Measured, versions: Versions) -> Iterator[Draft]:
         age = versions.age(failure.version)
         what = f"The {age} version of {failure.service}" if age else f"The service {failure.service}"
         draft = Draft(Rank.RELEASE, "service-failed", f"{what} {VERBS[failure.how]}", _CRASH_FIXES[age], age=age)
-        draft.add("task", _describe(failure, age))
+        draft.add("service", _describe(failure, age))
         draft.logged += [Logged(f"{age} {failure.service}".strip(), failure.line)] if failure.line else []
         draft.steps = {Step.ROLLBACK if failure.when.endswith(ROLLBACK) and age != "new" else Step.ROLLOUT}
         draft.keys = {"services_failed"}
@@ -98,7 +98,7 @@ def _failed_step(run: Measured) -> Draft:
         draft = Draft(Rank.STEP, f"{name}-incomplete", f"The {name} failed", fix)
     draft.steps = {Step.ROLLBACK if is_rollback else Step.ROLLOUT}
     if migration:
-        draft.add("task", f"new {migration.service}: {migration.failure}, after {migration.seconds:.1f} s")
+        draft.add("service", f"new {migration.service}: {migration.failure}, after {migration.seconds:.1f} s")
         line = relevant_line(migration.log) or "".join(migration.log[-1:])
         draft.logged += [Logged(f"new {migration.service}", line)] if line else []
     else:

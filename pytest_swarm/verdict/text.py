@@ -14,8 +14,9 @@ from pytest_swarm.verdict.wording import counted
 WIDTH = 100
 PASS_LINES = 5
 _PROBLEMS_SHOWN = 5
-_EVIDENCE_LINES = 7
-"""With these, the first problem and its fix are in the first twelve lines."""
+_FIRST_LINES = 12
+"""The first problem and its fix are within these."""
+_MIN_EVIDENCE_LINES = 4
 _NOTES_SHOWN = 3
 _LABEL_WIDTH = 9
 _INDENT = "   "
@@ -31,7 +32,8 @@ def brief(conclusion: Conclusion, problems: Sequence[Problem], report: str = "",
     if conclusion.result is Word.PASSED:
         body, omitted = _of_a_pass(conclusion, PASS_LINES - len(head) - bool(report))
     else:
-        body, omitted = _of_a_failure(conclusion, [each for each in problems if not each.is_allowed], bool(report))
+        failing = [each for each in problems if not each.is_allowed]
+        body, omitted = _of_a_failure(conclusion, failing, bool(report), _FIRST_LINES - len(head))
     where = [f"Report: {report}" + (f" ({counted(omitted, 'more note')})" if omitted else "")] if report else []
     where += [f"Logs: {logs}"] if logs and conclusion.result is not Word.PASSED else []
     lines = [*head, *body, *map(Styled, where)]
@@ -66,8 +68,10 @@ def _take_line(items: list[str]) -> str:
     return line
 
 
-def _of_a_failure(conclusion: Conclusion, problems: Sequence[Problem], is_cut: bool) -> tuple[list[Styled], int]:
-    lines = [*problem_lines(problems[:_PROBLEMS_SHOWN], is_cut=is_cut), Styled("")]
+def _of_a_failure(
+    conclusion: Conclusion, problems: Sequence[Problem], is_cut: bool, room: int
+) -> tuple[list[Styled], int]:
+    lines = [*problem_lines(problems[:_PROBLEMS_SHOWN], is_cut=is_cut, room=room), Styled("")]
     if rest := len(problems[_PROBLEMS_SHOWN:]):
         lines += [Styled(f"... and {counted(rest, 'more problem')}"), Styled("")]
     lines += map(Styled, _wrap(conclusion.totals))
@@ -116,27 +120,30 @@ def _warning_texts(conclusion: Conclusion, problems: Iterable[Problem]) -> list[
     return [*(f"allowed by the budget: {each.heading}" for each in problems if each.is_allowed), *conclusion.warnings]
 
 
-def problem_lines(problems: Iterable[Problem], *, is_cut: bool) -> Iterator[Styled]:
+def problem_lines(problems: Iterable[Problem], *, is_cut: bool, room: int = _FIRST_LINES) -> Iterator[Styled]:
+    """If `is_cut`, the evidence is shortened, so that each problem and its fix take about `room` lines."""
     for number, problem in enumerate(problems, 1):
         yield Styled("")
         first, *others = _wrap(problem.heading, WIDTH - len(_INDENT)) or [""]
         for text in (f"{number}. {first}", *(f"{_INDENT}{each}" for each in others)):
             yield Styled(text, Style.TITLE, len(text))
-        shown = _allotted(problem) if is_cut else [(each, None) for each in problem.evidence]
+        fix = _wrap(problem.fix, _TEXT_WIDTH)
+        left = max(_MIN_EVIDENCE_LINES, room - 2 - len(others) - len(fix))
+        shown = _allotted(problem, left) if is_cut else [(each, None) for each in problem.evidence]
         for label, same in itertools.groupby(shown, key=lambda pair: pair[0].label):
             yield from _labelled(label, [line for pair in same for line in _evidence_lines(*pair)], Style.LABEL)
         config = [f"  {line}" for line in problem.config.splitlines()]
-        yield from _labelled("fix", [*_wrap(problem.fix, _TEXT_WIDTH), *config], Style.GOOD)
+        yield from _labelled("fix", [*fix, *config], Style.GOOD)
 
 
-def _allotted(problem: Problem) -> list[tuple[Evidence, int | None]]:
+def _allotted(problem: Problem, lines: int) -> list[tuple[Evidence, int | None]]:
     """Share the lines: the exception's, one for the first evidence of each other label, and the rest in order."""
     first, others = problem.first_and_other_evidence()
     first.sort(key=lambda each: each.label != "log")
     long = [each for each in first if len(each.text) > _TEXT_WIDTH and each.label != "requests"]
     others = [each for each in others if each.label not in ("requests", "test", "when")]
     long_others = [each for each in others if len(each.text) > _TEXT_WIDTH]
-    claims = [*first[:1], *long[:1], *first[1:], *others, *long[1:], *long_others][:_EVIDENCE_LINES]
+    claims = [*first[:1], *long[:1], *first[1:], *others, *long[1:], *long_others][:lines]
     return [(each, claims.count(each)) for each in problem.evidence if each in claims]
 
 

@@ -35,7 +35,7 @@ def test_failures_are_grouped_by_version_and_by_the_rollback() -> None:
 
     old, new = problems_of(audited(Audits(services=audit, release=release)))
 
-    assert evidence(old, "task") + evidence(new, "task") == [
+    assert evidence(old, "service") + evidence(new, "service") == [
         "old worker crashed 2 times after the migration: task: non-zero exit (1)",
         "old worker crashed after the rollback: task: non-zero exit (1)",
         "new worker crashed during the update: task: non-zero exit (1)",

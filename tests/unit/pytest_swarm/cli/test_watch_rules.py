@@ -125,7 +125,7 @@ def test_losses_are_reported_by_kind_and_in_time() -> None:
     assert lines == [
         "FAILED  http://shop/  `./deploy.sh` in 10.0 s",
         "",
-        "1. The service was unavailable or dropped requests during the deploy (4 lost)",
+        "1. The service was unavailable or dropped requests during the deploy (4 requests lost)",
         "   lost     4 times /: connection refused, from 2.0 s to 7.0 s",
         "   down     downtime: 300 ms, from 2.4 s after the command began",
         "   fix      Start the new version first, switch to it when it is ready, and shut the old one down",

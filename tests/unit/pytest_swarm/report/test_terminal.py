@@ -116,7 +116,7 @@ def test_a_cause_is_shown_by_its_message() -> None:
     run = a_loss()
     run = dataclasses.replace(run, causes=(Finding(Cause.STOPPED_BUSY, 1, (), "", losses=run.ledger.losses),))
 
-    assert "1. A task was stopped with in-flight requests (1 lost)" in run_lines(summarize_run(run))
+    assert "1. A task was stopped with in-flight requests (1 request lost)" in run_lines(summarize_run(run))
 
 
 def test_the_table_names_the_engines_if_they_differ() -> None:

@@ -134,7 +134,7 @@ def test_an_old_version_that_cannot_start_again_fails_all_routes(check: Check) -
     audit = audits.replay
 
     (problem,) = problems_of(audited(audits))
-    assert problem.title.startswith("The old version cannot start after the release has begun")
+    assert problem.title.startswith("The old version cannot start again")
     assert evidence(problem, "log") == ["old: unknown revision"]
     assert audit.metrics()["routes_failed"] == len(audit.routes)
 

@@ -193,7 +193,7 @@ def test_a_safe_release_runs_the_tests_once_in_each_combination(check: Callable[
         ("sessions", "new-data", "rejects sessions", "new-writes"),
         ("missed rows", "old-data", "old version still writes", "old-writes"),
         ("moved page", "address", "address", "new-writes"),
-        ("wrong value", "new-version", "by itself", "new"),
+        ("wrong value", "new-version", "without the old one", "new"),
         ("job signature", "services", "job", "new"),
         ("service contract", "services", "call", "new-web"),
     ],

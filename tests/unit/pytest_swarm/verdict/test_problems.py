@@ -63,10 +63,10 @@ def test_one_dropped_column_is_one_problem() -> None:
     assert printed(run) == [
         "FAILED  shop:1 -> shop:2    rollout: unsafe    rollback: unsafe    (1 warning above)",
         "",
-        "1. The migration drops grants.legacy_code, which the old version still uses (120 lost)",
+        "1. The migration drops grants.legacy_code, which the old version still uses (120 requests lost)",
         "   fails    GET /grants returns 500 instead of 200, as does POST /grants",
-        "   when     on old after the migration, after the rollback, in 2 more combinations",
-        "   task     old worker crashed 2 times after the migration: exit code 1",
+        "   when     on old after the migration, and after the rollback (and 2 more version combinations)",
+        "   service  old worker crashed 2 times after the migration: exit code 1",
         f"   log      old web: {MISSING}",
         "   fix      Stop using the column in this release, and drop it in the next.",
         "",
@@ -122,7 +122,7 @@ def test_a_failed_rollback_is_the_effect_of_an_old_version_that_cannot_start() -
     (found,) = problems_of(run)
 
     assert (found.code, found.lost, answers(run)) == ("restart", 90, ("safe", "unsafe"))
-    assert [each.label for each in found.evidence] == ["fails", "step", "task", "log"]
+    assert [each.label for each in found.evidence] == ["fails", "step", "service", "log"]
 
 
 def test_a_failed_migration_quotes_its_exception() -> None:
