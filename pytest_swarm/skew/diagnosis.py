@@ -107,7 +107,9 @@ def diagnose(failing: Occurrences, passing: Collection[Combination], layout: Lay
     if Combination.SECOND_TASK in failing:
         return SkewCause.SECOND_TASK
     if Combination.OLD in failing:
-        if Combination.OLD_RESTARTED in passing and Combination.ROLLED_BACK not in failing:
+        # A stale statement is a server error. A redirect to an upgrade page may end when the new version has run.
+        may_be_stale = not 0 < (first.status or 0) < 500
+        if may_be_stale and Combination.OLD_RESTARTED in passing and Combination.ROLLED_BACK not in failing:
             return SkewCause.CACHED_SCHEMA
         if not layout.has_migration:
             return SkewCause.STARTUP
