@@ -163,7 +163,11 @@ Images are built from pinned packages of PyPI, conda-forge and Debian, whose mir
 The compose files, settings and end-to-end tests were written for this benchmark, by the same author as the truth
 scripts. The pairs were chosen by their migrations, so breaking releases are more frequent here than in practice. The
 check was improved wherever it missed a break in the first group of applications, so the second group, with the result
-of its first run, says more about your application.
+of its first run, says more about your application. "Found" flatters it there. In django-helpdesk 2.6.0, the check found
+only missing assets, and merely warned of the required column that breaks a form which the explorer did not reach.
+Optuna Dashboard's script failed behind the recording proxy, a fault that is now fixed, so its API was not tested.
+
+On the overloaded machine, several safe releases got a warning that requests stalled during the migration.
 
 ## The ground truth
 
