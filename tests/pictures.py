@@ -1,9 +1,9 @@
 """Takes the pictures for the docs from a report.html: the request chart of a load.
 
-    python -m tests.pictures REPORT docs/images migration=old-version unprotected=report
+    python -m tests.pictures examples/shop/swarm-report docs/images web=old-version web=report
 
-Each argument after the folder is a part of a test's name and the name of its picture. The picture `report` also
-includes the verdict above the chart.
+Each argument after the folder is a part of a test's name and the name of its picture. The picture `report` is the
+verdict and the matrix instead. Both come from `check compose.yml --image shop:2 --run 'pytest tests' --rollback`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pathlib import Path
 
 from tests.browser import chrome
 
-WIDTH = 900
+WIDTH = 1050
 FIGURE = """
 const run = [...document.querySelectorAll(".run")].find((each) => each.innerText.includes(arguments[0]));
 for (const each of document.querySelectorAll(".run")) each.open = each === run;
@@ -24,9 +24,10 @@ const { plots } = figures.get(arguments[0]);
 for (const name of ["rates", "latency"]) plots[name].root.style.display = "none";
 return arguments[0].querySelector(".plots");
 """
-UP_TO_CHART = """
-for (let each = arguments[0].querySelector(".figure"); (each = each.nextElementSibling); ) each.style.display = "none";
-return arguments[0];
+UP_TO_MATRIX = """
+for (let each = arguments[0].querySelector(".matrix"); (each = each.nextElementSibling); ) each.style.display = "none";
+for (const each of document.querySelectorAll("footer, .legend ul")) each.style.display = "none";
+return document.body;
 """
 
 
@@ -45,7 +46,7 @@ def main(report: str, folder: str, *pictures: str) -> None:
             WebDriverWait(driver, 60).until(lambda _, run=run: run.get_attribute("data-drawn"))
             figure = driver.execute_script(ONLY_REQUESTS, run)
             if name == "report":
-                figure = driver.execute_script(UP_TO_CHART, run)
+                figure = driver.execute_script(UP_TO_MATRIX, run)
             figure.screenshot(str(Path(folder) / f"{name}.png"))
 
 

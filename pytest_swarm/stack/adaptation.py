@@ -115,7 +115,7 @@ def colocate_services(
         names = [name for name in names if name not in spread]
         if len(names) > 1 or any(name in updated for name in names):
             machines |= dict.fromkeys(names, f"{VOLUME_PIN}{sources[0].strip('/')}")
-            pinned.append(f"{' and '.join(names)} ({', '.join(sources)})")
+            pinned.append(f"{', '.join(names[:-1])}{' and ' * (len(names) > 1)}{names[-1]} ({', '.join(sources)})")
     notes = note("each swarm node has its own volumes, so these are pinned to one node: {}", pinned, "; ")
     return machines, notes + note("{} cannot stay on one node, and may miss data on another node", spread, " and ")
 

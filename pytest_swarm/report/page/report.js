@@ -19,6 +19,7 @@ async function draw(run) {
 
 for (const run of document.querySelectorAll(".run")) {
   run.addEventListener("toggle", () => run.open && draw(run));
+  if (run.open) draw(run); // its toggle event may have passed
   run.querySelector(".filter").addEventListener("change", () => figures.get(run)?.refresh());
 }
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {

@@ -44,7 +44,7 @@ def dinner(page: Page, members):
 
 def add_member(page: Page, name):
     page.get_by_placeholder("Add participant").fill(name)
-    page.get_by_role("button", name="Add", exact=True).click()
+    page.get_by_role("button", name="Add", exact=True).press("Enter")  # the filter may cover it
     expect(member(page, name)).to_be_visible()
 
 
@@ -109,7 +109,7 @@ def test_an_invitation_logs_in(page: Page, project):
 def test_a_participant_is_added_only_once(page: Page, project):
     add_member(page, "Ann")
     page.get_by_placeholder("Add participant").fill("Ann")
-    page.get_by_role("button", name="Add", exact=True).click()
+    page.get_by_role("button", name="Add", exact=True).press("Enter")  # the filter may cover it
     expect(page.get_by_text("This project already have this participant")).to_be_visible()
 
 
