@@ -165,7 +165,7 @@ def test_what_a_peer_sent_is_shown_and_not_run(browser: Browser, page: Path) -> 
     (story,) = browser.stories_at("refused")
 
     assert HOSTILE in story
-    assert browser.run("return [document.title, document.images.length]") == ["Requests lost: 2 in 2 loads", 0]
+    assert browser.run("return [document.title, document.images.length]") == ["2 loads: 1 with problems", 0]
 
 
 def test_a_class_can_be_hidden_and_shown_again(browser: Browser, page: Path) -> None:
