@@ -19,6 +19,8 @@ FIRST_LEVEL = "71513b5fc8e9fa4d11684809d1e7181e13714782"
 """The last version whose managers do not advertise a feature level; see `orchestrator/state/levels.py`."""
 THIRD_LEVEL = "bae5aaa9a3a4df07bf8f7b73632527d4e9a03e89"
 """A version at level 3. Clusters that it created must work with every later version."""
+PUBLISHED = "aadecd6586f8b92ce4d1853924952dc366127c77"
+"""The version whose interface every later version keeps. Only its identifiers differ, not its wire names."""
 PACKAGE = "orchestrator"
 
 

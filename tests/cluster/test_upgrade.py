@@ -39,12 +39,16 @@ pytestmark = pytest.mark.cluster
 
 VERSIONS = (
     earlier_code.THIRD_LEVEL,
-    *(pytest.param(commit, marks=pytest.mark.soak) for commit in (earlier_code.OLDEST, earlier_code.FIRST_LEVEL)),
+    *(
+        pytest.param(commit, marks=pytest.mark.soak)
+        for commit in (earlier_code.OLDEST, earlier_code.FIRST_LEVEL, earlier_code.PUBLISHED)
+    ),
 )
 NODE_IMAGE = {
     earlier_code.OLDEST: "pytest_swarm/node_image",
     earlier_code.FIRST_LEVEL: "pytest_swarm/images/node_image",
     earlier_code.THIRD_LEVEL: "pytest_swarm/images/node_image",
+    earlier_code.PUBLISHED: "pytest_swarm/images/node_image",
 }
 """Where each version has the files of its node image."""
 OLD_PACKAGES = {"aiodocker": "0.27.0", "pyroute2": "0.9.8"}
