@@ -25,7 +25,8 @@ from orchestrator.model.network import Endpoint, NetworkConfiguration
 from orchestrator.model.session import Flows
 from orchestrator.network import guard_rules, kernel_settings
 from orchestrator.network.balancing.avoidance_rules import without_nodes
-from orchestrator.network.balancing.conntrack import Conntrack, FlowTable
+from orchestrator.network.balancing.conntrack import Conntrack
+from orchestrator.network.balancing.flow_table import FlowTable
 from orchestrator.network.balancing.ingress import Ingress, uses_nftables
 from orchestrator.network.balancing.ingress_rules import ingress_script, virtual_addresses
 from orchestrator.network.balancing.port_claims import PortClaims

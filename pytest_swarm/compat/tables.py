@@ -64,7 +64,7 @@ MOVED = {
     "orchestrator.network.dns_server": "orchestrator.network.names.server",
     "orchestrator.network.dns_slots": "orchestrator.network.names.forwarding",
     "orchestrator.network.flow_rules": "orchestrator.network.balancing.flow_rules",
-    "orchestrator.network.flows": "orchestrator.network.balancing.conntrack",
+    "orchestrator.network.flows": "orchestrator.network.balancing.flow_table",
     "orchestrator.network.gossip": "orchestrator.network.gossip.gossip",
     "orchestrator.network.gossip_message_rules": "orchestrator.network.gossip.message_rules",
     "orchestrator.network.gossip_messages": "orchestrator.network.gossip.messages",

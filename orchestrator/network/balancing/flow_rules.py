@@ -49,7 +49,7 @@ a live endpoint. One without a reply counts as open for a few seconds.
 Pure.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Iterable, Sequence
 from enum import Enum, IntEnum, auto
 
 from msgspec import Struct
@@ -87,6 +87,15 @@ class TcpState(IntEnum):
     SYN_SENT2 = 9
 
 
+class Phase(Enum):
+    """The stage of an endpoint's life cycle, as the lists of a `BalancedService` define it."""
+
+    SERVING = auto()
+    DRAINING = auto()
+    LINGERING = auto()
+    TERMINATED = auto()
+
+
 class FlowAction(Enum):
     """What to do with a flow to an endpoint that gets no new connections."""
 
@@ -120,6 +129,11 @@ class Flow(Struct, frozen=True):
     """The kernel's id of the entry. A later entry with the same tuple usually has a different id."""
     idle_s: int = 0
     """Seconds since the latest packet, for flows in ESTABLISHED or TIME_WAIT; 0 = unknown."""
+
+    @property
+    def is_long_closed(self) -> bool:
+        """Whether the entry can only expire. Nearly all of a busy task's are such, so they are not looked up again."""
+        return self.state == TcpState.TIME_WAIT and self.idle_s >= IDLE_AFTER_S
 
 
 def idle_time(state: int, expires_in: int, full_timeout: int) -> int:
@@ -157,17 +171,20 @@ def action_for_lingering(flow: Flow) -> FlowAction:
     return FlowAction.UNREPLIED if flow.state == TcpState.SYN_SENT else FlowAction.IGNORE
 
 
-def action_for_dumped(flow: Flow, current: Collection[str], local: Collection[str]) -> FlowAction:
-    """The action for a flow found in the dump at a withdrawal. WATCH means that the flow is queried again.
-
-    Nearly all flows of a busy task closed long ago, and querying each again would take longer than everything else.
-    `current` has the addresses that belong to a service, `local` those of this node's own leaving tasks.
-    """
-    if flow.endpoint not in current:
-        return FlowAction.DELETE
-    if flow.state == TcpState.TIME_WAIT and flow.idle_s >= IDLE_AFTER_S:
-        return FlowAction.DELETE if flow.endpoint in local else FlowAction.IGNORE
-    return FlowAction.WATCH
+def classify(
+    flows: Iterable[Flow], phase: Phase, withdrawn_for: float = 0.0, *, is_local: bool = False
+) -> dict[FlowAction, list[Flow]]:
+    """Group the flows to one endpoint by their actions. `is_local` is whether its task runs on this node."""
+    groups: dict[FlowAction, list[Flow]] = {action: [] for action in FlowAction}
+    for flow in flows:
+        if phase is Phase.TERMINATED or (is_local and flow.is_long_closed):
+            action = FlowAction.DELETE
+        elif phase is Phase.LINGERING:
+            action = action_for_lingering(flow)
+        else:
+            action = action_for_withdrawn(flow, withdrawn_for)
+        groups[action].append(flow)
+    return groups
 
 
 def covering_mark(marks: Sequence[int]) -> tuple[int, int]:

@@ -12,10 +12,11 @@ from orchestrator.network.balancing.flow_rules import (
     UDP_REPLY_TIMEOUT_S,
     Flow,
     FlowAction,
+    Phase,
     TcpState,
-    action_for_dumped,
     action_for_lingering,
     action_for_withdrawn,
+    classify,
     covering_mark,
     idle_time,
 )
@@ -71,9 +72,9 @@ def test_closed_connection_is_deleted_before_the_engine_deletes_it() -> None:
     """The engine would mistake a new connection from the same port for the closed one."""
     just_now = replace(TCP, state=TcpState.TIME_WAIT, idle_s=idle_time(TcpState.TIME_WAIT, 59, 60))
     long_ago = replace(just_now, idle_s=idle_time(TcpState.TIME_WAIT, 58, 60))
-    assert action_for_dumped(just_now, {TCP.endpoint}, {TCP.endpoint}) is FlowAction.WATCH
-    assert action_for_dumped(long_ago, {TCP.endpoint}, {TCP.endpoint}) is FlowAction.DELETE
-    assert action_for_dumped(long_ago, {TCP.endpoint}, set()) is FlowAction.IGNORE
+    on_its_node = classify([just_now, long_ago], Phase.DRAINING, is_local=True)
+    assert (on_its_node[FlowAction.IGNORE], on_its_node[FlowAction.DELETE]) == ([just_now], [long_ago])
+    assert classify([just_now, long_ago], Phase.DRAINING)[FlowAction.IGNORE] == [just_now, long_ago]
 
 
 def test_unreplied_datagram_counts_for_a_few_seconds() -> None:

@@ -7,9 +7,9 @@ import pytest
 
 from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration, Peer
 from orchestrator.model.replacing import replace
-from orchestrator.network.balancing import conntrack
-from orchestrator.network.balancing.conntrack import FlowTable
+from orchestrator.network.balancing import flow_table
 from orchestrator.network.balancing.flow_rules import IDLE_AFTER_S, PROTOCOL_TCP, UDP_REPLY_TIMEOUT_S, Flow, TcpState
+from orchestrator.network.balancing.flow_table import FlowTable
 from orchestrator.network.balancing.ingress_rules import endpoint_mark
 
 OLD, NEW, LOST = "10.0.1.11", "10.0.1.12", "10.0.1.13"
@@ -122,6 +122,14 @@ def test_a_flow_that_is_reset_during_the_drain_is_deleted_when_its_task_stops() 
     assert sorted(fixture.tracking.entries) == [b"open"]
 
 
+def test_a_task_that_stops_without_a_drain_is_dumped_once() -> None:
+    fixture = Fixture()
+    fixture.tracking.add(b"a", OLD, TcpState.ESTABLISHED)
+    fixture.sync(configuration([NEW, LOST], lingering=[OLD]))
+    fixture.sync(configuration([NEW, LOST]))
+    assert (fixture.tracking.dumps, fixture.tracking.entries) == (1, {})
+
+
 def test_old_flows_of_a_withdrawn_task_on_another_node_end_with_it() -> None:
     fixture, peers = Fixture(), (Peer("n1", "192.168.0.1"),)
     fixture.tracking.add(b"long ago", OLD, TcpState.TIME_WAIT)
@@ -149,7 +157,7 @@ def test_long_closed_flow_is_deleted_without_another_lookup() -> None:
     fixture.tracking.add(b"long ago", OLD, TcpState.TIME_WAIT)
     fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], idle_s=IDLE_AFTER_S)
     fixture.sync(WITHDRAWN)
-    assert fixture.tracking.looked_up == [b"open"]
+    assert (fixture.open(), fixture.tracking.looked_up) == ({f"task-{OLD}": 1}, [b"open"])
     assert sorted(fixture.tracking.entries) == [b"open"]
 
 
@@ -201,7 +209,7 @@ def test_handshake_that_completes_during_the_wait_is_kept() -> None:
 
 def test_only_a_client_that_is_connecting_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
     """A withdrawal is acknowledged only after this wait."""
-    monkeypatch.setattr(conntrack, "SYN_ACK_TIMEOUT_S", 60.0)
+    monkeypatch.setattr(flow_table, "SYN_ACK_TIMEOUT_S", 60.0)
     fixture = Fixture()
     fixture.tracking.add(b"reset", LOST, TcpState.CLOSE)
     fixture.tracking.add(b"datagram", LOST, TcpState.NONE, protocol=17)
