@@ -356,6 +356,7 @@ RENAMED = {
         "fate_of_lingering": "action_for_lingering",
         "UDP_ANSWER_WAIT_S": "UDP_REPLY_TIMEOUT_S",
     },
+    "orchestrator.network.balancing.flow_table": {"TrackingTable": "Conntrack"},
     "orchestrator.network.balancing.ingress": {"wait_for_packets_under_way": "wait_for_in_flight_packets"},
     "orchestrator.network.balancing.ingress_rules": {"Share": "Backend"},
     "orchestrator.network.gossip.gossip_rules": {

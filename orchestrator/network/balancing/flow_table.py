@@ -7,7 +7,7 @@ and which to delete.
 import asyncio
 import logging
 from collections import defaultdict
-from collections.abc import Callable, Sequence, Set
+from collections.abc import Awaitable, Callable, Sequence, Set
 
 from msgspec import Struct
 
@@ -54,7 +54,7 @@ class FlowTable:
         serving = {address for address in backends if backends[address].phase is Phase.SERVING}
         listed = {address for address in known if known[address].phase is not Phase.SERVING}
         dumped = await self._dump((known.keys() | backends) - serving - listed)
-        updates = []
+        updates = list[Awaitable[object]]()
         for address in (known.keys() | backends | dumped.keys()) - serving:
             backend = backends.get(address) or _Backend(Phase.TERMINATED, now)
             if address not in listed:
