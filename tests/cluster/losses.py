@@ -1,4 +1,4 @@
-"""What every update under load is held to."""
+"""Assertions that every update under load must satisfy."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pytest_swarm import LoadRun
 
 
 def assert_nothing_lost(run: LoadRun) -> None:
-    """Every request was answered, once, and both versions answered."""
+    """Every request got exactly one response, and both versions responded."""
     assert run.lost == 0, run.explain()
     assert run.duplicates == 0, run.explain()
     assert run.versions == {"1", "2"}

@@ -1,6 +1,6 @@
-"""Nothing that users run is harmed by a busy machine: interfaces come and go, images are loaded, services change.
+"""Services are unaffected by a busy machine: interface churn, image loads and service changes.
 
-BUSY_SECONDS sets how long.
+BUSY_SECONDS sets the duration.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.soak]
 SECONDS = float(os.environ.get("BUSY_SECONDS", "600"))
 IMAGE_BYTES = 200_000_000
 RATE = 5.0
-# Each pair is a change that interrupts whoever lists interfaces just then.
+# Each addition and deletion interrupts a concurrent netlink dump of the interfaces.
 INTERFACES = (
     "end=$(($(date +%s) + {seconds:.0f})); while [ $(date +%s) -lt $end ]; do "
     "ip link add busy0 type bridge && ip link add busy1 type veth peer busy2 && "
@@ -36,36 +36,36 @@ INTERFACES = (
 )
 
 
-def test_a_busy_cluster_restarts_nothing_elects_nobody_and_loses_nothing(
+def test_a_busy_cluster_has_no_restart_election_or_loss(
     swarm: Cluster, deploy: Callable[..., Service], load: Load
 ) -> None:
     web = deploy(replicas=3, env=QUICK)
     terms = {node.name: term(node) for node in managers(swarm)}
     daemons = {node.name: daemon(node) for node in swarm.nodes}
-    over = threading.Event()
+    stop = threading.Event()
 
     with load(web, rate=RATE, duration=SECONDS, targets="all-nodes") as run, ThreadPoolExecutor() as pool:
         interfaces = pool.submit(change_interfaces, swarm.leader)
-        images = pool.submit(load_images, swarm.nodes, over)
+        images = pool.submit(load_images, swarm.nodes, stop)
         deadline = time.monotonic() + SECONDS - 30
         rounds = 0
         try:
             while time.monotonic() < deadline:
-                come_and_go(swarm, rounds)
+                create_and_remove_service(swarm, rounds)
                 rounds += 1
         finally:
-            over.set()
+            stop.set()
         interfaces.result()
 
-    print(f"{rounds} services came and went, {images.result()} images of {IMAGE_BYTES:,} bytes were loaded")  # noqa: T201
+    print(f"{rounds} services were created and removed, {images.result()} images of {IMAGE_BYTES:,} bytes were loaded")  # noqa: T201
     assert rounds > 0
     assert {node.name: daemon(node) for node in swarm.nodes} == daemons
     assert {node.name: term(node) for node in managers(swarm)} == terms
     assert run.lost == 0, run.explain()
 
 
-def come_and_go(swarm: Cluster, number: int) -> None:
-    """A service on a network of its own; any request that fails raises."""
+def create_and_remove_service(swarm: Cluster, number: int) -> None:
+    """Create and remove a service with its own network. Any failed API request raises."""
     network = swarm.api.create_network(f"busy-{number}", driver="overlay")
     image, networks = f"{IMAGE}:1", [network["Id"]]
     service = swarm.deploy(image, name=f"busy-{number}", command=COMMAND, replicas=4, publish={}, networks=networks)
@@ -77,10 +77,10 @@ def change_interfaces(node: Node) -> None:
     node.run_command(["sh", "-c", INTERFACES.format(seconds=SECONDS - 30)])
 
 
-def load_images(nodes: Sequence[Node], over: threading.Event) -> int:
+def load_images(nodes: Sequence[Node], stop: threading.Event) -> int:
     """Keep the disk busy, node after node; returns how many images were loaded."""
     count = 0
-    while not over.is_set():
+    while not stop.is_set():
         node = nodes[count % len(nodes)]
         archive = io.BytesIO()
         with tarfile.open(fileobj=archive, mode="w") as files:
@@ -98,7 +98,7 @@ def managers(swarm: Cluster) -> list[Node]:
 
 
 def term(node: Node) -> int:
-    """The term of the consensus: each election begins another."""
+    """The Raft term, which each election increments."""
     api = node.client.api
     return int(api.get(f"{api.base_url}/debug/swarm").json()["consensus"]["term"])
 

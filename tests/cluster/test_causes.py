@@ -1,4 +1,4 @@
-"""Each cause of a loss, made on purpose; what the report advises against it makes the same update lose nothing."""
+"""Provokes each cause of a loss, and checks that the same update loses nothing with the report's advice."""
 
 from __future__ import annotations
 
@@ -22,38 +22,38 @@ pytestmark = pytest.mark.cluster
 RATE = 20.0
 TRIES = 3
 UNREADY = {"swarm.readiness": "off"}
-"""As on an orchestrator that sends requests to whatever runs."""
+"""Emulates an orchestrator that routes to any running task, ready or not."""
 UNDRAINED = {"swarm.drain": "off", "swarm.withdraw": "off"}
-"""As on one that stops a task whatever it has in hand."""
+"""Emulates an orchestrator that stops a task regardless of in-flight requests."""
 SLOW_START = {"env": {**QUICK, "BOOT_SECONDS": "2"}, "replicas": 2, "labels": UNREADY}
 LONG_REQUESTS = {"env": {"BLOCK_SECONDS": "2"}, "replicas": 2, "labels": UNDRAINED}
 CHECK = Healthcheck(["CMD", "/docker-swarm-test", "--check"], interval=0.5, start_period=10)
 
 
 class RunWith(Protocol):
-    """The load's run while a service is deployed and something is done to it."""
+    """Deploy a service, apply a change to it under load, and return the run."""
 
-    def __call__(self, do: Callable[[Service], object], **deployment: Any) -> LoadRun: ...
+    def __call__(self, change: Callable[[Service], object], **deployment: Any) -> LoadRun: ...
 
 
 @pytest.fixture
 def run_with(deploy: Callable[..., Service], load: Load) -> RunWith:
-    """A run that proves nothing says so and is made again: on a busy machine, some requests are not sent in time."""
+    """Retries an invalid run: on a busy machine, some requests are not sent on time."""
 
-    def try_once(do: Callable[[Service], object], deployment: dict[str, Any]) -> LoadRun:
+    def try_once(change: Callable[[Service], object], deployment: dict[str, Any]) -> LoadRun:
         service = deploy(**deployment)
         try:
             with load(service, rate=RATE) as run:
-                do(service)
+                change(service)
         finally:
             service.remove()
         return run
 
-    def run_until_valid(do: Callable[[Service], object], **deployment: Any) -> LoadRun:
+    def run_until_valid(change: Callable[[Service], object], **deployment: Any) -> LoadRun:
         for _ in range(TRIES - 1):
             with contextlib.suppress(InvalidRun):
-                return try_once(do, deployment)
-        return try_once(do, deployment)
+                return try_once(change, deployment)
+        return try_once(change, deployment)
 
     return run_until_valid
 
@@ -90,7 +90,7 @@ def test_the_advice_prevents_the_loss(
     advised: dict[str, Any],
 ) -> None:
     if swarm.engine.name == "docker":
-        pytest.skip("the labels that make these losses mean nothing to Docker's swarm mode")
+        pytest.skip("Docker's swarm mode ignores the labels that provoke these losses")
     run = run_with(update, **deployment)
 
     assert run.lost > 0
@@ -101,7 +101,7 @@ def test_the_advice_prevents_the_loss(
     assert run.lost == 0, run.explain()
 
 
-def test_a_node_that_dies_is_named(swarm: Cluster, run_with: RunWith) -> None:
+def test_a_dead_node_is_reported_as_the_cause(swarm: Cluster, run_with: RunWith) -> None:
     def kill_one(_: Service) -> None:
         with swarm.kill(swarm.nodes[-1]):
             pass
@@ -114,14 +114,14 @@ def test_a_node_that_dies_is_named(swarm: Cluster, run_with: RunWith) -> None:
 
 
 def crash(swarm: Cluster, task: Mapping[str, Any]) -> None:
-    """End a task behind the managers' back, as a fault of its own would."""
+    """Kill a task's container directly, so that it looks like a crash to the managers."""
     swarm.node_of(task).client.api.kill(task["Status"]["ContainerStatus"]["ContainerID"])
 
 
 @pytest.mark.parametrize(
     ("end", "cause"), [(crash, Cause.OWN_FAILURE), (Cluster.kill_task, Cause.TASK_KILLED)], ids=["crash", "fault"]
 )
-def test_a_task_that_ends_by_itself_is_told_from_one_that_is_killed(
+def test_a_crash_is_distinguished_from_an_injected_kill(
     swarm: Cluster, run_with: RunWith, end: Callable[..., object], cause: Cause
 ) -> None:
     run = run_with(lambda web: end(swarm, web.tasks()[0]), replicas=2)
@@ -130,7 +130,9 @@ def test_a_task_that_ends_by_itself_is_told_from_one_that_is_killed(
     assert {finding.cause for finding in run.causes} == {cause}, run.explain()
 
 
-def test_a_stalled_task_with_a_short_backlog_is_named_and_does_not_delay_the_update(swarm: Cluster, load: Load) -> None:
+def test_a_stalled_task_with_a_short_backlog_is_reported_and_does_not_delay_the_update(
+    swarm: Cluster, load: Load
+) -> None:
     web = swarm.deploy(f"{IMAGE}:1", name="web", command=command_of("stalling_server.py"), replicas=2)
     task = web.tasks()[0]
     node, process = swarm.node_of(task), str(task["Status"]["ContainerStatus"]["PID"])
@@ -139,7 +141,7 @@ def test_a_stalled_task_with_a_short_backlog_is_named_and_does_not_delay_the_upd
     with load(web, rate=RATE, connect_timeout=1.5) as run:
         node.run_command(["sh", "-c", f"kill -STOP {process}"])
         resume.start()
-        # Some clients give up before the task is withdrawn.
+        # Some clients time out before the task is withdrawn.
         time.sleep(1.5)
         began = time.time()
         web.update(image=NEXT_IMAGE)

@@ -1,6 +1,6 @@
-"""`python -m pytest_swarm cluster`, as a newcomer types it: a process of its own for each command.
+"""`python -m pytest_swarm cluster`, with each command in its own process, as a user runs it.
 
-Only the first is a new one. The others are copies of the test's, which spare the second that their imports take.
+Only the first command starts a new interpreter. The others fork the test's process, which saves a second of imports.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.cluster
 
 COMMAND_SECONDS = 300.0
-# A shell starts its background jobs with SIGINT ignored, and whoever they start inherits that.
+# A shell starts background jobs with SIGINT ignored, and their children inherit that.
 INTERRUPTIBLE = (
     "import signal, sys; signal.signal(signal.SIGINT, signal.default_int_handler); "
     "from pytest_swarm.cli.main import main; sys.exit(main())"
@@ -37,25 +37,25 @@ INTERRUPTIBLE = (
 
 
 def run(*words: str, status: int = 0, **environment: str) -> str:
-    """What a command wrote to standard output; to standard error when it had to fail."""
+    """Run a command and return its stdout, or its stderr if it is expected to fail."""
 
     def command() -> int:
         os.environ.update(environment)
         return main(["cluster", *words])
 
-    return written(run_forked(command, timeout=COMMAND_SECONDS), status)
+    return output_of(run_forked(command, timeout=COMMAND_SECONDS), status)
 
 
-def run_anew(*words: str) -> str:
-    """The same in a new process."""
+def run_in_new_process(*words: str) -> str:
+    """Like `run`, in a new interpreter."""
     command = [sys.executable, "-m", "pytest_swarm", "cluster", *words]
     done = subprocess.run(
         command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_SECONDS, check=False
     )
-    return written(done)
+    return output_of(done)
 
 
-def written(done: subprocess.CompletedProcess[str], status: int = 0) -> str:
+def output_of(done: subprocess.CompletedProcess[str], status: int = 0) -> str:
     assert done.returncode == status, done.stderr
     return done.stderr if status else done.stdout
 
@@ -68,7 +68,7 @@ def environment_of(name: str, node: str) -> dict[str, str]:
 
 @pytest.fixture
 def name(swarm_node_image: str) -> Iterator[str]:
-    """A name for a cluster, which is gone after the test."""
+    """A unique cluster name; the cluster is removed after the test."""
     name = f"play-{secrets.token_hex(4)}"
     yield name
     if name in run("ls"):
@@ -82,9 +82,11 @@ def test_a_cluster_stays_until_it_is_removed(
     import docker
 
     version = session_of(pytestconfig).options.docker_version
-    told = run_anew("create", "--name", name, "--nodes", "2", "--managers", "1", "--docker-version", version)
+    output = run_in_new_process(
+        "create", "--name", name, "--nodes", "2", "--managers", "1", "--docker-version", version
+    )
 
-    assert told.startswith(f"cluster {name}: 2 nodes, 1 of them managers, with docker-swarm-test:1 and docker-swarm-")
+    assert output.startswith(f"cluster {name}: 2 nodes, 1 of them managers, with docker-swarm-test:1 and docker-swarm-")
     (row,) = [line.split() for line in run("ls").splitlines() if line.startswith(f"{name} ")]
     assert row[1:4] == ["orchestrator", "2/2", "1"]
     first, second = environment_of(name, "n1"), environment_of(name, "n2")
@@ -96,7 +98,7 @@ def test_a_cluster_stays_until_it_is_removed(
     }
     assert node.version()["Version"].partition(".")[0] == row[5] == version
     node.close()
-    # A shell that drives a node still finds the clusters, and nothing but `rm` takes this one.
+    # A shell whose DOCKER_HOST points to a node still finds the clusters, and only `rm` removes this one.
     assert "nothing to clean up" in run("prune", row[4], DOCKER_HOST=second["DOCKER_HOST"])
     assert "there is a cluster" in run("create", "--name", name, status=1)
 
@@ -107,7 +109,7 @@ def test_a_cluster_stays_until_it_is_removed(
     assert f"there is no cluster '{name}'" in run("env", name, status=1)
 
 
-def test_a_bare_cluster_is_in_no_swarm_and_takes_images(
+def test_a_bare_cluster_is_in_no_swarm_and_loads_images(
     swarm_host: docker.DockerClient, name: str, tmp_path: Path
 ) -> None:
     import docker

@@ -1,4 +1,4 @@
-"""The nodes know which task each connection was led to: as the service itself, which most services do not say."""
+"""The nodes attribute each connection to the same task as the service's own log, which most services lack."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.cluster
 def test_the_nodes_and_the_service_name_the_same_task(
     deploy: Callable[..., Service], load: Load, keep_alive: bool
 ) -> None:
-    # Else a task whose clients keep their connections stays for a minute.
+    # Otherwise a task with keep-alive connections drains for a minute.
     web = deploy(replicas=3, env=QUICK, labels={"swarm.drain": "off"})
 
     with load(web, rate=40, targets="all-nodes", keep_alive=keep_alive) as run:
@@ -28,8 +28,8 @@ def test_the_nodes_and_the_service_name_the_same_task(
 
     received = [entry for entry in run.ledger.entries if entry.received]
     assert len(received) > 100
-    told = [(entry.led_to.task, entry.led_to.node) if entry.led_to else None for entry in received]
-    assert told == [(entry.received[0].task, entry.received[0].node) for entry in received]
+    attributed = [(entry.led_to.task, entry.led_to.node) if entry.led_to else None for entry in received]
+    assert attributed == [(entry.received[0].task, entry.received[0].node) for entry in received]
 
 
 def test_a_service_without_a_log_has_lanes_and_versions(swarm: Cluster, load: Load) -> None:

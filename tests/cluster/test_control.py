@@ -1,4 +1,4 @@
-"""The control that proves the ruler: with the holes torn open by labels, the same load sees requests lost."""
+"""Negative control: with the protections disabled by labels, the same load detects lost requests."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ pytestmark = pytest.mark.cluster
 
 UNPROTECTED = {"swarm.readiness": "off", "swarm.withdraw": "off", "swarm.drain": "off"}
 SLOW_TO_LISTEN = {"BOOT_SECONDS": "2"}
-# Shorter requests end by themselves while the news of the withdrawal travels, which takes seconds on a busy machine.
+# Shorter requests would finish while the withdrawal propagates, which takes seconds on a busy machine.
 LONG_REQUESTS = {"BLOCK_SECONDS": "4"}
 
 
 @pytest.fixture(autouse=True)
-def _labels_mean_something(swarm: Cluster) -> None:
+def _requires_swarmd(swarm: Cluster) -> None:
     if swarm.engine.name == "docker":
-        pytest.skip("the labels are ours: Docker's swarm mode knows none of the protections they switch off")
+        pytest.skip("Docker's swarm mode has none of the protections that these labels disable")
 
 
 def test_an_unprotected_update_loses_requests(deploy: Callable[..., Service], load: Load) -> None:
@@ -36,25 +36,25 @@ def test_an_unprotected_update_loses_requests(deploy: Callable[..., Service], lo
 
 
 @pytest.mark.parametrize(
-    ("hole", "environment", "is_of_this_hole"),
+    ("protection", "environment", "is_expected_loss"),
     [
-        # Nobody listens yet: the service never sees the request.
+        # The connection is refused, so the service never sees the request.
         ("readiness", SLOW_TO_LISTEN, lambda loss: loss.request_class == "refused" and not loss.received),
-        # The service had begun with it.
+        # The request was in flight.
         ("drain", LONG_REQUESTS, lambda loss: bool(loss.received) and not loss.finished),
     ],
     ids=["readiness", "drain"],
 )
-def test_a_single_hole_loses_its_own_kind(
+def test_each_disabled_protection_causes_its_own_kind_of_loss(
     deploy: Callable[..., Service],
     load: Load,
-    hole: str,
+    protection: str,
     environment: dict[str, str],
-    is_of_this_hole: Callable[[Entry], bool],
+    is_expected_loss: Callable[[Entry], bool],
 ) -> None:
-    web = deploy(replicas=3, labels={f"swarm.{hole}": "off"}, env=environment)
+    web = deploy(replicas=3, labels={f"swarm.{protection}": "off"}, env=environment)
 
     with load(web, users=10, requests=None, targets="all-nodes") as run:
         web.update(image="docker-swarm-test:2")
 
-    assert any(map(is_of_this_hole, run.ledger.losses)), run.explain()
+    assert any(map(is_expected_loss, run.ledger.losses)), run.explain()

@@ -1,4 +1,4 @@
-"""Names over time: what tasks on every node are told while the tasks behind a name are replaced."""
+"""DNS responses on every node while a service's tasks are replaced."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def webnet(request: pytest.FixtureRequest, swarm: Cluster) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("order", ["stop-first", "start-first"])
-def test_no_answer_is_stale_over_a_rolling_update_of_ten_tasks(
+def test_no_response_is_stale_during_a_rolling_update_of_ten_tasks(
     swarm: Cluster, webnet: str, deploy: Callable[..., Service], order: str
 ) -> None:
     web = deploy(replicas=10, parallelism=2, order=order, networks=[webnet], publish={})
@@ -37,10 +37,10 @@ def test_no_answer_is_stale_over_a_rolling_update_of_ten_tasks(
     assert ledger.gaps == 0, ledger.explain()
 
 
-def test_names_are_right_while_tasks_are_scaled_away(
+def test_responses_are_correct_while_a_service_scales_down(
     swarm: Cluster, webnet: str, deploy: Callable[..., Service]
 ) -> None:
-    """Also to the watch, when the containers themselves are gone by its end."""
+    """The watch can verify them although the containers are removed before it ends."""
     web = deploy(replicas=6, networks=[webnet], publish={}, endpoint_mode="dnsrr")
 
     with swarm.dns(web, network=webnet) as watch:
@@ -52,10 +52,10 @@ def test_names_are_right_while_tasks_are_scaled_away(
     assert ledger.shortest_warning is not None, "the watch must have seen the containers end"
 
 
-def test_without_withdrawal_the_watch_sees_stale_answers(
+def test_without_withdrawal_the_watch_sees_stale_responses(
     swarm: Cluster, webnet: str, deploy: Callable[..., Service]
 ) -> None:
-    """What the other tests are worth: with the hole open, the same watch finds it."""
+    """Negative control for the other tests: with withdrawal disabled, the same watch finds stale responses."""
     labels = {"swarm.withdraw": "off", "swarm.drain": "off"}
     web = deploy(replicas=4, networks=[webnet], publish={}, labels=labels)
 
@@ -65,7 +65,7 @@ def test_without_withdrawal_the_watch_sees_stale_answers(
     assert watch.ledger.stale_seconds > 0, watch.ledger.explain()
 
 
-def test_a_services_name_is_its_virtual_address_throughout(
+def test_a_service_name_resolves_to_its_virtual_ip_throughout(
     swarm: Cluster, webnet: str, deploy: Callable[..., Service]
 ) -> None:
     web = deploy(replicas=2, networks=[webnet], publish={})

@@ -1,8 +1,8 @@
-"""A real nginx in front, inside the overlay, which finds the service by name, as the article suggests.
+"""A real nginx on the overlay network, which finds the service through DNS, as the article suggests.
 
-Asked for `tasks.web` it connects to a task itself, no balancer of ours is on the way, and only two things keep a
-request from a task that stops: the names, which forget it first, and its own node, which sees who is still connected.
-Asked for `web` it connects to the virtual address. nginx must not try again (`proxy_next_upstream off`), or it would
+With the upstream `tasks.web`, nginx connects to tasks directly and bypasses the load balancer. Only two things then
+protect requests from a stopping task: DNS, which drops the task first, and its node, which waits for open connections.
+With the upstream `web`, nginx connects to the virtual IP. It must not retry (`proxy_next_upstream off`), or it would
 hide each loss.
 """
 
@@ -25,14 +25,14 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.cluster
 
-# Nothing is published that could say at which port the service is to listen.
+# No port is published, so the spec does not reveal which port the service will listen on.
 SLOW_TO_LISTEN = {"BOOT_SECONDS": "2"}
-_ANSWERED = re.compile(r"(?:^|: )\d+\.\d{3} 200 ")
+_SUCCESS_LINE = re.compile(r"(?:^|: )\d+\.\d{3} 200 ")
 
 
 @pytest.fixture(scope="module")
 def edge_image(request: pytest.FixtureRequest, swarm: Cluster, swarm_host: docker.DockerClient) -> str:
-    """The image, in every node."""
+    """Load the image into every node."""
     from pytest_swarm.plugin.stash import session_of
     from tests.cluster.proxies.edge import ensure_edge_image
 
@@ -52,7 +52,7 @@ def webnet(request: pytest.FixtureRequest, swarm: Cluster) -> Iterator[str]:
 def deploy_behind_edge(
     swarm: Cluster, edge_image: str, webnet: str, deploy: Callable[..., Service]
 ) -> Callable[..., tuple[Service, Service]]:
-    """Deploy `web`, not published, and `edge`, which is and asks for `upstream`; other arguments as for `deploy`."""
+    """Deploy the unpublished `web` and the published `edge`, which proxies to `upstream`; arguments as for `deploy`."""
 
     def deploy_both(*, upstream: str, **arguments: object) -> tuple[Service, Service]:
         web = deploy(networks=[webnet], publish={}, **arguments)
@@ -72,18 +72,18 @@ def deploy_behind_edge(
 
 @pytest.fixture
 def othernet(request: pytest.FixtureRequest, swarm: Cluster) -> Iterator[str]:
-    """A second one, which no service is on yet."""
+    """A second network, without services yet."""
     with overlay_network(request, swarm, "othernet") as name:
         yield name
 
 
-def complaints(edge: Service) -> str:
-    """What nginx logged that is not a request answered with 200."""
-    return "\n".join(line for line in edge.logs().splitlines() if not _ANSWERED.search(line))
+def error_lines(edge: Service) -> str:
+    """nginx's log without the requests that returned 200."""
+    return "\n".join(line for line in edge.logs().splitlines() if not _SUCCESS_LINE.search(line))
 
 
-# Somebody is nearly always connected to a task that many ask slowly, which keeps it from stopping; so it takes few and
-# quick requests to meet a task that stops while nginx still keeps its address.
+# With many slow requests, a task nearly always has a connection, which keeps it from stopping. It takes few, fast
+# requests to hit a task that stops while nginx still caches its address.
 @pytest.mark.parametrize(("users", "block_seconds"), [(10, "1"), (2, "0.02")])
 def test_an_update_behind_nginx_loses_nothing(
     deploy_behind_edge: Callable[..., tuple[Service, Service]],
@@ -98,12 +98,12 @@ def test_an_update_behind_nginx_loses_nothing(
     with load(web, through=edge, users=users, requests=None, targets="all-nodes") as run:
         web.update(image="docker-swarm-test:2")
 
-    assert run.lost == 0, run.explain() + complaints(edge)
+    assert run.lost == 0, run.explain() + error_lines(edge)
     assert run.duplicates == 0, run.explain()
     assert run.versions == {"1", "2"}
 
 
-def test_networks_and_aliases_change_and_the_virtual_address_loses_nothing(
+def test_networks_and_aliases_change_and_the_virtual_ip_loses_nothing(
     deploy_behind_edge: Callable[..., tuple[Service, Service]], load: Load, webnet: str, othernet: str
 ) -> None:
     web, edge = deploy_behind_edge(upstream="web", replicas=3, parallelism=2, env=SLOW_TO_LISTEN)
@@ -113,18 +113,18 @@ def test_networks_and_aliases_change_and_the_virtual_address_loses_nothing(
         update_and_wait(web, "--network-rm", webnet, "--network-add", f"name={webnet},alias=shop")
         update_and_wait(web, "--network-rm", othernet)
 
-    assert run.lost == 0, run.explain() + complaints(edge)
+    assert run.lost == 0, run.explain() + error_lines(edge)
     assert run.duplicates == 0, run.explain()
     (attached,) = web.inspect()["Spec"]["TaskTemplate"]["Networks"]
     assert attached["Aliases"] == ["shop"]
 
 
-def test_without_the_readiness_gate_the_virtual_address_loses(
+def test_without_the_readiness_gate_the_virtual_ip_loses_requests(
     swarm: Cluster, deploy_behind_edge: Callable[..., tuple[Service, Service]], load: Load
 ) -> None:
-    """What the test above is worth."""
+    """Negative control for the test above."""
     if swarm.engine.name == "docker":
-        pytest.skip("the label is ours")
+        pytest.skip("Docker's swarm mode ignores the label")
     labels = {"swarm.readiness": "off"}
     web, edge = deploy_behind_edge(upstream="web", replicas=3, env=SLOW_TO_LISTEN, labels=labels)
 

@@ -1,4 +1,4 @@
-"""`swarm-rollout check --context`: a swarm that runs is tested where it is, and keeps everything it had."""
+"""`swarm-rollout check --context` tests a running swarm in place, and leaves its objects unchanged."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def run(*arguments: str, **environment: str) -> subprocess.CompletedProcess[str]
 
 @pytest.fixture(params=["orchestrator", "docker"], scope="module")
 def staging(request: pytest.FixtureRequest, swarm_host: docker.DockerClient) -> Iterator[Path]:
-    """The socket of a manager of somebody's swarm."""
+    """The socket of a manager of an existing swarm."""
     created = run("cluster", "create", "--name", NAME, "--nodes", "3", "--engine", request.param)
     assert created.returncode == 0, created.stderr
     try:
@@ -51,7 +51,7 @@ def staging(request: pytest.FixtureRequest, swarm_host: docker.DockerClient) -> 
 
 
 def contents(api: Any) -> dict[str, Any]:
-    """All that somebody has in a swarm, without what an update changes for a while."""
+    """The swarm's objects, without the fields that an update changes temporarily."""
     return {
         "services": sorted((each["ID"], json.dumps(each["Spec"], sort_keys=True)) for each in api.services()),
         "networks": sorted((each["Id"], each["Name"]) for each in api.networks()),
@@ -60,8 +60,8 @@ def contents(api: Any) -> dict[str, Any]:
     }
 
 
-def test_an_update_is_tested_and_taken_back(staging: Path, tmp_path: Path) -> None:
-    # As `docker context create staging --docker host=...` writes it.
+def test_an_update_is_tested_and_restored(staging: Path, tmp_path: Path) -> None:
+    # Keep the context that `docker context create` writes out of the user's configuration.
     environment = {"DOCKER_CONFIG": str(tmp_path / "docker")}
     subprocess.run(
         ["docker", "context", "create", NAME, "--docker", f"host=unix://{staging}"],
@@ -86,14 +86,14 @@ def test_an_update_is_tested_and_taken_back(staging: Path, tmp_path: Path) -> No
 
         assert contents(client.api) == before
     assert "shop_web is updated from docker-swarm-test:1 to docker-swarm-test:2, and back afterwards" in result.stderr
-    # On hosts' own ports some requests meet a task that comes or goes, and the command says so.
+    # With host-mode ports, some requests hit a starting or stopping task, and the command reports that.
     assert result.returncode in (0, 1), result.stdout + result.stderr
     (report,) = json.loads((tmp_path / "summary.json").read_text())["runs"]
     assert report["valid"]
     assert report["sent"] > 100
 
 
-def test_faults_are_put_back(staging: Path) -> None:
+def test_faults_are_reverted(staging: Path) -> None:
     with contextlib.closing(connect_node(staging)) as client:
         client.services.create(
             "docker-swarm-test:1",

@@ -1,4 +1,4 @@
-"""The leader is cut off under load. The cluster is whole again afterwards, so the other tests may share it."""
+"""The leader is isolated under load. The cluster is healed afterwards, so other tests can share it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.cluster
 
 
 @pytest.mark.gate
-def test_a_leader_that_is_cut_off_costs_nothing(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
+def test_isolating_the_leader_loses_nothing(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     leader = swarm.leader
     web = deploy(replicas=2, constraints=[f"node.hostname!={leader.name}"])
 
@@ -23,6 +23,6 @@ def test_a_leader_that_is_cut_off_costs_nothing(swarm: Cluster, deploy: Callable
         failover = swarm.failover_seconds(fault)
         web.scale(3)
 
-    report(f"leader cut off, the next one after {failover:.2f} s", run)
+    report(f"leader isolated, failover after {failover:.2f} s", run)
     assert run.lost == 0, run.explain()
     assert run.duplicates == 0, run.explain()

@@ -1,10 +1,10 @@
-"""A new user's project, written from the README alone, on the built wheel in an environment of its own.
+"""A new user's project, written from the README alone, with the built wheel in its own virtual environment.
 
-The user is not root, only in the group `docker`. The environment was made by uv, so it has no pip. The project has
-packages of its own that are called `orchestrator` and `workloads`, like folders of the repository.
+The user is not root, only in the group `docker`. uv created the environment, so it has no pip. The project has its own
+packages called `orchestrator` and `workloads`, like folders of this repository.
 
-Its image comes from all three places: an archive, a Dockerfile and the local engine. Its own Locust file is the load.
-Green with a service that loses nothing, red with one that does, and the report says what was lost.
+Its images come from all three sources: an archive, a Dockerfile and the local engine. The load is its own Locust file.
+Its test passes with a lossless service and fails with a lossy one, and the report shows what was lost.
 """
 
 from __future__ import annotations
@@ -47,16 +47,16 @@ RUN_SECONDS = 400.0
 
 @dataclasses.dataclass(frozen=True)
 class Project:
-    """A folder with tests, the Python that has the wheel, and who runs it."""
+    """A folder with tests, the Python that has the wheel, and the user who runs it."""
 
     directory: Path
     python: Path
     user: Mapping[str, Any]
-    """Arguments for subprocess; none where this process is not root either."""
+    """Arguments for subprocess; empty if this process is not root either."""
 
     def pytest(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         command = [str(self.python), "-m", "pytest", "--swarm-nodes=2", "--swarm-report-dir=report", *arguments]
-        # As a user's shell is: without the settings of the session around it, except for the Docker version.
+        # Like a user's shell: without the outer session's settings, except for the Docker version.
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("SWARM_", "PYTEST_"))}
         environment["SWARM_DOCKER_VERSION"] = os.environ.get("SWARM_DOCKER_VERSION", "")
         environment["HOME"] = str(self.directory.parent)
@@ -74,7 +74,7 @@ class Project:
         )
 
     def runs(self) -> list[dict[str, Any]]:
-        """What the report says of each load."""
+        """The report's summary of each load."""
         summary = json.loads((self.directory / "report" / "summary.json").read_text())
         runs: list[dict[str, Any]] = summary["runs"]
         return runs
@@ -82,39 +82,39 @@ class Project:
 
 @pytest.fixture(scope="module")
 def project(swarm_host: docker.DockerClient, swarm_node_image: str) -> Iterator[Project]:
-    # Not pytest's own folder, which is closed to other users.
+    # Other users cannot access pytest's own temporary folder.
     with tempfile.TemporaryDirectory(prefix="fresh-project-") as folder, ThreadPoolExecutor(1) as pool:
         root = Path(folder)
-        user = somebody_else()
+        user = unprivileged_user()
         python = pool.submit(install_wheel, root, user)
         try:
             make_images(swarm_host, swarm_node_image, root / "shop")
             for name in PACKAGES[1:]:
                 (root / "shop" / name).mkdir()
                 (root / "shop" / name / "__init__.py").write_text('"""The shop\'s own."""\n')
-            has_locust(root)
+            copy_locust_cache(root)
             if user:
-                give_to(user, root, root / "shop", root / ".cache")
+                chown_to(user, root, root / "shop", root / ".cache")
             yield Project(root / "shop", python.result(), user)
         finally:
             remove_image(swarm_host)
 
 
-def somebody_else() -> dict[str, Any]:
-    """Nobody, in the group of the engine's socket; or who runs this, if that is not root."""
+def unprivileged_user() -> dict[str, Any]:
+    """The user `nobody`, in the group of the engine's socket; or the current user, if that is not root."""
     if os.getuid() != 0:
         return {}
     nobody = pwd.getpwnam("nobody")
     return {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": [SOCKET.stat().st_gid]}
 
 
-def has_locust(home: Path) -> None:
-    """Copy what `make images` has downloaded for load containers: to fetch it again takes a third of this test."""
+def copy_locust_cache(home: Path) -> None:
+    """Copy what `make images` downloaded for load containers: a new download takes a third of this test's time."""
     downloaded = max(cache_path().glob("locust-*"), key=lambda path: path.stat().st_mtime)
     shutil.copytree(downloaded, home / ".cache" / cache_path().name / downloaded.name, symlinks=True)
 
 
-def give_to(user: Mapping[str, Any], home: Path, *folders: Path) -> None:
+def chown_to(user: Mapping[str, Any], home: Path, *folders: Path) -> None:
     for path in (home, *(path for folder in folders for path in (folder, *folder.rglob("*")))):
         os.chown(path, user["user"], user["group"])
 
@@ -122,20 +122,20 @@ def give_to(user: Mapping[str, Any], home: Path, *folders: Path) -> None:
 def install_wheel(root: Path, user: Mapping[str, Any]) -> Path:
     """Build the wheel and install it into a new environment."""
     uv, wheels, environment = Path(sys.executable).with_name("uv"), root / "wheels", root / "environment"
-    # With the build system that this environment has: another one just for that would have to be made first.
+    # Use this environment's build backend, to avoid creating an isolated build environment.
     build = ("build", "--quiet", "--wheel", "--no-build-isolation", "--python", sys.executable)
     call([str(uv), *build, "--out-dir", str(wheels), str(CHECKOUT)])
     call([str(uv), "venv", "--quiet", "--python", python_for(user), str(environment)])
     python = environment / "bin" / "python"
     assert subprocess.run([python, "-c", "import pip"], capture_output=True, check=False).returncode != 0
     (wheel,) = wheels.glob("*.whl")
-    # Copies, because links may lead to a cache that is closed to other users.
+    # Copy the files, because links may point into a cache that other users cannot read.
     call([str(uv), "pip", "install", "--quiet", "--link-mode=copy", "--python", str(python), str(wheel)])
     return python
 
 
 def python_for(user: Mapping[str, Any]) -> str:
-    """A Python that this user may run: this one's may lie in a closed home."""
+    """A Python that this user can run: the current one may be in an inaccessible home directory."""
     check = "import sys; sys.exit(sys.version_info < (3, 11))"
     for candidate in (sys.executable, "/usr/bin/python3", "/usr/local/bin/python3"):
         path = os.path.realpath(candidate)
@@ -144,7 +144,7 @@ def python_for(user: Mapping[str, Any]) -> str:
                 return path
         except OSError:
             continue
-    pytest.skip("no Python 3.11 or newer is open to another user than root")
+    pytest.skip("no Python 3.11 or newer is accessible to a user other than root")
 
 
 def make_images(host: docker.DockerClient, debian: str, directory: Path) -> None:
@@ -176,7 +176,7 @@ def remove_image(host: docker.DockerClient) -> None:
 
     try:
         host.images.remove(LOCAL_IMAGE, force=True)
-    except ImageNotFound:  # its build failed, and that is what the test tells
+    except ImageNotFound:  # its build failed, which the test reports
         return
 
 
@@ -186,7 +186,7 @@ def call(command: Sequence[str]) -> None:
 
 
 @pytest.mark.gate
-def test_a_good_update_is_green(project: Project) -> None:
+def test_a_good_update_passes(project: Project) -> None:
     result = project.pytest("-k", "test_update_loses_nothing[2]")
 
     assert result.returncode == pytest.ExitCode.OK, result.stdout + result.stderr
@@ -195,7 +195,7 @@ def test_a_good_update_is_green(project: Project) -> None:
     assert run["sent"] > 100
 
 
-def test_a_bad_update_is_red_and_the_report_names_the_loss(project: Project) -> None:
+def test_a_bad_update_fails_and_the_report_names_the_loss(project: Project) -> None:
     result = project.pytest("-k", "test_update_loses_nothing[bad]")
 
     assert result.returncode == pytest.ExitCode.TESTS_FAILED, result.stdout + result.stderr

@@ -29,24 +29,24 @@ def test_an_update_of_slow_starters_loses_nothing(deploy: Callable[..., Service]
     assert run.versions == {"1", "2"}
 
 
-def test_a_task_that_turns_unhealthy_is_replaced(swarm: Cluster, deploy: Callable[..., Service]) -> None:
+def test_a_task_that_becomes_unhealthy_is_replaced(swarm: Cluster, deploy: Callable[..., Service]) -> None:
     web = deploy(replicas=1, healthcheck=BREAKABLE)
-    (sick,) = [task for task in web.tasks() if task["Status"]["State"] == "running"]
+    (unhealthy,) = [task for task in web.tasks() if task["Status"]["State"] == "running"]
     names = {node["ID"]: node["Description"]["Hostname"] for node in swarm.api.nodes()}
-    node = swarm.node(names[sick["NodeID"]])
-    process = sick["Status"]["ContainerStatus"]["PID"]
+    node = swarm.node(names[unhealthy["NodeID"]])
+    process = unhealthy["Status"]["ContainerStatus"]["PID"]
     node.run_command(["mkdir", "-p", f"/proc/{process}/root/tmp"])
     node.run_command(["touch", f"/proc/{process}/root{FLAG}"])
 
     def replaced() -> Done[None] | NotYet:
         tasks = {task["ID"]: task["Status"] for task in web.tasks()}
         running = [task_id for task_id, status in tasks.items() if status["State"] == "running"]
-        if tasks[sick["ID"]]["State"] != "failed" or not running:
-            return NotYet(f"{tasks[sick['ID']]['State']}, {len(running)} running")
+        if tasks[unhealthy["ID"]]["State"] != "failed" or not running:
+            return NotYet(f"{tasks[unhealthy['ID']]['State']}, {len(running)} running")
         return Done(None)
 
-    wait_until(replaced, what="the sick task to be replaced", timeout=60.0)
-    status = next(task["Status"] for task in web.tasks() if task["ID"] == sick["ID"])
+    wait_until(replaced, what="the unhealthy task to be replaced", timeout=60.0)
+    status = next(task["Status"] for task in web.tasks() if task["ID"] == unhealthy["ID"])
     assert "unhealthy container" in status["Err"]
 
 

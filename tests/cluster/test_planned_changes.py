@@ -1,7 +1,7 @@
-"""Every change that is planned loses nothing, from a service that dies at once, with a connection for each request.
+"""Planned changes lose nothing, with a service without graceful shutdown and a new connection for each request.
 
 `test_rolling_update`, `test_scale_and_drain`, `test_single_replica`, `test_slow_requests`, `test_healthcheck` and
-`test_source_ports` have the others.
+`test_source_ports` cover the other planned changes.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ from tests.cluster.losses import assert_nothing_lost, assert_only_docker_loses
 
 pytestmark = pytest.mark.cluster
 
-NOWHERE = "no-such-image:1"
+MISSING_IMAGE = "no-such-image:1"
 USERS = 10
 # Both engines give a task that never starts this long before they judge the update.
-WATCH = ["--update-monitor", "1s", "--rollback-monitor", "1s"]
+MONITOR = ["--update-monitor", "1s", "--rollback-monitor", "1s"]
 
 
 @pytest.mark.gate
@@ -61,14 +61,14 @@ def test_an_update_that_fails_loses_nothing(
     swarm: Cluster, deploy: Callable[..., Service], load: Load, action: str, state: str
 ) -> None:
     web = deploy(replicas=3, env=QUICK, order="start-first")
-    # What goes on all the same ends when it may try no more.
-    once = ["--restart-condition", "none", "--update-failure-action", action, *WATCH]
+    # With `continue`, the update ends only once failed tasks are no longer restarted.
+    no_restart = ["--restart-condition", "none", "--update-failure-action", action, *MONITOR]
 
     with load(web, users=USERS, requests=None, targets="all-nodes") as run:
         with recorded_operation(swarm, f"update that fails, {action}"):
-            begin_update(swarm.leader, web.name, "--image", NOWHERE, *once)
+            begin_update(swarm.leader, web.name, "--image", MISSING_IMAGE, *no_restart)
             wait_for_update(swarm.leader, web.name, state)
-        # It is put right, whatever became of it.
+        # A working image fixes the service, whatever state the failed update left.
         with recorded_operation(swarm, "update"):
             begin_update(swarm.leader, web.name, "--image", NEXT_IMAGE, "--update-failure-action", "pause")
             wait_for_update(swarm.leader, web.name, "completed")
@@ -81,19 +81,19 @@ def test_two_services_updated_at_once_lose_nothing(swarm: Cluster, deploy: Calla
     api = swarm.deploy(f"{IMAGE}:1", name="api", command=COMMAND, replicas=3, env=QUICK, publish={8081: 8080})
 
     with (
-        load(web, users=USERS, requests=None, targets="all-nodes") as of_web,
-        load(api, users=USERS, requests=None, targets="all-nodes") as of_api,
+        load(web, users=USERS, requests=None, targets="all-nodes") as web_run,
+        load(api, users=USERS, requests=None, targets="all-nodes") as api_run,
     ):
         for service in (web, api):
             begin_update(swarm.leader, service.name, "--image", NEXT_IMAGE)
         for service in (web, api):
             service.wait_converged(NEXT_IMAGE)
 
-    for run in (of_web, of_api):
+    for run in (web_run, api_run):
         assert_nothing_lost(run)
 
 
-def test_removal_answers_what_is_in_flight_and_refuses_the_rest(
+def test_removal_completes_in_flight_requests_and_refuses_the_rest(
     swarm: Cluster, deploy: Callable[..., Service], load: Load
 ) -> None:
     web = deploy(replicas=3)
@@ -104,14 +104,14 @@ def test_removal_answers_what_is_in_flight_and_refuses_the_rest(
     assert run.ledger.counts["answered"] + run.ledger.counts["refused"] == run.ledger.sent, run.explain()
     assert run.ledger.counts["refused"] > 0, run.explain()
     assert {finding.cause for finding in run.causes} == {Cause.NO_TASK_LEFT}, run.explain()
-    # At once: nobody hangs on an address that nobody answers any more.
+    # Connections are refused immediately, so no client hangs on an unreachable address.
     assert max(loss.record.seconds for loss in run.ledger.losses) < 1.0, run.explain()
 
 
-def test_a_drain_has_its_deadline_and_says_what_it_cut_off(deploy: Callable[..., Service], load: Load) -> None:
+def test_a_drain_times_out_and_reports_the_requests_it_cut_off(deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=2, env={"BLOCK_SECONDS": "8"}, labels={"swarm.drain-timeout": "2s"})
 
-    # Users would all wait at the same time. So there is always a request that has just begun.
+    # Closed-loop users would all wait in step. An open-loop load always has a request that has just started.
     with load(web, rate=2, late_after=5, targets="all-nodes") as run:
         web.update(image=NEXT_IMAGE)
 
@@ -119,14 +119,16 @@ def test_a_drain_has_its_deadline_and_says_what_it_cut_off(deploy: Callable[...,
     assert all(loss.received for loss in run.ledger.losses), run.explain()
     errors = [task["Status"].get("Err", "") for task in web.tasks() if task["DesiredState"] == "shutdown"]
     cut_off = [int(error.split(":")[1].split()[0]) for error in errors if "drain timeout" in error]
-    # One that ended between the last look and the stop is not lost.
+    # A request that completed between the last poll and the stop is not lost.
     assert run.lost <= sum(cut_off) <= run.lost + len(cut_off), (errors, run.explain())
 
 
-def test_kept_connections_lose_only_what_was_sent_as_they_were_cut(deploy: Callable[..., Service], load: Load) -> None:
-    """A connection outlives its task's withdrawal; when the drain timeout ends it, at most the request on it is lost.
+def test_keep_alive_connections_lose_only_the_request_in_flight_at_the_drain_timeout(
+    deploy: Callable[..., Service], load: Load
+) -> None:
+    """A connection outlives its task's withdrawal; when the drain timeout closes it, at most one request is lost.
 
-    Who keeps connections must send again what was not received: RFC 9112, section 9.3.1.
+    Keep-alive clients are expected to retry such a request: RFC 9112, section 9.3.1.
     """
     web = deploy(replicas=3, env=QUICK, labels={"swarm.drain-timeout": "3s"})
 
@@ -139,12 +141,12 @@ def test_kept_connections_lose_only_what_was_sent_as_they_were_cut(deploy: Calla
     assert run.duplicates == 0, run.explain()
 
 
-def test_kept_connections_to_a_service_that_closes_them_itself_lose_nothing(
+def test_keep_alive_connections_to_a_service_with_graceful_shutdown_lose_nothing(
     deploy: Callable[..., Service], load: Load
 ) -> None:
     web = deploy(replicas=3, env={**QUICK, "GRACEFUL": "1"}, labels={"swarm.drain-timeout": "3s"})
 
-    # One node each: a connection that pauses for seconds may be closed in the very moment when it is used again.
+    # Use one node: a connection that is idle for seconds may be closed just as it is reused.
     with load(web, users=USERS, requests=None, targets="one-node", keep_alive=True) as run:
         web.update(image=NEXT_IMAGE)
 
@@ -152,7 +154,7 @@ def test_kept_connections_to_a_service_that_closes_them_itself_lose_nothing(
 
 
 LATE_SECONDS = 20
-"""Longer than a task is waited for at a port where no earlier one listened."""
+"""Longer than the readiness check waits for a port that no earlier task listened on."""
 TWO_SERVERS = f"(sleep {LATE_SECONDS}; PORT=8081 exec {COMMAND[0]}) & exec {COMMAND[0]}"
 
 

@@ -1,4 +1,4 @@
-"""What the article's author asked himself or did not try, answered by a test each."""
+"""One test for each question that the article's author left open or did not try."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ pytestmark = pytest.mark.cluster
 BLOCK_S = 4.0
 REMOVAL_S = 20.0
 VIP_REQUESTS = 150
-_ASK_ONCE = "import urllib.request as r,sys;print(r.urlopen(sys.argv[1],timeout=20).status)"
-_ASK_OFTEN = """
+_REQUEST_ONCE = "import urllib.request as r,sys;print(r.urlopen(sys.argv[1],timeout=20).status)"
+_REQUEST_REPEATEDLY = """
 import urllib.request as r, sys
 for _ in range(int(sys.argv[2])):
     print(r.urlopen(sys.argv[1], timeout=5).headers["X-Task"])
@@ -30,23 +30,23 @@ for _ in range(int(sys.argv[2])):
 
 @pytest.fixture
 def overlay(request: pytest.FixtureRequest, swarm: Cluster) -> Iterator[str]:
-    """One that no service is on yet."""
+    """An overlay network without services."""
     with overlay_network(request, swarm, "asked") as name:
         yield name
 
 
-def ask(cluster: Cluster, program: str, *arguments: str) -> list[str]:
-    """Run a program of Python on the first node; the lines it prints. Fails the test when it fails."""
+def run_python(cluster: Cluster, program: str, *arguments: str) -> list[str]:
+    """Run a Python program on the first node and return its output lines. Raises AssertionError if it fails."""
     return read(cluster.nodes[0], "python3", "-c", program, *arguments).splitlines()
 
 
-def test_service_rm_answers_what_is_under_way_and_then_removes_the_containers(
+def test_service_rm_completes_in_flight_requests_before_removing_the_containers(
     swarm: Cluster, deploy: Callable[..., Service]
 ) -> None:
     web = deploy(replicas=3, env={"BLOCK_SECONDS": str(BLOCK_S)})
     url = f"http://{swarm.nodes[0].address}:8080/"
-    answers: list[str] = []
-    request = threading.Thread(target=lambda: answers.extend(ask(swarm, _ASK_ONCE, url)))
+    statuses: list[str] = []
+    request = threading.Thread(target=lambda: statuses.extend(run_python(swarm, _REQUEST_ONCE, url)))
     request.start()
     time.sleep(BLOCK_S / 4)  # the request is being served now
 
@@ -56,8 +56,8 @@ def test_service_rm_answers_what_is_under_way_and_then_removes_the_containers(
     request.join(timeout=REMOVAL_S)
 
     print(f"all containers were gone {seconds:.1f} s after `service rm`")  # noqa: T201
-    assert answers == ["200"]
-    assert seconds > BLOCK_S / 2, "the containers went before the answer came"
+    assert statuses == ["200"]
+    assert seconds > BLOCK_S / 2, "the containers were removed before the response arrived"
 
 
 def test_ten_replicas_are_spread_evenly_over_the_nodes(swarm: Cluster, deploy: Callable[..., Service]) -> None:
@@ -89,21 +89,21 @@ def test_a_network_is_added_and_removed_under_load(deploy: Callable[..., Service
     assert not web.inspect()["Spec"]["TaskTemplate"].get("Networks")
 
 
-def test_the_virtual_address_shares_evenly(swarm: Cluster, deploy: Callable[..., Service], overlay: str) -> None:
-    """From every task, itself among the answering, and from every node that carries the network."""
+def test_the_virtual_ip_balances_evenly(swarm: Cluster, deploy: Callable[..., Service], overlay: str) -> None:
+    """Requests come from every task, which is itself an endpoint, and from every node that has the network."""
     web = deploy(replicas=3, env={"BLOCK_SECONDS": "0"}, networks=[overlay], publish={})
     (virtual,) = web.inspect()["Endpoint"]["VirtualIPs"]
     address = virtual["Addr"].partition("/")[0]
-    line = ["python3", "-c", _ASK_OFTEN, f"http://{address}:8080/", str(VIP_REQUESTS)]
+    line = ["python3", "-c", _REQUEST_REPEATEDLY, f"http://{address}:8080/", str(VIP_REQUESTS)]
 
     for task in web.tasks():
         node = swarm.node_of(task)
         process_id = str(task["Status"]["ContainerStatus"]["PID"])
-        for asker, prefix in (("task", ["nsenter", "-t", process_id, "-n"]), ("node", [])):
-            answer = command(node, *prefix, *line)
-            assert answer.status == 0, answer.error
-            shares = Counter(answer.output.split())
+        for client, prefix in (("task", ["nsenter", "-t", process_id, "-n"]), ("node", [])):
+            result = command(node, *prefix, *line)
+            assert result.status == 0, result.error
+            shares = Counter(result.output.split())
             even = VIP_REQUESTS / 3
-            print(f"{asker} on {node.name}: {sorted(shares.values())} of {VIP_REQUESTS}")  # noqa: T201
+            print(f"{client} on {node.name}: {sorted(shares.values())} of {VIP_REQUESTS}")  # noqa: T201
             assert len(shares) == 3
             assert all(abs(share - even) <= even / 10 for share in shares.values()), shares

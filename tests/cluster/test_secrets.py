@@ -1,4 +1,4 @@
-"""Secrets and configs on a real cluster: seen by the tasks that name them, by nobody else, and rotated under load."""
+"""Secrets and configs on a real cluster: visible only to the tasks that reference them, and rotated under load."""
 
 from __future__ import annotations
 
@@ -34,16 +34,16 @@ def secrets(swarm: Cluster) -> Iterator[dict[str, str]]:
 
 
 def update(service: Service, *options: str) -> None:
-    """A rolling update by the stock CLI, waited for."""
+    """Run a rolling update with the stock CLI, and wait for convergence."""
     superseded = [task["ID"] for task in service.tasks()]
     succeed(service.cluster.nodes[0], "service", "update", "--detach", "--quiet", *options, service.name)
     service.wait_converged(superseded=superseded)
 
 
-def holds(node: Node, text: str, *places: str) -> list[str]:
-    """Files below the places, on the node, that contain the text."""
-    # grep fails where it finds nothing, and on processes that end meanwhile.
-    return read(node, "sh", "-c", 'grep -rlsaF "$@" || true', "grep", text, *places).split()
+def files_containing(node: Node, text: str, *directories: str) -> list[str]:
+    """The node's files under these directories that contain the text."""
+    # grep fails if it finds nothing, or if a process exits meanwhile.
+    return read(node, "sh", "-c", 'grep -rlsaF "$@" || true', "grep", text, *directories).split()
 
 
 def in_tasks(service: Service, path: str) -> list[str]:
@@ -74,20 +74,22 @@ def test_a_secret_is_only_where_a_task_needs_it_and_on_no_disk(
     swarm: Cluster, deploy: Callable[..., Service], secrets: dict[str, str]
 ) -> None:
     if swarm.engine.name == "docker":
-        pytest.skip("where Docker keeps its secrets is its own affair")
+        pytest.skip("Docker's secret storage is not under test")
     last = swarm.nodes[-1]
     web = deploy(replicas=1, constraints=[f"node.hostname=={last.name}"])
     update(web, "--secret-add", "old")
     assert in_tasks(web, "/run/secrets/old") == [OLD]
 
-    assert [node.name for node in swarm.nodes if holds(node, OLD, "/run", "/dev/shm")] == [last.name]
-    assert {node.name: holds(node, OLD, *DISKS) for node in swarm.nodes} == {node.name: [] for node in swarm.nodes}
+    assert [node.name for node in swarm.nodes if files_containing(node, OLD, "/run", "/dev/shm")] == [last.name]
+    assert {node.name: files_containing(node, OLD, *DISKS) for node in swarm.nodes} == {
+        node.name: [] for node in swarm.nodes
+    }
 
     web.remove()
     wait_until(lambda: _is_clean(last), what="the secret to be erased", timeout=20.0)
 
 
-def test_a_template_is_filled_in_for_each_task(
+def test_a_template_is_rendered_for_each_task(
     swarm: Cluster, deploy: Callable[..., Service], secrets: dict[str, str]
 ) -> None:
     template = '{{.Service.Name}} {{.Task.Slot}} {{.Node.Hostname}} {{env "COLOR"}} {{secret "password"}}'
@@ -96,9 +98,9 @@ def test_a_template_is_filled_in_for_each_task(
         web = deploy(replicas=2, env={"COLOR": "red"})
         update(web, "--secret-add", "source=old,target=password", "--config-add", "source=greeting,target=/greeting")
         running = [task for task in web.tasks() if task["Status"]["State"] == "running"]
-        wanted = [f"web {task['Slot']} {swarm.node_of(task).name} red {OLD}" for task in running]
-        assert len(wanted) == 2
-        assert in_tasks(web, "/greeting") == wanted
+        expected = [f"web {task['Slot']} {swarm.node_of(task).name} red {OLD}" for task in running]
+        assert len(expected) == 2
+        assert in_tasks(web, "/greeting") == expected
         web.remove()
     finally:
         swarm.api.remove_config(created["ID"])
@@ -114,7 +116,9 @@ def test_a_config_can_be_the_program_of_a_task(swarm: Cluster) -> None:
         swarm.api.remove_config(created["ID"])
 
 
-def test_a_secret_in_use_stays(swarm: Cluster, deploy: Callable[..., Service], secrets: dict[str, str]) -> None:
+def test_a_secret_in_use_cannot_be_removed(
+    swarm: Cluster, deploy: Callable[..., Service], secrets: dict[str, str]
+) -> None:
     web = deploy(replicas=1)
     update(web, "--secret-add", "old")
     status, output = swarm.nodes[0].container.exec_run(["docker", "secret", "rm", "old"])
@@ -124,5 +128,5 @@ def test_a_secret_in_use_stays(swarm: Cluster, deploy: Callable[..., Service], s
 
 
 def _is_clean(node: Node) -> Done[None] | NotYet:
-    found = holds(node, OLD, "/run")
+    found = files_containing(node, OLD, "/run")
     return NotYet(f"{node.name} still has {', '.join(found)}") if found else Done(None)

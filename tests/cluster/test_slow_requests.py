@@ -1,4 +1,4 @@
-"""Requests of five seconds outlast the pauses by which orchestrators usually hope to spare them."""
+"""Five-second requests outlast the fixed delays that orchestrators commonly use instead of draining."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A client that reuses its source ports must be balanced afresh, not sent where its last connection went."""
+"""A reused source port must be load-balanced again, not sent to the endpoint of its previous connection."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ USERS = 10
 def test_update_loses_nothing_with_ten_source_ports(deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=3)
 
-    # Through one node: a port that returns to it could meet its own last connection.
+    # Use one node, so that a reused port can match the conntrack entry of its previous connection.
     with load(web, users=USERS, requests=None, first_source_port=FIRST_PORT) as run:
         web.update(image="docker-swarm-test:2")
 

@@ -50,26 +50,26 @@ NODE_IMAGE = {
     earlier_code.THIRD_LEVEL: "pytest_swarm/images/node_image",
     earlier_code.PUBLISHED: "pytest_swarm/images/node_image",
 }
-"""Where each version has the files of its node image."""
+"""The path of the node image's files in each version."""
 OLD_PACKAGES = {"aiodocker": "0.27.0", "pyroute2": "0.9.8"}
-"""What the first two import and the present nodes do without."""
+"""Packages that the two oldest versions import and the current node image lacks."""
 READ = "import sys; print(*(open(path).read() for path in sys.argv[1:]), end='')"
-PRESENT = earlier_code.CHECKOUT / earlier_code.PACKAGE
+CURRENT = earlier_code.CHECKOUT / earlier_code.PACKAGE
 UPGRADE_SECONDS = 60.0
 AGREEMENT_SECONDS = 10.0
 
 
-def present_source() -> bytes:
-    """The orchestrator as it is here."""
+def current_source() -> bytes:
+    """An archive of this checkout's orchestrator."""
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as files:
-        for path in sorted(PRESENT.rglob("*.py")):
-            files.add(path, str(path.relative_to(PRESENT)))
+        for path in sorted(CURRENT.rglob("*.py")):
+            files.add(path, str(path.relative_to(CURRENT)))
     return archive.getvalue()
 
 
 def old_packages(folder: Path) -> bytes:
-    """The packages alone: what they need is in the image."""
+    """An archive of the packages without their dependencies, which the image has."""
     download([f"{name}=={version}" for name, version in OLD_PACKAGES.items()], platform.machine(), folder)
     archive = io.BytesIO()
     with tarfile.open(fileobj=archive, mode="w") as files:
@@ -87,7 +87,7 @@ def swarm_node_image(
 ) -> Iterator[str]:
     """The node image with the orchestrator and the entrypoint of that version."""
     site = f"/{SITE_PACKAGES}/orchestrator"
-    # File by file: a folder that is replaced as a whole shows through in the image again.
+    # Replace file by file: if the whole folder is replaced, its old files reappear in the committed image.
     move = f"find {site} -type f -delete; cp -r /old/. {site} && install /old-image/entrypoint.sh /{ENTRYPOINT}"
     container = swarm_host.containers.create(
         swarm_node_image, ["-ec", move], entrypoint=["sh"], network_mode="none", labels=Owner.current().labels
@@ -121,9 +121,9 @@ def swarm(fresh_swarm: Cluster) -> Cluster:
 
 @pytest.fixture(autouse=True)
 def fail_on_daemon_crash(request: pytest.FixtureRequest) -> Iterator[None]:
-    """As everywhere, but only of the present version.
+    """Like the fixture in conftest.py, but only for the current version.
 
-    The old one may fail while it is told to end: it loads some modules late, and their files are replaced by then.
+    The old one may crash during shutdown: it imports some modules lazily, and their files are replaced by then.
     """
     yield
     for node in request.getfixturevalue("swarm").nodes if "swarm" in request.fixturenames else ():
@@ -132,16 +132,16 @@ def fail_on_daemon_crash(request: pytest.FixtureRequest) -> Iterator[None]:
 
 
 def install(container: Any) -> None:
-    """Put the present version in place of the old one."""
+    """Replace the old version's files with the current ones."""
     site = f"/{SITE_PACKAGES}/orchestrator"
     assert container.exec_run(["find", site, "-type", "f", "-delete"])[0] == 0
-    assert container.put_archive(site, present_source())
-    # As the package does. A leader of the oldest version declares a node down if its daemon starts slowly.
+    assert container.put_archive(site, current_source())
+    # Precompile, as the package does. The oldest version's leader marks a node down if its daemon starts slowly.
     assert container.exec_run(["python3", "-m", "compileall", "-qf", site])[0] == 0
 
 
 def upgrade(manager: Node, node: Node) -> None:
-    """As one does it by hand: the new version in place of the old one, and the daemon started again."""
+    """Upgrade manually: install the new version and restart the daemon."""
     install(node.container)
     before = process(node, "-f", "^python3 -m orchestrator$")
     node.run_command(["kill", "-TERM", before])
@@ -160,7 +160,7 @@ def upgrade(manager: Node, node: Node) -> None:
 
 
 def contents(api: Any) -> dict[str, Any]:
-    """What the users of a cluster have in it, by kind."""
+    """The cluster's user-visible objects, by kind."""
     return {
         "nodes": sorted((node["ID"], str(node["Spec"])) for node in api.nodes()),
         "networks": sorted(
@@ -172,8 +172,8 @@ def contents(api: Any) -> dict[str, Any]:
     }
 
 
-def furnish(api: Any) -> str:
-    """Make one of everything that users have in a cluster, and a service that needs all of it; returns its id."""
+def populate(api: Any) -> str:
+    """Create one object of each kind and a service that uses them all. Return the service's ID."""
     (first, *_) = sorted(api.nodes(), key=lambda node: str(node["Description"]["Hostname"]))
     spec = {**first["Spec"], "Labels": {"disk": "fast"}}
     api.update_node(first["ID"], first["Version"]["Index"], spec)
@@ -192,27 +192,28 @@ def furnish(api: Any) -> str:
     return str(api.create_service(task, name="furnished", labels={"team": "shop"})["ID"])
 
 
-def wait_until_furnished(client: docker.DockerClient, service_id: str, but: str = "") -> str:
-    """Wait until the service runs on the node of this client, with its files; returns the container, which is not
-    `but`."""
+def wait_for_populated_task(client: docker.DockerClient, service_id: str, excluded: str = "") -> str:
+    """Wait for a container other than `excluded` with the secret and the config on this node; return its ID."""
 
-    def look() -> Done[str] | NotYet:
-        wanted = {"label": f"com.docker.swarm.service.id={service_id}", "status": "running"}
+    def attempt() -> Done[str] | NotYet:
+        filters = {"label": f"com.docker.swarm.service.id={service_id}", "status": "running"}
         try:
-            found = [each for each in client.containers.list(filters=wanted, ignore_removed=True) if each.id != but]
+            found = [
+                each for each in client.containers.list(filters=filters, ignore_removed=True) if each.id != excluded
+            ]
             if len(found) != 1:
                 return NotYet(f"{len(found)} containers run")
             status, output = found[0].exec_run(["python3", "-c", READ, "/run/secrets/key", "/notice"])
         except engine_errors() as error:
             return NotYet(str(error))
-        is_there = (status, output) == (0, b"of the door beware of the dog")
-        return Done(str(found[0].id)) if is_there else NotYet(f"{output!r}")
+        has_files = (status, output) == (0, b"of the door beware of the dog")
+        return Done(str(found[0].id)) if has_files else NotYet(f"{output!r}")
 
-    return wait_until(look, what="a task with its secret and its config", timeout=UPGRADE_SECONDS)
+    return wait_until(attempt, what="a task with its secret and its config", timeout=UPGRADE_SECONDS)
 
 
-def wait_for_one_state(swarm: Cluster) -> None:
-    """Wait until all managers use what the present version brought, and have the same state."""
+def wait_for_identical_state(swarm: Cluster) -> None:
+    """Wait until all managers are at the current state level and have identical state."""
 
     def attempt() -> Done[None] | NotYet:
         managers = [node for node in swarm.nodes if node.client.api.info()["Swarm"]["ControlAvailable"]]
@@ -221,19 +222,19 @@ def wait_for_one_state(swarm: Cluster) -> None:
         states = {
             tuple(each[f"state_{key}"] for key in ("level", "damage", "index", "digest")) for each in found.values()
         }
-        is_one = len(states) == 1 and next(iter(states))[:2] == (LEVEL, "")
-        return Done(None) if is_one else NotYet(f"{found}")
+        is_identical = len(states) == 1 and next(iter(states))[:2] == (LEVEL, "")
+        return Done(None) if is_identical else NotYet(f"{found}")
 
-    wait_until(attempt, what="all managers to have one state", timeout=AGREEMENT_SECONDS)
+    wait_until(attempt, what="all managers to have identical state", timeout=AGREEMENT_SECONDS)
 
 
 def test_a_cluster_is_upgraded_node_by_node(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     if swarm.engine.name == "docker":
-        pytest.skip("Docker's swarm mode is not ours to upgrade")
-    furnished = furnish(swarm.api)
-    container = wait_until_furnished(swarm.nodes[0].client, furnished)
+        pytest.skip("only swarmd is upgraded")
+    service_id = populate(swarm.api)
+    container = wait_for_populated_task(swarm.nodes[0].client, service_id)
     web = deploy(replicas=3, env=QUICK)
-    # Old nodes do not know the label, so their mesh carries the port.
+    # Old nodes ignore the label, so their mesh serves the port.
     api = swarm.deploy(
         f"{IMAGE}:1", name="api", command=COMMAND, env=QUICK, publish={8081: 8080}, labels={"swarm.ingress": "http"}
     )
@@ -243,8 +244,8 @@ def test_a_cluster_is_upgraded_node_by_node(swarm: Cluster, deploy: Callable[...
     manager = swarm.nodes[0]
 
     with (
-        load(web, users=5, requests=None, targets="all-nodes") as of_web,
-        load(api, users=5, requests=None, targets="all-nodes") as of_api,
+        load(web, users=5, requests=None, targets="all-nodes") as web_run,
+        load(api, users=5, requests=None, targets="all-nodes") as api_run,
     ):
         upgrade(manager, first)
         # An old leader, and nodes of both versions.
@@ -258,20 +259,22 @@ def test_a_cluster_is_upgraded_node_by_node(swarm: Cluster, deploy: Callable[...
             upgrade(manager, node)
         web.update(image=f"{IMAGE}:1")
 
-    for run in (of_web, of_api):
+    for run in (web_run, api_run):
         assert run.lost == 0, run.explain()
         assert run.duplicates == 0, run.explain()
-    wait_for_one_state(swarm)
+    wait_for_identical_state(swarm)
     assert contents(swarm.api) == before
-    # Nothing has disturbed the service itself, and its next task has all that it needs, too.
-    assert wait_until_furnished(swarm.nodes[0].client, furnished) == container
-    change(swarm, furnished, with_forced_update)
-    wait_until_furnished(swarm.nodes[0].client, furnished, but=container)
+    # The service's task was not replaced, and its next task also gets the secret and the config.
+    assert wait_for_populated_task(swarm.nodes[0].client, service_id) == container
+    change(swarm, service_id, with_forced_update)
+    wait_for_populated_task(swarm.nodes[0].client, service_id, excluded=container)
 
 
 @pytest.mark.soak
-def test_a_kept_cluster_comes_up_whole(swarm_host: docker.DockerClient, tmp_path: Path) -> None:
-    """What an earlier `cluster create` has made, with all that is in it, whose nodes start with the present version."""
+def test_a_persistent_cluster_keeps_its_objects_across_an_upgrade(
+    swarm_host: docker.DockerClient, tmp_path: Path
+) -> None:
+    """The nodes of a cluster from an earlier `cluster create` restart with the current version."""
     import docker
 
     with tarfile.open(fileobj=io.BytesIO(earlier_code.source_at(earlier_code.THIRD_LEVEL, ""))) as tar:
@@ -282,15 +285,15 @@ def test_a_kept_cluster_comes_up_whole(swarm_host: docker.DockerClient, tmp_path
         subprocess.run([*command, "create", "--name", name, "--nodes", "3"], cwd=tmp_path, check=True, timeout=300)
         found = persistent.find(swarm_host, name)
         with contextlib.closing(docker.DockerClient(f"unix://{found.socket('n1')}")) as client:
-            furnished = furnish(client.api)
-            wait_until_furnished(client, furnished)
+            service_id = populate(client.api)
+            wait_for_populated_task(client, service_id)
             before = contents(client.api)
             for container in found.nodes.values():
                 install(container)
                 container.stop()
             for container in found.nodes.values():
                 container.start()
-            wait_until_furnished(client, furnished)
+            wait_for_populated_task(client, service_id)
 
             assert contents(client.api) == before
             assert client.info()["Swarm"]["Managers"] == 3

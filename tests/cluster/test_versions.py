@@ -1,6 +1,6 @@
-"""Releases that break the version beside them, sign users out or cannot go back: each is told by its own cause.
+"""Version skew: releases that break the other version, sign users out or prevent a rollback each get their own cause.
 
-`versions/shop.py` makes the same release carefully, too. That one loses nothing.
+`versions/shop.py` also has a compatible variant of each release, which loses nothing.
 """
 
 from __future__ import annotations
@@ -20,21 +20,21 @@ pytestmark = pytest.mark.cluster
 
 RATE = 30.0
 ALONE_SECONDS = 4.0
-"""For how long the new version serves by itself before the service goes back."""
+"""How long the new version serves alone before the rollback."""
 LATE_SECONDS = 10.0
-"""A busy machine may be late with a request. It is sent all the same."""
+"""A busy machine may send a request late; it is still sent."""
 MONITOR_SECONDS = 0.5
-MOST_OF_THEM = 0.9
+MIN_ATTRIBUTED_SHARE = 0.9
 
 Release = Callable[..., LoadRun]
 
 
 @pytest.fixture
 def release(request: pytest.FixtureRequest, swarm: Cluster, load: Load) -> Iterator[Release]:
-    """Release version 2 of the shop under load; with `goes_back`, go back to version 1 afterwards."""
+    """Release version 2 of the shop under load; with `rolls_back`, roll back to version 1 afterwards."""
     with overlay_network(request, swarm, "shop") as network:
 
-        def run_release(fault: str, *, is_careful: bool, goes_back: bool = False, **settings: Any) -> LoadRun:
+        def run_release(fault: str, *, is_compatible: bool, rolls_back: bool = False, **settings: Any) -> LoadRun:
             place: dict[str, Any] = {
                 "networks": [network],
                 "order": settings.pop("order", "stop-first"),
@@ -54,13 +54,13 @@ def release(request: pytest.FixtureRequest, swarm: Cluster, load: Load) -> Itera
                 name="web",
                 replicas=settings.pop("replicas", 3),
                 command=command_of("versions/shop.py"),
-                env={"FAULT": fault, "CAREFUL": "1" if is_careful else ""},
+                env={"FAULT": fault, "CAREFUL": "1" if is_compatible else ""},
                 **place,
             )
             try:
                 with load(shop, rate=RATE, late_after=LATE_SECONDS, **settings) as run:
                     shop.update(image=NEXT_IMAGE)
-                    if goes_back:
+                    if rolls_back:
                         time.sleep(ALONE_SECONDS)
                         shop.rollback()
             finally:
@@ -74,39 +74,39 @@ def release(request: pytest.FixtureRequest, swarm: Cluster, load: Load) -> Itera
 SESSIONS = {"cookies": True, "replicas": 1, "order": "start-first"}
 
 
-@pytest.mark.parametrize("is_careful", [False, True], ids=["careless", "careful"])
+@pytest.mark.parametrize("is_compatible", [False, True], ids=["incompatible", "compatible"])
 @pytest.mark.parametrize(
     ("fault", "settings", "cause"),
     [
         ("migration", {}, Cause.OLD_VERSION_BROKEN),
-        ("way-back", {"goes_back": True}, Cause.NO_WAY_BACK),
+        ("way-back", {"rolls_back": True}, Cause.NO_WAY_BACK),
         ("session", SESSIONS, Cause.SESSION_UNKNOWN),
         ("script", {"assets": True}, Cause.FILE_UNKNOWN),
         ("cache", {}, Cause.VERSIONS_CLASH),
     ],
-    ids=["migration", "way-back", "session", "script", "cache"],
+    ids=["migration", "rollback", "session", "script", "cache"],
 )
-def test_a_release_that_breaks_another_version_is_named(
-    release: Release, fault: str, settings: dict[str, Any], cause: Cause, is_careful: bool
+def test_a_release_that_breaks_another_version_is_reported(
+    release: Release, fault: str, settings: dict[str, Any], cause: Cause, is_compatible: bool
 ) -> None:
-    run = release(fault, is_careful=is_careful, **settings)
+    run = release(fault, is_compatible=is_compatible, **settings)
 
     found = {finding.cause: finding.count for finding in run.causes}
-    if is_careful:
+    if is_compatible:
         assert found.keys().isdisjoint(VERSION_SKEW_CAUSES), run.explain()
         assert not run.ledger.changes
-        # Docker's swarm mode loses some by itself.
+        # Docker's swarm mode loses some requests in any update.
         assert run.lost == 0 or run.cluster.engine.name == "docker", run.explain()
         return
-    # Docker's swarm mode refuses some by itself.
-    answered_badly = sum(entry.record.status is not None for entry in run.ledger.losses)
-    assert found.get(cause, 0) >= MOST_OF_THEM * answered_badly > 0, run.explain()
+    # Docker's swarm mode refuses some connections in any update.
+    bad_responses = sum(entry.record.status is not None for entry in run.ledger.losses)
+    assert found.get(cause, 0) >= MIN_ATTRIBUTED_SHARE * bad_responses > 0, run.explain()
 
 
-@pytest.mark.parametrize("is_careful", [False, True], ids=["careless", "careful"])
-def test_a_field_that_clients_lose_is_no_lost_request_and_is_named(release: Release, is_careful: bool) -> None:
-    run = release("field", is_careful=is_careful)
+@pytest.mark.parametrize("is_compatible", [False, True], ids=["incompatible", "compatible"])
+def test_a_removed_field_is_reported_but_is_not_a_lost_request(release: Release, is_compatible: bool) -> None:
+    run = release("field", is_compatible=is_compatible)
 
     assert run.lost == 0 or run.cluster.engine.name == "docker", run.explain()
     changes = [(change.path, change.what, change.is_lasting) for change in run.ledger.changes]
-    assert changes == ([] if is_careful else [("/", 'lacks "name" in its JSON', True)])
+    assert changes == ([] if is_compatible else [("/", 'lacks "name" in its JSON', True)])

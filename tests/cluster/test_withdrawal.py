@@ -1,4 +1,4 @@
-"""Withdrawal by itself: no task is told to stop before every node has acknowledged that it sends nothing there."""
+"""Withdrawal in isolation: no task is stopped until every node acknowledges that it no longer routes to it."""
 
 from __future__ import annotations
 
@@ -21,21 +21,21 @@ from tests.cluster.losses import assert_nothing_lost
 
 pytestmark = pytest.mark.cluster
 
-# Withdrawal and drain of such a task take 0.3 s when every node hears of them.
+# Withdrawing and draining such a task takes 0.3 s when every node is responsive.
 HELD_BACK_SECONDS = 3.0
-# Longer than managers wait for a heartbeat. The node's machine answers, and is believed for half a minute.
-AWAY_SECONDS = 25.0
+# Longer than the heartbeat timeout. The node's machine still responds, so the managers wait half a minute for it.
+PAUSE_SECONDS = 25.0
 
 
 @pytest.fixture(autouse=True)
-def _has_swarmd(swarm: Cluster) -> None:
+def _requires_swarmd(swarm: Cluster) -> None:
     if swarm.engine.name == "docker":
-        pytest.skip("the acknowledged withdrawal is ours: Docker's swarm mode has no such step")
+        pytest.skip("Docker's swarm mode has no acknowledged withdrawal")
 
 
 @contextmanager
-def hearing_nothing(node: Node) -> Iterator[None]:
-    """Halt the node's `swarmd`: what the node forwards goes on as it was."""
+def paused_daemon(node: Node) -> Iterator[None]:
+    """Pause the node's `swarmd`. The kernel keeps forwarding with the existing rules."""
     swarmd = probes.process(node, "-f", "^python3 -m orchestrator$")
     node.run_command(["kill", "-STOP", swarmd])
     try:
@@ -45,20 +45,20 @@ def hearing_nothing(node: Node) -> Iterator[None]:
 
 
 def deploy_elsewhere(swarm: Cluster, deploy: Callable[..., Service], **arguments: object) -> tuple[Service, Node]:
-    """The service on the managers, and the worker that only forwards to them."""
+    """Deploy the service on the managers. Return it and the worker, which only forwards to them."""
     node = swarm.nodes[-1]
     web = deploy(replicas=3, constraints=["node.role==manager"], env=QUICK, **arguments)
     return web, node
 
 
-def wait_until_one(web: Service, is_so: Callable[[dict[str, Any]], bool], *, what: str, timeout: float) -> None:
-    def one_is() -> Done[None] | NotYet:
-        return Done(None) if any(map(is_so, web.tasks())) else NotYet("none is")
+def wait_for_any_task(web: Service, condition: Callable[[dict[str, Any]], bool], *, what: str, timeout: float) -> None:
+    def attempt() -> Done[None] | NotYet:
+        return Done(None) if any(map(condition, web.tasks())) else NotYet("no task matches")
 
-    wait_until(one_is, what=what, timeout=timeout)
+    wait_until(attempt, what=what, timeout=timeout)
 
 
-def is_to_stop(task: dict[str, Any]) -> bool:
+def should_stop(task: dict[str, Any]) -> bool:
     return bool(task["DesiredState"] == "shutdown")
 
 
@@ -66,31 +66,31 @@ def has_stopped(task: dict[str, Any]) -> bool:
     return bool(task["Status"]["State"] == "shutdown")
 
 
-def test_a_task_runs_on_until_the_last_node_has_acknowledged(
+def test_a_task_keeps_running_until_the_last_node_has_acknowledged(
     swarm: Cluster, deploy: Callable[..., Service], load: Load
 ) -> None:
     web, node = deploy_elsewhere(swarm, deploy)
 
     with load(web, users=1, requests=None, targets=(node.name,)) as run:
-        with hearing_nothing(node):
+        with paused_daemon(node):
             begin_update(swarm.leader, web.name, "--image", NEXT_IMAGE)
-            wait_until_one(web, is_to_stop, what="the first task to be replaced", timeout=30.0)
+            wait_for_any_task(web, should_stop, what="the first task to be replaced", timeout=30.0)
             with pytest.raises(DeadlineExceeded):
-                wait_until_one(web, has_stopped, what="it to stop", timeout=HELD_BACK_SECONDS)
+                wait_for_any_task(web, has_stopped, what="it to stop", timeout=HELD_BACK_SECONDS)
         web.wait_converged(NEXT_IMAGE)
 
     assert_nothing_lost(run)
 
 
-def test_a_daemon_that_is_away_for_almost_half_a_minute_costs_nothing(
+def test_a_daemon_that_is_paused_for_almost_half_a_minute_loses_nothing(
     swarm: Cluster, deploy: Callable[..., Service], load: Load
 ) -> None:
     web, node = deploy_elsewhere(swarm, deploy)
 
     with load(web, users=2, requests=None, targets=(node.name,)) as run:
-        with hearing_nothing(node):
+        with paused_daemon(node):
             begin_update(swarm.leader, web.name, "--image", NEXT_IMAGE)
-            time.sleep(AWAY_SECONDS)
+            time.sleep(PAUSE_SECONDS)
             assert not any(map(is_down, swarm.api.nodes()))
         web.wait_converged(NEXT_IMAGE)
 
@@ -101,12 +101,12 @@ def is_down(node: dict[str, Any]) -> bool:
     return bool(node["Status"]["State"] == "down")
 
 
-def test_without_it_the_node_sends_to_tasks_that_are_gone(
+def test_without_withdrawal_the_node_routes_to_stopped_tasks(
     swarm: Cluster, deploy: Callable[..., Service], load: Load
 ) -> None:
     web, node = deploy_elsewhere(swarm, deploy, labels={"swarm.withdraw": "off"})
 
-    with load(web, users=1, requests=None, targets=(node.name,)) as run, hearing_nothing(node):
+    with load(web, users=1, requests=None, targets=(node.name,)) as run, paused_daemon(node):
         begin_update(swarm.leader, web.name, "--image", NEXT_IMAGE)
         web.wait_converged(NEXT_IMAGE)
 

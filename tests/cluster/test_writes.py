@@ -25,9 +25,9 @@ def test_an_update_loses_the_writes_that_the_old_task_kept_in_memory(swarm: Clus
     with prepare_run(load, web, settings, None) as run:
         web.update(image=NEXT_IMAGE)
 
-    answered = [each.record for each in run.ledger.entries if not each.is_lost]
-    writes = [each for each in answered if each.method == "POST"]
+    succeeded = [each.record for each in run.ledger.entries if not each.is_lost]
+    writes = [each for each in succeeded if each.method == "POST"]
     old = sum(each.version == writes[0].version for each in writes)
-    assert {(each.path, each.status) for each in answered} == {("/{id}", 200), ("/", 200), ("/none", 404)}
+    assert {(each.path, each.status) for each in succeeded} == {("/{id}", 200), ("/", 200), ("/none", 404)}
     assert (run.writes.acknowledged, run.writes.lost) == (len(writes), old), run.explain()
     assert 0 < old < len(writes)

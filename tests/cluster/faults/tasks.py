@@ -1,4 +1,4 @@
-"""Where a service's tasks run while nodes fail, and how they are reached."""
+"""Helpers that locate a service's tasks and their mesh addresses while nodes fail."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def report(what: str, run: LoadRun) -> None:
 
 
 def running(web: Service, image: str = "", *, on: tuple[str, ...]) -> list[str]:
-    """The ids of the tasks that run and are to run, with this image if one is named, on these nodes."""
+    """The IDs of the running tasks on these nodes, optionally only those with this image."""
     ids = {node_id for name, node_id in web.cluster.node_ids().items() if name in on}
     return [
         task["ID"]
@@ -44,21 +44,21 @@ def running(web: Service, image: str = "", *, on: tuple[str, ...]) -> list[str]:
 
 
 def wait_running(web: Service, count: int, image: str = "", *, on: tuple[str, ...]) -> None:
-    """Wait until at least so many tasks run there."""
+    """Wait until at least `count` tasks run on these nodes."""
 
-    def look() -> Done[None] | NotYet:
+    def attempt() -> Done[None] | NotYet:
         try:
             found = len(running(web, image, on=on))
         except (DockerException, OSError) as error:  # a leader is being elected
             return NotYet(str(error))
         return Done(None) if found >= count else NotYet(f"{found} of {count} run")
 
-    wait_until(look, what=f"{count} tasks on {', '.join(on)}", timeout=REPLACED_SECONDS)
+    wait_until(attempt, what=f"{count} tasks on {', '.join(on)}", timeout=REPLACED_SECONDS)
 
 
 @contextmanager
 def updating(swarm: Cluster, web: Service) -> Iterator[Future[Operation]]:
-    """Roll out a new image; the body begins when the first new task runs, and in the end the update must end too."""
+    """Roll out a new image. The block starts once the first new task runs; its exit waits for the update."""
     with ThreadPoolExecutor(1) as pool:
         update = pool.submit(web.update, image=NEXT_IMAGE)
         wait_running(web, 1, NEXT_IMAGE, on=others(swarm))
@@ -67,7 +67,7 @@ def updating(swarm: Cluster, web: Service) -> Iterator[Future[Operation]]:
 
 
 def spread_over_all_nodes(swarm: Cluster, deploy: Callable[..., Service]) -> tuple[Service, Node, list[str]]:
-    """A service with tasks on every node, the worker that is to fail, and the ids of its tasks."""
+    """Deploy a task on every node. Return the service, the worker that will fail, and the IDs of its tasks."""
     worker = swarm.nodes[-1]
     web = deploy(replicas=4)
     before = running(web, on=(worker.name,))
@@ -87,18 +87,18 @@ def containers(swarm: Cluster, web: Service, *, on: tuple[str, ...] = ()) -> set
 
 
 def mesh_rules(node: Node) -> str:
-    """How the node balances published ports."""
+    """The node's nftables rules for published ports."""
     return read(node, "nft", "list", "chain", "ip", "swarm", "services")
 
 
 def mesh_addresses(service: Service, node: Node) -> list[str]:
-    """Where the mesh reaches the service's tasks on that node."""
-    there = running(service, on=(node.name,))
+    """The ingress network addresses of the service's tasks on this node."""
+    task_ids = running(service, on=(node.name,))
     addresses: list[str] = [
         address.partition("/")[0]
         for task in service.tasks()
-        if task["ID"] in there
-        for attachment in task.get("NetworksAttachments", ())  # none of a task on its node's own port
+        if task["ID"] in task_ids
+        for attachment in task.get("NetworksAttachments", ())  # absent for a host-mode port
         if attachment["Network"]["Spec"]["Name"] == "ingress"
         for address in attachment["Addresses"]
     ]

@@ -1,4 +1,4 @@
-"""What clients of all managers are told while managers break is what one copy of each object would have told them."""
+"""Clients of all managers observe a linearizable history while managers fail."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What nodes and daemons that die cost a service under the article's load, and what they leave of the cluster."""
+"""Lost requests and surviving cluster state when nodes and daemons die under the article's load."""
 
 from __future__ import annotations
 
@@ -38,48 +38,48 @@ from tests.consistency.docker_client import DockerClient
 pytestmark = pytest.mark.cluster
 
 REFUSED_SECONDS = 5.0
-AGAIN_SECONDS = 15.0
-"""From the start of a manager that was missing for a majority until writes are taken: a quiet machine needs 4 s."""
-TOLD_SECONDS = 45.0
-"""A node is down after 10 to 15 s, and TCP sends again after 13 or 26 s."""
-NOTICE_SECONDS = 10.0
-"""Less than the managers need to declare a node down: what happens by then is the gossip's doing."""
+RECOVERY_SECONDS = 15.0
+"""From the restart of the manager that restores quorum until writes succeed: 4 s on an idle machine."""
+RESET_SECONDS = 45.0
+"""A node is marked down after 10 to 15 s, and TCP retransmits after 13 or 26 s."""
+DETECTION_SECONDS = 10.0
+"""Shorter than the managers need to mark a node down, so any change by then comes from gossip."""
 
 
 def wait_balanced(node: Node, address: str) -> None:
-    """Wait until the node begins connections to that address too.
+    """Wait until the node load-balances new connections to this address.
 
-    A task that runs is in the mesh of each node when that has applied the leader's word, a moment later.
+    A running task joins each node's mesh a moment later, when that node applies the leader's network revision.
     """
 
-    def look() -> Done[None] | NotYet:
-        return Done(None) if f"dnat to {address}:" in mesh_rules(node) else NotYet("it is not balanced to")
+    def attempt() -> Done[None] | NotYet:
+        return Done(None) if f"dnat to {address}:" in mesh_rules(node) else NotYet("it is not an endpoint")
 
-    wait_until(look, what=f"{address} in the balancer of {node.name}", timeout=NOTICE_SECONDS)
+    wait_until(attempt, what=f"{address} in the balancer of {node.name}", timeout=DETECTION_SECONDS)
 
 
-def wait_left_out(node: Node, address: str) -> None:
-    """Wait until the node begins no connection to that address."""
+def wait_excluded(node: Node, address: str) -> None:
+    """Wait until the node sends no new connection to this address."""
 
-    def look() -> Done[None] | NotYet:
-        return NotYet("it is balanced to") if f"dnat to {address}:" in mesh_rules(node) else Done(None)
+    def attempt() -> Done[None] | NotYet:
+        return NotYet("it is an endpoint") if f"dnat to {address}:" in mesh_rules(node) else Done(None)
 
-    wait_until(look, what=f"{address} left out of the balancer of {node.name}", timeout=NOTICE_SECONDS)
+    wait_until(attempt, what=f"{address} excluded from the balancer of {node.name}", timeout=DETECTION_SECONDS)
 
 
 def wait_no_leader(node: Node) -> None:
-    """Wait until a write is refused for want of a leader.
+    """Wait until a write is refused because there is no leader.
 
-    One that had left for the leader when that died is answered otherwise: nobody knows what became of it.
+    A write that was in flight to the leader when it died gets a different error, because its outcome is unknown.
     """
 
-    def look() -> Done[None] | NotYet:
+    def attempt() -> Done[None] | NotYet:
         with pytest.raises(APIError) as refusal:
             node.client.api.create_config("without-a-majority", b"x")
-        said = str(refusal.value)
-        return Done(None) if "The swarm does not have a leader" in said else NotYet(said)
+        message = str(refusal.value)
+        return Done(None) if "The swarm does not have a leader" in message else NotYet(message)
 
-    wait_until(look, what=f"{node.name} to say that there is no leader", timeout=REPLACED_SECONDS)
+    wait_until(attempt, what=f"{node.name} to report that there is no leader", timeout=REPLACED_SECONDS)
 
 
 def wait_writes(node: Node) -> None:
@@ -92,32 +92,30 @@ def wait_writes(node: Node) -> None:
             return NotYet(str(error))
         return Done(None)
 
-    wait_until(write, what=f"{node.name} to take a write", timeout=REPLACED_SECONDS)
+    wait_until(write, what=f"{node.name} to accept a write", timeout=REPLACED_SECONDS)
 
 
-def test_services_answer_without_a_majority_of_managers(
-    swarm: Cluster, deploy: Callable[..., Service], load: Load
-) -> None:
+def test_services_respond_without_a_quorum(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     if swarm.managers != 3:
-        pytest.skip("this takes three managers")
+        pytest.skip("requires three managers")
     leader = swarm.leader
     survivor, *dying = sorted(swarm.nodes[:3], key=lambda node: node is leader)
     living = others(swarm, *dying)
     web = deploy(replicas=2, constraints=[f"node.hostname!={node.name}" for node in dying])
 
     with load(web, users=5, requests=None, targets=living) as run, swarm.kill(dying[0]), swarm.kill(dying[1]) as second:
-        asked = time.monotonic()
+        started = time.monotonic()
         wait_no_leader(survivor)
-        refused = time.monotonic() - asked
+        refused = time.monotonic() - started
         returned = time.monotonic()
         second.end()
         wait_writes(survivor)
-        again = time.monotonic() - returned
+        recovery = time.monotonic() - returned
         web.scale(3)
 
-    report(f"no majority, refused within {refused:.1f} s, all goes on {again:.1f} s after one returned", run)
+    report(f"no quorum: refused within {refused:.1f} s, recovered {recovery:.1f} s after one manager returned", run)
     assert refused < REFUSED_SECONDS
-    assert again < AGAIN_SECONDS
+    assert recovery < RECOVERY_SECONDS
     assert run.lost == 0, run.explain()
     assert run.duplicates == 0, run.explain()
 
@@ -137,11 +135,11 @@ def test_a_worker_dies_under_load(swarm: Cluster, deploy: Callable[..., Service]
 
 
 @pytest.mark.weekly
-def test_a_killed_worker_costs_what_was_in_flight_on_it(
+def test_a_killed_worker_loses_only_its_in_flight_requests(
     swarm: Cluster, deploy: Callable[..., Service], load: Load
 ) -> None:
     if swarm.engine.name == "docker":
-        pytest.skip("Docker's swarm mode does not take a silent node out of the mesh before it is down")
+        pytest.skip("Docker's swarm mode keeps an unresponsive node in the mesh until it is marked down")
     worker = swarm.nodes[-1]
     survivors = [node for node in swarm.nodes if node is not worker]
     web = deploy(replicas=4)
@@ -151,7 +149,7 @@ def test_a_killed_worker_costs_what_was_in_flight_on_it(
 
     with load(web, requests=None, targets=others(swarm, worker)) as run, swarm.kill(worker) as death:
         for node in survivors:
-            wait_left_out(node, address)
+            wait_excluded(node, address)
 
     entries = run.ledger.entries
     duration = max(e.record.finished for e in entries) - min(e.record.scheduled for e in entries)
@@ -163,31 +161,31 @@ def test_a_killed_worker_costs_what_was_in_flight_on_it(
     assert run.duplicates == 0, run.explain()
 
 
-def test_who_kept_a_connection_to_a_silent_worker_is_told_when_it_is_down(
+def test_keep_alive_connections_to_an_isolated_worker_are_reset_when_it_is_down(
     swarm: Cluster, deploy: Callable[..., Service]
 ) -> None:
-    """Long before a timeout of its own, or TCP's quarter of an hour.
+    """The reset arrives long before the client's own timeout, or TCP's 15 minutes.
 
-    A killed node's kernel still ends its connections; that of a machine without power, or without a network, does not.
+    A killed node's kernel still closes its connections; a machine without power or network does not.
     """
     worker, client, entry = swarm.nodes[-1], *swarm.nodes[:2]
     web = deploy(replicas=4, env={**QUICK, "NODE": "{{.Node.Hostname}}"})
-    go = f"/tmp/{web.id}"  # of a node that is the test's own
+    trigger = f"/tmp/{web.id}"  # the node belongs to this test
     script = Path(keep_connections.__file__).read_text()
-    command = ["python3", "-c", script, entry.address, str(web.published_ports[0]), "12", go]
+    command = ["python3", "-c", script, entry.address, str(web.published_ports[0]), "12", trigger]
 
     with ThreadPoolExecutor(1) as pool:
         output = pool.submit(client.run_command, command)
-        wait_until(lambda: exists(client, f"{go}.ready"), what="twelve connections", timeout=30.0)
+        wait_until(lambda: exists(client, f"{trigger}.ready"), what="twelve connections", timeout=30.0)
         with swarm.isolate(worker, limit=REPLACED_SECONDS):
-            client.run_command(["touch", go])
-            ends = [(name, how, round(seconds, 1)) for name, how, seconds in json.loads(output.result())]
+            client.run_command(["touch", trigger])
+            ends = [(name, outcome, round(seconds, 1)) for name, outcome, seconds in json.loads(output.result())]
 
     print(f"connections and how they ended: {ends}")  # noqa: T201
-    there = [(how, seconds) for name, how, seconds in ends if name == worker.name]
-    assert there, "no connection led to the worker"
-    assert all(how == "ConnectionResetError" and seconds < TOLD_SECONDS for how, seconds in there)
-    assert all(how == "ok" for name, how, _ in ends if name != worker.name)
+    to_worker = [(outcome, seconds) for name, outcome, seconds in ends if name == worker.name]
+    assert to_worker, "no connection led to the worker"
+    assert all(outcome == "ConnectionResetError" and seconds < RESET_SECONDS for outcome, seconds in to_worker)
+    assert all(outcome == "ok" for name, outcome, _ in ends if name != worker.name)
 
 
 def exists(node: Node, path: str) -> Done[None] | NotYet:
@@ -199,7 +197,7 @@ def exists(node: Node, path: str) -> Done[None] | NotYet:
 def test_the_daemon_of_the_leader_dies_during_an_update(
     swarm: Cluster, deploy: Callable[..., Service], load: Load
 ) -> None:
-    """Another leads on, or itself when it is back; its node goes on balancing meanwhile."""
+    """Another manager takes over, or the same one after its restart. Its node keeps load-balancing meanwhile."""
     if swarm.engine.name == "docker":
         pytest.skip("Docker's swarm mode has no daemon of its own")
     web = deploy(replicas=2)
@@ -230,7 +228,7 @@ def test_killed_daemons_lose_nothing(swarm: Cluster, deploy: Callable[..., Servi
     assert containers(swarm, web) == before
 
 
-def test_a_killed_engine_leaves_the_service_whole(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
+def test_a_service_recovers_from_a_killed_engine(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=3)
     before = containers(swarm, web)
 
@@ -239,7 +237,7 @@ def test_a_killed_engine_leaves_the_service_whole(swarm: Cluster, deploy: Callab
         web.wait_converged()
 
     report("engine killed", run)
-    print(f"{len(before & containers(swarm, web))} of {len(before)} containers run on")  # noqa: T201
+    print(f"{len(before & containers(swarm, web))} of {len(before)} containers survived")  # noqa: T201
     assert run.duplicates == 0, run.explain()
 
 

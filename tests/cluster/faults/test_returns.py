@@ -1,4 +1,4 @@
-"""Nodes that were away: what goes on without them, and what they may bring along when they are back."""
+"""Nodes that are temporarily absent: how the cluster continues without them, and how they rejoin."""
 
 from __future__ import annotations
 
@@ -23,64 +23,64 @@ pytestmark = [
 ]
 
 DOWN_SECONDS = 60.0
-LONG_SECONDS = 150.0
-"""A fault's limit: until the node is down and its tasks are replaced."""
-ANSWER_SECONDS = 5.0
+FAULT_LIMIT_SECONDS = 150.0
+"""Long enough for the node to be marked down and its tasks to be replaced."""
+RESPONSE_SECONDS = 5.0
 
 
 @pytest.fixture
 def quick_heartbeat(swarm: Cluster) -> Iterator[float]:
-    """Agents that say every second that they live."""
+    """Set the agents' heartbeat period to one second."""
     succeed(swarm.leader, "swarm", "update", "--dispatcher-heartbeat", "1s")
     yield 1.0
     succeed(swarm.leader, "swarm", "update", "--dispatcher-heartbeat", "5s")
 
 
-def seconds_until_down(asked: Node, name: str) -> float:
-    """How long it takes until the managers hold the node dead."""
+def seconds_until_down(manager: Node, name: str) -> float:
+    """The time until the managers mark the node as down."""
     began = time.monotonic()
 
-    def look() -> Done[float] | NotYet:
-        status = next(row["Status"] for row in rows(asked, "node", "ls") if row["Hostname"] == name)
+    def attempt() -> Done[float] | NotYet:
+        status = next(row["Status"] for row in rows(manager, "node", "ls") if row["Hostname"] == name)
         return Done(time.monotonic() - began) if status == "Down" else NotYet(f"{name} is {status}")
 
-    return wait_until(look, what=f"{name} to be down", timeout=DOWN_SECONDS)
+    return wait_until(attempt, what=f"{name} to be down", timeout=DOWN_SECONDS)
 
 
 def own_containers(node: Node, web: Service) -> list[str]:
-    """The service's containers that run on the node, asked from inside: it may be cut off."""
+    """The service's running containers, listed from inside the node because it may be isolated."""
     filters = ("--filter", f"label={SERVICE_LABEL}={web.id}")
     return succeed(node, "ps", "--quiet", *filters).split()
 
 
-def test_a_worker_that_is_back_gives_up_the_tasks_that_were_replaced(
+def test_a_returning_worker_stops_its_replaced_tasks(
     swarm: Cluster, deploy: Callable[..., Service], load: Load
 ) -> None:
     web, worker, before = spread_over_all_nodes(swarm, deploy)
     survivors = others(swarm, worker)
 
     with load(web, requests=None, targets=survivors, connect_timeout=2.0) as run:
-        with swarm.isolate(worker, limit=LONG_SECONDS):
+        with swarm.isolate(worker, limit=FAULT_LIMIT_SECONDS):
             wait_running(web, 4, on=survivors)
-            assert len(own_containers(worker, web)) == len(before), "a node that nobody reaches goes on with its tasks"
+            assert len(own_containers(worker, web)) == len(before), "an isolated node must keep running its tasks"
         web.wait_converged()
 
-    report("worker cut off until its tasks were replaced", run)
+    report("worker isolated until its tasks were replaced", run)
     assert run.duplicates == 0, run.explain()
     assert not set(before) & set(running(web, on=others(swarm)))
 
-    def none_doubled() -> Done[None] | NotYet:
+    def no_duplicates() -> Done[None] | NotYet:
         found = containers(swarm, web)
         return Done(None) if len(found) == 4 else NotYet(f"{len(found)} containers")
 
-    wait_until(none_doubled, what="four containers for four tasks", timeout=DOWN_SECONDS)
+    wait_until(no_duplicates, what="four containers for four tasks", timeout=DOWN_SECONDS)
 
 
-def test_a_quicker_heartbeat_finds_a_dead_worker_sooner(
+def test_a_shorter_heartbeat_period_detects_a_dead_worker_sooner(
     swarm: Cluster, deploy: Callable[..., Service], quick_heartbeat: float
 ) -> None:
     worker, leader = swarm.nodes[-1], swarm.leader
-    # Who runs a task that was assigned later has heard of the new period, and has been heard under it.
+    # A worker that runs a task assigned after the change has received the new period, and has sent a heartbeat with it.
     deploy(replicas=1, constraints=[f"node.hostname=={worker.name}"])
     with swarm.kill(worker):
         seconds = seconds_until_down(leader, worker.name)
@@ -88,7 +88,7 @@ def test_a_quicker_heartbeat_finds_a_dead_worker_sooner(
     assert seconds < 6.0
 
 
-def test_a_leader_whose_disk_is_full_refuses_makes_way_and_recovers(
+def test_a_leader_with_a_full_disk_refuses_writes_steps_down_and_recovers(
     swarm: Cluster, deploy: Callable[..., Service]
 ) -> None:
     web = deploy(replicas=3)
@@ -96,17 +96,17 @@ def test_a_leader_whose_disk_is_full_refuses_makes_way_and_recovers(
     if leader.container.exec_run(["mountpoint", "-q", swarm.engine.state_directory])[0] != 0:
         pytest.skip("this machine has no loop devices")
     before = containers(swarm, web)
-    kept: list[str] = []
+    acknowledged: list[str] = []
     refusals: list[str] = []
 
     def create(node: Node, number: int) -> None:
         began = time.monotonic()
-        # Of a size that the room which the journal keeps ahead of itself does not hold twenty times.
+        # Twenty configs of this size exceed the space that the journal preallocates.
         script = 'head -c 100000 /dev/zero | docker config create "$1" -'
         status, output = node.container.exec_run(["bash", "-c", script, "bash", f"full-{number}"])
-        assert time.monotonic() - began < ANSWER_SECONDS
+        assert time.monotonic() - began < RESPONSE_SECONDS
         if status == 0:
-            kept.append(f"full-{number}")
+            acknowledged.append(f"full-{number}")
         else:
             refusals.append(output.decode())
 
@@ -114,22 +114,22 @@ def test_a_leader_whose_disk_is_full_refuses_makes_way_and_recovers(
         for number in range(20):
             create(swarm.nodes[number % 3], number)
         assert containers(swarm, web) == before
-        assert refusals, "a journal without room took everything"
-        assert all("no space left on device" in said or "does not have a leader" in said for said in refusals)
-        assert swarm.leader is not leader, "it leads on, and nothing can be changed while others have room"
+        assert refusals, "the journal accepted every write on a full disk"
+        assert all("no space left on device" in message or "does not have a leader" in message for message in refusals)
+        assert swarm.leader is not leader, "the leader did not step down, although other managers have disk space"
 
     create(swarm.nodes[1], 20)
-    assert kept[-1] == "full-20", refusals[-1]
+    assert acknowledged[-1] == "full-20", refusals[-1]
     for node in swarm.nodes[:3]:
         names = succeed(node, "config", "ls", "--format", "{{.Name}}").split()
-        assert sorted(name for name in names if name in kept) == sorted(kept), (
-            f"what was acknowledged is not on {node.name}"
+        assert sorted(name for name in names if name in acknowledged) == sorted(acknowledged), (
+            f"acknowledged writes are missing on {node.name}"
         )
-    succeed(leader, "config", "rm", *kept)
+    succeed(leader, "config", "rm", *acknowledged)
     web.wait_converged()
 
 
-def test_a_demotion_directly_after_the_promotion_is_carried_out(swarm: Cluster) -> None:
+def test_demotion_immediately_after_promotion(swarm: Cluster) -> None:
     worker, leader = swarm.nodes[-1], swarm.leader
     succeed(leader, "node", "promote", worker.name)
     succeed(leader, "node", "demote", worker.name)
@@ -142,8 +142,8 @@ def test_a_demotion_directly_after_the_promotion_is_carried_out(swarm: Cluster) 
     wait_until(is_worker, what=f"{worker.name} to be a worker", timeout=30.0)
 
 
-def test_a_manager_that_was_removed_while_away_comes_back_as_nobody(swarm: Cluster) -> None:
-    """Its disk says that it is a manager, and its certificate is valid for weeks."""
+def test_a_manager_that_was_removed_while_down_cannot_resume_its_role(swarm: Cluster) -> None:
+    """Its stored state says that it is a manager, and its certificate is valid for weeks."""
     leader = swarm.leader
     gone = next(node for node in swarm.nodes[:3] if node is not leader)
     node_id = gone.client.info()["Swarm"]["NodeID"]
@@ -153,13 +153,13 @@ def test_a_manager_that_was_removed_while_away_comes_back_as_nobody(swarm: Clust
     succeed(leader, "node", "rm", "--force", node_id)
     kill.end()
 
-    def knows_nothing() -> Done[None] | NotYet:
+    def refuses_commands() -> Done[None] | NotYet:
         status, output = gone.container.exec_run(["docker", "node", "ls"])
         return Done(None) if status != 0 else NotYet(output.decode())
 
-    wait_until(knows_nothing, what="the removed manager to answer for nobody", timeout=30.0)
+    wait_until(refuses_commands, what="the removed manager to refuse manager commands", timeout=30.0)
     assert succeed(leader, "node", "ls", "--filter", f"id={node_id}", "--quiet") == ""
-    assert swarm.leader is leader, "it came back and unseated the leader"
+    assert swarm.leader is leader, "the removed manager deposed the leader"
 
     succeed(gone, "swarm", "leave", "--force")
     token = succeed(leader, "swarm", "join-token", "-q", "manager").strip()

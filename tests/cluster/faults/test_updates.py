@@ -1,4 +1,4 @@
-"""What an update under the article's load loses while managers die, stand still, have no room or the wrong time."""
+"""Updates under the article's load while managers are killed, paused, out of disk space or have a skewed clock."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.cluster.faults.tasks import containers, others, report, running, upda
 pytestmark = pytest.mark.cluster
 
 UPDATE_SECONDS = 60.0
-"""Of three tasks, four times the usual."""
+"""Four times the usual duration of an update of three tasks."""
 
 
 def update_while_the_leader_dies(swarm: Cluster, web: Service) -> None:
@@ -48,10 +48,10 @@ def test_a_leader_with_tasks_dies_during_an_update(swarm: Cluster, deploy: Calla
     assert run.duplicates == 0, run.explain()
 
 
-def test_a_leader_that_stood_still_during_an_update_gives_no_orders_afterwards(
+def test_a_leader_that_was_paused_during_an_update_changes_nothing_on_resume(
     swarm: Cluster, deploy: Callable[..., Service], load: Load
 ) -> None:
-    """It wakes in the middle of an update that another has ended, and of a service that another has scaled."""
+    """The old leader resumes mid-update, after its successor has finished the update and scaled the service."""
     leader = swarm.leader
     left = others(swarm, leader)
     web = deploy(replicas=2, constraints=[f"node.hostname!={leader.name}"])
@@ -61,16 +61,16 @@ def test_a_leader_that_stood_still_during_an_update_gives_no_orders_afterwards(
         web.scale(3)
         before = sorted(running(web, on=left)), containers(swarm, web, on=left)
 
-    report("the leader stood still during an update", run)
+    report("leader paused during an update", run)
     assert (sorted(running(web, on=left)), containers(swarm, web, on=left)) == before
     assert run.lost == 0, run.explain()
     assert run.duplicates == 0, run.explain()
 
 
-def test_a_full_disk_of_the_leader_during_an_update_costs_nothing(
+def test_a_full_disk_on_the_leader_during_an_update_loses_nothing(
     swarm: Cluster, deploy: Callable[..., Service], load: Load
 ) -> None:
-    """Another, whose disk has room, leads on; the update ends while the disk is full."""
+    """A manager with free disk space takes over; the update completes while the disk is still full."""
     leader = swarm.leader
     if leader.container.exec_run(["mountpoint", "-q", swarm.engine.state_directory])[0] != 0:
         pytest.skip("this machine has no loop devices")
@@ -90,15 +90,15 @@ def test_a_full_disk_of_the_leader_during_an_update_costs_nothing(
     assert run.duplicates == 0, run.explain()
 
 
-def test_a_clock_that_jumps_during_an_update_costs_nothing(
+def test_a_clock_jump_during_an_update_loses_nothing(
     swarm: Cluster, deploy: Callable[..., Service], load: Load
 ) -> None:
-    """An hour ahead, and back: no drain is cut off, and none waits for longer than it must."""
+    """The clock jumps an hour ahead and back: no drain is cut short or prolonged."""
     if swarm.engine.name == "docker":
-        pytest.skip("the clock of Docker's engine cannot be set apart from the machine's")
+        pytest.skip("the clock of Docker's engine cannot be skewed separately from the machine's")
     web = deploy(replicas=3)
     for node in swarm.nodes[: swarm.managers]:
-        # The daemon is started again before its clock can jump for the first time.
+        # The first skew restarts the daemon, so it must happen before the update.
         swarm.skew_clock(node, 0.0).heal()
     leader = swarm.leader
 

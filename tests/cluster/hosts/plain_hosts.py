@@ -1,6 +1,6 @@
-"""Machines as an administrator gets them: Debian with systemd and Docker from its packages, and nothing of ours.
+"""Plain hosts: Debian with systemd and Docker from its packages, and nothing from this project.
 
-They are containers on a network that leads nowhere.
+They are containers on an internal network.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ IMAGE = f"swarm-rollout-plain-host:{hashlib.sha256(PACKAGES.encode()).hexdigest(
 BOOT_SECONDS = 180.0
 WAIT_SECONDS = 120.0
 PAGE = CHECKOUT / "docs/own-machines.md"
-# What a virtual machine has and a container lacks; then systemd is the first process, as anywhere.
+# Provide what a virtual machine has and a container lacks, then run systemd as PID 1.
 FIRST_PROCESS = """
 for place in /sys $(awk '$3 ~ /^cgroup2?$/ { print $2 }' /proc/mounts); do mount -o remount,bind,rw $place; done
 for place in $(awk '$2 ~ "^/proc/" { print $2 }' /proc/mounts); do umount $place; done
@@ -50,7 +50,7 @@ exec /sbin/init "$@"
 
 
 def commands(section: str) -> list[str]:
-    """What the page tells to type in this section. It is read once: it may be edited while the tests run."""
+    """The commands in this section of the page. The page is read once, because it may be edited during the tests."""
     every = tokens(PAGE)
     found: list[str] = []
     heading = ""
@@ -64,12 +64,12 @@ def commands(section: str) -> list[str]:
 
 
 def until(condition: Callable[[], bool], what: str, timeout: float) -> None:
-    """Wait for this. Raises `DeadlineExceeded`."""
+    """Wait until the condition holds. Raises `DeadlineExceeded`."""
     wait_until(lambda: Done(None) if condition() else NotYet("no"), what=what, timeout=timeout, interval=0.5)
 
 
 class Host:
-    """One machine. `run` types a command as root."""
+    """One machine. `run` runs a command as root."""
 
     def __init__(self, container: Container, address: str) -> None:
         self.container = container
@@ -87,7 +87,7 @@ class Host:
         return dict(json.loads(self.run("docker info --format '{{json .}}'")))
 
     def install(self, package: Path) -> None:
-        """Follow the page from the copied package on."""
+        """Copy the package to the machine, and run the page's installation steps."""
         copy(self.container, package)
         build, *steps, init = commands("Install")
         assert (build, init) == ("make package", "docker swarm init")
@@ -125,7 +125,7 @@ def copy(container: Container, path: Path) -> None:
 
 
 class Hosts:
-    """Makes machines on one network."""
+    """Creates machines on one network."""
 
     def __init__(self, client: DockerClient, network: Network, owner: Owner, samples: dict[str, Path]) -> None:
         self._client = client
@@ -137,7 +137,7 @@ class Hosts:
         self._second: Network | None = None
 
     def make(self, number: int) -> Host:
-        """Boot a machine, which always has the same address for a number."""
+        """Boot a machine. The same number always gets the same address."""
         address = f"{self._subnet}.{10 + number}"
         container = self._client.containers.create(
             IMAGE,
@@ -158,11 +158,11 @@ class Hosts:
             host.run(f"docker import {changes} {archive.name} {tag}")
         return host
 
-    def add_card(self, host: Host) -> str:
-        """Plug a card for a second network into the machine. Returns its address there."""
+    def add_interface(self, host: Host) -> str:
+        """Attach the machine to a second network, and return its address there."""
         if self._second is None:
             name = f"{self._network.name}-second"
-            # The engine would choose one that the machine's own engine has chosen, too.
+            # The host's engine could choose a subnet that the machine's own engine already uses.
             pool = _pool(self._subnet.replace("10.177.", "10.178."))
             self._second = self._client.networks.create(name, internal=True, ipam=pool, labels=self._owner.labels)
         self._second.connect(host.container)
@@ -181,7 +181,7 @@ class Hosts:
 
 
 def _subnet_of(owner: Owner) -> str:
-    """Machines need addresses that they keep, and runs beside each other different ones."""
+    """Machines need stable addresses, and concurrent runs need different subnets."""
     return f"10.177.{int(owner.run[:2], 16)}"
 
 
@@ -191,7 +191,7 @@ def _pool(subnet: str) -> IPAMConfig:
 
 @contextmanager
 def plain_hosts(client: DockerClient, owner: Owner, samples: dict[str, Path]) -> Iterator[Hosts]:
-    """Make machines in this block, and remove them at its end."""
+    """Yield a factory for machines, and remove them when the block exits."""
     if not client.images.list(IMAGE):
         repository, _, tag = IMAGE.partition(":")
         client.api.import_image_from_data(stream_root_file_system(PACKAGES.split(","), print), repository, tag)
@@ -207,9 +207,9 @@ def plain_hosts(client: DockerClient, owner: Owner, samples: dict[str, Path]) ->
 
 @contextmanager
 def background_load(outside: Host, *urls: str, rate: int = 50) -> Iterator[dict[str, Any]]:
-    """Ask the URLs from that machine within this block, `rate` times a second.
+    """Request the URLs from this machine, `rate` times per second, during the block.
 
-    Afterwards the dictionary says what became of it.
+    When the block exits, the dictionary holds the request counts and the errors.
     """
     copy(outside.container, Path(__file__).with_name("visitor.py"))
     command = ["docker", "exec", "--interactive", str(outside.container.id), "python3", "/root/visitor.py", str(rate)]

@@ -66,7 +66,7 @@ def test_swarm_coexists_with_containers_compose_and_ufw(hosts: Hosts, package: P
     first, second, outside = (hosts.make(number) for number in range(10, 13))
     for node in (first, second):
         install_on_used_host(node, package)
-    second_address, _ = hosts.add_card(first), hosts.add_card(outside)
+    second_address, _ = hosts.add_interface(first), hosts.add_interface(outside)
     assert not first.succeeds("docker swarm init")
     first.run(commands("Others on the machine")[0])
     serve(first, second)

@@ -1,4 +1,4 @@
-"""Managers whose keys are locked: what a restarted one says, what goes on meanwhile, and how it comes back."""
+"""Autolock: a restarted manager is locked, services keep running meanwhile, and the key unlocks it."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ LOCKED = (
 
 
 @pytest.fixture(autouse=True)
-def _never_locked_afterwards(swarm: Cluster) -> Iterator[None]:
+def _disable_autolock_afterwards(swarm: Cluster) -> Iterator[None]:
     yield
-    key = succeed(swarm.leader, "swarm", "unlock-key", "--quiet") if is_locked_by_setting(swarm) else ""
+    key = succeed(swarm.leader, "swarm", "unlock-key", "--quiet") if has_autolock(swarm) else ""
     for node in swarm.nodes:
         if key and state_of(node) == "locked":
             unlock(node, key)
     succeed(swarm.leader, "swarm", "update", "--autolock=false")
 
 
-def is_locked_by_setting(swarm: Cluster) -> bool:
+def has_autolock(swarm: Cluster) -> bool:
     return "Autolock Managers: true" in succeed(swarm.leader, "info")
 
 
@@ -38,27 +38,27 @@ def state_of(node: Node) -> str:
     return docker(node, "info", "--format", "{{.Swarm.LocalNodeState}}").output.strip()
 
 
-def wait_state(node: Node, wanted: str) -> None:
-    def look() -> Done[None] | NotYet:
+def wait_state(node: Node, expected: str) -> None:
+    def attempt() -> Done[None] | NotYet:
         state = state_of(node)
-        return Done(None) if state == wanted else NotYet(f"{node.name} is {state!r}")
+        return Done(None) if state == expected else NotYet(f"{node.name} is {state!r}")
 
-    wait_until(look, what=f"{node.name} to be {wanted}", timeout=30)
+    wait_until(attempt, what=f"{node.name} to be {expected}", timeout=30)
 
 
 def restart(node: Node) -> None:
-    """Kill the node's swarmd; what runs as process 1 starts it again."""
+    """Kill the node's swarmd; the init process restarts it."""
     assert command(node, "pkill", "-KILL", "-f", "^python3 -m orchestrator").status == 0
 
 
 def unlock(node: Node, key: str) -> CommandResult:
-    """As a user does who is asked for the key."""
+    """Enter the key at the prompt of `docker swarm unlock`."""
     return command(node, "sh", "-c", f"echo '{key}' | docker swarm unlock")
 
 
 def keys_on_disk(node: Node) -> list[str]:
-    """Files of the node's daemon that hold a key or a token in clear."""
-    # grep fails where it finds nothing.
+    """The daemon's files that hold a key or a token in plaintext."""
+    # grep fails if it finds nothing.
     search = "grep -rlaE 'PRIVATE KEY|SWMTKN-1-|SWMKEY-1-' /var/lib/swarm || true"
     return read(node, "sh", "-c", search).split()
 
@@ -68,7 +68,7 @@ def follower_of(swarm: Cluster) -> Node:
     managers = succeed(leader, "node", "ls", "--filter", "role=manager", "--format", "{{.Hostname}}").split()
     others = [node for node in swarm.nodes if node.name in managers and node.name != leader.name]
     if not others:
-        pytest.skip("one manager alone has nobody to go on while it is locked")
+        pytest.skip("requires another manager that keeps working while this one is locked")
     return others[0]
 
 
@@ -78,14 +78,14 @@ def test_a_restarted_manager_is_locked_until_it_gets_the_key(
     node = follower_of(swarm)
     web = deploy(replicas=3)
     assert "no unlock key is set" in docker(swarm.leader, "swarm", "unlock-key", "--quiet").error
-    answer = succeed(swarm.leader, "swarm", "update", "--autolock=true")
+    output = succeed(swarm.leader, "swarm", "update", "--autolock=true")
     key = succeed(swarm.leader, "swarm", "unlock-key", "--quiet")
     assert key.startswith("SWMKEY-1-")
-    assert key in answer
+    assert key in output
 
     def sealed() -> Done[None] | NotYet:
-        clear = keys_on_disk(node)
-        return NotYet(f"in clear: {clear}") if clear else Done(None)
+        plaintext = keys_on_disk(node)
+        return NotYet(f"in plaintext: {plaintext}") if plaintext else Done(None)
 
     wait_until(sealed, what="the keys to be sealed", timeout=10)
     with load(web, requests=None) as run:
@@ -103,26 +103,26 @@ def test_a_restarted_manager_is_locked_until_it_gets_the_key(
     swarm.wait_ready()
 
 
-def test_the_key_is_changed_and_the_lock_is_taken_away(swarm: Cluster) -> None:
+def test_the_key_is_rotated_and_autolock_is_disabled(swarm: Cluster) -> None:
     node = follower_of(swarm)
     succeed(swarm.leader, "swarm", "update", "--autolock=true")
     first = succeed(swarm.leader, "swarm", "unlock-key", "--quiet")
     second = succeed(swarm.leader, "swarm", "unlock-key", "--quiet", "--rotate")
     assert first != second
 
-    def takes(key: str) -> Done[None] | NotYet:
+    def accepts(key: str) -> Done[None] | NotYet:
         restart(node)
         wait_state(node, "locked")
         return Done(None) if unlock(node, key).status == 0 else NotYet("the key is refused")
 
-    wait_until(lambda: takes(second), what="the new key to count", timeout=60)
+    wait_until(lambda: accepts(second), what="the new key to be accepted", timeout=60)
     wait_state(node, "active")
     succeed(swarm.leader, "swarm", "update", "--autolock=false")
 
-    def open_again() -> Done[None] | NotYet:
+    def unsealed() -> Done[None] | NotYet:
         return Done(None) if keys_on_disk(node) else NotYet("still sealed")
 
-    wait_until(open_again, what="the keys to be in clear again", timeout=10)
+    wait_until(unsealed, what="the keys to be in plaintext again", timeout=10)
     restart(node)
     wait_state(node, "active")
     swarm.wait_ready()

@@ -1,4 +1,4 @@
-"""The cluster's root certificate is replaced while its service is asked all the time, by the stock CLI."""
+"""The stock CLI rotates the cluster's root certificate while a service is under load."""
 
 from __future__ import annotations
 
@@ -20,45 +20,45 @@ from tests.cluster.command_line import command, docker, succeed
 pytestmark = pytest.mark.cluster
 
 
-def tls_of_nodes(asked: Node) -> set[str]:
-    """What every node says of its certificate and whom it trusts."""
-    ids = succeed(asked, "node", "ls", "--quiet").split()
-    nodes: list[dict[str, Any]] = json.loads(succeed(asked, "node", "inspect", *ids))
+def tls_of_nodes(manager: Node) -> set[str]:
+    """The distinct TLS descriptions of the nodes: certificate issuer and trust root."""
+    ids = succeed(manager, "node", "ls", "--quiet").split()
+    nodes: list[dict[str, Any]] = json.loads(succeed(manager, "node", "inspect", *ids))
     return {json.dumps(node["Description"]["TLSInfo"], sort_keys=True) for node in nodes}
 
 
-def tokens(asked: Node) -> set[str]:
-    return {succeed(asked, "swarm", "join-token", "--quiet", role) for role in ("worker", "manager")}
+def tokens(manager: Node) -> set[str]:
+    return {succeed(manager, "swarm", "join-token", "--quiet", role) for role in ("worker", "manager")}
 
 
-def rotated(asked: Node, *arguments: str) -> str:
-    """Replace the root as the CLI does it, which waits until every node has followed; returns the new one."""
-    before, old = succeed(asked, "swarm", "ca"), tokens(asked)
-    answer = docker(asked, "swarm", "ca", "--rotate", *arguments)
-    assert answer.status == 0, answer
-    after = succeed(asked, "swarm", "ca")
+def rotate_root(manager: Node, *arguments: str) -> str:
+    """Rotate the root with the CLI, which waits until every node has the new one. Return the new root."""
+    before, old = succeed(manager, "swarm", "ca"), tokens(manager)
+    result = docker(manager, "swarm", "ca", "--rotate", *arguments)
+    assert result.status == 0, result
+    after = succeed(manager, "swarm", "ca")
     assert after != before
-    assert after in answer.output
-    (tls,) = tls_of_nodes(asked)
+    assert after in result.output
+    (tls,) = tls_of_nodes(manager)
     assert json.loads(tls)["TrustRoot"].strip() == after
-    assert not old & tokens(asked)
+    assert not old & tokens(manager)
     return after
 
 
-def test_nothing_is_lost_while_the_root_is_replaced(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
+def test_root_rotation_loses_nothing(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=3)
     started = {task["ID"] for task in web.tasks()}
     with load(web, requests=None) as run:
-        rotated(swarm.nodes[0])
-        rotated(swarm.nodes[-1] if len(swarm.nodes) < 4 else swarm.nodes[1])
+        rotate_root(swarm.nodes[0])
+        rotate_root(swarm.nodes[-1] if len(swarm.nodes) < 4 else swarm.nodes[1])
     assert run.lost == 0, run.explain()
     assert {task["ID"] for task in web.tasks()} == started
 
 
-def test_a_node_joins_by_the_new_token_only(swarm: Cluster) -> None:
+def test_a_node_joins_only_with_the_new_token(swarm: Cluster) -> None:
     leader, worker = swarm.leader, swarm.nodes[-1]
     old = succeed(leader, "swarm", "join-token", "--quiet", "worker")
-    rotated(leader)
+    rotate_root(leader)
     node_id = succeed(worker, "info", "--format", "{{.Swarm.NodeID}}")
     address = succeed(leader, "info", "--format", "{{.Swarm.NodeAddr}}")
     succeed(worker, "swarm", "leave", "--force")
@@ -70,25 +70,25 @@ def test_a_node_joins_by_the_new_token_only(swarm: Cluster) -> None:
     swarm.wait_ready()
 
 
-def test_the_user_s_own_root(swarm: Cluster) -> None:
+def test_rotation_to_a_user_provided_root(swarm: Cluster) -> None:
     leader = swarm.leader
     certificate, key = (pem.strip() for pem in new_root(time.time()))
     for name, text in (("root.pem", certificate), ("root-key.pem", key)):
         command(leader, "sh", "-c", f"umask 077; printf '%s\n' '{text}' >/tmp/{name}")
-    assert rotated(leader, "--ca-cert", "/tmp/root.pem", "--ca-key", "/tmp/root-key.pem") == certificate
-    # Another setting changes nothing about it.
+    assert rotate_root(leader, "--ca-cert", "/tmp/root.pem", "--ca-key", "/tmp/root-key.pem") == certificate
+    # Changing another setting keeps the root.
     succeed(leader, "swarm", "update", "--task-history-limit", "5")
     assert succeed(leader, "swarm", "ca") == certificate
-    rotated(leader)
+    rotate_root(leader)
 
 
-def test_a_restarted_daemon_goes_on_with_the_root_it_followed(swarm: Cluster) -> None:
+def test_a_restarted_daemon_keeps_the_rotated_root(swarm: Cluster) -> None:
     node = swarm.nodes[-1]
-    rotated(swarm.leader)
+    rotate_root(swarm.leader)
     command(node, "pkill", "-KILL", "-f", "^python3 -m orchestrator")
 
-    def look() -> Done[None] | NotYet:
-        answer = docker(swarm.leader, "node", "ls", "--format", "{{.Hostname}} {{.Status}}")
-        return Done(None) if f"{node.name} Ready" in answer.output else NotYet(answer.output or answer.error)
+    def attempt() -> Done[None] | NotYet:
+        result = docker(swarm.leader, "node", "ls", "--format", "{{.Hostname}} {{.Status}}")
+        return Done(None) if f"{node.name} Ready" in result.output else NotYet(result.output or result.error)
 
-    wait_until(look, what=f"{node.name} to be back", timeout=30)
+    wait_until(attempt, what=f"{node.name} to be back", timeout=30)

@@ -1,4 +1,4 @@
-"""Nodes change their role, leave and come back, while the service they carry is asked all the time."""
+"""Nodes change their role, leave and rejoin while a service is under load."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ pytestmark = pytest.mark.cluster
 
 
 def manager_status(node: Node, name: str) -> str:
-    """What `docker node ls` shows of the named node's part in the consensus."""
+    """The named node's manager status in `docker node ls`."""
     return str(next(row["ManagerStatus"] for row in rows(node, "node", "ls") if row["Hostname"] == name))
 
 
-def wait_status(asked: Node, name: str, wanted: tuple[str, ...]) -> None:
-    """Wait until the node's part in the consensus is one of those wanted."""
+def wait_status(manager: Node, name: str, expected: tuple[str, ...]) -> None:
+    """Wait until the named node's manager status is one of the expected ones."""
 
-    def look() -> Done[None] | NotYet:
-        status = manager_status(asked, name)
-        return Done(None) if status in wanted else NotYet(f"{name} is {status or 'a worker'!r}")
+    def attempt() -> Done[None] | NotYet:
+        status = manager_status(manager, name)
+        return Done(None) if status in expected else NotYet(f"{name} is {status or 'a worker'!r}")
 
-    wait_until(look, what=f"{name} to be one of {wanted}", timeout=30)
+    wait_until(attempt, what=f"{name} to be one of {expected}", timeout=30)
 
 
 def test_roles_change_and_nothing_is_lost(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
@@ -42,7 +42,7 @@ def test_roles_change_and_nothing_is_lost(swarm: Cluster, deploy: Callable[..., 
         succeed(first, "node", "promote", *(node.name for node in swarm.nodes))
         for node in others:
             wait_status(first, node.name, ("Reachable",))
-        # The leader hands over before it goes.
+        # The leader transfers leadership before it is demoted.
         succeed(other, "node", "demote", first.name)
         wait_status(other, first.name, ("",))
         succeed(other, "node", "promote", first.name)
@@ -52,10 +52,10 @@ def test_roles_change_and_nothing_is_lost(swarm: Cluster, deploy: Callable[..., 
     assert {task["ID"] for task in web.tasks()} == started
 
 
-def test_a_node_leaves_and_comes_back(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
+def test_a_node_leaves_and_rejoins(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     web = deploy(replicas=3)
     leader = swarm.leader
-    # Requests enter through the first node: it stays.
+    # Requests enter through the first node, so that node must stay.
     node = next(node for node in reversed(swarm.nodes) if node is not leader and node is not swarm.nodes[0])
     role = "manager" if manager_status(leader, node.name) else "worker"
     before = next(row["ID"] for row in rows(leader, "node", "ls") if row["Hostname"] == node.name)

@@ -1,6 +1,6 @@
-"""What the report advises for each proxy, tried with the proxy itself: the same update then loses nothing.
+"""Applies the report's advice to each real proxy, after which the same update loses nothing.
 
-The proxies are asked by a URL, as people ask them.
+The load reaches the proxies by URL, as real clients do.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from tests.cluster.proxies.fronts import CONFIGURED_PROXIES
 pytestmark = pytest.mark.cluster
 
 UNDRAINED = {"swarm.drain": "off"}
-"""As on an orchestrator that does not wait for proxies to notice."""
+"""Emulates an orchestrator that does not wait for proxies to notice a stopping task."""
 GRACEFUL = {"BLOCK_SECONDS": "0.05", "GRACEFUL": "1"}
 RATE = 50.0
 
@@ -38,14 +38,14 @@ def update(load: Load, web: Service, front: Service) -> LoadRun:
 
 
 def advice_in(run: LoadRun, proxy: Proxy) -> str:
-    """The lines that the report has for this proxy."""
+    """The configuration lines that the report advises for this proxy."""
     (finding,) = [each for each in run.causes if each.cause is Cause.PROXY]
     assert finding.advice.startswith(f"{proxy.title} kept using a task for "), finding.advice
     return finding.lines
 
 
 @pytest.mark.parametrize("name", CONFIGURED_PROXIES)
-def test_a_configuration_as_advised_loses_nothing(
+def test_the_advised_configuration_loses_nothing(
     deploy: Callable[..., Service], start: Callable[..., Service], load: Load, proxied: str, name: str
 ) -> None:
     known = CONFIGURED_PROXIES[name]
@@ -61,10 +61,10 @@ def test_a_configuration_as_advised_loses_nothing(
     assert run.lost == 0, run.explain()
 
 
-def test_traefik_with_the_label_that_is_advised_loses_nothing(
+def test_traefik_with_the_advised_label_loses_nothing(
     deploy: Callable[..., Service], start: Callable[..., Service], load: Load, proxied: str
 ) -> None:
-    """Beside a label of the older kind, which most services have: Traefik drops a service that has both."""
+    """The service also has an older-style label, as most do. Traefik drops a service that mixes both styles."""
     known = PROXIES["traefik"]
     settings = {"replicas": 2, "networks": [proxied], "publish": {}, "env": GRACEFUL}
     own = {**known.labels, **UNDRAINED, "traefik.docker.network": NETWORK}
@@ -72,7 +72,7 @@ def test_traefik_with_the_label_that_is_advised_loses_nothing(
     front = start("traefik", list(known.command), options=known.options)
     run = update(load, web, front)
     web.remove()
-    # One update in two loses nothing: it depends on when Traefik asks for the tasks next.
+    # Half of the updates lose nothing, depending on when Traefik next polls the tasks.
     lines = advice_in(run, TRAEFIK) if run.lost else 'deploy: {labels: {traefik.docker.lbswarm: "true"}}'
 
     labels = yaml.safe_load(lines)["deploy"]["labels"]
@@ -82,7 +82,9 @@ def test_traefik_with_the_label_that_is_advised_loses_nothing(
     assert run.lost == 0, run.explain()
 
 
-def test_nginx_asks_for_the_same_pages_as_before(swarm: Cluster, start: Callable[..., Service], proxied: str) -> None:
+def test_the_advice_for_nginx_preserves_paths_and_redirects(
+    swarm: Cluster, start: Callable[..., Service], proxied: str
+) -> None:
     """A variable in `proxy_pass` leaves the path and the service's redirects as they are."""
     swarm.deploy(
         f"{IMAGE}:1", name="web", command=command_of("plain_server.py"), replicas=1, networks=[proxied], publish={}
@@ -93,8 +95,8 @@ def test_nginx_asks_for_the_same_pages_as_before(swarm: Cluster, start: Callable
         configuration = (known.configuration % lines).replace("location /", "location /api/", 1)
         front = start("nginx", shlex.split(known.command), configuration)
         page = wait_for_route(swarm, "/api/7")
-        with urllib.request.urlopen(page.removesuffix("7") + "moved", timeout=5) as answer:
-            assert len(answer.read()) == 7
+        with urllib.request.urlopen(page.removesuffix("7") + "moved", timeout=5) as response:
+            assert len(response.read()) == 7
         front.remove()
 
 

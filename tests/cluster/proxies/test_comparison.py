@@ -1,6 +1,6 @@
-"""What changes of a service lose behind each proxy, with each engine, measured with `swarm-rollout watch`.
+"""Losses during service changes behind each proxy, with each engine, measured with `swarm-rollout watch`.
 
-Traefik has its default settings. The others look the name up again and again, as the report advises.
+Traefik has its default settings. The others re-resolve the service name, as the report advises.
 
 make bench-proxies, or only one of them: make bench-proxies PROXY=nginx
 """
@@ -26,12 +26,12 @@ from tests.cluster.proxies.page import PROXIES as NAMES
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(900)]
 
 REQUESTS = int(os.environ.get("REQUESTS", "8000"))
-"""A change is made again until so many were sent, and as often as `RUNS` says."""
+"""A change is repeated until this many requests were sent, and at least `RUNS` times."""
 RUNS = int(os.environ.get("RUNS", "1"))
 NOTICED_SECONDS = {"traefik": 20}
-"""Longer than the proxy takes to notice that a task is gone, where that is not a second."""
-ENDS_AT_ONCE = {"BLOCK_SECONDS": "0.05"}
-"""At SIGTERM, with all requests that it has."""
+"""Longer than the proxy takes to notice that a task is gone, for proxies that need more than a second."""
+NO_GRACEFUL_SHUTDOWN = {"BLOCK_SECONDS": "0.05"}
+"""The service exits immediately on SIGTERM, dropping in-flight requests."""
 
 
 @pytest.mark.parametrize(
@@ -53,9 +53,9 @@ def test_a_change_behind_a_proxy(
     web = deploy(
         networks=[proxied],
         publish={},
-        env=ENDS_AT_ONCE,
+        env=NO_GRACEFUL_SHUTDOWN,
         labels=traefik.labels if name == "traefik" else {},
-        # Docker's virtual addresses need IPVS, too.
+        # Docker's virtual IPs need IPVS, too.
         endpoint_mode="vip" if swarm.engine.publish_mode() == "ingress" else "dnsrr",
     )
     if name == "traefik":

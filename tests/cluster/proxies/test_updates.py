@@ -1,4 +1,4 @@
-"""Updates behind the proxies that people run: they find the tasks by themselves, and notice late."""
+"""Updates behind common proxies, which discover tasks themselves and notice changes late."""
 
 from __future__ import annotations
 
@@ -19,29 +19,29 @@ from tests.cluster.proxies.conftest import HOST, DeployBehind, Proxy, proxy_name
 pytestmark = pytest.mark.cluster
 
 RATE = float(os.environ.get("PROXY_RATE", "50"))
-"""Requests a second. At 20, one run in two sees nothing of a proxy that sends to a task that is gone."""
-ANSWER_SECONDS = 60.0
+"""Requests per second. At 20, half of the runs miss a proxy that routes to a stopped task."""
+READ_TIMEOUT_SECONDS = 60.0
 AFTERWARDS_SECONDS = 20.0
 """Longer than a proxy takes to notice that a task is gone."""
-LONGEST_SECONDS = 400.0
-DIES = {"BLOCK_SECONDS": "0.05"}
-"""At SIGTERM, at once, with all requests that it has."""
+UPDATE_TIMEOUT_SECONDS = 400.0
+NO_GRACEFUL_SHUTDOWN = {"BLOCK_SECONDS": "0.05"}
+"""The service exits immediately on SIGTERM, dropping in-flight requests."""
 
 
-Visit = Callable[[Service], LoadRun]
+ProxyLoad = Callable[[Service], LoadRun]
 
 
 @pytest.fixture
-def visiting(swarm: Cluster, load: Load, proxy: Proxy) -> Visit:
-    """Visitors of the service who ask the proxy, at a steady rate."""
+def proxy_load(swarm: Cluster, load: Load, proxy: Proxy) -> ProxyLoad:
+    """A constant-rate load on the service through the proxy."""
     front = swarm.service(proxy_name(proxy))
     # Beside the rest of the gate, the load container can wait for a CPU longer than the default of half a second.
-    timing = {"rate": RATE, "late_after": 5, "read_timeout": ANSWER_SECONDS}
+    timing = {"rate": RATE, "late_after": 5, "read_timeout": READ_TIMEOUT_SECONDS}
     return functools.partial(load, through=front, url=f"http://{HOST}/", **timing)
 
 
 def update(web: Service) -> None:
-    web.update(image=NEXT_IMAGE, timeout=LONGEST_SECONDS)
+    web.update(image=NEXT_IMAGE, timeout=UPDATE_TIMEOUT_SECONDS)
 
 
 def update_twice(web: Service) -> None:
@@ -50,7 +50,7 @@ def update_twice(web: Service) -> None:
 
 
 def force(web: Service) -> None:
-    web.update(force=True, timeout=LONGEST_SECONDS)
+    web.update(force=True, timeout=UPDATE_TIMEOUT_SECONDS)
 
 
 def scale(web: Service) -> None:
@@ -72,11 +72,13 @@ def seconds_of(change: Callable[[Service], None], service: Service) -> float:
     ],
     indirect=True,
 )
-def test_an_update_behind_traefik_loses_nothing(swarm: Cluster, deploy_behind: DeployBehind, visiting: Visit) -> None:
-    """Traefik hears of it up to so much later. Until then, it sends to the old tasks."""
-    web, _ = deploy_behind(replicas=2, order="start-first", parallelism=2, env=DIES)
+def test_an_update_behind_traefik_loses_nothing(
+    swarm: Cluster, deploy_behind: DeployBehind, proxy_load: ProxyLoad
+) -> None:
+    """Traefik notices the update up to one refresh interval late. Until then, it routes to the old tasks."""
+    web, _ = deploy_behind(replicas=2, order="start-first", parallelism=2, env=NO_GRACEFUL_SHUTDOWN)
 
-    with visiting(web) as run:
+    with proxy_load(web) as run:
         update(web)
 
     assert_only_docker_loses(run, swarm.engine.name)
@@ -86,11 +88,11 @@ def test_an_update_behind_traefik_loses_nothing(swarm: Cluster, deploy_behind: D
     ("order", "change"), [("stop-first", update_twice), ("start-first", update_twice), ("stop-first", scale)]
 )
 def test_a_change_behind_a_proxy_loses_nothing(
-    deploy_behind: DeployBehind, visiting: Visit, order: str, change: Callable[[Service], None]
+    deploy_behind: DeployBehind, proxy_load: ProxyLoad, order: str, change: Callable[[Service], None]
 ) -> None:
-    web, _ = deploy_behind(replicas=3, order=order, env=DIES)
+    web, _ = deploy_behind(replicas=3, order=order, env=NO_GRACEFUL_SHUTDOWN)
 
-    with visiting(web) as run:
+    with proxy_load(web) as run:
         took = seconds_of(change, web)
         time.sleep(AFTERWARDS_SECONDS)
 
@@ -99,27 +101,29 @@ def test_a_change_behind_a_proxy_loses_nothing(
 
 
 def test_requests_right_after_an_update_that_the_proxy_has_not_noticed(
-    deploy_behind: DeployBehind, visiting: Visit
+    deploy_behind: DeployBehind, proxy_load: ProxyLoad
 ) -> None:
-    """Nobody was connected to the old tasks, so they ended soon. The proxy still sends to them."""
-    web, _ = deploy_behind(replicas=3, env=DIES)
+    """The old tasks had no connections, so they stopped early. The proxy still routes to them."""
+    web, _ = deploy_behind(replicas=3, env=NO_GRACEFUL_SHUTDOWN)
 
     took = seconds_of(update, web)
-    with visiting(web) as run:
+    with proxy_load(web) as run:
         time.sleep(AFTERWARDS_SECONDS)
 
-    print(f"an update that nobody saw: {took:.0f} s, {run.explain()}")  # noqa: T201
+    print(f"an update without load: {took:.0f} s, {run.explain()}")  # noqa: T201
     assert run.lost == 0, run.explain()
 
 
 def test_an_update_that_does_not_wait_for_the_proxy_is_as_short_as_without_it(
-    swarm: Cluster, deploy_behind: DeployBehind, visiting: Visit, proxied: str
+    swarm: Cluster, deploy_behind: DeployBehind, proxy_load: ProxyLoad, proxied: str
 ) -> None:
-    """With the label, idle connections are closed at once, and the proxy repeats what it has just sent on them."""
-    alone = swarm.deploy(f"{IMAGE}:1", name="alone", command=COMMAND, env=DIES, networks=[proxied], publish={})
-    web, _ = deploy_behind(replicas=3, env=DIES, labels={"swarm.drain-idle": "0s"})
+    """With the label, idle connections close immediately, and the proxy retries what it has just sent on them."""
+    alone = swarm.deploy(
+        f"{IMAGE}:1", name="alone", command=COMMAND, env=NO_GRACEFUL_SHUTDOWN, networks=[proxied], publish={}
+    )
+    web, _ = deploy_behind(replicas=3, env=NO_GRACEFUL_SHUTDOWN, labels={"swarm.drain-idle": "0s"})
 
-    with visiting(web) as run:
+    with proxy_load(web) as run:
         took = seconds_of(update_twice, web) / 2
         # Under the same load: on two cores it slows every step of an update.
         without = seconds_of(update_twice, alone) / 2
