@@ -1,4 +1,4 @@
-"""The client of our loads under nothing but Locust: no records, no budget, no control target, no schedule."""
+"""The load generator's HTTP client under bare Locust: no records, budget, control target or schedule."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where the benchmarks write their rows: a file of JSON lines, each written as soon as it is known."""
+"""The benchmarks' result log: a JSON Lines file, flushed after each row."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ DEFAULT_DIRECTORY = Path("bench-report")
 
 
 class Book:
-    """The rows of one run of the suite. Several sessions, one for each engine say, may write into one.
+    """The rows of one benchmark run. Several sessions, such as one per engine, may append to the same log.
 
-    `written` are those of this session. `docker_of` returns the Docker version of an engine's cluster.
+    `written` holds this session's rows. `docker_of` returns the Docker version of an engine's cluster.
     """
 
     def __init__(self, directory: Path, docker_of: Callable[[str], str] | None = None) -> None:
@@ -28,7 +28,7 @@ class Book:
         self.written: list[Mapping[str, Any]] = []
 
     def add(self, table: str, row: Mapping[str, Any]) -> None:
-        """Append a row of that table. `results.schema.json` has them all."""
+        """Append a row to this table. `results.schema.json` defines the tables."""
         version = {"docker_version": self._docker_of(row["engine"])} if self._docker_of else {}
         self.written.append({"table": table, **row, **version})
         self.path.parent.mkdir(parents=True, exist_ok=True)
@@ -39,12 +39,12 @@ class Book:
 
 
 def book_of(config: pytest.Config) -> Book:
-    """The book of this session: in its report folder."""
+    """This session's result log, in its report folder."""
     session = session_of(config)
     return Book(session.options.report_dir or DEFAULT_DIRECTORY, lambda engine: session.clusters[engine].docker_version)
 
 
-def print_past_capture(config: pytest.Config, text: str) -> None:
-    """Print at once, whatever pytest captures: a benchmark's table is its answer."""
+def print_uncaptured(config: pytest.Config, text: str) -> None:
+    """Print immediately, bypassing pytest's capture, because a benchmark's table is its result."""
     with config.pluginmanager.getplugin("capturemanager").global_and_fixture_disabled():
         print("\n" + text)  # noqa: T201

@@ -1,4 +1,4 @@
-"""What all benchmarks share: the sample service, and the book their rows go to."""
+"""Fixtures that all benchmarks share: the sample service and the result log."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ __all__ = ["deploy", "swarm_images"]
 
 @pytest.fixture(scope="session")
 def book(request: pytest.FixtureRequest) -> Book:
-    """Where the rows go."""
+    """The log that benchmarks append their rows to."""
     return book_of(request.config)
 
 
 @pytest.fixture
 def note(swarm: Cluster, book: Book) -> Callable[..., None]:
-    """Writes one measure of this engine: its name, its unit, and each run's value."""
+    """Records one metric of this engine: its name, its unit, and each run's value."""
 
     def write(measure: str, unit: str, values: Sequence[float], remark: str = "") -> None:
         row = {"engine": swarm.engine.name, "measure": measure, "unit": unit, "values": list(values)}

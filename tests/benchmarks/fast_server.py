@@ -1,4 +1,4 @@
-"""A server that costs a client as little as can be, and notes when each request arrived."""
+"""A minimal-overhead server that records the arrival time of each request."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from typing import cast
 
 import uvloop
 
-ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nX-Version: 7\r\n\r\nok"
-LAST_ANSWER = ANSWER.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n", 1)
+RESPONSE = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nX-Version: 7\r\n\r\nok"
+LAST_RESPONSE = RESPONSE.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n", 1)
 _START_SECONDS = 10.0
 
 
 class FastServer:
-    """One thread, one event loop. `arrivals` are seconds of the clock that never jumps."""
+    """One thread with one event loop. `arrivals` are seconds on the monotonic clock."""
 
     def __init__(self) -> None:
         self.arrivals: list[float] = []
@@ -29,7 +29,7 @@ class FastServer:
 
     @property
     def rate(self) -> float:
-        """Requests a second, from the first to the last."""
+        """Requests per second, from the first arrival to the last."""
         return (len(self.arrivals) - 1) / (self.arrivals[-1] - self.arrivals[0])
 
     def run(self) -> None:
@@ -45,7 +45,7 @@ class FastServer:
     async def _serve(self) -> None:
         self._loop = asyncio.get_running_loop()
         server = await self._loop.create_server(
-            lambda: _Answers(self.arrivals, self._open), "127.0.0.1", 0, backlog=4096
+            lambda: _Responder(self.arrivals, self._open), "127.0.0.1", 0, backlog=4096
         )
         self.port = server.sockets[0].getsockname()[1]
         self._listens.set()
@@ -56,8 +56,8 @@ class FastServer:
         await server.wait_closed()
 
 
-class _Answers(asyncio.Protocol):
-    """One connection. Requests have no body, and the next one comes after the answer."""
+class _Responder(asyncio.Protocol):
+    """One connection. Requests have no body, and the next one comes after the response."""
 
     def __init__(self, arrivals: list[float], open_transports: set[asyncio.BaseTransport]) -> None:
         self._arrivals = arrivals
@@ -65,7 +65,7 @@ class _Answers(asyncio.Protocol):
         self._received = b""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast("asyncio.Transport", transport)  # uvloop's own is none, but does the same
+        self._transport = cast("asyncio.Transport", transport)  # uvloop's is no subclass, but is compatible
         self._open.add(transport)
 
     def connection_lost(self, _: Exception | None) -> None:
@@ -78,7 +78,7 @@ class _Answers(asyncio.Protocol):
         self._arrivals.append(time.monotonic())
         is_last = b"Connection: close" in self._received
         self._received = b""
-        self._transport.write(LAST_ANSWER if is_last else ANSWER)
+        self._transport.write(LAST_RESPONSE if is_last else RESPONSE)
         if is_last:
             self._transport.close()
 

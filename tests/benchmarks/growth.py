@@ -1,4 +1,4 @@
-"""Which measures of a node grew while a cluster was changed over and over. Pure."""
+"""Finds the metrics of a node that grew during repeated changes to a cluster. Pure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 
 @dataclasses.dataclass(frozen=True)
 class Sample:
-    """What a node's measures were, so many seconds after the start and after so many updates."""
+    """A node's metrics, with the elapsed seconds and the number of updates so far."""
 
     seconds: float
     updates: int
@@ -17,7 +17,7 @@ class Sample:
 
 @dataclasses.dataclass(frozen=True)
 class Course:
-    """How a measure of one node went: at the start, after the warm-up and at the end."""
+    """One metric of one node: its values at the start, after the warm-up and at the end."""
 
     node: str
     measure: str
@@ -25,7 +25,7 @@ class Course:
     settled: int
     end: int
     per_hundred: float
-    """What each hundred updates between the last two added."""
+    """The growth per hundred updates between `settled` and `end`."""
     has_grown: bool
 
     @property
@@ -38,13 +38,13 @@ class Course:
 
 
 def courses(
-    node: str, samples: Sequence[Sample], leeway: Mapping[str, int], *, warm_up: float, period: float
+    node: str, samples: Sequence[Sample], tolerance: Mapping[str, int], *, warm_up: float, period: float
 ) -> list[Course]:
-    """How each measure in `leeway` went. By so much it may end higher although nothing stays.
+    """Return the trend of each metric in `tolerance`, which gives the growth that does not count as a leak.
 
-    Files that are compacted and connections that are forgotten make a measure rise and fall. What leaks raises its
-    lowest values. So these are compared: of the `period` after the warm-up, and of the last one. In a short run, each
-    is two thirds of what follows the warm-up.
+    File compaction and expiring connections make a metric rise and fall, but a leak raises its minimum. This compares
+    the minimums of the first `period` after the warm-up and of the last one. In a short run, each period is two thirds
+    of the time after the warm-up.
     """
     later = [sample for sample in samples if sample.seconds >= warm_up]
     if len(later) < 2:
@@ -54,7 +54,7 @@ def courses(
     after_warm_up = [sample for sample in later if sample.seconds <= first + period]
     at_the_end = [sample for sample in later if sample.seconds >= last - period]
     found = []
-    for measure, allowed in leeway.items():
+    for measure, allowed in tolerance.items():
         settled, end = (min(part, key=lambda each: each.values[measure]) for part in (after_warm_up, at_the_end))
         growth = end.values[measure] - settled.values[measure]
         found.append(

@@ -33,7 +33,7 @@ from pytest_swarm.runtime.progress import Progress
 from swarm_loadgen.config import CONTROL_FILE, REQUESTS_FILE, SUMMARY_FILE
 
 VARIANTS = ("clean", "losses", "log")
-"""`losses` refuses a tenth of the requests and answers a tenth with an error; `log` adds the log of the service."""
+"""`losses` refuses a tenth of the requests and returns an error for a tenth; `log` adds the log of the service."""
 RATE = 250
 ORIGIN = 1_800_000_000.0
 _BEFORE_SECONDS, _AFTER_SECONDS = 4, 5

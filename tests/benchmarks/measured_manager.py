@@ -1,4 +1,4 @@
-"""A manager as a process of its own, which writes down what it costs: `python -m tests.benchmarks.measured_manager`.
+"""A manager process that records its resource usage: `python -m tests.benchmarks.measured_manager`.
 
 Takes the arguments of `tests.consistency.process_manager`, and runs the same manager.
 """
@@ -22,14 +22,14 @@ from orchestrator.manager import dispatcher, listener
 from tests.consistency.process_manager import name_of, serve
 
 FILE_NAME = "costs.jsonl"
-LOOK_PERIOD = 0.005
-"""Seconds between two looks at the clock: what takes the event loop longer than that is a stall."""
+SAMPLE_PERIOD = 0.005
+"""Seconds between clock samples. Any further delay of the event loop is a stall."""
 LINE_PERIOD = 0.25
-PATIENCE = 60.0
+AGENT_TIMEOUT = 60.0
 
 
-class Sent:
-    """Counts the bytes that WebSockets are given to send."""
+class SendCounter:
+    """Counts the bytes and messages sent on WebSockets."""
 
     def __init__(self) -> None:
         self.bytes = 0
@@ -44,10 +44,10 @@ class Sent:
         web.WebSocketResponse.send_bytes = counted  # type: ignore[method-assign]
 
 
-async def watch(path: Path, sent: Sent) -> None:
+async def watch(path: Path, sent: SendCounter) -> None:
     """Append a line every `LINE_PERIOD`: totals since the start, and the longest stall since the last line.
 
-    `stall` is seconds of the clock, `busy` those that the loop's thread spent on the processor meanwhile.
+    `stall` is wall-clock seconds, and `busy` is the CPU seconds of the loop's thread during that time.
     """
     with path.open("a") as file:
         while True:
@@ -55,8 +55,8 @@ async def watch(path: Path, sent: Sent) -> None:
             end = time.monotonic() + LINE_PERIOD
             while time.monotonic() < end:
                 began, worked = time.monotonic(), time.thread_time()
-                await asyncio.sleep(LOOK_PERIOD)
-                stall = max(stall, time.monotonic() - began - LOOK_PERIOD)
+                await asyncio.sleep(SAMPLE_PERIOD)
+                stall = max(stall, time.monotonic() - began - SAMPLE_PERIOD)
                 busy = max(busy, time.thread_time() - worked)
             line = {
                 "at": time.monotonic(),
@@ -72,9 +72,9 @@ async def watch(path: Path, sent: Sent) -> None:
 
 
 async def run(directory: Path, number: int) -> None:
-    """Be the manager, for ever. It is patient with the agents: one process plays them all."""
-    listener.HANDSHAKE_TIMEOUT_S = dispatcher.HELLO_TIMEOUT_S = PATIENCE
-    await asyncio.gather(serve(directory, number), watch(directory / name_of(number) / FILE_NAME, Sent()))
+    """Run the manager forever, with long timeouts because one process simulates all agents."""
+    listener.HANDSHAKE_TIMEOUT_S = dispatcher.HELLO_TIMEOUT_S = AGENT_TIMEOUT
+    await asyncio.gather(serve(directory, number), watch(directory / name_of(number) / FILE_NAME, SendCounter()))
 
 
 def main() -> None:

@@ -1,4 +1,4 @@
-"""The service that the benchmarks of costs change, and what the processes of a node use."""
+"""Helpers for the cost benchmarks: the service that they change, and the resource usage of a node's processes."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.conftest import COMMAND, IMAGE
 
 POLL_SECONDS = 0.02
-GIVE_UP_SECONDS = 90.0
+TIMEOUT_SECONDS = 90.0
 
 
 def template(version: int) -> dict[str, Any]:
-    """The sample service, which ends at once when told to."""
+    """The task template of the sample service, which exits immediately on SIGTERM."""
     return {"ContainerSpec": {"Image": f"{IMAGE}:{version}", "Command": COMMAND}}
 
 
@@ -31,19 +31,19 @@ def mode(replicas: int) -> dict[str, Any]:
 
 
 def change(swarm: Cluster, service_id: str, changed: Callable[[Spec], Spec]) -> None:
-    """Change a service; the cluster itself may have written to it in between."""
+    """Change a service, retrying if the cluster has modified it concurrently."""
 
     def attempt() -> None:
         current = swarm.api.inspect_service(service_id)
         send_spec(swarm.api, service_id, changed(current["Spec"]), current["Version"]["Index"])
 
-    submit(attempt, what="the change", timeout=GIVE_UP_SECONDS)
+    submit(attempt, what="the change", timeout=TIMEOUT_SECONDS)
 
 
 def until_running(swarm: Cluster, service_id: str, replicas: int, began: float, image: str = "") -> float:
-    """Seconds from `began` until exactly so many tasks run, all of them with the image if one is named."""
+    """Seconds from `began` until exactly `replicas` tasks run, all with the image if one is given."""
 
-    def look() -> Done[float] | NotYet:
+    def attempt() -> Done[float] | NotYet:
         tasks = swarm.api.tasks(filters={"service": service_id})
         active = [task for task in tasks if task["Status"]["State"] in ("starting", "running")]
         good = [
@@ -53,18 +53,18 @@ def until_running(swarm: Cluster, service_id: str, replicas: int, began: float, 
             return Done(time.monotonic() - began)
         return NotYet(f"{len(good)} of {replicas} run, {len(active)} are there")
 
-    return wait_until(look, what=f"{replicas} tasks", timeout=GIVE_UP_SECONDS, interval=POLL_SECONDS)
+    return wait_until(attempt, what=f"{replicas} tasks", timeout=TIMEOUT_SECONDS, interval=POLL_SECONDS)
 
 
 def wait_gone(swarm: Cluster, service_id: str) -> None:
     """Wait until no node has a container of the service."""
     filters = {"label": f"{SERVICE_LABEL}={service_id}"}
 
-    def look() -> Done[None] | NotYet:
+    def attempt() -> Done[None] | NotYet:
         left = [node.name for node in swarm.nodes if node.client.api.containers(all=True, filters=filters)]
         return NotYet(f"containers are left on {', '.join(left)}") if left else Done(None)
 
-    wait_until(look, what="containers to go", timeout=GIVE_UP_SECONDS, interval=0.05)
+    wait_until(attempt, what="the containers to be removed", timeout=TIMEOUT_SECONDS, interval=0.05)
 
 
 PATTERNS = {"dockerd": "dockerd --host", "swarmd": "-m orchestrator", "haproxy": "haproxy -D"}

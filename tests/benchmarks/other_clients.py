@@ -1,4 +1,4 @@
-"""A Locust file with the clients Locust ships, each request sent once by its user; for the comparison only."""
+"""A Locust file for comparisons with Locust's own clients. Its users never retry a request."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from locust.exception import StopUser
 def add_arguments(parser: argparse.ArgumentParser, **_: Any) -> None:
     parser.add_argument("--total", type=int, required=True)
     parser.add_argument("--targets", required=True)
-    parser.add_argument("--patience", type=float, required=True)
+    parser.add_argument("--request-timeout", type=float, required=True)
     parser.add_argument("--fresh", action="store_true")
 
 
@@ -31,36 +31,36 @@ def start(environment: Environment, **_: Any) -> None:
 def _quit_when_done(environment: Environment) -> None:
     runner = environment.runner
     assert runner is not None
-    while Numbered.unfinished or not Numbered.spent:
+    while Numbered.in_flight or not Numbered.exhausted:
         gevent.sleep(0.2)
     gevent.sleep(2.0)  # for Locust's last line of CSV, which it writes once a second
     runner.quit()
 
 
 class Numbered(User):
-    """Takes the next number, sends it to the next target, and counts those under way."""
+    """Sends the next numbered request to the next target, and counts in-flight requests."""
 
     abstract = True
     wait_time = constant(0)
     host = "http://127.0.0.1"
     numbers: ClassVar[Any]
     targets: ClassVar[Any]
-    unfinished: ClassVar[int] = 0
-    spent: ClassVar[bool] = False
+    in_flight: ClassVar[int] = 0
+    exhausted: ClassVar[bool] = False
 
     @task
     def send_one(self) -> None:
         number = next(Numbered.numbers, None)
         if number is None:
-            Numbered.spent = True
+            Numbered.exhausted = True
             raise StopUser
         options: Any = self.environment.parsed_options
         headers = {"X-Request-Id": f"run-{number}"} | ({"Connection": "close"} if options.fresh else {})
-        Numbered.unfinished += 1
+        Numbered.in_flight += 1
         try:
             self.get(f"http://{next(Numbered.targets)}/", headers)
         finally:
-            Numbered.unfinished -= 1
+            Numbered.in_flight -= 1
 
     def get(self, url: str, headers: dict[str, str]) -> None:
         raise NotImplementedError
@@ -70,7 +70,7 @@ class Requests(Numbered, HttpUser):
     """Locust's HttpUser, with the timeout it lacks by default."""
 
     def get(self, url: str, headers: dict[str, str]) -> None:
-        self.client.get(url, name="/", headers=headers, timeout=self.environment.parsed_options.patience)
+        self.client.get(url, name="/", headers=headers, timeout=self.environment.parsed_options.request_timeout)
 
 
 class Fast(Numbered, FastHttpUser):
@@ -78,7 +78,7 @@ class Fast(Numbered, FastHttpUser):
 
     def __init__(self, environment: Environment) -> None:
         options: Any = environment.parsed_options
-        self.network_timeout = self.connection_timeout = options.patience
+        self.network_timeout = self.connection_timeout = options.request_timeout
         super().__init__(environment)
 
     def get(self, url: str, headers: dict[str, str]) -> None:

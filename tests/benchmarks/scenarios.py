@@ -1,8 +1,8 @@
-"""The matrix: what is done to a service, of what kind, under which traffic. Pure.
+"""The scenario matrix: the event, the kind of service and the traffic. Pure.
 
-The short form is chosen by hand: every value of every dimension occurs in it, and every upstream issue that can be
-reproduced on this kernel. The full form covers every pair of values (allpairspy), for the whole product has more than
-a million cells of half a minute each.
+The short form is a fixed selection. It has every value of every dimension, and every upstream issue that can be
+reproduced on this kernel. The full form covers every pair of values (allpairspy), because the Cartesian product has
+more than a million cells of half a minute each.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class Event(StrEnum):
 
 
 class Traffic(StrEnum):
-    """How a client asks."""
+    """The kind of requests that clients send."""
 
     FRESH = "connection per request"
     KEEP_ALIVE = "keep-alive"
@@ -81,7 +81,7 @@ class Scenario:
 
     @property
     def users(self) -> int:
-        """More where requests are slow, for each sends its next one when the last has ended."""
+        """More users for slow requests, because each user waits for a response before its next request."""
         return 10 if self.answers_after <= 1 else 30
 
     @property
@@ -91,10 +91,10 @@ class Scenario:
 
     @property
     def drain_timeout(self) -> float | None:
-        """How long open connections may hold a task of ours; None is the default of 60.
+        """How long open connections may delay a task's stop with the orchestrator; None is the default of 60.
 
-        These clients never let go of one while a request is due: then it is this that ends the wait for each task, and
-        whoever has such clients sets it to little more than the longest request.
+        Keep-alive clients never close a busy connection, so every drain ends at this timeout. Services with such
+        clients set it slightly above their longest request.
         """
         return 3.0 + math.ceil(self.answers_after) if self.traffic is Traffic.KEEP_ALIVE else None
 
@@ -136,7 +136,7 @@ SHORT = (
 
 
 def planned() -> tuple[Scenario, ...]:
-    """Those of the short form in which nothing is killed."""
+    """The scenarios of the short form in which nothing is killed."""
     return tuple(scenario for scenario in SHORT if scenario.event in _PLANNED)
 
 

@@ -1,6 +1,6 @@
 """The long form of `tests/cluster/faults/test_consistency.py`: twenty seeds of a minute, in a table.
 
-`CONSISTENCY_SEEDS=5-8` runs a piece of it.
+`CONSISTENCY_SEEDS=5-8` runs a subset.
 """
 
 import os
@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from pytest_swarm.providers.local import Cluster
-from tests.benchmarks.book import print_past_capture
+from tests.benchmarks.book import print_uncaptured
 from tests.consistency.cluster_target import ClusterTarget
 from tests.consistency.live_run import LiveRun
 from tests.consistency.nemesis import Role
@@ -27,7 +27,7 @@ def reports(request: pytest.FixtureRequest) -> Iterator[list[Report]]:
     """Printed as a table after the last seed."""
     made: list[Report] = []
     yield made
-    print_past_capture(request.config, table(made))
+    print_uncaptured(request.config, table(made))
 
 
 @pytest.mark.parametrize("seed", SEEDS)

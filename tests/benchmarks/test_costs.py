@@ -1,4 +1,4 @@
-"""What each engine's changes take, and what an idle node costs. `make bench` runs it on both, one after the other."""
+"""The duration of each engine's operations, and an idle node's resource usage. `make bench` runs both engines."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service_spec import with_image, with_replicas
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests.benchmarks.one_service import GIVE_UP_SECONDS, change, mode, template, until_running, usage, wait_gone
+from tests.benchmarks.one_service import TIMEOUT_SECONDS, change, mode, template, until_running, usage, wait_gone
 from tests.cluster.conftest import IMAGE
 
 pytestmark = [
@@ -36,7 +36,7 @@ UPDATE = {"Parallelism": 1, "Delay": 0, "Order": "stop-first", "FailureAction": 
 
 
 def test_changes(swarm: Cluster, note: Callable[..., None]) -> None:
-    """A service without a published port: what an engine does by itself, no traffic waited for."""
+    """The service publishes no port, so the times exclude waiting for traffic."""
     seconds: dict[str, list[float]] = {}
     for _ in range(ROUNDS):
         began = time.monotonic()
@@ -63,10 +63,10 @@ def test_changes(swarm: Cluster, note: Callable[..., None]) -> None:
 
 
 def test_an_idle_node(swarm: Cluster, note: Callable[..., None]) -> None:
-    """Memory and CPU of the engine and, beside it, the orchestrator. Docker's engine has its swarm mode within."""
+    """Memory and CPU of the engine and the orchestrator. Docker's swarm mode is part of its engine."""
     names = ("dockerd", "swarmd") if swarm.engine.name == "orchestrator" else ("dockerd",)
     before = [[usage(node, name) for name in names] for node in swarm.nodes]
-    time.sleep(IDLE_SECONDS)  # what is measured is how little happens in that time
+    time.sleep(IDLE_SECONDS)  # the measurement interval
     after = [[usage(node, name) for name in names] for node in swarm.nodes]
     memory = [[used / 2**20 for used, _ in node] for node in after]
     busy = [
@@ -80,7 +80,7 @@ def test_an_idle_node(swarm: Cluster, note: Callable[..., None]) -> None:
 
 
 def test_writes_and_reads(swarm: Cluster, note: Callable[..., None]) -> None:
-    """Each write is one entry of the managers' log; asked of the leader, over its own socket."""
+    """Each write is one Raft log entry. Requests go directly to the leader's socket."""
     leader = swarm.leader
     api = leader.client.api
     made: list[str] = []
@@ -110,7 +110,7 @@ def test_writes_and_reads(swarm: Cluster, note: Callable[..., None]) -> None:
 
 
 def test_a_node_is_lost(swarm: Cluster, note: Callable[..., None]) -> None:
-    """Seconds from the kill of a worker until the managers hold it for down, and until its tasks run elsewhere."""
+    """Seconds from the kill of a worker until it is marked down, and until its tasks run elsewhere."""
     worker = swarm.nodes[-1]
     worker_id = swarm.node_ids()[worker.name]
     down: list[float] = []
@@ -121,7 +121,7 @@ def test_a_node_is_lost(swarm: Cluster, note: Callable[..., None]) -> None:
         try:
             until_running(swarm, service_id, 8, began)
             began = time.monotonic()
-            with swarm.kill(worker, limit=GIVE_UP_SECONDS):
+            with swarm.kill(worker, limit=TIMEOUT_SECONDS):
                 down.append(until(partial(is_down, swarm, worker_id), began, "the node down"))
                 elsewhere = partial(run_elsewhere, swarm, service_id, worker_id)
                 replaced.append(until(elsewhere, began, "8 tasks"))
@@ -135,14 +135,14 @@ def test_a_node_is_lost(swarm: Cluster, note: Callable[..., None]) -> None:
 def until(condition: Callable[[], bool], began: float, what: str) -> float:
     """Seconds from `began` until the condition holds."""
 
-    def look() -> Done[float] | NotYet:
+    def attempt() -> Done[float] | NotYet:
         return Done(time.monotonic() - began) if condition() else NotYet("not yet")
 
-    return wait_until(look, what=what, timeout=GIVE_UP_SECONDS, interval=0.05)
+    return wait_until(attempt, what=what, timeout=TIMEOUT_SECONDS, interval=0.05)
 
 
 def is_down(swarm: Cluster, node_id: str) -> bool:
-    """Whether the managers hold the node for down."""
+    """Whether the managers have marked the node as down."""
     return bool(swarm.api.inspect_node(node_id)["Status"]["State"] == "down")
 
 
@@ -174,7 +174,7 @@ def test_the_leader_is_lost(swarm: Cluster, note: Callable[..., None]) -> None:
             return bool(leaders) and leaders[0]["Description"]["Hostname"] != leader.name
 
         began = time.monotonic()
-        with swarm.kill(leader, limit=GIVE_UP_SECONDS):
+        with swarm.kill(leader, limit=TIMEOUT_SECONDS):
             seconds.append(until(written, began, "a new leader"))
     for config in made:
         swarm.api.remove_config(config)

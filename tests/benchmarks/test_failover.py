@@ -1,4 +1,4 @@
-"""How long the cluster takes no writes when its leader's machine dies: kill -9 of the container, again and again."""
+"""Write downtime when the leader's machine dies, measured by repeatedly killing its container."""
 
 from __future__ import annotations
 
@@ -22,36 +22,36 @@ KILLS = {"orchestrator": 20, "docker": 10}
 """Docker's swarm mode takes half a minute for each."""
 MEDIAN_SECONDS_MAX = 0.6
 WORST_SECONDS_MAX = 1.2
-GIVE_UP_SECONDS = 60.0
-ANSWER_SECONDS_MAX = 5.0
-"""A manager without a leader says so within this time."""
+TIMEOUT_SECONDS = 60.0
+RESPONSE_SECONDS_MAX = 5.0
+"""A manager without a leader returns an error within this time."""
 PAUSE_SECONDS = 0.02
-"""Between two attempts of one client: how finely the outage is measured."""
+"""The interval between a client's attempts, which is the resolution of the measurement."""
 
 
 @dataclasses.dataclass(frozen=True)
 class Failover:
-    """Seconds from the kill on. `write`: a survivor acknowledged one; `slowest_answer`: of all calls meanwhile."""
+    """In seconds: from the kill to the first acknowledged `write`, and the `slowest_response` meanwhile."""
 
     write: float
-    slowest_answer: float
+    slowest_response: float
 
 
-def test_a_new_leader_takes_writes_soon(
+def test_a_new_leader_accepts_writes_quickly(
     swarm: Cluster, record_property: Callable[[str, object], None], capsys: pytest.CaptureFixture[str]
 ) -> None:
     failovers = [_kill_the_leader(swarm, number) for number in range(KILLS[swarm.engine.name])]
     writes = sorted(failover.write for failover in failovers)
-    slowest_answer = max(failover.slowest_answer for failover in failovers)
-    row = [swarm.engine.name, len(writes), writes[0], statistics.median(writes), writes[-1], slowest_answer]
-    heads = ["engine", "kills", "min s", "median s", "max s", "slowest answer s"]
+    slowest_response = max(failover.slowest_response for failover in failovers)
+    row = [swarm.engine.name, len(writes), writes[0], statistics.median(writes), writes[-1], slowest_response]
+    heads = ["engine", "kills", "min s", "median s", "max s", "slowest response s"]
     record_property("failover_seconds", [round(seconds, 3) for seconds in writes])
     with capsys.disabled():
         print("\n" + tabulate([row], heads, floatfmt=".2f") + "\n" + " ".join(f"{each:.2f}" for each in writes))  # noqa: T201
     if swarm.engine.name == "orchestrator":
         assert statistics.median(writes) <= MEDIAN_SECONDS_MAX
         assert writes[-1] <= WORST_SECONDS_MAX
-        assert slowest_answer <= ANSWER_SECONDS_MAX
+        assert slowest_response <= RESPONSE_SECONDS_MAX
 
 
 def _kill_the_leader(swarm: Cluster, number: int) -> Failover:
@@ -64,7 +64,7 @@ def _kill_the_leader(swarm: Cluster, number: int) -> Failover:
         leader.container.kill()
         writes = [end.result() for end in ended]
     leader.container.start()
-    wait_until(leader.answers, what=f"API of {leader.name}", timeout=GIVE_UP_SECONDS)
+    wait_until(leader.answers, what=f"API of {leader.name}", timeout=TIMEOUT_SECONDS)
     leader.open_socket_to_owner()
     swarm.wait_ready()
     return Failover(min(write for write in writes if write is not None), max(writer.slowest for writer in writers))
@@ -81,11 +81,11 @@ class _Writer:
         self.slowest = 0.0
 
     def run(self, began: float, written: threading.Event) -> float | None:
-        """Write until a new leader acknowledged it; returns after how many seconds, None when another was first.
+        """Write until a new leader acknowledges. Return the elapsed seconds, or None if another writer was first.
 
-        What the old one still acknowledged while it was being killed does not count: who leads is asked before.
+        The leader is checked before each write, so that an acknowledgement from the dying leader does not count.
         """
-        while (now := time.monotonic()) - began < GIVE_UP_SECONDS:
+        while (now := time.monotonic()) - began < TIMEOUT_SECONDS:
             if self._try(self._check_leader) and self._try(self._write):
                 written.set()
                 return time.monotonic() - began
@@ -97,13 +97,13 @@ class _Writer:
     def _try(self, call: Callable[[], bool]) -> bool:
         from docker.errors import APIError
 
-        asked = time.monotonic()
+        started = time.monotonic()
         try:
             return call()
         except (APIError, OSError):
             return False
         finally:
-            self.slowest = max(self.slowest, time.monotonic() - asked)
+            self.slowest = max(self.slowest, time.monotonic() - started)
 
     def _write(self) -> bool:
         self._attempts += 1

@@ -1,4 +1,4 @@
-"""With twice as much to compute as the machine has cores for, no live node may be held for dead.
+"""With twice as many busy processes as CPUs, no live node may be declared dead.
 
 `FALSE_ALARM_SECONDS=60` shortens the ten minutes.
 """
@@ -25,7 +25,7 @@ OVERLOAD = 2
 PERIOD = 0.5
 
 
-def test_no_live_node_is_held_for_dead(
+def test_no_live_node_is_declared_dead(
     swarm: Cluster, record_property: Callable[[str, object], None], capsys: pytest.CaptureFixture[str]
 ) -> None:
     from docker.errors import DockerException
@@ -35,30 +35,30 @@ def test_no_live_node_is_held_for_dead(
     for number in range(burners):
         burn(swarm.nodes[number % len(swarm.nodes)], SECONDS)
     down: list[str] = []
-    unanswered = asked = 0
+    failed_polls = polls = 0
     leaders: list[str] = []
     while time.time() - began < SECONDS:
-        asked += 1
+        polls += 1
         try:
             nodes = swarm.api.nodes()
         except (DockerException, OSError):
-            unanswered += 1
+            failed_polls += 1
         else:
             down += [node["Description"]["Hostname"] for node in nodes if node["Status"]["State"] != "ready"]
             leader = next(
                 (n["Description"]["Hostname"] for n in nodes if (n.get("ManagerStatus") or {}).get("Leader")), ""
             )
             leaders += [leader] if leaders[-1:] != [leader] else []
-        time.sleep(PERIOD)  # how finely it is looked at
-    accused = {node.name: held_dead(node, began) for node in swarm.nodes}
+        time.sleep(PERIOD)  # the polling interval
+    false_alarms = {node.name: count_declared_dead(node, began) for node in swarm.nodes}
     row = {
         "engine": swarm.engine.name,
         "burning processes": burners,
         "seconds": SECONDS,
-        "looks": asked,
-        "without an answer": unanswered,
+        "looks": polls,
+        "without an answer": failed_polls,
         "node down": len(down),
-        "held dead by gossip": sum(accused.values()),
+        "held dead by gossip": sum(false_alarms.values()),
         "leaders": " ".join(leaders),
     }
     for name, value in row.items():
@@ -66,17 +66,17 @@ def test_no_live_node_is_held_for_dead(
     with capsys.disabled():
         print("\n" + tabulate([row], headers="keys"))  # noqa: T201
     assert not down
-    assert not any(accused.values()), accused
+    assert not any(false_alarms.values()), false_alarms
 
 
 def burn(node: Node, seconds: float) -> None:
-    """Keep one core busy from inside the node, for so long."""
+    """Keep one CPU busy inside the node for this many seconds."""
     api = node.container.client.api
     command = ["timeout", str(int(seconds)), "sh", "-c", "while :; do :; done"]
     api.exec_start(api.exec_create(node.container.id, command)["Id"], detach=True)
 
 
-def held_dead(node: Node, since: float) -> int:
-    """How often the node's own gossip has held another one for dead since then."""
+def count_declared_dead(node: Node, since: float) -> int:
+    """How often the node's failure detector has declared another node dead since this time."""
     log = node.container.logs(since=int(since)).decode(errors="replace")
     return sum("gossip:" in line and "is considered dead" in line for line in log.splitlines())

@@ -14,7 +14,7 @@ import pytest
 from pytest_swarm import Load
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
-from tests.benchmarks.test_matrix import listening
+from tests.benchmarks.test_matrix import wait_listening
 from tests.cluster.conftest import NEXT_IMAGE
 
 TIMEOUT_SECONDS = 600
@@ -41,7 +41,7 @@ def test_latency_during_an_update(
         pytest.skip("Docker's routing mesh needs IPVS")
     monkeypatch.setattr(swarm.engine, "publish_mode", lambda: PUBLISH_MODES[route])
     web = deploy(replicas=3, env=SERVICE)
-    listening(swarm, web)
+    wait_listening(swarm, web)
 
     with busy_loops(BUSY_LOOPS[machine]), load(web, rate=RATE) as run:
         web.update(image=NEXT_IMAGE)

@@ -57,7 +57,7 @@ def test_what_is_lost(swarm: Cluster, load: Load, book: Book, scenario: Scenario
     with contextlib.ExitStack() as stack:
         if scenario.event is Event.NETWORK:
             stack.enter_context(overlay(swarm))
-        run, note = drive(swarm, load, scenario)
+        run, note = run_scenario(swarm, load, scenario)
     if not run.has_ended:
         book.add("matrix", {**row, "unable": note})
         pytest.fail(note)
@@ -65,7 +65,7 @@ def test_what_is_lost(swarm: Cluster, load: Load, book: Book, scenario: Scenario
 
 
 def figures(run: LoadRun) -> dict[str, Any]:
-    """What a row says of a load; times are seconds."""
+    """A load's fields in a result row; times are seconds."""
     ledger = run.ledger
     return {
         "sent": ledger.sent,
@@ -80,8 +80,8 @@ def figures(run: LoadRun) -> dict[str, Any]:
     }
 
 
-def drive(swarm: Cluster, load: Load, scenario: Scenario) -> tuple[LoadRun, str]:
-    """Run the scenario; returns its load, and what is to be said of it: why it is invalid, or what went wrong."""
+def run_scenario(swarm: Cluster, load: Load, scenario: Scenario) -> tuple[LoadRun, str]:
+    """Run the scenario. Return its run, and the reason if the run is invalid."""
     web = swarm.deploy(
         f"{IMAGE}:1",
         name="web",
@@ -99,8 +99,8 @@ def drive(swarm: Cluster, load: Load, scenario: Scenario) -> tuple[LoadRun, str]
             "GRACEFUL": "1" if scenario.graceful else "",
         },
     )
-    # Docker's own does not wait for that: the load begins with a service that listens.
-    listening(swarm, web)
+    # Docker's swarm mode does not wait for tasks to listen, but the load must start with a listening service.
+    wait_listening(swarm, web)
     broken = broken_node(swarm, web, scenario)
     left = tuple(node.name for node in swarm.nodes if node.name != broken)
     run = load(
@@ -109,19 +109,19 @@ def drive(swarm: Cluster, load: Load, scenario: Scenario) -> tuple[LoadRun, str]
         requests=None if IS_PLANNED else scenario.requests,
         targets=left if broken else "all-nodes",
         connect_timeout=2.0,
-        **shape(scenario.traffic),
+        **load_settings(scenario.traffic),
     )
     note = ""
     try:
         with run:
-            happen(swarm, web, scenario, broken)
+            apply_event(swarm, web, scenario, broken)
     except InvalidRun as error:
         note = str(error)
     return run, note
 
 
-def shape(traffic: Traffic) -> dict[str, Any]:
-    """The settings of a load that make this traffic."""
+def load_settings(traffic: Traffic) -> dict[str, Any]:
+    """The load settings that produce this traffic."""
     settings: dict[Traffic, dict[str, Any]] = {
         Traffic.FRESH: {},
         Traffic.KEEP_ALIVE: {"keep_alive": True},
@@ -132,17 +132,17 @@ def shape(traffic: Traffic) -> dict[str, Any]:
 
 
 def broken_node(swarm: Cluster, web: Service, scenario: Scenario) -> str:
-    """The node that the scenario breaks, which no client asks; empty when it breaks none."""
+    """The node that the scenario kills, which the load avoids; empty if it kills none."""
     if scenario.event is Event.WORKER_KILLED:
         return next((name for name in reversed(web.nodes()) if swarm.node(name) in swarm.nodes[swarm.managers :]), "n4")
     return swarm.leader.name if scenario.event is Event.LEADER_KILLED else ""
 
 
-def listening(swarm: Cluster, web: Service) -> None:
-    """Wait until every node with a task answers on the published port."""
+def wait_listening(swarm: Cluster, web: Service) -> None:
+    """Wait until every node with a task responds on the published port."""
     (port,) = web.published_ports
 
-    def look() -> Done[None] | NotYet:
+    def attempt() -> Done[None] | NotYet:
         for name in web.nodes():
             try:
                 with urllib.request.urlopen(f"http://{swarm.node(name).address}:{port}/health", timeout=2.0):
@@ -151,11 +151,11 @@ def listening(swarm: Cluster, web: Service) -> None:
                 return NotYet(f"{name}: {error}")
         return Done(None)
 
-    wait_until(look, what="the service to listen", timeout=60.0)
+    wait_until(attempt, what="the service to listen", timeout=60.0)
 
 
-def happen(swarm: Cluster, web: Service, scenario: Scenario, broken: str) -> None:
-    """Let the event happen, and wait until the service is whole again."""
+def apply_event(swarm: Cluster, web: Service, scenario: Scenario, broken: str) -> None:
+    """Apply the event, and wait until the service has recovered."""
     event = scenario.event
     if event is Event.UPDATE:
         web.update(image=f"{IMAGE}:2")
@@ -166,7 +166,7 @@ def happen(swarm: Cluster, web: Service, scenario: Scenario, broken: str) -> Non
     elif event is Event.DRAIN:
         swarm.drain(web.nodes()[-1])
     elif event is Event.NETWORK:
-        # Attached to one more network, every task is replaced.
+        # Attaching another network replaces every task.
         update_and_wait(web, "--network-add", NETWORK)
     elif event is Event.TASK_KILLED:
         kill_a_task(swarm, web)
@@ -184,7 +184,7 @@ def happen(swarm: Cluster, web: Service, scenario: Scenario, broken: str) -> Non
 
 
 def kill_a_task(swarm: Cluster, web: Service) -> None:
-    """Kill the main process of one task, as a crash does; its replacement must come."""
+    """Kill the main process of one task, as in a crash, and wait for its replacement."""
     (name, *_) = web.nodes()
     node = swarm.node(name)
     superseded = [task["ID"] for task in web.tasks()]
@@ -205,21 +205,21 @@ def wait_running_elsewhere(swarm: Cluster, web: Service, broken: str) -> None:
 
     broken_id = swarm.node_ids()[broken]
 
-    def look() -> Done[None] | NotYet:
+    def attempt() -> Done[None] | NotYet:
         try:
             tasks = web.tasks()
         except (DockerException, OSError) as error:
             return NotYet(str(error))
         count = sum(is_running(task) and task["NodeID"] != broken_id for task in tasks)
-        wanted = web.deployment.replicas
-        return Done(None) if count >= wanted else NotYet(f"{count} of {wanted} run elsewhere")
+        expected = web.deployment.replicas
+        return Done(None) if count >= expected else NotYet(f"{count} of {expected} run elsewhere")
 
-    wait_until(look, what="all replicas elsewhere", timeout=REPLACED_SECONDS)
+    wait_until(attempt, what="all replicas elsewhere", timeout=REPLACED_SECONDS)
 
 
 @contextlib.contextmanager
 def overlay(swarm: Cluster) -> Iterator[None]:
-    """A network to attach to, gone afterwards together with what uses it."""
+    """Create an overlay network. On exit, remove it and the services."""
     swarm.nodes[0].run_command(["docker", "network", "create", "--driver", "overlay", NETWORK])
     try:
         yield

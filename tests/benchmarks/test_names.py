@@ -1,6 +1,6 @@
-"""What tasks on every node are told of a service's tasks while these change, by each engine.
+"""The DNS responses on every node while a service's tasks change, with each engine.
 
-The tasks end at once when told to: how long before that their names are withdrawn is all the warning a client has.
+The tasks exit immediately on SIGTERM, so a client's only warning is the earlier removal of their DNS records.
 
 pytest --swarm-nodes=4 --swarm-engine=orchestrator,docker --swarm-repeat=3 -m benchmark tests/benchmarks/test_names.py
 """
@@ -20,7 +20,7 @@ from pytest_swarm.dns.ledger import DnsLedger, Life, Sample, Span, check_respons
 from pytest_swarm.dns.watcher import LINGER_SECONDS
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests.benchmarks.book import Book, print_past_capture
+from tests.benchmarks.book import Book, print_uncaptured
 from tests.benchmarks.results import names_table, table_of
 from tests.cluster.conftest import IMAGE, overlay_network
 
@@ -46,7 +46,7 @@ def webnet(request: pytest.FixtureRequest, swarm: Cluster) -> Iterator[str]:
 
 @pytest.fixture
 def web(deploy: Deploy, webnet: str) -> Callable[..., Service]:
-    """Deploys a service without a virtual address, which not every kernel can give Docker's swarm mode."""
+    """Deploys a DNSRR service, because Docker's virtual IPs need IPVS, which not every kernel has."""
 
     def deploy_named(replicas: int, **arguments: str | int) -> Service:
         return deploy(replicas=replicas, publish={}, networks=[webnet], endpoint_mode="dnsrr", **arguments)
@@ -58,11 +58,11 @@ def web(deploy: Deploy, webnet: str) -> Callable[..., Service]:
 def table(request: pytest.FixtureRequest, book: Book) -> Iterator[None]:
     """Printed after the last run."""
     yield
-    print_past_capture(request.config, table_of(names_table(book.written)))
+    print_uncaptured(request.config, table_of(names_table(book.written)))
 
 
-class Heard(Protocol):
-    """What the watchers were told, and what it is held against: a DnsWatch that has ended, or a part of one."""
+class Observed(Protocol):
+    """DNS responses and the container lifetimes to check them against: a finished DnsWatch, or part of one."""
 
     @property
     def samples(self) -> Sequence[Sample]: ...
@@ -75,8 +75,8 @@ class Heard(Protocol):
 
 
 @dataclasses.dataclass(frozen=True)
-class PartTold:
-    """What some watchers were told for some time."""
+class PartialWatch:
+    """The responses of some watchers during a time span."""
 
     samples: Sequence[Sample]
     lives: Sequence[Life]
@@ -87,30 +87,32 @@ class PartTold:
         return check_responses(self.samples, self.lives, span=self.span)
 
 
-def write_down(book: Book, swarm: Cluster, change: str, told: Heard, began: float) -> None:
-    """Keep what the watchers were told; `began` is when the change did, in seconds since the epoch."""
-    ledger = told.ledger
+def record_row(book: Book, swarm: Cluster, change: str, observed: Observed, began: float) -> None:
+    """Store the watchers' results; `began` is the start of the change, in seconds since the epoch."""
+    ledger = observed.ledger
     last_changes = [each.last_change or 0.0 for each in ledger.by_watcher.values()]
     assert min(last_changes) > began, ledger.explain()
     row = {
         "engine": swarm.engine.name,
         "change": change,
-        "ttl": max(sample.ttl for sample in told.samples),
-        "settled": max(last_changes) - began if is_settled(told) else None,
+        "ttl": max(sample.ttl for sample in observed.samples),
+        "settled": max(last_changes) - began if is_settled(observed) else None,
     }
     book.add("names", row | {figure: getattr(ledger, figure) for figure in FIGURES})
     print(f"{swarm.engine.name}, {change}: {ledger.explain()}")  # noqa: T201
 
 
-def is_settled(told: Heard) -> bool:
-    """Whether in the end every watcher is told of all the containers that live, and of no other."""
-    last = {sample.watcher: set(sample.addresses) for sample in sorted(told.samples, key=lambda sample: sample.asked)}
-    alive = {life.address for life in told.lives if life.stopped is None}
+def is_settled(observed: Observed) -> bool:
+    """Whether every watcher's last response lists exactly the live containers."""
+    last = {
+        sample.watcher: set(sample.addresses) for sample in sorted(observed.samples, key=lambda sample: sample.asked)
+    }
+    alive = {life.address for life in observed.lives if life.stopped is None}
     return all(addresses == alive for addresses in last.values())
 
 
-def nothing_was_wrong(swarm: Cluster, ledger: DnsLedger) -> None:
-    """Hold ours to its promise for planned changes; Docker's figures are what they are."""
+def assert_correct_responses(swarm: Cluster, ledger: DnsLedger) -> None:
+    """Assert that the orchestrator's responses are correct during planned changes. Docker's are only recorded."""
     if swarm.engine.name == "orchestrator":
         faults = (ledger.stale_answers, ledger.wrong_answers, ledger.incomplete_answers, ledger.gaps)
         assert faults == (0, 0, 0, 0), ledger.explain()
@@ -122,8 +124,8 @@ def test_ten_tasks_are_updated(swarm: Cluster, book: Book, webnet: str, web: Dep
     with swarm.dns(service, "tasks.web", network=webnet) as watch:
         began = time.time()
         service.update(image=f"{IMAGE}:2")
-    write_down(book, swarm, f"update of 10 tasks, {order}", watch, began)
-    nothing_was_wrong(swarm, watch.ledger)
+    record_row(book, swarm, f"update of 10 tasks, {order}", watch, began)
+    assert_correct_responses(swarm, watch.ledger)
 
 
 @pytest.mark.parametrize(("before", "after"), [(6, 3), (3, 6)])
@@ -132,12 +134,12 @@ def test_a_service_is_scaled(swarm: Cluster, book: Book, webnet: str, web: Deplo
     with swarm.dns(service, "tasks.web", network=webnet) as watch:
         began = time.time()
         service.scale(after)
-    write_down(book, swarm, f"scale {before} to {after}", watch, began)
-    nothing_was_wrong(swarm, watch.ledger)
+    record_row(book, swarm, f"scale {before} to {after}", watch, began)
+    assert_correct_responses(swarm, watch.ledger)
 
 
 def test_a_task_is_killed(swarm: Cluster, book: Book, webnet: str, web: Deploy) -> None:
-    """Until its replacement is named, which waits for the restart delay, by default 5 s."""
+    """The watch lasts until the replacement is in DNS, after the restart delay of 5 s by default."""
     service = web(6)
     task = service.tasks()[0]
     container = swarm.node_of(task).client.containers.get(task["Status"]["ContainerStatus"]["ContainerID"])
@@ -145,31 +147,31 @@ def test_a_task_is_killed(swarm: Cluster, book: Book, webnet: str, web: Deploy) 
         began = time.time()
         container.kill()
         wait_until(lambda: _runs_without(service, {task["ID"]}, 6), what="a replacement", timeout=CHANGE_SECONDS)
-    write_down(book, swarm, "task killed", watch, began)
+    record_row(book, swarm, "task killed", watch, began)
 
 
 def test_a_node_is_killed(swarm: Cluster, book: Book, webnet: str, web: Deploy) -> None:
-    """What the other nodes are told. When its containers ended only the fault knows."""
+    """Only the other nodes' responses count. The node's containers are taken to stop at the time of the fault."""
     service = web(6)
     broken = swarm.nodes[-1]
-    there = {task["ID"] for task in service.tasks() if swarm.node_of(task) is broken}
-    assert there
+    lost_tasks = {task["ID"] for task in service.tasks() if swarm.node_of(task) is broken}
+    assert lost_tasks
     with swarm.dns(service, "tasks.web", network=webnet) as watch:
         fault = swarm.kill(broken, limit=LIMIT_SECONDS)
-        wait_until(lambda: _runs_without(service, there, 6), what="replacements", timeout=CHANGE_SECONDS)
-        # As a watch does after every other change.
+        wait_until(lambda: _runs_without(service, lost_tasks, 6), what="replacements", timeout=CHANGE_SECONDS)
+        # Keep sampling, as a watch does after every other change.
         time.sleep(LINGER_SECONDS)
         healed = time.time()
         swarm.heal()
         service.wait_converged()
     lives = [
-        dataclasses.replace(life, stopped=fault.started) if life.owner.rpartition(".")[2] in there else life
+        dataclasses.replace(life, stopped=fault.started) if life.owner.rpartition(".")[2] in lost_tasks else life
         for life in watch.lives
     ]
     samples = [sample for sample in watch.samples if sample.watcher != broken.name and sample.answered < healed]
     others = tuple(node.name for node in swarm.nodes if node is not broken)
-    told = PartTold(samples, lives, Span(others, fault.started, healed))
-    write_down(book, swarm, "node killed", told, fault.started)
+    observed = PartialWatch(samples, lives, Span(others, fault.started, healed))
+    record_row(book, swarm, "node killed", observed, fault.started)
 
 
 def _runs_without(service: Service, gone: set[str], replicas: int) -> Done[None] | NotYet:

@@ -1,8 +1,8 @@
-"""What the plugin costs a load: its request rate beside that of bare Locust with the same client.
+"""The plugin's overhead: its request rate compared with that of bare Locust with the same client.
 
-Both send as fast as they can to a fast server on the loopback, in turn, so that a machine that is busier for a while
-slows both. The rate is the server's own: from the arrival of the first request to that of the last. The ledger is
-balanced when a load is over, so it slows no request; what that takes is told beside the rates.
+Both send as fast as they can to a fast loopback server. They alternate, so that temporary load on the machine slows
+both. The server measures the rate, from the first arrival to the last. The ledger is computed after a load ends, so it
+slows no request; its duration is reported beside the rates.
 """
 
 from __future__ import annotations
@@ -31,17 +31,19 @@ pytestmark = pytest.mark.benchmark
 
 REQUESTS = 5_000
 REPEATS = 9
-LEAST_RATIO = 0.8
+MIN_RATIO = 0.8
 RUN_SECONDS_MAX = 120.0
 BARE = Path(__file__).with_name("bare_locust.py")
 THEIRS = Path(__file__).with_name("other_clients.py")
 
 Sender = Callable[[str, str, Path], None]
-"""Sends all requests: to an address, with a control target's address, and a folder for the records."""
+"""Sends all requests, given the target's address, the control target's address and a folder for the records."""
 
 
 @pytest.mark.parametrize("keep_alive", [False, True], ids=["fresh", "kept-alive"])
-def test_our_load_beside_bare_locust(tmp_path: Path, capsys: pytest.CaptureFixture[str], keep_alive: bool) -> None:
+def test_request_rate_compared_with_bare_locust(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], keep_alive: bool
+) -> None:
     extra = ["--requests", str(REQUESTS), *(["--keep-alive"] if keep_alive else [])]
 
     def bare(target: str, _control: str, _records: Path) -> None:
@@ -55,11 +57,11 @@ def test_our_load_beside_bare_locust(tmp_path: Path, capsys: pytest.CaptureFixtu
 
 
 @pytest.mark.parametrize("user", ["Requests", "Fast"])
-def test_their_locustfile_with_and_without_our_records(
+def test_custom_locustfile_with_and_without_records(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], user: str
 ) -> None:
     def arguments(target: str) -> list[str]:
-        return [user, "--total", str(REQUESTS), "--targets", target, "--patience", "5"]
+        return [user, "--total", str(REQUESTS), "--targets", target, "--request-timeout", "5"]
 
     def alone(target: str, _control: str, _records: Path) -> None:
         _locust(THEIRS, arguments(target))
@@ -73,12 +75,12 @@ def test_their_locustfile_with_and_without_our_records(
 
 
 def _compare(directory: Path, capsys: pytest.CaptureFixture[str], bare: Sender, ours: Sender) -> None:
-    """Run both in turn and compare the best rate of each, the one that the rest of the machine disturbed least."""
+    """Run both alternately and compare the best rate of each, which other load disturbed least."""
     rows = []
     for repeat in range(1, REPEATS + 1):
         records = directory / f"run{repeat}"
         records.mkdir()
-        # The first of two may find a machine that still cools down from the last pair: they take turns at it.
+        # The first of a pair may be slowed by the aftermath of the previous pair, so the order alternates.
         senders = (bare, ours) if repeat % 2 else (ours, bare)
         rates = {sender: _rate(sender, records) for sender in senders}
         seconds = _seconds_to_balance(records)
@@ -90,7 +92,7 @@ def _compare(directory: Path, capsys: pytest.CaptureFixture[str], bare: Sender, 
     with capsys.disabled():
         print(f"\n{REQUESTS} requests\n{tabulate(rows, headers, floatfmt=('', '.0f', '.0f', '.3f', '.2f'))}")  # noqa: T201
         print(f"of the best rates {best:.3f}, median ratio {statistics.median(ratios):.3f}")  # noqa: T201
-    assert best >= LEAST_RATIO
+    assert best >= MIN_RATIO
 
 
 def _rate(sender: Sender, records: Path) -> float:
@@ -105,7 +107,7 @@ def _address(server: FastServer) -> str:
 
 
 def _seconds_to_balance(directory: Path) -> float:
-    """How long it takes to read the records and balance the books; nothing may be missing from them."""
+    """The time to read the records and compute the ledger, which must be complete."""
     began = time.monotonic()
     ledger = balance(records_in(directory / "requests.jsonl"), [], split_into_phases(0, 1, []), REQUESTS)
     seconds = time.monotonic() - began

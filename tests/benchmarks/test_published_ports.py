@@ -31,17 +31,17 @@ SETTLE_SECONDS = 2.0  # nodes follow a change in less than one
 
 
 def test_published_ports(swarm: Cluster, book: Book) -> None:
-    """Requests through the mesh and the HTTP ingress beside those to a host port: wrk, kept connections."""
+    """Compare the mesh and the HTTP ingress with a host port, using wrk with keep-alive connections."""
     wrk = shutil.which("wrk")
     if wrk is None:
         pytest.skip("wrk is missing: apt-get install wrk")
-    worker, entrance = swarm.nodes[-1], swarm.nodes[0]
-    ways = {"host port": (worker, 8082)}
+    worker, entry = swarm.nodes[-1], swarm.nodes[0]
+    routes = {"host port": (worker, 8082)}
     with contextlib.ExitStack() as stack:
         stack.enter_context(service(swarm, "direct", worker, 8082, "host"))
         if swarm.engine.publish_mode() == "ingress":
             stack.enter_context(service(swarm, "mesh", worker, 8081, "ingress"))
-            ways |= {"mesh, task on the node": (worker, 8081), "mesh, task on another node": (entrance, 8081)}
+            routes |= {"mesh, task on the node": (worker, 8081), "mesh, task on another node": (entry, 8081)}
         if swarm.engine.name == "orchestrator":
             stack.enter_context(service(swarm, "http", worker, 8083, "ingress", HTTP))
             stack.enter_context(service(swarm, "safe", worker, 8084, "ingress", HTTP | {"swarm.ingress.retry": "safe"}))
@@ -50,23 +50,23 @@ def test_published_ports(swarm: Cluster, book: Book) -> None:
             )
             both = HTTP | {"swarm.ingress.reuse": "safe", "swarm.ingress.retry": "safe"}
             stack.enter_context(service(swarm, "both", worker, 8086, "ingress", both))
-            ways |= {
+            routes |= {
                 "HTTP ingress, task on the node": (worker, 8083),
-                "HTTP ingress, task on another node": (entrance, 8083),
+                "HTTP ingress, task on another node": (entry, 8083),
                 "HTTP ingress, task on the node, retry=safe": (worker, 8084),
                 "HTTP ingress, task on the node, reuse=safe": (worker, 8085),
-                "HTTP ingress, task on another node, reuse=safe": (entrance, 8085),
+                "HTTP ingress, task on another node, reuse=safe": (entry, 8085),
                 "HTTP ingress, task on the node, reuse=safe, retry=safe": (worker, 8086),
-                "HTTP ingress, task on another node, reuse=safe, retry=safe": (entrance, 8086),
+                "HTTP ingress, task on another node, reuse=safe, retry=safe": (entry, 8086),
             }
-        runs: dict[str, list[Measured]] = {way: [] for way in ways}
-        # In turns, so that whatever else the machine does meets all alike.
+        runs: dict[str, list[Measured]] = {route: [] for route in routes}
+        # Interleave the routes, so that other load on the machine affects all equally.
         for _ in range(ROUNDS):
-            for way, (node, port) in ways.items():
-                runs[way].append(measure(swarm, wrk, f"http://{node.address}:{port}/"))
-    for way, measured in runs.items():
+            for route, (node, port) in routes.items():
+                runs[route].append(measure(swarm, wrk, f"http://{node.address}:{port}/"))
+    for route, measured in runs.items():
         figures = {name: [getattr(each, name) for each in measured] for name in Measured._fields}
-        book.add("ports", {"engine": swarm.engine.name, "way": way, **figures})
+        book.add("ports", {"engine": swarm.engine.name, "way": route, **figures})
 
 
 HTTP = {"swarm.ingress": "http"}
@@ -74,13 +74,13 @@ HTTP = {"swarm.ingress": "http"}
 
 @contextlib.contextmanager
 def service(
-    swarm: Cluster, name: str, node: Node, port: int, how: str, labels: Mapping[str, str] | None = None
+    swarm: Cluster, name: str, node: Node, port: int, publish_mode: str, labels: Mapping[str, str] | None = None
 ) -> Iterator[None]:
-    """One task that answers at once, on that node."""
+    """Run one task that responds immediately on this node."""
     spec = template(1)
     spec["ContainerSpec"]["Env"] = ["BLOCK_SECONDS=0"]
     spec["Placement"] = {"Constraints": [f"node.hostname=={node.name}"]}
-    ports = [{"Protocol": "tcp", "TargetPort": 8080, "PublishedPort": port, "PublishMode": how}]
+    ports = [{"Protocol": "tcp", "TargetPort": 8080, "PublishedPort": port, "PublishMode": publish_mode}]
     began = time.monotonic()
     made = swarm.api.create_service(spec, name=name, labels=labels, mode=mode(1), endpoint_spec={"Ports": ports})["ID"]
     try:
@@ -92,10 +92,10 @@ def service(
 
 
 class Measured(NamedTuple):
-    """What a few seconds of load showed."""
+    """The results of a few seconds of load."""
 
     rate: float
-    """Requests a second."""
+    """Requests per second."""
     tail_ms: float
     """The 99th percentile."""
     cpu_us: float
@@ -120,7 +120,7 @@ def measure(swarm: Cluster, wrk: str, url: str) -> Measured:
 
 
 def cpu_microseconds(swarm: Cluster) -> float:
-    """What all nodes and the ended clients have used. Other programs on this machine do not count."""
+    """The CPU time of all nodes and of the finished clients, without other programs on this machine."""
     clients = resource.getrusage(resource.RUSAGE_CHILDREN)
     nodes: list[dict[str, Any]] = [node.container.stats(stream=False, one_shot=True) for node in swarm.nodes]
     nanoseconds: int = sum(each["cpu_stats"]["cpu_usage"]["total_usage"] for each in nodes)
@@ -128,7 +128,7 @@ def cpu_microseconds(swarm: Cluster) -> float:
 
 
 def test_memory_of_the_http_ingress(swarm: Cluster, note: Callable[..., None]) -> None:
-    """What a node pays for `SERVICES` services. The mesh has no process of its own."""
+    """A node's memory usage for `SERVICES` services. The mesh has no process of its own."""
     if swarm.engine.name != "orchestrator":
         pytest.skip("there is no HTTP ingress")
     made: list[str] = []

@@ -1,7 +1,7 @@
-"""What the leader's rules cost for each replaced task, with few nodes and with many. It needs no container.
+"""The leader's cost per replaced task, with few nodes and with many. It needs no container.
 
-Every node acknowledges by itself, and the leader decides after each word: the most work that an update can make. All
-times are processor time, because other work on the machine counts little in it.
+Every node acknowledges separately, and the leader reconciles after each message, which is the worst case for an update.
+All times are CPU time, so that other load on the machine has little effect.
 """
 
 from __future__ import annotations
@@ -23,19 +23,19 @@ from orchestrator.model.service import NetworkReference, UpdateConfig, UpdateOrd
 from orchestrator.model.session import Assignments, Difference, Heartbeat, Hello, StatusReport
 from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.state.actions import Action, CreateNetwork, UpdateService
-from tests.benchmarks.book import print_past_capture
+from tests.benchmarks.book import print_uncaptured
 from tests.builders import Scene, make_node, make_spec
 
 FEW, MANY = 100, 1000
 REPLICAS = 30
 ROUNDS = 3
 GROWTH_MAX = 2.0
-"""How many times as much a task may cost with ten times as many nodes."""
-LOOKS_MAX = 2000
+"""The factor by which the cost per task may grow with ten times as many nodes."""
+ITERATIONS_MAX = 2000
 
 
 class Leader:
-    """A leader, and nodes that do at once what they are told."""
+    """A leader, and simulated nodes that apply their assignments immediately."""
 
     def __init__(self, nodes: int) -> None:
         self.scene = Scene(
@@ -43,7 +43,7 @@ class Leader:
         )
         self.scene.apply(CreateNetwork(Network("front-id", "front", "10.1.0.0/16", FIRST_VNI)))
         self._observations = Observations()
-        self._is_woken = self._has_news = True
+        self._is_woken = self._has_changes = True
         self._dispatch = Dispatch(
             lambda: self.scene.state,
             lambda: self.scene.now,
@@ -59,38 +59,38 @@ class Leader:
             node.id: AgentSession.from_hello(Hello(node.id, node.description, node.address, supports_deltas=True))
             for node in self.scene.state.nodes.values()
         }
-        self._beat(self.scene.state.network_revision)
+        self._send_heartbeats(self.scene.state.network_revision)
 
     def apply(self, *actions: Action) -> None:
         """Commit a batch."""
         self.scene.apply(*actions)
-        self._is_woken = self._has_news = True
+        self._is_woken = self._has_changes = True
 
     def settle(self, is_done: Callable[[], bool]) -> None:
-        """Let time pass until that is so."""
-        for _ in range(LOOKS_MAX):
+        """Advance the simulation until `is_done` holds."""
+        for _ in range(ITERATIONS_MAX):
             self._decide()
-            self._tell()
+            self._send_assignments()
             while self._sent:
-                self._answer(*self._sent.popleft())
+                self._acknowledge(*self._sent.popleft())
                 self._decide()
-            if not self._has_news:
+            if not self._has_changes:
                 if is_done():
                     return
                 later = self.scene.now + 1.0
                 self.scene.now = max(self.scene.now + 0.001, min(self._wake_at or later, later))
-                self._beat()
+                self._send_heartbeats()
                 self._is_woken = True
-        raise AssertionError(f"not done after {LOOKS_MAX} looks")
+        raise AssertionError(f"not done after {ITERATIONS_MAX} iterations")
 
     def _wake(self) -> None:
         self._is_woken = True
 
-    def _beat(self, revision: int | None = None) -> None:
+    def _send_heartbeats(self, revision: int | None = None) -> None:
         for node_id in self._sessions:
-            said = self._observations.by_node[node_id].revision if revision is None else revision
+            reported = self._observations.by_node[node_id].revision if revision is None else revision
             self._observations.record_heartbeat(
-                node_id, Heartbeat(said), self.scene.now, self._dispatch.heartbeat_period
+                node_id, Heartbeat(reported), self.scene.now, self._dispatch.heartbeat_period
             )
 
     def _decide(self) -> None:
@@ -110,36 +110,36 @@ class Leader:
             if plan.actions:
                 self.apply(*plan.actions)
 
-    def _tell(self) -> None:
-        if self._has_news:
-            self._has_news = False
+    def _send_assignments(self) -> None:
+        if self._has_changes:
+            self._has_changes = False
             while not self._dispatch.sync_catalog():
                 pass
             for node_id, session in self._sessions.items():
-                told = self._dispatch.next_assignments(session, is_heartbeat_due=False)
-                if told is not None:
-                    self._sent.append((node_id, told))
+                update = self._dispatch.next_assignments(session, is_heartbeat_due=False)
+                if update is not None:
+                    self._sent.append((node_id, update))
 
-    def _answer(self, node_id: str, told: Assignments | Difference) -> None:
-        assert isinstance(told, Difference)
+    def _acknowledge(self, node_id: str, update: Assignments | Difference) -> None:
+        assert isinstance(update, Difference)
         reached = tuple(
-            (task.id, TaskStatus(state, at=self.scene.now)) for task in told.tasks if (state := obeyed(task))
+            (task.id, TaskStatus(state, at=self.scene.now)) for task in update.tasks if (state := next_state(task))
         )
-        for message in (Heartbeat(told.revision), StatusReport(reached)):
+        for message in (Heartbeat(update.revision), StatusReport(reached)):
             for actions in self._dispatch.receive(node_id, message):
                 self.apply(*actions)
 
 
-def obeyed(task: Task) -> TaskState | None:
-    """What the task becomes when its node does as it is told; None: it stays as it is."""
-    ordered, now = task.dispatched_state, task.status.state
-    if ordered > TaskState.RUNNING >= now:
+def next_state(task: Task) -> TaskState | None:
+    """The task's state once its node applies the assignment; None if it is unchanged."""
+    dispatched, now = task.dispatched_state, task.status.state
+    if dispatched > TaskState.RUNNING >= now:
         return TaskState.SHUTDOWN
-    return ordered if now < ordered <= TaskState.RUNNING else None
+    return dispatched if now < dispatched <= TaskState.RUNNING else None
 
 
 def seconds_per_task(nodes: int) -> float:
-    """Of processor time, for a service of `REPLICAS` tasks that gets another image."""
+    """CPU seconds per task for an image update of a service with `REPLICAS` tasks."""
     leader = Leader(nodes)
     update = UpdateConfig(parallelism=10, monitor=0.001, order=UpdateOrder.START_FIRST)
     networks = (NetworkReference("front-id"),)
@@ -162,10 +162,10 @@ def seconds_per_task(nodes: int) -> float:
 @pytest.mark.benchmark
 @pytest.mark.timeout(600)
 def test_a_replaced_task_costs_little_more_with_many_nodes(request: pytest.FixtureRequest) -> None:
-    # In turn, so that other work on the machine slows both down.
+    # Alternate, so that other load on the machine slows both.
     rounds = [(seconds_per_task(FEW), seconds_per_task(MANY)) for _ in range(ROUNDS)]
     few, many = (sorted(each)[ROUNDS // 2] for each in zip(*rounds, strict=True))
-    print_past_capture(
+    print_uncaptured(
         request.config,
         f"a replaced task: {1000 * few:.1f} ms with {FEW} nodes, {1000 * many:.1f} ms with {MANY}: {many / few:.2f} x",
     )

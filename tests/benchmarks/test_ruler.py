@@ -1,4 +1,4 @@
-"""What other clients make of the faults that our ledger finds to the last one, printed side by side."""
+"""Compares how other clients count the injected faults, all of which the ledger detects."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ OTHER_CLIENTS = Path(__file__).with_name("other_clients.py")
 
 @dataclasses.dataclass(frozen=True)
 class Count:
-    """What a client counted, and how many requests the server got for it beyond those that were sent."""
+    """A client's counts, and the number of extra requests that the server received from its retries."""
 
     client: str
     connections: str
@@ -54,29 +54,29 @@ def _ours(directory: Path, rate: float | None, keep_alive: bool) -> Count:
     ledger, sent_once = measure(directory, REQUESTS, rate, keep_alive=keep_alive)
     assert {name: ledger.counts[name] for name in CLASSES} == CLASSES
     name = "ours, closed load" if rate is None else f"ours, open load of {rate:g}/s"
-    return Count(name, _word(keep_alive), LOST, ledger.lost, str(ledger.duplicates), 0 if sent_once else -1)
+    return Count(name, _connection_label(keep_alive), LOST, ledger.lost, str(ledger.duplicates), 0 if sent_once else -1)
 
 
 def _locust(directory: Path, user: str, keep_alive: bool) -> Count:
-    """Locust's own user classes; the ids tell how often each request reached the server."""
+    """Count with Locust's own user classes; request IDs show how often each request reached the server."""
     with ruler(REQUESTS) as measured:
         command = [sys.executable, "-m", "locust", "-f", str(OTHER_CLIENTS), user, "--headless", "--only-summary"]
         command += ["--exit-code-on-error", "0", "-u", str(USERS), "-r", str(USERS), "--csv", str(directory / user)]
-        command += ["--total", str(REQUESTS), "--targets", measured.targets, "--patience", str(READ_TIMEOUT)]
+        command += ["--total", str(REQUESTS), "--targets", measured.targets, "--request-timeout", str(READ_TIMEOUT)]
         _run([*command, *([] if keep_alive else ["--fresh"])])
     with (directory / f"{user}_stats.csv").open() as file:
         aggregated = list(csv.DictReader(file))[-1]
     assert int(aggregated["Request Count"]) == REQUESTS
     name = {"Requests": "Locust HttpUser", "Fast": "Locust FastHttpUser"}[user]
-    again = measured.server.seen.total() - len(measured.server.seen)
-    return Count(name, _word(keep_alive), LOST, int(aggregated["Failure Count"]), "-", again)
+    retries = measured.server.seen.total() - len(measured.server.seen)
+    return Count(name, _connection_label(keep_alive), LOST, int(aggregated["Failure Count"]), "-", retries)
 
 
 def _apache_bench(name: str, faults: Mapping[str, int]) -> Count:
     """`ab` has one target and no ids, so nothing is refused and the server numbers the requests as they arrive.
 
-    Its timeout ends the whole run, without figures, once nothing has happened for so long: it is long enough for the
-    late answer.
+    Its timeout ends the whole run, without figures, after that period of inactivity, so it must outlast the late
+    response.
     """
     with ruler(REQUESTS, faults) as measured:
         address = f"http://127.0.0.1:{measured.server.port}/"
@@ -84,8 +84,8 @@ def _apache_bench(name: str, faults: Mapping[str, int]) -> Count:
         arrived = measured.server.seen.total()
     failed = re.search(r"Failed requests:\s+(\d+)", result.stdout)
     lost = sum(faults[action] for action in ("reset", "short-body", "hang"))
-    words = failed[1] if failed else result.stderr.strip().splitlines()[-1]
-    return Count(name, "fresh", lost, words, "-", arrived - REQUESTS)
+    failures = failed[1] if failed else result.stderr.strip().splitlines()[-1]
+    return Count(name, "fresh", lost, failures, "-", arrived - REQUESTS)
 
 
 def _run(command: Sequence[str]) -> None:
@@ -97,5 +97,5 @@ def _call(command: Sequence[str]) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=CLIENT_SECONDS_MAX, check=False)
 
 
-def _word(keep_alive: bool) -> str:
+def _connection_label(keep_alive: bool) -> str:
     return "kept alive" if keep_alive else "fresh"

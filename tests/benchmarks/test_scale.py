@@ -1,6 +1,6 @@
-"""The pure core as the cluster grows: what each kind of decision costs. It needs no container.
+"""The cost of each kind of decision in the pure core as the cluster grows. It needs no container.
 
-All times are CPU time, so that other work on the machine counts little. `SCALE_NODES=10,100` runs a part of it; each
+All times are CPU time, so that other load on the machine has little effect. `SCALE_NODES=10,100` runs a subset; each
 node gets `SCALE_TASKS_PER_NODE` tasks.
 """
 
@@ -24,7 +24,7 @@ from orchestrator.model.service import PortConfig, Service
 from orchestrator.model.task import TaskState, TaskStatus
 from orchestrator.state.actions import Action, CreateNetwork, RemoveService, ReportTaskStatus, UpdateService
 from pytest_swarm.plugin.stash import session_of
-from tests.benchmarks.book import DEFAULT_DIRECTORY, print_past_capture
+from tests.benchmarks.book import DEFAULT_DIRECTORY, print_uncaptured
 from tests.benchmarks.results import table_of
 from tests.builders import Scene, make_node, make_spec
 
@@ -33,13 +33,13 @@ pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(1800)]
 SIZES = tuple(int(each) for each in os.environ.get("SCALE_NODES", "10,100,1000,10000").split(","))
 TASKS_PER_NODE = int(os.environ.get("SCALE_TASKS_PER_NODE", "10"))
 REPLICAS = 20
-"""Of each service."""
+"""Replicas per service."""
 ROUNDS = 5
 
 FIRST_PORT = 10_000
 
 TRACED_MAX = 10_000
-"""More tasks are not weighed: tracing every allocation takes several times as long as all the rest."""
+"""Memory is not measured for more tasks: tracing every allocation takes several times as long as the rest."""
 
 PLACEMENTS_PER_SECOND_MIN = 1000
 CHANGE_SECONDS_MAX = 0.010
@@ -55,17 +55,17 @@ class Measured:
     """To decide and commit everything from the services' creation until all tasks run."""
     placements_per_second: float
     change: float
-    """To decide what one changed service needs, the rest being settled."""
+    """To reconcile one changed service while the others are converged."""
     report: float
-    """To take one task's report, and to find that nothing is to be done."""
+    """To apply one task's status report, and to find that nothing is to be done."""
     heartbeat: float
     """To find after a heartbeat that nothing is to be done."""
     withdrawal: float
     """The same while the nodes are yet to acknowledge that a task was withdrawn."""
     failure: float
-    """To decide what follows when a node is silent for too long."""
+    """To handle a node's heartbeat timeout."""
     whole: float
-    """To look at everything, as a new leader does."""
+    """To reconcile the whole state, as a new leader does."""
     bytes_per_task: float | None
 
 
@@ -95,15 +95,15 @@ def rows(request: pytest.FixtureRequest) -> Iterator[list[Measured]]:
     directory: Path = session_of(request.config).options.report_dir or DEFAULT_DIRECTORY
     directory.mkdir(parents=True, exist_ok=True)
     (directory / "scale.json").write_text(json.dumps([dataclasses.asdict(row) for row in made], indent=1) + "\n")
-    print_past_capture(request.config, table)
+    print_uncaptured(request.config, table)
 
 
 @pytest.mark.parametrize("nodes", SIZES)
 def test_the_core(rows: list[Measured], nodes: int) -> None:
-    scene = a_scene(nodes)
+    scene = make_scene(nodes)
     reconcile = Reconciler()
     tasks = nodes * TASKS_PER_NODE
-    size = weigh(nodes, tasks) if tasks <= TRACED_MAX else None
+    size = measure_memory(nodes, tasks) if tasks <= TRACED_MAX else None
     began = time.process_time()
     fill(scene, reconcile, tasks)
     measured = Measured(
@@ -111,12 +111,12 @@ def test_the_core(rows: list[Measured], nodes: int) -> None:
         tasks=tasks,
         build=time.process_time() - began,
         placements_per_second=placements(scene, reconcile, min(tasks, 5000)),
-        change=middle(lambda: change(scene, reconcile)),
-        report=middle(lambda: report(scene, reconcile)),
-        heartbeat=middle(lambda: heartbeat(scene, reconcile)),
+        change=median_of(lambda: change(scene, reconcile)),
+        report=median_of(lambda: report(scene, reconcile)),
+        heartbeat=median_of(lambda: heartbeat(scene, reconcile)),
         withdrawal=withdrawal(scene, reconcile),
-        failure=middle(lambda: failure(scene, reconcile)),
-        whole=middle(lambda: decided(scene, Reconciler())),
+        failure=median_of(lambda: failure(scene, reconcile)),
+        whole=median_of(lambda: idle_reconcile(scene, Reconciler())),
         bytes_per_task=size,
     )
     rows.append(measured)
@@ -124,17 +124,17 @@ def test_the_core(rows: list[Measured], nodes: int) -> None:
     assert measured.change <= CHANGE_SECONDS_MAX
 
 
-def a_scene(nodes: int) -> Scene:
-    """So many nodes, and a routing mesh with an address for each of them."""
+def make_scene(nodes: int) -> Scene:
+    """A scene with this many nodes, and an ingress network with an address for each."""
     scene = Scene([make_node(f"n{number}", address=f"172.16.{number >> 8}.{number & 255}") for number in range(nodes)])
     scene.apply(CreateNetwork(Network("ingress-id", "ingress", "10.0.0.0/12", FIRST_VNI, ingress=True)))
     scene.record_heartbeats()
     return scene
 
 
-def weigh(nodes: int, tasks: int) -> float:
-    """Bytes per task of such a state, with what the leader keeps beside it."""
-    scene = a_scene(nodes)
+def measure_memory(nodes: int, tasks: int) -> float:
+    """The memory per task of such a state, including the leader's own bookkeeping."""
+    scene = make_scene(nodes)
     tracemalloc.start()
     before = tracemalloc.get_traced_memory()[0]
     fill(scene, Reconciler(), tasks)
@@ -145,7 +145,7 @@ def weigh(nodes: int, tasks: int) -> float:
 
 
 def fill(scene: Scene, reconcile: Reconciler, tasks: int) -> None:
-    """Let services come into being until there are so many tasks, and all of them run."""
+    """Create services until there are this many tasks, all running."""
     for number in range(max(1, tasks // REPLICAS)):
         # Every second one is reached through the mesh, so its tasks need addresses.
         ports = () if number % 2 else (PortConfig(80, FIRST_PORT + number),)
@@ -170,15 +170,15 @@ def settle(scene: Scene, reconcile: Reconciler) -> None:
             for task in scene.state.tasks.values()
             if task.desired_state > TaskState.RUNNING and TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING
         ]
-        news: list[Action] = [*started, *ended]
-        if news:
-            scene.apply(*news)
+        reports: list[Action] = [*started, *ended]
+        if reports:
+            scene.apply(*reports)
         elif not plan.actions:
             return
 
 
 def placements(scene: Scene, reconcile: Reconciler, count: int) -> float:
-    """Tasks placed a second: from a service's creation to the batch that gives each of its tasks a node, committed."""
+    """Tasks placed per second, from a service's creation until the batch that assigns all its tasks is committed."""
     scene.create(make_spec("placed", replicas=count))
     scene.record_heartbeats()
     began = time.process_time()
@@ -197,20 +197,20 @@ def placements(scene: Scene, reconcile: Reconciler, count: int) -> float:
     return count / seconds
 
 
-def middle(once: Callable[[], float]) -> float:
-    """The median of several."""
+def median_of(once: Callable[[], float]) -> float:
+    """The median of `ROUNDS` measurements."""
     return sorted(once() for _ in range(ROUNDS))[ROUNDS // 2]
 
 
-def a_changed(service: Service) -> UpdateService:
-    """One more replica."""
+def scale_up_by_one(service: Service) -> UpdateService:
+    """The action that adds one replica."""
     spec = service.spec
     return UpdateService(service.id, service.version, replace(spec, replicas=(spec.replicas or 0) + 1))
 
 
 def change(scene: Scene, reconcile: Reconciler) -> float:
     """Seconds to decide on one changed service, and to commit that."""
-    scene.apply(a_changed(scene.state.service("service0-id")))
+    scene.apply(scale_up_by_one(scene.state.service("service0-id")))
     scene.record_heartbeats()
     situation = scene.situation
     began = time.process_time()
@@ -223,7 +223,7 @@ def change(scene: Scene, reconcile: Reconciler) -> float:
 
 
 def report(scene: Scene, reconcile: Reconciler) -> float:
-    """Seconds to take a report that changes nothing to be done."""
+    """Seconds to apply a status report that requires no action."""
     task = next(iter(scene.state.tasks_of_service("service0-id")))
     situation = scene.situation
     began = time.process_time()
@@ -237,10 +237,10 @@ def report(scene: Scene, reconcile: Reconciler) -> float:
 def heartbeat(scene: Scene, reconcile: Reconciler) -> float:
     """Seconds to find after a heartbeat that nothing is to be done."""
     scene.record_heartbeats("n0")
-    return decided(scene, reconcile)
+    return idle_reconcile(scene, reconcile)
 
 
-def decided(scene: Scene, reconcile: Reconciler) -> float:
+def idle_reconcile(scene: Scene, reconcile: Reconciler) -> float:
     """Seconds to find that nothing is to be done."""
     situation = scene.situation
     began = time.process_time()
@@ -257,13 +257,13 @@ def withdrawal(scene: Scene, reconcile: Reconciler) -> float:
     while plan := reconcile(scene.situation).actions:
         scene.apply(*plan)
     assert scene.state.withdrawn_tasks
-    seconds = middle(lambda: heartbeat(scene, reconcile))
+    seconds = median_of(lambda: heartbeat(scene, reconcile))
     settle(scene, reconcile)
     return seconds
 
 
 def failure(scene: Scene, reconcile: Reconciler) -> float:
-    """Seconds to find that a node is silent, to replace its tasks and to commit that."""
+    """Seconds to detect a node's heartbeat timeout, replace its tasks and commit the result."""
     up = [node.id for node in scene.state.nodes.values() if node.is_ready]
     scene.now += 60.0
     scene.record_heartbeats(*up[:-1])

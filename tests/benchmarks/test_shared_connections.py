@@ -1,4 +1,4 @@
-"""What the HTTP ingress's shared connections do to servers that do not expect them."""
+"""The effect of the HTTP ingress's connection reuse on servers that do not expect it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(600)]
 
 CLIENTS = 10
 SECONDS = 5.0
-PATIENCE_SECONDS = 60.0
+TIMEOUT_SECONDS = 60.0
 
 SERVERS: Mapping[str, Mapping[str, str]] = {
     "closes after each answer without a word": {"CLOSES": "1"},
@@ -25,44 +25,44 @@ SERVERS: Mapping[str, Mapping[str, str]] = {
     "one connection at a time": {"SLOTS": "1"},
 }
 """The environment of `counting_server.py`."""
-WAYS: Mapping[str, Mapping[str, str]] = {
+VARIANTS: Mapping[str, Mapping[str, str]] = {
     "own connections": {},
     "reuse=safe": {"swarm.ingress.reuse": "safe"},
     "reuse=safe, retry=safe": {"swarm.ingress.reuse": "safe", "swarm.ingress.retry": "safe"},
 }
 
 
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("variant", VARIANTS)
 @pytest.mark.parametrize("server", SERVERS)
-def test_shared_connections(swarm: Cluster, book: Book, server: str, way: str) -> None:
-    """Clients that keep their connections, and send the next request right after each answer."""
+def test_shared_connections(swarm: Cluster, book: Book, server: str, variant: str) -> None:
+    """Keep-alive clients send the next request immediately after each response."""
     if swarm.engine.name == "docker":
         pytest.skip("there is no HTTP ingress")
     command = command_of("counting_server.py")
-    labels = {"swarm.ingress": "http", **WAYS[way]}
+    labels = {"swarm.ingress": "http", **VARIANTS[variant]}
     swarm.deploy(f"{IMAGE}:1", name="web", command=command, replicas=1, env=dict(SERVERS[server]), labels=labels)
-    ends = time.monotonic() + SECONDS
+    deadline = time.monotonic() + SECONDS
     with ThreadPoolExecutor(CLIENTS) as pool:
-        counts = list(pool.map(lambda _: ask_until(ends, swarm.nodes[0].address), range(CLIENTS)))
-    answered, lost = (sum(each) for each in zip(*counts, strict=True))
-    row = {"engine": swarm.engine.name, "server": server, "way": way, "answered": answered, "lost": lost}
+        counts = list(pool.map(lambda _: send_until(deadline, swarm.nodes[0].address), range(CLIENTS)))
+    succeeded, lost = (sum(each) for each in zip(*counts, strict=True))
+    row = {"engine": swarm.engine.name, "server": server, "way": variant, "answered": succeeded, "lost": lost}
     book.add("shared", row)
 
 
-def ask_until(ends: float, address: str) -> tuple[int, int]:
-    """(answered, lost) requests of one client, which repeats none."""
-    answered = lost = 0
-    connection = http.client.HTTPConnection(address, 8080, timeout=PATIENCE_SECONDS)
-    while time.monotonic() < ends:
+def send_until(deadline: float, address: str) -> tuple[int, int]:
+    """The (successful, lost) requests of one client, which never retries."""
+    succeeded = lost = 0
+    connection = http.client.HTTPConnection(address, 8080, timeout=TIMEOUT_SECONDS)
+    while time.monotonic() < deadline:
         try:
             connection.request("GET", "/")
-            answer = connection.getresponse()
-            answer.read()
+            response = connection.getresponse()
+            response.read()
         except (OSError, http.client.HTTPException):
             lost += 1
             connection.close()
         else:
-            answered += answer.status == http.client.OK
-            lost += answer.status != http.client.OK
+            succeeded += response.status == http.client.OK
+            lost += response.status != http.client.OK
     connection.close()
-    return answered, lost
+    return succeeded, lost

@@ -1,4 +1,4 @@
-"""Deploys once under the eyes of `swarm-rollout watch`, as anybody would, and keeps what its summary says."""
+"""Runs one deploy under `swarm-rollout watch`, and returns the figures of its summary."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ from pytest_swarm.images.node import ensure_node_image
 from tests.benchmarks.results import system_named
 
 RATE = "100"
-"""Requests a second: the same for all."""
-LONGEST_SECONDS = 600
+"""Requests per second, the same for all benchmarks."""
+TIMEOUT_SECONDS = 600
 
 
 @dataclasses.dataclass(frozen=True)
@@ -60,7 +60,7 @@ def docker_version(settings: Mapping[str, str]) -> str:
 
 
 def watched(url: str, command: str, folder: Path, settings: Mapping[str, str], *options: str) -> Row:
-    """Run the command in that folder and environment, while the URL is asked. `options` are those of `watch`."""
+    """Run the command in this folder and environment while the URL is under load. `options` are passed to `watch`."""
     watch = [sys.executable, "-m", "pytest_swarm", "watch", url, "--rate", RATE, *options]
     report = folder / "watched"
     done = subprocess.run(
@@ -69,7 +69,7 @@ def watched(url: str, command: str, folder: Path, settings: Mapping[str, str], *
         env={**settings, "PYTHONPATH": os.getcwd()},
         capture_output=True,
         text=True,
-        timeout=LONGEST_SECONDS,
+        timeout=TIMEOUT_SECONDS,
         check=False,
     )
     assert done.returncode in (0, 1), done.stdout + done.stderr

@@ -1,4 +1,4 @@
-"""What the ways to deploy need of this machine: compose, the images, and a folder of their own that is cleaned up."""
+"""The local setup for the deploy methods: compose, the images, and a temporary folder for each method."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ STEP_SECONDS = 120
 
 @dataclasses.dataclass(frozen=True)
 class Machine:
-    """`settings` is the environment in which the commands run; `images` are the archives of images by their names."""
+    """`settings` is the commands' environment; `images` maps image names to archives."""
 
     settings: Mapping[str, str]
     images: Mapping[str, Path]
 
     @contextlib.contextmanager
     def deployed(self, way: str) -> Iterator[tuple[Path, int, Mapping[str, str]]]:
-        """The first version of the shop, as this way runs it; yields its folder, its port and the environment."""
+        """Run the shop's first version with this method; yield its folder, its port and the environment."""
         with tempfile.TemporaryDirectory(prefix="deploys-") as directory, contextlib.ExitStack() as stack:
             folder = Path(directory) / way
             shutil.copytree(FOLDER / "ways" / way, folder)
@@ -42,7 +42,7 @@ class Machine:
             settings = {**self.settings, "PORT": str(port)}
             if (folder / "compose.yaml").exists():
                 settings["COMPOSE_FILE"] = "compose.yaml:owner.yaml"
-                # Somebody may have a project of this name.
+                # The user may already have a compose project with the method's name.
                 settings["COMPOSE_PROJECT_NAME"] = Owner.current().name_of(way)
                 stack.enter_context(self._composed(folder, settings))
             else:
@@ -60,7 +60,7 @@ class Machine:
             run(["docker", "compose", "up", "--detach"], folder, settings)
             yield
         finally:
-            # Also those that only the deploy has started.
+            # All profiles, to include the containers that only the deploy started.
             down = ["docker", "compose", "--profile", "*", "down", "--timeout", "1", "--volumes", "--remove-orphans"]
             run(down, folder, settings)
             names = [name for name in self.images if name.partition(":")[0] in needed]
@@ -68,7 +68,7 @@ class Machine:
 
 
 def run(command: Sequence[str], folder: Path, settings: Mapping[str, str]) -> None:
-    """Run one step; a failure says what it printed."""
+    """Run one step. Raises AssertionError with its stderr if it fails."""
     done = subprocess.run(
         command, cwd=folder, env=settings, capture_output=True, text=True, timeout=STEP_SECONDS, check=False
     )
@@ -97,7 +97,7 @@ def _services(folder: Path) -> Mapping[str, Mapping[str, str]]:
 
 
 def _label(folder: Path) -> None:
-    """Name the owner of everything, so that what a killed run leaves is removed by whoever starts next."""
+    """Label everything with its owner, so that the next run removes the leftovers of a killed one."""
     labels = {"labels": Owner.current().labels}
     owned = {"services": dict.fromkeys(_services(folder), labels), "networks": {"default": labels}}
     (folder / "owner.yaml").write_text(yaml.safe_dump(owned))
@@ -105,7 +105,7 @@ def _label(folder: Path) -> None:
 
 @contextlib.contextmanager
 def _managed(folder: Path, port: int, *, has_socket: bool) -> Iterator[None]:
-    """The service as a process of this machine."""
+    """Run the service as a local process under the service manager."""
     shutil.copy(FOLDER / "service_manager.py", folder)
     shutil.copy(FOLDER.parents[2] / "workloads" / "blocking" / "server.py", folder)
     command = [sys.executable, "service_manager.py", "run", str(port), *(["--socket"] if has_socket else [])]

@@ -1,10 +1,10 @@
-"""Runs the sample service as systemd runs a unit: `restart` stops it, waits for its end and starts it again.
+"""Runs the sample service as systemd runs a unit: `restart` stops it, waits for it to exit and starts it again.
 
     service_manager.py run PORT [--socket]
     service_manager.py restart
 
 With --socket, the port is opened here and stays open, as in socket activation. Both work in the
-current folder, which has the service's `server.py`. Nothing but the standard library.
+current folder, which has the service's `server.py`. It needs only the standard library.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from pathlib import Path
 
 PID_FILE, COUNT_FILE = Path("manager.pid"), Path("starts")
 STOP_SECONDS = 90.0
-"""After which systemd insists, too."""
+"""systemd's default stop timeout, after which it sends SIGKILL."""
 _FIRST_FD = 3
 """Where systemd puts the sockets that it passes on."""
 _ON_LOOPBACK = f"""
@@ -35,7 +35,7 @@ server.main()
 
 
 def run(port: int, *, has_socket: bool) -> None:
-    """Keep it running until SIGTERM; SIGHUP restarts it."""
+    """Run the service until SIGTERM; SIGHUP restarts it."""
     signals = {signal.SIGHUP, signal.SIGTERM}
     signal.pthread_sigmask(signal.SIG_BLOCK, signals)
     if has_socket:
@@ -54,14 +54,14 @@ def run(port: int, *, has_socket: bool) -> None:
             preexec_fn=lambda: signal.pthread_sigmask(signal.SIG_UNBLOCK, signals),
         )
         COUNT_FILE.write_text(str(starts))
-        told = signal.sigwait(signals)
+        received = signal.sigwait(signals)
         service.terminate()
         try:
             service.wait(STOP_SECONDS)
         except subprocess.TimeoutExpired:
             service.kill()
             service.wait()
-        if told == signal.SIGTERM:
+        if received == signal.SIGTERM:
             return
 
 
@@ -69,9 +69,9 @@ def restart() -> None:
     """Return when the new process has been started, as systemctl does."""
     before = COUNT_FILE.read_text()
     os.kill(int(PID_FILE.read_text()), signal.SIGHUP)
-    give_up = time.monotonic() + STOP_SECONDS + 1
+    deadline = time.monotonic() + STOP_SECONDS + 1
     while COUNT_FILE.read_text() == before:
-        if time.monotonic() > give_up:
+        if time.monotonic() > deadline:
             sys.exit("the service was not started again")
         time.sleep(0.005)
 

@@ -1,4 +1,4 @@
-"""What the usual ways to deploy lose, each measured with `swarm-rollout watch` as anybody would.
+"""Losses of common deploy methods, each measured with `swarm-rollout watch`.
 
 make bench-deploys, or only one of them: make bench-deploys DEPLOY=nginx
 """
@@ -26,14 +26,14 @@ __all__ = ["deploy_behind", "proxied", "proxy"]
 
 TIMES = int(os.environ.get("TIMES", "10"))
 TRAEFIK_SECONDS = "20s"
-"""It asks a swarm every 15 s which tasks there are. Until then it may send requests to those that are gone."""
+"""Traefik polls a swarm's tasks every 15 s. Until the next poll, it may route to stopped tasks."""
 
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(TIMES * 300)]
 
 
 @pytest.fixture(scope="module")
 def machine() -> Iterator[Machine]:
-    """This machine with all that the ways need."""
+    """This machine, with compose and the images that the deploy methods need."""
     from pytest_swarm.host.engine_client import connect_host
     from pytest_swarm.images.node import ensure_node_image, ensure_service_images
     from tests.cluster.proxies.edge import ensure_edge_image

@@ -1,6 +1,6 @@
-"""The disk of the guest's engine, which has the images of the nodes. It is made once for each version of them.
+"""The disk image for the guest's engine, with the node images. It is built once for each version of them.
 
-An engine in a container fills it: one in the guest would take ten times as long to load the images.
+An engine in a container populates it, because loading the images in the guest would take ten times as long.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ mv image overlay2 disk/engine
 mke2fs -q -t ext4 -m 0 -d disk {SHARED}/disk 20G
 chown "$1" {SHARED}/disk
 """
-"""It takes only the room of what is written."""
+"""The disk is a sparse file."""
 
 
 class NoDisk(ExpectedError):
@@ -47,7 +47,7 @@ class NoDisk(ExpectedError):
 
 
 def ensure_disk(progress: Progress) -> Path:
-    """The disk for the present source. Those of earlier ones go."""
+    """Return the disk for the current source, and delete those of earlier versions."""
     with contextlib.closing(connect_host()) as host:
         tags = list(layer_tags(host))
         target = cache_directory() / f"guest-{hashlib.sha256(' '.join([FILL, *tags]).encode()).hexdigest()[:16]}.ext4"

@@ -2,8 +2,8 @@
 
 python -m tests.benchmarks.mesh.guest FOLDER COMMAND...
 
-The command sees this machine's files at their usual paths, and an engine with the images of the nodes. What it writes
-is lost, but not what it writes to the folder. It has no network but its own.
+The command sees this machine's files at their usual paths, and an engine with the images of the nodes. Only its
+writes to the folder persist. It has no external network.
 """
 
 from __future__ import annotations
@@ -30,18 +30,18 @@ from tests.benchmarks.mesh.kernel import ensure_kernel
 
 INIT = Path(__file__).with_name("init.sh")
 SETTINGS = ("HOME", "PATH", "LANG", "XDG_CACHE_HOME")
-"""What the command keeps of the environment."""
+"""The environment variables that the command inherits."""
 LOAD = "SWARM_HOST_LOAD"
-"""Names a file with this machine's load average: the guest's own says nothing of what else goes on here."""
+"""The variable that names a file with the host's load average, which the guest's own does not reflect."""
 KERNEL = "kernel"
 """The file in the folder that has the version of the guest's kernel."""
 POWER_OFF = b"sysrq: Power Off"
-MOST_MEMORY = 4 << 30
-BOUND = ("setpriv", "--pdeathsig", "KILL")
+MAX_MEMORY = 4 << 30
+DIE_WITH_PARENT = ("setpriv", "--pdeathsig", "KILL")
 """The guest must not outlive this program, however that ends."""
-LONGEST_SECONDS = 6 * 3600
+TIMEOUT_SECONDS = 6 * 3600
 STOP_SECONDS = 20
-LOOK_SECONDS = 0.2
+POLL_SECONDS = 0.2
 
 
 class GuestError(ExpectedError):
@@ -58,7 +58,7 @@ def run(folder: Path, command: Sequence[str], progress: Progress) -> int:
         (folder / "command").write_text(_script(folder, command))
         (folder / "output").write_bytes(b"")
         (folder / "status").unlink(missing_ok=True)
-        memory = min(MOST_MEMORY, psutil.virtual_memory().total // 2) >> 20
+        memory = min(MAX_MEMORY, psutil.virtual_memory().total // 2) >> 20
         settings = {
             "mem": f"{memory}M",
             "ncpus": str(min(2, os.cpu_count() or 1)),
@@ -75,7 +75,13 @@ def run(folder: Path, command: Sequence[str], progress: Progress) -> int:
         progress("booting a kernel with IPVS")
         with (folder / "console").open("wb") as console:
             # Its root is this machine's, with /proc and /sys: only the folder is mounted for writing.
-            words = [*BOUND, str(linux), *(f"{name}={value}" for name, value in settings.items()), "ro", "quiet"]
+            words = [
+                *DIE_WITH_PARENT,
+                str(linux),
+                *(f"{name}={value}" for name, value in settings.items()),
+                "ro",
+                "quiet",
+            ]
             guest = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=console, stderr=console)
             try:
                 _follow(guest, folder)
@@ -83,8 +89,8 @@ def run(folder: Path, command: Sequence[str], progress: Progress) -> int:
                 _stop(guest)
         with contextlib.suppress(OSError, ValueError):
             return int((folder / "status").read_text())
-    last_words = (folder / "console").read_bytes().partition(POWER_OFF)[0]
-    raise GuestError(f"the guest ended too early: {failure_line(last_words)} (see {folder / 'console'})")
+    console_output = (folder / "console").read_bytes().partition(POWER_OFF)[0]
+    raise GuestError(f"the guest ended too early: {failure_line(console_output)} (see {folder / 'console'})")
 
 
 def _script(folder: Path, command: Sequence[str]) -> str:
@@ -102,11 +108,11 @@ def _script(folder: Path, command: Sequence[str]) -> str:
 
 def _follow(guest: subprocess.Popen[bytes], folder: Path) -> None:
     """Print the command's output until the guest ends."""
-    end = time.monotonic() + LONGEST_SECONDS
+    end = time.monotonic() + TIMEOUT_SECONDS
     with (folder / "output").open("rb") as output:
         while True:
             has_ended = guest.poll() is not None
-            # Under another name first: the guest must not find it empty.
+            # Write and rename, so that the guest never reads an empty file.
             (folder / "load.draft").write_text(f"{os.getloadavg()[0]:.1f}")
             (folder / "load.draft").rename(folder / "load")
             sys.stdout.buffer.write(output.read())
@@ -114,8 +120,8 @@ def _follow(guest: subprocess.Popen[bytes], folder: Path) -> None:
             if has_ended:
                 return
             if time.monotonic() > end:
-                raise GuestError(f"the command took longer than {LONGEST_SECONDS / 3600:g} hours")
-            time.sleep(LOOK_SECONDS)
+                raise GuestError(f"the command took longer than {TIMEOUT_SECONDS / 3600:g} hours")
+            time.sleep(POLL_SECONDS)
 
 
 def _stop(guest: subprocess.Popen[bytes]) -> None:

@@ -35,7 +35,7 @@ NEEDED = {
 KEYS = Path("/usr/share/keyrings/debian-archive-keyring.gpg")
 MIRROR = "http://deb.debian.org/debian"
 SUITE = "sid"
-"""Older suites have no kernel whose processes are quick, or that has two processors: that takes 6.19."""
+"""Older suites lack Linux 6.19, which User-Mode Linux needs for fast processes and for two CPUs."""
 APT = """
 Dir::Etc::sourcelist "{folder}/sources.list";
 Dir::Etc::sourceparts "/dev/null";
@@ -54,7 +54,7 @@ class NoKernel(ExpectedError):
 
 
 def ensure_kernel(progress: Callable[[str], None]) -> Path:
-    """The kernel's program. Where it is missing, it is built for ten minutes on two processors."""
+    """Return the kernel's executable. Building a missing one takes ten minutes on two CPUs."""
     made_of = OPTIONS.read_bytes() + inspect.getsource(_build).encode()
     target = cache_directory() / f"linux-{hashlib.sha256(made_of).hexdigest()[:16]}"
     if target.exists():

@@ -1,4 +1,4 @@
-"""The article's experiment with both engines: `test_rolling_update` has it as a test, this counts what it loses.
+"""The article's experiment with both engines: `test_rolling_update` asserts on it, and this counts its losses.
 
 pytest --swarm-nodes=4 --swarm-engine=orchestrator,docker --swarm-repeat=10 -m benchmark tests/benchmarks/mesh
 """
@@ -23,12 +23,12 @@ from tests.cluster.conftest import NEXT_IMAGE
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(1800)]
 
 ARTICLE_SECONDS = 50.0
-"""So long do ten users take for 500 requests."""
+"""The time that ten users take for 500 requests."""
 
 
 def test_the_article(swarm: Cluster, deploy: Callable[..., Service], load: Load, book: Book) -> None:
     web = deploy(replicas=3)
-    # In the guest, an update may take longer than 500 requests. They would then miss its end.
+    # In the guest, an update may outlast 500 requests, which would then miss its end.
     run = load(web, users=10, requests=None, targets="one-node")
     note = ""
     try:
@@ -53,6 +53,6 @@ def test_the_article(swarm: Cluster, deploy: Callable[..., Service], load: Load,
 
 
 def host_load() -> float:
-    """The load average of the machine; of the one around it, in a guest."""
+    """The machine's load average; in a guest, the host's."""
     file = os.environ.get(LOAD)
     return float(Path(file).read_text()) if file else os.getloadavg()[0]
