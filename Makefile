@@ -219,7 +219,7 @@ bench-latency: images
 # The benchmarks that are not part of RESULTS.md. Each writes its figures to the report folder.
 bench-parts: images
 	$(CLUSTER) -m benchmark \
-	  $(addprefix tests/benchmarks/test_,agents.py kept_connections.py long_runs.py overhead.py replaced_tasks.py ruler.py scale.py)
+	  $(addprefix tests/benchmarks/test_,agents.py keep_alive.py long_runs.py overhead.py replaced_tasks.py ruler.py scale.py)
 
 # Requests lost behind Traefik, nginx, haproxy and Caddy, with each engine: a part of tests/benchmarks/RESULTS.md.
 # PROXY=traefik measures only that one. An interrupted run keeps its results so far.

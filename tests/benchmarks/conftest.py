@@ -7,24 +7,24 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from pytest_swarm.providers.local import Cluster
-from tests.benchmarks.book import Book, book_of
+from tests.benchmarks.result_log import ResultLog, result_log_of
 from tests.cluster.conftest import deploy, swarm_images
 
 __all__ = ["deploy", "swarm_images"]
 
 
 @pytest.fixture(scope="session")
-def book(request: pytest.FixtureRequest) -> Book:
+def result_log(request: pytest.FixtureRequest) -> ResultLog:
     """The log that benchmarks append their rows to."""
-    return book_of(request.config)
+    return result_log_of(request.config)
 
 
 @pytest.fixture
-def note(swarm: Cluster, book: Book) -> Callable[..., None]:
+def record_cost(swarm: Cluster, result_log: ResultLog) -> Callable[..., None]:
     """Records one metric of this engine: its name, its unit, and each run's value."""
 
     def write(measure: str, unit: str, values: Sequence[float], remark: str = "") -> None:
         row = {"engine": swarm.engine.name, "measure": measure, "unit": unit, "values": list(values)}
-        book.add("costs", {**row, "remark": remark})
+        result_log.add("costs", {**row, "remark": remark})
 
     return write

@@ -16,7 +16,7 @@ class Sample:
 
 
 @dataclasses.dataclass(frozen=True)
-class Course:
+class Trend:
     """One metric of one node: its values at the start, after the warm-up and at the end."""
 
     node: str
@@ -29,7 +29,7 @@ class Course:
     has_grown: bool
 
     @property
-    def sentence(self) -> str:
+    def message(self) -> str:
         """What grew, on which node, and by how much."""
         return (
             f"{self.measure} of {self.node} grew from {self.settled} to {self.end}: "
@@ -37,9 +37,9 @@ class Course:
         )
 
 
-def courses(
+def trends(
     node: str, samples: Sequence[Sample], tolerance: Mapping[str, int], *, warm_up: float, period: float
-) -> list[Course]:
+) -> list[Trend]:
     """Return the trend of each metric in `tolerance`, which gives the growth that does not count as a leak.
 
     File compaction and expiring connections make a metric rise and fall, but a leak raises its minimum. This compares
@@ -58,7 +58,7 @@ def courses(
         settled, end = (min(part, key=lambda each: each.values[measure]) for part in (after_warm_up, at_the_end))
         growth = end.values[measure] - settled.values[measure]
         found.append(
-            Course(
+            Trend(
                 node,
                 measure,
                 samples[0].values[measure],

@@ -21,7 +21,7 @@ from typing import Any
 from tabulate import tabulate
 
 from pytest_swarm.cluster.engines import docker_named
-from tests.benchmarks.book import FILE_NAME
+from tests.benchmarks.result_log import FILE_NAME
 
 SCHEMA_FILE = Path(__file__).with_name("results.schema.json")
 ENGINES = ("orchestrator", "docker")

@@ -53,7 +53,7 @@ class Scenario:
     healthcheck: bool = False
     graceful: bool = False
     listens_after: float = 0.0
-    answers_after: float = 1.0
+    responds_after: float = 1.0
     traffic: Traffic = Traffic.FRESH
     replicas: int = 3
     issue: str = ""
@@ -74,7 +74,7 @@ class Scenario:
         yield "healthcheck", self.healthcheck
         yield "finishes in flight", self.graceful
         yield f"listens after {self.listens_after:g} s", self.listens_after != 0
-        yield f"answers after {self.answers_after:g} s", self.answers_after != 1
+        yield f"answers after {self.responds_after:g} s", self.responds_after != 1
         yield str(self.traffic), self.traffic is not Traffic.FRESH
         yield f"drain timeout {self.drain_timeout or 0:g} s", self.drain_timeout is not None
         yield f"{self.replicas} replicas", self.replicas != 3
@@ -82,12 +82,12 @@ class Scenario:
     @property
     def users(self) -> int:
         """More users for slow requests, because each user waits for a response before its next request."""
-        return 10 if self.answers_after <= 1 else 30
+        return 10 if self.responds_after <= 1 else 30
 
     @property
     def requests(self) -> int:
         """Enough to outlast the event."""
-        return self.users * max(2, math.ceil(self._expected_seconds / max(self.answers_after, 0.1)))
+        return self.users * max(2, math.ceil(self._expected_seconds / max(self.responds_after, 0.1)))
 
     @property
     def drain_timeout(self) -> float | None:
@@ -96,15 +96,15 @@ class Scenario:
         Keep-alive clients never close a busy connection, so every drain ends at this timeout. Services with such
         clients set it slightly above their longest request.
         """
-        return 3.0 + math.ceil(self.answers_after) if self.traffic is Traffic.KEEP_ALIVE else None
+        return 3.0 + math.ceil(self.responds_after) if self.traffic is Traffic.KEEP_ALIVE else None
 
     @property
     def _expected_seconds(self) -> float:
-        seconds = 8.0 + 2 * self.answers_after
+        seconds = 8.0 + 2 * self.responds_after
         rounds = 1
         if self.event in (Event.UPDATE, Event.LEADER_KILLED, Event.NETWORK):
             rounds = -(-self.replicas // self.parallelism)
-            seconds += rounds * (3.5 + self.delay + self.listens_after + 1.5 * self.answers_after)
+            seconds += rounds * (3.5 + self.delay + self.listens_after + 1.5 * self.responds_after)
         seconds += rounds * (self.drain_timeout or 0.0)
         return seconds + _FAULT_SECONDS.get(self.event, 5.0)
 
@@ -117,13 +117,13 @@ SHORT = (
     Scenario(order="start-first", issue="38841"),
     Scenario(listens_after=0.2, issue="30321"),
     Scenario(listens_after=1.0, parallelism=3),
-    Scenario(answers_after=5.0, grace=2.0, issue="30321"),
+    Scenario(responds_after=5.0, grace=2.0, issue="30321"),
     Scenario(replicas=1, order="start-first", issue="29148"),
-    Scenario(traffic=Traffic.KEEP_ALIVE, answers_after=0.1, graceful=True, issue="26672"),
+    Scenario(traffic=Traffic.KEEP_ALIVE, responds_after=0.1, graceful=True, issue="26672"),
     Scenario(traffic=Traffic.POST, healthcheck=True, listens_after=5.0, replicas=1, order="start-first"),
     Scenario(traffic=Traffic.STREAMING, delay=2.0, issue="44815"),
     Scenario(event=Event.SCALE_UP, listens_after=1.0, replicas=2, issue="41896"),
-    Scenario(event=Event.SCALE_DOWN, answers_after=5.0, issue="24531"),
+    Scenario(event=Event.SCALE_DOWN, responds_after=5.0, issue="24531"),
     Scenario(event=Event.DRAIN, issue="34139"),
     Scenario(event=Event.NETWORK),
     Scenario(event=Event.TASK_KILLED),
@@ -131,7 +131,7 @@ SHORT = (
     Scenario(event=Event.LEADER_KILLED, issue="34111"),
     Scenario(event=Event.ENGINE_KILLED),
     Scenario(replicas=10, parallelism=3, issue="41896"),
-    Scenario(answers_after=15.0, order="start-first", replicas=1),
+    Scenario(responds_after=15.0, order="start-first", replicas=1),
 )
 
 
@@ -151,7 +151,7 @@ def full() -> tuple[Scenario, ...]:
         "healthcheck": [False, True],
         "graceful": [False, True],
         "listens_after": [0.0, 0.2, 1.0, 5.0],
-        "answers_after": [0.1, 1.0, 5.0, 15.0],
+        "responds_after": [0.1, 1.0, 5.0, 15.0],
         "traffic": list(Traffic),
         "replicas": [1, 3, 10],
     }

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from pytest_swarm.providers.local import Cluster
-from tests.benchmarks.book import print_uncaptured
+from tests.benchmarks.result_log import print_uncaptured
 from tests.consistency.cluster_target import ClusterTarget
 from tests.consistency.live_run import LiveRun
 from tests.consistency.nemesis import Role

@@ -28,14 +28,14 @@ WRITERS = 8
 READS = 200
 
 
-def test_boot(swarm: Cluster, note: Callable[..., None]) -> None:
-    note(f"boot {len(swarm.nodes)} nodes to Ready", "s", [swarm.boot_times.total])
+def test_boot(swarm: Cluster, record_cost: Callable[..., None]) -> None:
+    record_cost(f"boot {len(swarm.nodes)} nodes to Ready", "s", [swarm.boot_times.total])
 
 
 UPDATE = {"Parallelism": 1, "Delay": 0, "Order": "stop-first", "FailureAction": "pause"}
 
 
-def test_changes(swarm: Cluster, note: Callable[..., None]) -> None:
+def test_changes(swarm: Cluster, record_cost: Callable[..., None]) -> None:
     """The service publishes no port, so the times exclude waiting for traffic."""
     seconds: dict[str, list[float]] = {}
     for _ in range(ROUNDS):
@@ -59,10 +59,10 @@ def test_changes(swarm: Cluster, note: Callable[..., None]) -> None:
             wait_gone(swarm, service_id)
             seconds.setdefault("remove to containers gone", []).append(time.monotonic() - began)
     for measure, values in seconds.items():
-        note(measure, "s", values)
+        record_cost(measure, "s", values)
 
 
-def test_an_idle_node(swarm: Cluster, note: Callable[..., None]) -> None:
+def test_an_idle_node(swarm: Cluster, record_cost: Callable[..., None]) -> None:
     """Memory and CPU of the engine and the orchestrator. Docker's swarm mode is part of its engine."""
     names = ("dockerd", "swarmd") if swarm.engine.name == "orchestrator" else ("dockerd",)
     before = [[usage(node, name) for name in names] for node in swarm.nodes]
@@ -74,12 +74,14 @@ def test_an_idle_node(swarm: Cluster, note: Callable[..., None]) -> None:
         for node in zip(before, after, strict=True)
     ]
     for what, unit, by_node in (("memory", "MiB", memory), ("CPU", "% of a core", busy)):
-        note(f"{what} of an idle node", unit, [sum(parts) for parts in by_node], "by node, managers first")
+        record_cost(f"{what} of an idle node", unit, [sum(parts) for parts in by_node], "by node, managers first")
         if "swarmd" in names:
-            note(f"{what} of its swarmd alone", unit, [parts[-1] for parts in by_node], "by node, managers first")
+            record_cost(
+                f"{what} of its swarmd alone", unit, [parts[-1] for parts in by_node], "by node, managers first"
+            )
 
 
-def test_writes_and_reads(swarm: Cluster, note: Callable[..., None]) -> None:
+def test_writes_and_reads(swarm: Cluster, record_cost: Callable[..., None]) -> None:
     """Each write is one Raft log entry. Requests go directly to the leader's socket."""
     leader = swarm.leader
     api = leader.client.api
@@ -100,16 +102,16 @@ def test_writes_and_reads(swarm: Cluster, note: Callable[..., None]) -> None:
         for config in made:
             api.remove_config(config)
     managers = f"{swarm.managers} managers"
-    note(f"a write, median, {managers}", "ms", [1000 * alone[len(alone) // 2]])
-    note(f"a write, 99th percentile, {managers}", "ms", [1000 * alone[int(len(alone) * 0.99)]])
-    note(f"writes by {WRITERS} clients, {managers}", "per s", [together])
+    record_cost(f"a write, median, {managers}", "ms", [1000 * alone[len(alone) // 2]])
+    record_cost(f"a write, 99th percentile, {managers}", "ms", [1000 * alone[int(len(alone) * 0.99)]])
+    record_cost(f"writes by {WRITERS} clients, {managers}", "per s", [together])
     began = time.monotonic()
     for _ in range(READS):
         api.nodes()
-    note("node lists by one client", "per s", [READS / (time.monotonic() - began)])
+    record_cost("node lists by one client", "per s", [READS / (time.monotonic() - began)])
 
 
-def test_a_node_is_lost(swarm: Cluster, note: Callable[..., None]) -> None:
+def test_a_node_is_lost(swarm: Cluster, record_cost: Callable[..., None]) -> None:
     """Seconds from the kill of a worker until it is marked down, and until its tasks run elsewhere."""
     worker = swarm.nodes[-1]
     worker_id = swarm.node_ids()[worker.name]
@@ -128,8 +130,8 @@ def test_a_node_is_lost(swarm: Cluster, note: Callable[..., None]) -> None:
         finally:
             swarm.api.remove_service(service_id)
             wait_gone(swarm, service_id)
-    note("a killed node held for down", "s", down)
-    note("its tasks run elsewhere", "s", replaced)
+    record_cost("a killed node held for down", "s", down)
+    record_cost("its tasks run elsewhere", "s", replaced)
 
 
 def until(condition: Callable[[], bool], began: float, what: str) -> float:
@@ -153,7 +155,7 @@ def run_elsewhere(swarm: Cluster, service_id: str, node_id: str) -> bool:
     return len(running) >= 8
 
 
-def test_the_leader_is_lost(swarm: Cluster, note: Callable[..., None]) -> None:
+def test_the_leader_is_lost(swarm: Cluster, record_cost: Callable[..., None]) -> None:
     """Seconds from the kill of the leader until a survivor acknowledges a write under a new one."""
     from docker.errors import DockerException
 
@@ -178,4 +180,4 @@ def test_the_leader_is_lost(swarm: Cluster, note: Callable[..., None]) -> None:
             seconds.append(until(written, began, "a new leader"))
     for config in made:
         swarm.api.remove_config(config)
-    note("a killed leader's successor takes writes", "s", seconds)
+    record_cost("a killed leader's successor takes writes", "s", seconds)

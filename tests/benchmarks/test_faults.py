@@ -28,7 +28,7 @@ from pytest_swarm.faults.fault import Fault
 from pytest_swarm.load.settings import Targets
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests.benchmarks.book import Book, print_uncaptured
+from tests.benchmarks.result_log import ResultLog, print_uncaptured
 from tests.benchmarks.results import fault_table, table_of
 from tests.cluster.conftest import COMMAND, IMAGE, swarm_images
 from tests.cluster.faults.tasks import mesh_addresses, mesh_rules
@@ -60,15 +60,15 @@ class FaultTimes:
 
 
 @pytest.fixture(scope="module", autouse=True)
-def table(request: pytest.FixtureRequest, book: Book) -> Iterator[None]:
+def table(request: pytest.FixtureRequest, result_log: ResultLog) -> Iterator[None]:
     """Printed after the last run."""
     yield
-    print_uncaptured(request.config, table_of(fault_table(book.written)))
+    print_uncaptured(request.config, table_of(fault_table(result_log.written)))
 
 
 @contextlib.contextmanager
 def under_load(
-    swarm: Cluster, load: Load, book: Book, name: str, broken: Sequence[Node]
+    swarm: Cluster, load: Load, result_log: ResultLog, name: str, broken: Sequence[Node]
 ) -> Iterator[tuple[Service, Callable[[FaultTimes], None]]]:
     """Yield a service under load, and store the times that the block reports."""
     web = swarm.deploy(f"{IMAGE}:1", name="web", command=COMMAND, replicas=REPLICAS)
@@ -102,7 +102,7 @@ def under_load(
             "valid": not note,
             "note": note,
         }
-        book.add("faults", row)
+        result_log.add("faults", row)
     # Assert only after storing the row, because a failed run's figures explain the failure.
     assert run.duplicates == 0, run.explain()
     if swarm.engine.name != "docker":
@@ -183,18 +183,18 @@ def measure_fault(
         return FaultTimes(detection.result(), exclusion.result(), recovery.result())
 
 
-def test_a_worker_is_killed(swarm: Cluster, load: Load, book: Book) -> None:
+def test_a_worker_is_killed(swarm: Cluster, load: Load, result_log: ResultLog) -> None:
     worker = swarm.nodes[-1]
-    with under_load(swarm, load, book, "worker killed", [worker]) as (web, record):
+    with under_load(swarm, load, result_log, "worker killed", [worker]) as (web, record):
         addresses = mesh_addresses(web, worker)
         fault = swarm.kill(worker, limit=LIMIT_SECONDS)
         record(measure_fault(swarm, web, worker, fault, partial(wait_marked_down, swarm, worker, fault), addresses))
 
 
-def test_the_leader_is_killed_during_an_update(swarm: Cluster, load: Load, book: Book) -> None:
+def test_the_leader_is_killed_during_an_update(swarm: Cluster, load: Load, result_log: ResultLog) -> None:
     leader = swarm.leader
     with (
-        under_load(swarm, load, book, "leader killed in update", [leader]) as (web, record),
+        under_load(swarm, load, result_log, "leader killed in update", [leader]) as (web, record),
         ThreadPoolExecutor(1) as pool,
     ):
         update = pool.submit(web.update, image=f"{IMAGE}:2")
@@ -222,20 +222,20 @@ def _runs_image(api: Any, web: Service, image: str) -> bool:
     )
 
 
-def test_a_follower_is_isolated(swarm: Cluster, load: Load, book: Book) -> None:
+def test_a_follower_is_isolated(swarm: Cluster, load: Load, result_log: ResultLog) -> None:
     """The minority side has one manager that does not lead."""
     leader = swarm.leader
     follower = next(node for node in swarm.nodes[: swarm.managers] if node is not leader)
-    with under_load(swarm, load, book, "minority cut off", [follower]) as (web, record):
+    with under_load(swarm, load, result_log, "minority cut off", [follower]) as (web, record):
         addresses = mesh_addresses(web, follower)
         fault = swarm.isolate(follower, limit=LIMIT_SECONDS)
         record(measure_fault(swarm, web, follower, fault, partial(wait_marked_down, swarm, follower, fault), addresses))
 
 
-def test_the_leader_is_isolated(swarm: Cluster, load: Load, book: Book) -> None:
+def test_the_leader_is_isolated(swarm: Cluster, load: Load, result_log: ResultLog) -> None:
     """The majority is on the side without the leader."""
     leader = swarm.leader
-    with under_load(swarm, load, book, "leader cut off", [leader]) as (web, record):
+    with under_load(swarm, load, result_log, "leader cut off", [leader]) as (web, record):
         addresses = mesh_addresses(web, leader)
         fault = swarm.isolate(leader, limit=LIMIT_SECONDS)
         record(
@@ -243,8 +243,8 @@ def test_the_leader_is_isolated(swarm: Cluster, load: Load, book: Book) -> None:
         )
 
 
-def test_all_nodes_are_killed_at_once(swarm: Cluster, load: Load, book: Book) -> None:
-    with under_load(swarm, load, book, "all nodes restarted", swarm.nodes) as (web, record):
+def test_all_nodes_are_killed_at_once(swarm: Cluster, load: Load, result_log: ResultLog) -> None:
+    with under_load(swarm, load, result_log, "all nodes restarted", swarm.nodes) as (web, record):
         faults = [swarm.kill(node, limit=LIMIT_SECONDS) for node in swarm.nodes]
         swarm.heal()
         web.wait_converged()

@@ -24,9 +24,9 @@ from pytest_swarm.cluster.service_spec import Deployment
 from pytest_swarm.cluster.submission import send_spec, submit
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.providers.local import Cluster
-from tests.benchmarks.book import DEFAULT_DIRECTORY, print_uncaptured
-from tests.benchmarks.growth import Sample, courses
+from tests.benchmarks.growth import Sample, trends
 from tests.benchmarks.one_service import PATTERNS, TIMEOUT_SECONDS, mode, template
+from tests.benchmarks.result_log import DEFAULT_DIRECTORY, print_uncaptured
 from tests.cluster.conftest import IMAGE, QUICK, crashes
 
 SECONDS = float(os.environ.get("LASTING_SECONDS", "3600"))
@@ -106,15 +106,15 @@ def test_a_thousand_updates_leak_nothing(
 
     tolerance = {name: allowed for name, (_, allowed) in METRICS.items()}
     found = [
-        course
+        trend
         for name, each in samples.items()
-        for course in courses(name, each, tolerance, warm_up=WARM_UP, period=PERIOD)
+        for trend in trends(name, each, tolerance, warm_up=WARM_UP, period=PERIOD)
     ]
     rows = [(each.node, each.measure, each.start, each.settled, each.end, each.per_hundred) for each in found]
     headers = ("node", "measure", "start", "after the warm-up", "end", "per 100 updates")
     table = tabulate(rows, headers, floatfmt=".1f")
     print_uncaptured(request.config, f"{updates} updates in {SECONDS:.0f} s\n{table}")
-    problems += [course.sentence for course in found if course.has_grown]
+    problems += [trend.message for trend in found if trend.has_grown]
     # A restart of a daemon would hide its leaks.
     for node in swarm.nodes:
         problems += crashes(node.container.logs().decode(errors="replace"))

@@ -32,7 +32,7 @@ def test_latency_during_an_update(
     swarm: Cluster,
     deploy: Callable[..., Service],
     load: Load,
-    note: Callable[..., None],
+    record_cost: Callable[..., None],
     monkeypatch: pytest.MonkeyPatch,
     route: str,
     machine: str,
@@ -47,11 +47,11 @@ def test_latency_during_an_update(
         web.update(image=NEXT_IMAGE)
 
     for percent in (50, 99):
-        note(
+        record_cost(
             f"{route}, {machine}: p{percent} during an update", "ms", [1000 * run.ledger.percentile(percent, "update")]
         )
-    note(f"{route}, {machine}: that update", "s", [run.update_seconds])
-    note(f"{route}, {machine}: its losses", "requests", [run.lost])
+    record_cost(f"{route}, {machine}: that update", "s", [run.update_seconds])
+    record_cost(f"{route}, {machine}: its losses", "requests", [run.lost])
 
 
 @contextlib.contextmanager

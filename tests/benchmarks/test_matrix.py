@@ -18,7 +18,7 @@ from pytest_swarm.host.engine_client import SERVICE_LABEL
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from swarm_loadgen.record import LOST_CLASSES
-from tests.benchmarks.book import Book
+from tests.benchmarks.result_log import ResultLog
 from tests.benchmarks.scenarios import SHORT, Event, Scenario, Traffic, full, planned, unable
 from tests.cluster.command_line import update_and_wait
 from tests.cluster.conftest import COMMAND, IMAGE
@@ -41,7 +41,7 @@ FAULT_SECONDS = 90.0
 
 @pytest.mark.parametrize("number", range(1, RUNS + 1))
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.name.replace(", ", "+"))
-def test_what_is_lost(swarm: Cluster, load: Load, book: Book, scenario: Scenario, number: int) -> None:
+def test_what_is_lost(swarm: Cluster, load: Load, result_log: ResultLog, scenario: Scenario, number: int) -> None:
     has_mesh = swarm.engine.publish_mode() == "ingress"
     row: dict[str, Any] = {
         "engine": swarm.engine.name,
@@ -52,16 +52,16 @@ def test_what_is_lost(swarm: Cluster, load: Load, book: Book, scenario: Scenario
     }
     reason = unable(swarm.engine.name, len(swarm.nodes), has_mesh, scenario)
     if reason:
-        book.add("matrix", {**row, "unable": reason})
+        result_log.add("matrix", {**row, "unable": reason})
         pytest.skip(reason)
     with contextlib.ExitStack() as stack:
         if scenario.event is Event.NETWORK:
             stack.enter_context(overlay(swarm))
         run, note = run_scenario(swarm, load, scenario)
     if not run.has_ended:
-        book.add("matrix", {**row, "unable": note})
+        result_log.add("matrix", {**row, "unable": note})
         pytest.fail(note)
-    book.add("matrix", {**row, **figures(run), "note": note})
+    result_log.add("matrix", {**row, **figures(run), "note": note})
 
 
 def figures(run: LoadRun) -> dict[str, Any]:
@@ -95,7 +95,7 @@ def run_scenario(swarm: Cluster, load: Load, scenario: Scenario) -> tuple[LoadRu
         labels={} if scenario.drain_timeout is None else {"swarm.drain-timeout": f"{scenario.drain_timeout:g}s"},
         env={
             "BOOT_SECONDS": str(scenario.listens_after),
-            "BLOCK_SECONDS": str(scenario.answers_after),
+            "BLOCK_SECONDS": str(scenario.responds_after),
             "GRACEFUL": "1" if scenario.graceful else "",
         },
     )

@@ -20,7 +20,7 @@ from pytest_swarm.dns.ledger import DnsLedger, Life, Sample, Span, check_respons
 from pytest_swarm.dns.watcher import LINGER_SECONDS
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests.benchmarks.book import Book, print_uncaptured
+from tests.benchmarks.result_log import ResultLog, print_uncaptured
 from tests.benchmarks.results import names_table, table_of
 from tests.cluster.conftest import IMAGE, overlay_network
 
@@ -55,10 +55,10 @@ def web(deploy: Deploy, webnet: str) -> Callable[..., Service]:
 
 
 @pytest.fixture(scope="module", autouse=True)
-def table(request: pytest.FixtureRequest, book: Book) -> Iterator[None]:
+def table(request: pytest.FixtureRequest, result_log: ResultLog) -> Iterator[None]:
     """Printed after the last run."""
     yield
-    print_uncaptured(request.config, table_of(names_table(book.written)))
+    print_uncaptured(request.config, table_of(names_table(result_log.written)))
 
 
 class Observed(Protocol):
@@ -87,7 +87,7 @@ class PartialWatch:
         return check_responses(self.samples, self.lives, span=self.span)
 
 
-def record_row(book: Book, swarm: Cluster, change: str, observed: Observed, began: float) -> None:
+def record_row(result_log: ResultLog, swarm: Cluster, change: str, observed: Observed, began: float) -> None:
     """Store the watchers' results; `began` is the start of the change, in seconds since the epoch."""
     ledger = observed.ledger
     last_changes = [each.last_change or 0.0 for each in ledger.by_watcher.values()]
@@ -98,7 +98,7 @@ def record_row(book: Book, swarm: Cluster, change: str, observed: Observed, bega
         "ttl": max(sample.ttl for sample in observed.samples),
         "settled": max(last_changes) - began if is_settled(observed) else None,
     }
-    book.add("names", row | {figure: getattr(ledger, figure) for figure in FIGURES})
+    result_log.add("names", row | {figure: getattr(ledger, figure) for figure in FIGURES})
     print(f"{swarm.engine.name}, {change}: {ledger.explain()}")  # noqa: T201
 
 
@@ -119,26 +119,28 @@ def assert_correct_responses(swarm: Cluster, ledger: DnsLedger) -> None:
 
 
 @pytest.mark.parametrize("order", ["stop-first", "start-first"])
-def test_ten_tasks_are_updated(swarm: Cluster, book: Book, webnet: str, web: Deploy, order: str) -> None:
+def test_ten_tasks_are_updated(swarm: Cluster, result_log: ResultLog, webnet: str, web: Deploy, order: str) -> None:
     service = web(10, parallelism=2, order=order)
     with swarm.dns(service, "tasks.web", network=webnet) as watch:
         began = time.time()
         service.update(image=f"{IMAGE}:2")
-    record_row(book, swarm, f"update of 10 tasks, {order}", watch, began)
+    record_row(result_log, swarm, f"update of 10 tasks, {order}", watch, began)
     assert_correct_responses(swarm, watch.ledger)
 
 
 @pytest.mark.parametrize(("before", "after"), [(6, 3), (3, 6)])
-def test_a_service_is_scaled(swarm: Cluster, book: Book, webnet: str, web: Deploy, before: int, after: int) -> None:
+def test_a_service_is_scaled(
+    swarm: Cluster, result_log: ResultLog, webnet: str, web: Deploy, before: int, after: int
+) -> None:
     service = web(before)
     with swarm.dns(service, "tasks.web", network=webnet) as watch:
         began = time.time()
         service.scale(after)
-    record_row(book, swarm, f"scale {before} to {after}", watch, began)
+    record_row(result_log, swarm, f"scale {before} to {after}", watch, began)
     assert_correct_responses(swarm, watch.ledger)
 
 
-def test_a_task_is_killed(swarm: Cluster, book: Book, webnet: str, web: Deploy) -> None:
+def test_a_task_is_killed(swarm: Cluster, result_log: ResultLog, webnet: str, web: Deploy) -> None:
     """The watch lasts until the replacement is in DNS, after the restart delay of 5 s by default."""
     service = web(6)
     task = service.tasks()[0]
@@ -147,10 +149,10 @@ def test_a_task_is_killed(swarm: Cluster, book: Book, webnet: str, web: Deploy) 
         began = time.time()
         container.kill()
         wait_until(lambda: _runs_without(service, {task["ID"]}, 6), what="a replacement", timeout=CHANGE_SECONDS)
-    record_row(book, swarm, "task killed", watch, began)
+    record_row(result_log, swarm, "task killed", watch, began)
 
 
-def test_a_node_is_killed(swarm: Cluster, book: Book, webnet: str, web: Deploy) -> None:
+def test_a_node_is_killed(swarm: Cluster, result_log: ResultLog, webnet: str, web: Deploy) -> None:
     """Only the other nodes' responses count. The node's containers are taken to stop at the time of the fault."""
     service = web(6)
     broken = swarm.nodes[-1]
@@ -171,7 +173,7 @@ def test_a_node_is_killed(swarm: Cluster, book: Book, webnet: str, web: Deploy) 
     samples = [sample for sample in watch.samples if sample.watcher != broken.name and sample.answered < healed]
     others = tuple(node.name for node in swarm.nodes if node is not broken)
     observed = PartialWatch(samples, lives, Span(others, fault.started, healed))
-    record_row(book, swarm, "node killed", observed, fault.started)
+    record_row(result_log, swarm, "node killed", observed, fault.started)
 
 
 def _runs_without(service: Service, gone: set[str], replicas: int) -> Done[None] | NotYet:

@@ -40,7 +40,7 @@ Sender = Callable[[str, str, Path], None]
 """Sends all requests, given the target's address, the control target's address and a folder for the records."""
 
 
-@pytest.mark.parametrize("keep_alive", [False, True], ids=["fresh", "kept-alive"])
+@pytest.mark.parametrize("keep_alive", [False, True], ids=["fresh", "keep-alive"])
 def test_request_rate_compared_with_bare_locust(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], keep_alive: bool
 ) -> None:

@@ -15,8 +15,8 @@ import pytest
 
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.providers.local import Cluster
-from tests.benchmarks.book import Book
 from tests.benchmarks.one_service import mode, template, until_running, usage, wait_gone
+from tests.benchmarks.result_log import ResultLog
 
 pytestmark = [
     pytest.mark.benchmark,
@@ -30,7 +30,7 @@ SERVICES = 200
 SETTLE_SECONDS = 2.0  # nodes follow a change in less than one
 
 
-def test_published_ports(swarm: Cluster, book: Book) -> None:
+def test_published_ports(swarm: Cluster, result_log: ResultLog) -> None:
     """Compare the mesh and the HTTP ingress with a host port, using wrk with keep-alive connections."""
     wrk = shutil.which("wrk")
     if wrk is None:
@@ -66,7 +66,7 @@ def test_published_ports(swarm: Cluster, book: Book) -> None:
                 runs[route].append(measure(swarm, wrk, f"http://{node.address}:{port}/"))
     for route, measured in runs.items():
         figures = {name: [getattr(each, name) for each in measured] for name in Measured._fields}
-        book.add("ports", {"engine": swarm.engine.name, "way": route, **figures})
+        result_log.add("ports", {"engine": swarm.engine.name, "way": route, **figures})
 
 
 HTTP = {"swarm.ingress": "http"}
@@ -127,7 +127,7 @@ def cpu_microseconds(swarm: Cluster) -> float:
     return 1e6 * (clients.ru_utime + clients.ru_stime) + nanoseconds / 1000
 
 
-def test_memory_of_the_http_ingress(swarm: Cluster, note: Callable[..., None]) -> None:
+def test_memory_of_the_http_ingress(swarm: Cluster, record_cost: Callable[..., None]) -> None:
     """A node's memory usage for `SERVICES` services. The mesh has no process of its own."""
     if swarm.engine.name != "orchestrator":
         pytest.skip("there is no HTTP ingress")
@@ -146,4 +146,4 @@ def test_memory_of_the_http_ingress(swarm: Cluster, note: Callable[..., None]) -
     finally:
         for service_id in made:
             swarm.api.remove_service(service_id)
-    note(f"memory of haproxy, {SERVICES} services", "MiB", memory, "by node, managers first")
+    record_cost(f"memory of haproxy, {SERVICES} services", "MiB", memory, "by node, managers first")

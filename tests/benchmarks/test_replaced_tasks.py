@@ -23,7 +23,7 @@ from orchestrator.model.service import NetworkReference, UpdateConfig, UpdateOrd
 from orchestrator.model.session import Assignments, Difference, Heartbeat, Hello, StatusReport
 from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.state.actions import Action, CreateNetwork, UpdateService
-from tests.benchmarks.book import print_uncaptured
+from tests.benchmarks.result_log import print_uncaptured
 from tests.builders import Scene, make_node, make_spec
 
 FEW, MANY = 100, 1000

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from pytest_swarm.providers.local import Cluster
-from tests.benchmarks.book import Book
+from tests.benchmarks.result_log import ResultLog
 from tests.cluster.conftest import IMAGE, command_of
 
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(600)]
@@ -34,7 +34,7 @@ VARIANTS: Mapping[str, Mapping[str, str]] = {
 
 @pytest.mark.parametrize("variant", VARIANTS)
 @pytest.mark.parametrize("server", SERVERS)
-def test_shared_connections(swarm: Cluster, book: Book, server: str, variant: str) -> None:
+def test_shared_connections(swarm: Cluster, result_log: ResultLog, server: str, variant: str) -> None:
     """Keep-alive clients send the next request immediately after each response."""
     if swarm.engine.name == "docker":
         pytest.skip("there is no HTTP ingress")
@@ -46,7 +46,7 @@ def test_shared_connections(swarm: Cluster, book: Book, server: str, variant: st
         counts = list(pool.map(lambda _: send_until(deadline, swarm.nodes[0].address), range(CLIENTS)))
     succeeded, lost = (sum(each) for each in zip(*counts, strict=True))
     row = {"engine": swarm.engine.name, "server": server, "way": variant, "answered": succeeded, "lost": lost}
-    book.add("shared", row)
+    result_log.add("shared", row)
 
 
 def send_until(deadline: float, address: str) -> tuple[int, int]:

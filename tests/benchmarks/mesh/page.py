@@ -12,8 +12,8 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from tests.benchmarks.book import FILE_NAME
 from tests.benchmarks.mesh.guest import KERNEL
+from tests.benchmarks.result_log import FILE_NAME
 from tests.benchmarks.results import (
     ENGINES,
     Row,

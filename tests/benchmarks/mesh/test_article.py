@@ -15,8 +15,8 @@ import pytest
 from pytest_swarm import InvalidRun, Load
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
-from tests.benchmarks.book import Book
 from tests.benchmarks.mesh.guest import LOAD
+from tests.benchmarks.result_log import ResultLog
 from tests.benchmarks.test_matrix import figures
 from tests.cluster.conftest import NEXT_IMAGE
 
@@ -26,7 +26,7 @@ ARTICLE_SECONDS = 50.0
 """The time that ten users take for 500 requests."""
 
 
-def test_the_article(swarm: Cluster, deploy: Callable[..., Service], load: Load, book: Book) -> None:
+def test_the_article(swarm: Cluster, deploy: Callable[..., Service], load: Load, result_log: ResultLog) -> None:
     web = deploy(replicas=3)
     # In the guest, an update may outlast 500 requests, which would then miss its end.
     run = load(web, users=10, requests=None, targets="one-node")
@@ -46,7 +46,7 @@ def test_the_article(swarm: Cluster, deploy: Callable[..., Service], load: Load,
         "causes": {finding.cause.value: finding.count for finding in run.causes},
         "note": note,
     }
-    book.add("article", row | figures(run))
+    result_log.add("article", row | figures(run))
 
     if swarm.engine.name == "orchestrator":
         assert run.lost == 0, run.explain()

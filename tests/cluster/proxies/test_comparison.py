@@ -15,7 +15,7 @@ import pytest
 
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
-from tests.benchmarks.book import book_of
+from tests.benchmarks.result_log import result_log_of
 from tests.benchmarks.watched import Row, watched
 from tests.cluster.command_line import succeed
 from tests.cluster.proxies.conftest import HOST, PROXIES, wait_for_route
@@ -72,7 +72,7 @@ def test_a_change_behind_a_proxy(
 
     settings = {**os.environ, "DOCKER_HOST": f"unix://{swarm.directory / swarm.nodes[0].name / 'docker.sock'}"}
     options = ("--header", f"Host: {HOST}", "--after", f"{NOTICED_SECONDS.get(name, 5)}s")
-    reports = book_of(request.config).path.parent.resolve() / "proxies" / f"{name}, {change}, {swarm.engine.name}"
+    reports = result_log_of(request.config).path.parent.resolve() / "proxies" / f"{name}, {change}, {swarm.engine.name}"
     rows: list[Row] = []
     while sum(row.sent for row in rows) < REQUESTS or len(rows) < RUNS:
         folder = reports / str(len(rows) + 1)

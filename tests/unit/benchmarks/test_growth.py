@@ -4,41 +4,41 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.benchmarks.growth import Course, Sample, courses
+from tests.benchmarks.growth import Sample, Trend, trends
 
 HOUR, MINUTE = 3600, 60
 FILES, LEEWAY = "open files", 2
 
 
-def course(value: Callable[[int], int], *, seconds: int = HOUR, warm_up: int = 10 * MINUTE) -> Course:
+def trend(value: Callable[[int], int], *, seconds: int = HOUR, warm_up: int = 10 * MINUTE) -> Trend:
     """Of one measure that is looked at every ten seconds, in which there are three updates."""
     samples = [Sample(at, 3 * at // 10, {FILES: value(at)}) for at in range(0, seconds + 1, 10)]
-    (found,) = courses("n1", samples, {FILES: LEEWAY}, warm_up=warm_up, period=5 * MINUTE)
+    (found,) = trends("n1", samples, {FILES: LEEWAY}, warm_up=warm_up, period=5 * MINUTE)
     return found
 
 
 def test_a_planted_leak_is_found_and_named() -> None:
     """A file that stays open after every thirtieth update."""
-    found = course(lambda at: 40 + at // 100)
+    found = trend(lambda at: 40 + at // 100)
 
     assert found.has_grown
     assert (found.start, found.settled, found.end) == (40, 46, 73)
-    assert found.sentence == "open files of n1 grew from 46 to 73: by 3.3 for each hundred updates"
+    assert found.message == "open files of n1 grew from 46 to 73: by 3.3 for each hundred updates"
 
 
 def test_what_grows_in_the_warm_up_alone_has_not_grown() -> None:
-    assert not course(lambda at: min(at, 10 * MINUTE)).has_grown
+    assert not trend(lambda at: min(at, 10 * MINUTE)).has_grown
 
 
 def test_what_rises_and_falls_has_not_grown() -> None:
     """As a journal does that is replaced by a snapshot every four minutes, whenever the run ends."""
     for seconds in range(HOUR - 4 * MINUTE, HOUR, 10):
-        found = course(lambda at: 1000 + at % (4 * MINUTE), seconds=seconds)
+        found = trend(lambda at: 1000 + at % (4 * MINUTE), seconds=seconds)
         assert (found.settled, found.end, found.has_grown) == (1000, 1000, False)
 
 
 def test_a_leak_below_what_rises_and_falls_is_found() -> None:
-    found = course(lambda at: 1000 + at % (4 * MINUTE) + at // 30)
+    found = trend(lambda at: 1000 + at % (4 * MINUTE) + at // 30)
 
     assert found.has_grown
     assert found.per_hundred == pytest.approx(100 / 9, rel=0.1)
@@ -46,15 +46,15 @@ def test_a_leak_below_what_rises_and_falls_is_found() -> None:
 
 @pytest.mark.parametrize(("end", "has_grown"), [(1002, False), (1003, True)])
 def test_some_leeway_is_allowed(end: int, has_grown: bool) -> None:
-    assert course(lambda at: end if at > HOUR / 2 else 1000).has_grown is has_grown
+    assert trend(lambda at: end if at > HOUR / 2 else 1000).has_grown is has_grown
 
 
 def test_a_short_run_is_compared_too() -> None:
     """Of ten minutes, both periods have a moment at which the journal is short."""
-    assert course(lambda at: at, seconds=10 * MINUTE, warm_up=100).has_grown
-    assert not course(lambda at: at % (5 * MINUTE), seconds=10 * MINUTE, warm_up=100).has_grown
+    assert trend(lambda at: at, seconds=10 * MINUTE, warm_up=100).has_grown
+    assert not trend(lambda at: at % (5 * MINUTE), seconds=10 * MINUTE, warm_up=100).has_grown
 
 
 def test_a_run_without_a_second_look_says_so() -> None:
     with pytest.raises(ValueError, match="fewer than two samples follow the warm-up"):
-        course(lambda at: at, seconds=MINUTE, warm_up=MINUTE)
+        trend(lambda at: at, seconds=MINUTE, warm_up=MINUTE)

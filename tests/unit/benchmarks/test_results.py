@@ -9,7 +9,7 @@ from typing import Any
 import jsonschema
 import pytest
 
-from tests.benchmarks.book import Book
+from tests.benchmarks.result_log import ResultLog
 from tests.benchmarks.results import (
     SCHEMA_FILE,
     collected,
@@ -226,7 +226,7 @@ def test_a_server_is_a_line_with_all_ways_to_it() -> None:
 
 
 def test_the_page_names_the_docker_version_of_its_rows(tmp_path: Path) -> None:
-    Book(tmp_path, {"orchestrator": "28.5.2+dfsg4"}.__getitem__).add("matrix", CELL)
+    ResultLog(tmp_path, {"orchestrator": "28.5.2+dfsg4"}.__getitem__).add("matrix", CELL)
 
     results = collected(read_rows(tmp_path), "make bench", 0.0)
 

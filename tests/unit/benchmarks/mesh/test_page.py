@@ -9,9 +9,9 @@ from typing import Any
 import jsonschema
 import pytest
 
-from tests.benchmarks.book import FILE_NAME
 from tests.benchmarks.mesh import page
 from tests.benchmarks.mesh.guest import KERNEL
+from tests.benchmarks.result_log import FILE_NAME
 from tests.benchmarks.results import SCHEMA_FILE, collected
 
 LATE = "a new task got requests before it listened"

@@ -16,7 +16,7 @@ FILE_NAME = "rows.jsonl"
 DEFAULT_DIRECTORY = Path("bench-report")
 
 
-class Book:
+class ResultLog:
     """The rows of one benchmark run. Several sessions, such as one per engine, may append to the same log.
 
     `written` holds this session's rows. `docker_of` returns the Docker version of an engine's cluster.
@@ -38,10 +38,12 @@ class Book:
             os.fsync(file.fileno())
 
 
-def book_of(config: pytest.Config) -> Book:
+def result_log_of(config: pytest.Config) -> ResultLog:
     """This session's result log, in its report folder."""
     session = session_of(config)
-    return Book(session.options.report_dir or DEFAULT_DIRECTORY, lambda engine: session.clusters[engine].docker_version)
+    return ResultLog(
+        session.options.report_dir or DEFAULT_DIRECTORY, lambda engine: session.clusters[engine].docker_version
+    )
 
 
 def print_uncaptured(config: pytest.Config, text: str) -> None:

@@ -54,7 +54,7 @@ def ab(url: str, connections: int, output: Path) -> Iterator[None]:
 def test_an_update_with_keep_alive_connections(
     swarm: Cluster,
     deploy: Callable[..., Service],
-    note: Callable[..., None],
+    record_cost: Callable[..., None],
     tmp_path: Path,
     variant: str,
     connections: int,
@@ -70,4 +70,4 @@ def test_an_update_with_keep_alive_connections(
     text = (tmp_path / "ab").read_text()
     print(text)  # noqa: T201
     complete, failed = (int(re.findall(rf"{kind} requests: +(\d+)", text)[0]) for kind in ("Complete", "Failed"))
-    note(f"update under ab -k -c {connections}, {variant}", "s", [took], f"{failed} of {complete} lost")
+    record_cost(f"update under ab -k -c {connections}, {variant}", "s", [took], f"{failed} of {complete} lost")
