@@ -14,7 +14,7 @@ import pytest
 from pytest_swarm import Load
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
-from tests.benchmarks.test_matrix import listening
+from tests.benchmarks.test_matrix import wait_listening
 from tests.cluster.conftest import NEXT_IMAGE
 
 TIMEOUT_SECONDS = 600
@@ -32,7 +32,7 @@ def test_latency_during_an_update(
     swarm: Cluster,
     deploy: Callable[..., Service],
     load: Load,
-    note: Callable[..., None],
+    record_cost: Callable[..., None],
     monkeypatch: pytest.MonkeyPatch,
     route: str,
     machine: str,
@@ -41,17 +41,17 @@ def test_latency_during_an_update(
         pytest.skip("Docker's routing mesh needs IPVS")
     monkeypatch.setattr(swarm.engine, "publish_mode", lambda: PUBLISH_MODES[route])
     web = deploy(replicas=3, env=SERVICE)
-    listening(swarm, web)
+    wait_listening(swarm, web)
 
     with busy_loops(BUSY_LOOPS[machine]), load(web, rate=RATE) as run:
         web.update(image=NEXT_IMAGE)
 
     for percent in (50, 99):
-        note(
+        record_cost(
             f"{route}, {machine}: p{percent} during an update", "ms", [1000 * run.ledger.percentile(percent, "update")]
         )
-    note(f"{route}, {machine}: that update", "s", [run.update_seconds])
-    note(f"{route}, {machine}: its losses", "requests", [run.lost])
+    record_cost(f"{route}, {machine}: that update", "s", [run.update_seconds])
+    record_cost(f"{route}, {machine}: its losses", "requests", [run.lost])
 
 
 @contextlib.contextmanager

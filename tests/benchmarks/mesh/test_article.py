@@ -1,4 +1,4 @@
-"""The article's experiment with both engines: `test_rolling_update` has it as a test, this counts what it loses.
+"""The article's experiment with both engines: `test_rolling_update` asserts on it, and this counts its losses.
 
 pytest --swarm-nodes=4 --swarm-engine=orchestrator,docker --swarm-repeat=10 -m benchmark tests/benchmarks/mesh
 """
@@ -15,20 +15,20 @@ import pytest
 from pytest_swarm import InvalidRun, Load
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
-from tests.benchmarks.book import Book
 from tests.benchmarks.mesh.guest import LOAD
+from tests.benchmarks.result_log import ResultLog
 from tests.benchmarks.test_matrix import figures
 from tests.cluster.conftest import NEXT_IMAGE
 
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(1800)]
 
 ARTICLE_SECONDS = 50.0
-"""So long do ten users take for 500 requests."""
+"""The time that ten users take for 500 requests."""
 
 
-def test_the_article(swarm: Cluster, deploy: Callable[..., Service], load: Load, book: Book) -> None:
+def test_the_article(swarm: Cluster, deploy: Callable[..., Service], load: Load, result_log: ResultLog) -> None:
     web = deploy(replicas=3)
-    # In the guest, an update may take longer than 500 requests. They would then miss its end.
+    # In the guest, an update may outlast 500 requests, which would then miss its end.
     run = load(web, users=10, requests=None, targets="one-node")
     note = ""
     try:
@@ -46,13 +46,13 @@ def test_the_article(swarm: Cluster, deploy: Callable[..., Service], load: Load,
         "causes": {finding.cause.value: finding.count for finding in run.causes},
         "note": note,
     }
-    book.add("article", row | figures(run))
+    result_log.add("article", row | figures(run))
 
     if swarm.engine.name == "orchestrator":
         assert run.lost == 0, run.explain()
 
 
 def host_load() -> float:
-    """The load average of the machine; of the one around it, in a guest."""
+    """The machine's load average; in a guest, the host's."""
     file = os.environ.get(LOAD)
     return float(Path(file).read_text()) if file else os.getloadavg()[0]

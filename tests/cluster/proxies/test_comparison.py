@@ -1,6 +1,6 @@
-"""What changes of a service lose behind each proxy, with each engine, measured with `swarm-rollout watch`.
+"""Losses during service changes behind each proxy, with each engine, measured with `swarm-rollout watch`.
 
-Traefik has its default settings. The others look the name up again and again, as the report advises.
+Traefik has its default settings. The others re-resolve the service name, as the report advises.
 
 make bench-proxies, or only one of them: make bench-proxies PROXY=nginx
 """
@@ -15,7 +15,7 @@ import pytest
 
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
-from tests.benchmarks.book import book_of
+from tests.benchmarks.result_log import result_log_of
 from tests.benchmarks.watched import Row, watched
 from tests.cluster.command_line import succeed
 from tests.cluster.proxies.conftest import HOST, PROXIES, wait_for_route
@@ -26,12 +26,12 @@ from tests.cluster.proxies.page import PROXIES as NAMES
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(900)]
 
 REQUESTS = int(os.environ.get("REQUESTS", "8000"))
-"""A change is made again until so many were sent, and as often as `RUNS` says."""
+"""A change is repeated until this many requests were sent, and at least `RUNS` times."""
 RUNS = int(os.environ.get("RUNS", "1"))
 NOTICED_SECONDS = {"traefik": 20}
-"""Longer than the proxy takes to notice that a task is gone, where that is not a second."""
-ENDS_AT_ONCE = {"BLOCK_SECONDS": "0.05"}
-"""At SIGTERM, with all requests that it has."""
+"""Longer than the proxy takes to notice that a task is gone, for proxies that need more than a second."""
+NO_GRACEFUL_SHUTDOWN = {"BLOCK_SECONDS": "0.05"}
+"""The service exits immediately on SIGTERM, dropping in-flight requests."""
 
 
 @pytest.mark.parametrize(
@@ -53,9 +53,9 @@ def test_a_change_behind_a_proxy(
     web = deploy(
         networks=[proxied],
         publish={},
-        env=ENDS_AT_ONCE,
+        env=NO_GRACEFUL_SHUTDOWN,
         labels=traefik.labels if name == "traefik" else {},
-        # Docker's virtual addresses need IPVS, too.
+        # Docker's virtual IPs need IPVS, too.
         endpoint_mode="vip" if swarm.engine.publish_mode() == "ingress" else "dnsrr",
     )
     if name == "traefik":
@@ -72,7 +72,7 @@ def test_a_change_behind_a_proxy(
 
     settings = {**os.environ, "DOCKER_HOST": f"unix://{swarm.directory / swarm.nodes[0].name / 'docker.sock'}"}
     options = ("--header", f"Host: {HOST}", "--after", f"{NOTICED_SECONDS.get(name, 5)}s")
-    reports = book_of(request.config).path.parent.resolve() / "proxies" / f"{name}, {change}, {swarm.engine.name}"
+    reports = result_log_of(request.config).path.parent.resolve() / "proxies" / f"{name}, {change}, {swarm.engine.name}"
     rows: list[Row] = []
     while sum(row.sent for row in rows) < REQUESTS or len(rows) < RUNS:
         folder = reports / str(len(rows) + 1)
