@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import os
-import time
 from pathlib import Path
 
+from pytest_swarm.cluster.log_archive import LOGS_FOLDER
 from pytest_swarm.host.entry_point import INTERRUPTED, UsageError
 from pytest_swarm.host.error_format import format_error
 from pytest_swarm.host.writable import write_problem
@@ -21,7 +20,6 @@ from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
 from pytest_swarm.verdict.text import brief, quiet, warnings
 
-_LOGS = "logs"
 PASSED, FAILED, UNPROVEN = 0, 1, 6
 """Exit statuses. UNPROVEN is 6 because pytest uses 0 to 5."""
 
@@ -45,14 +43,14 @@ class Reporter:
         self._command = command
         self._junit = junit
         self._verdict = ""
-        self._started = time.time()
+        self._results: Path | None = None  # the folder of the latest run
         load_baseline(self.session)
         if junit is not None and (problem := write_problem(junit.parent)):
             raise UsageError(f"--junitxml is {str(junit)!r}: {problem}")
 
     def configure(self, scenario: str, name: str = "load1") -> MeasureConfig:
-        results = results_directory(self._report_dir, scenario, name)
-        return MeasureConfig(scenario, results, self.session.options.loss_budget, name)
+        self._results = results_directory(self._report_dir, scenario, name)
+        return MeasureConfig(scenario, self._results, self.session.options.loss_budget, name)
 
     def record(self, result: Result, status: int) -> int:
         """Add the command's only result, and print its verdict. Return the exit status, which a baseline may change."""
@@ -79,18 +77,15 @@ class Reporter:
         self.session.any_failed = True
         title, *log = message.strip().splitlines() or ["the command ended without a result"]
         problem = Problem(code=word, title=title, evidence=tuple(Evidence("log", each) for each in log if each.strip()))
-        folder = next(iter(sorted(self._report_dir.glob(f"*/*/{_LOGS}"), key=os.path.getmtime, reverse=True)), None)
-        logs = _shown(folder) if folder and folder.stat().st_mtime >= self._started else ""
-        self.console.result(brief(Conclusion(result=word, subject=subject), [problem], logs=logs))
+        self.console.result(brief(Conclusion(result=word, subject=subject), [problem], logs=_logs_in(self._results)))
         return status
 
     def _print_verdict(self, result: Result) -> None:
         conclusion, problems = verdict_of(result, self.session.dialect, has_regressed=self.session.fails_on_baseline)
         for line in warnings(conclusion, problems):
             self.console.alert(line)
-        logs = result.config.results / _LOGS
         report = _shown(self._report_dir / "report.html") if self.session.options.report_dir else ""
-        lines = brief(conclusion, problems, report, _shown(logs) if logs.is_dir() else "")
+        lines = brief(conclusion, problems, report, _logs_in(result.config.results))
         self.console.result(quiet(conclusion) if self.console.is_quiet else lines)
         whole = [*brief(conclusion, problems)[1:], *warnings(conclusion, problems)]
         self._verdict = "\n".join([result.verdict(self.session.dialect), *(each.text for each in whole)])
@@ -130,6 +125,10 @@ class Reporter:
             (result,) = self.session.runs
             failure = self._verdict if self.session.has_failed else ""
             write_junit(self._junit, self._command, result.address or result.config.scenario, result, failure)
+
+
+def _logs_in(results: Path | None) -> str:
+    return _shown(results / LOGS_FOLDER) if results and (results / LOGS_FOLDER).is_dir() else ""
 
 
 def _shown(path: Path) -> str:

@@ -14,6 +14,7 @@ from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.audits.writes import WritesAudit
+from pytest_swarm.cluster.log_archive import LOGS_FOLDER
 from pytest_swarm.load.generator import InvalidRun
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.measurement import Measurement
@@ -141,7 +142,7 @@ class Run:
 
     def explain(self) -> str:
         """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""
-        logs = self.results / "logs"
+        logs = self.results / LOGS_FOLDER
         return self.result.explain() + (f"\nLogs: {logs}" if logs.is_dir() else "")
 
 

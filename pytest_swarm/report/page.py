@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 
 from pytest_swarm.cluster.engines import docker_named
+from pytest_swarm.cluster.log_archive import LOGS_FOLDER
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.report.figure import COLOURS, figure_of, packed
 from pytest_swarm.report.model import Drawing, RunSummary, Summary
@@ -68,7 +69,7 @@ def write_page(directory: Path, summary: Summary, drawings: Sequence[Drawing]) -
 
 
 def _logs(run: RunSummary) -> str:
-    return f"{glob.escape(run.folder)}/logs/*.log"
+    return f"{glob.escape(run.folder)}/{LOGS_FOLDER}/*.log"
 
 
 def draw(run: Result) -> Drawing:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -145,6 +146,20 @@ def test_a_regression_is_not_called_safe(monkeypatch: pytest.MonkeyPatch, capsys
 
     assert Reporter("check", Options(report_dir=None), Console(Progress(None))).record(run_of(UPDATE), 0) == FAILED
     assert capsys.readouterr().out.startswith("FAILED  shop:1 -> shop:2\n\n1. The run is worse than its baseline")
+
+
+@pytest.mark.parametrize("has_logs", [True, False])
+def test_an_early_verdict_names_only_the_logs_of_its_own_run(tmp_path: Path, has_logs: bool) -> None:
+    reporter = Reporter("check", Options(report_dir=tmp_path), Console(Progress(None)))
+    logs = reporter.configure("compose.yml::web").results / "logs"
+    if has_logs:
+        logs.mkdir()
+    (tmp_path / "another-command/load1/logs").mkdir(parents=True)
+
+    reporter.unproven("web did not start")
+
+    named = [each.removeprefix("Logs: ") for each in reporter.console.results if each.startswith("Logs: ")]
+    assert [Path(each).resolve() for each in named] == [logs] * has_logs
 
 
 def test_the_routes_of_a_recorded_load_are_counted() -> None:
