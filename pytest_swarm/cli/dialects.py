@@ -10,6 +10,7 @@ from pytest_swarm.runtime.messages import Dialect
 class FlagDialect(Dialect):
     """Spells a setting as the flag with that `dest`, so a new flag needs no entry here."""
 
+    is_command = True
     option_prefix = "--"
 
     def __init__(self, command: argparse.ArgumentParser) -> None:

@@ -38,7 +38,7 @@ class Reporter:
     def __init__(
         self, command: str, options: Options, console: Console, junit: Path | None = None, dialect: Dialect = KEYWORDS
     ) -> None:
-        self.session = Session(options, console.progress, "--", dialect)
+        self.session = Session(options, console.progress, dialect)
         self.console = console
         self._command = command
         self._junit = junit

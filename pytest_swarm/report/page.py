@@ -52,9 +52,9 @@ class Chapter:
     def is_good(self) -> bool:
         """Whether the run is conclusive and within its budget; without a budget, free of losses and duplicates."""
         run = self.summary
-        has_failed = run.broken and not run.expected if run.budget else run.lost + run.classes.duplicate
-        has_regressed = any(each.code == "regression" for each in run.problems)
-        return run.valid and not run.is_unproven and not (has_failed or run.has_change_failed or has_regressed)
+        has_lost = run.broken and not run.expected if run.budget else run.lost + run.classes.duplicate
+        has_failed = run.concluded.result is Word.FAILED and not run.expected
+        return run.valid and not run.is_unproven and not (has_lost or has_failed or run.has_change_failed)
 
 
 def write_page(directory: Path, summary: Summary, drawings: Sequence[Drawing]) -> Path:

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable
 class Dialect:
     """How a front end spells settings. This one uses the keywords of `load()`."""
 
+    is_command = False
     option_prefix = "--swarm-"
     """Of the options that pytest and the commands share."""
 

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from pytest_swarm.analysis.baseline import Figures
 from pytest_swarm.host.writable import write_atomically
+from pytest_swarm.runtime.messages import KEYWORDS
 
 # Increase it whenever a reader of the old format would misread the new one.
 FORMAT = 2
@@ -47,7 +48,7 @@ def load(storage: Path, name: str) -> Mapping[str, Figures]:
     return read(storage, name).runs
 
 
-def read(storage: Path, name: str, prefix: str = "--swarm-") -> Baseline:
+def read(storage: Path, name: str, prefix: str = KEYWORDS.option_prefix) -> Baseline:
     """Read a baseline. Raises BadBaseline."""
     path = storage / f"{name}.json"
     try:

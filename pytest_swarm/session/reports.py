@@ -86,4 +86,4 @@ def _save(session: Session, name: str, docker_version: str) -> str:
         return f"not saved: only a passing run becomes baseline {name}; to accept these figures, use a wider budget"
     path = baseline_store.save(session.options.storage, name, session.options.engines, figures, docker_version)
     runs = "1 run" if len(figures) == 1 else f"{len(figures)} runs"
-    return f"saved: {path} with {runs}; compare with {session.prefix}compare={name}"
+    return f"saved: {path} with {runs}; compare with {session.dialect.option_prefix}compare={name}"

@@ -28,8 +28,6 @@ class Session:
 
     options: Options
     progress: Progress
-    prefix: str = "--swarm-"
-    """The prefix of this front end's flags: `--swarm-` in pytest, `--` in a command."""
     dialect: Dialect = KEYWORDS
     clusters: dict[str, Cluster] = dataclasses.field(default_factory=dict)
     """The cluster that was booted last, by its engine."""
@@ -71,7 +69,7 @@ class Session:
 
 def load_baseline(session: Session) -> None:
     """Read the baseline, and check the result folders, before anything runs. Raises UsageError."""
-    options, prefix = session.options, session.prefix
+    options, prefix = session.options, session.dialect.option_prefix
     for name, folder in {"report-dir": options.report_dir, "storage": options.save and options.storage}.items():
         if folder and (problem := write_problem(folder)):
             raise UsageError(f"{prefix}{name} is {str(folder)!r}: {problem}")

@@ -172,7 +172,7 @@ def _notes(run: Measured, dialect: Dialect) -> Iterator[str]:
         yield NO_UPDATE
     yield from scope.untested_by_tests(audits.skew) if audits.skew and audits.skew.combinations else ()
     yield from scope.untested_routes(audits.replay) if audits.replay else ()
-    if has_passed and audits.release is not None and dialect.option_prefix == "--" and scope.is_minimal(run):
+    if has_passed and audits.release is not None and dialect.is_command and scope.is_minimal(run):
         yield scope.ONE_PAGE
     if audits.writes and audits.writes.may_show_only_acceptance:
         yield _ONLY_ACCEPTED.render(dialect)
