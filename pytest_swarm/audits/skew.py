@@ -77,7 +77,7 @@ class LoggedError(_Part, frozen=True, kw_only=True):
         return f"{' '.join(filter(None, [self.version, self.service]))} logged: {self.line}"
 
 
-class Problem(_Part, frozen=True, kw_only=True):
+class SkewProblem(_Part, frozen=True, kw_only=True):
     """The failed tests, failed routes and logged errors that have one cause."""
 
     cause: CauseCode
@@ -99,7 +99,7 @@ class SkewAudit(Audit, frozen=True, kw_only=True):
     replay_reason: Annotated[str, Meta(description="Why the tests' requests were replayed.")] = ""
     combinations: tuple[Combination, ...] = ()
     untested: Annotated[dict[Combination, str], Meta(description="Why a combination was not run.")] = {}  # noqa: RUF012
-    problems: tuple[Problem, ...] = ()
+    problems: tuple[SkewProblem, ...] = ()
     tests: tuple[TestResult, ...] = ()
     test_failures: tuple[TestFailure, ...] = ()
     other_errors: Annotated[

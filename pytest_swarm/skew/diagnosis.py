@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Literal, NamedTuple
 
 from pytest_swarm.audits.combinations import Combination
-from pytest_swarm.audits.skew import CauseCode, LoggedError, Problem, TestFailure
+from pytest_swarm.audits.skew import CauseCode, LoggedError, SkewProblem, TestFailure
 from pytest_swarm.skew.evidence import Age, Evidence, Failures, Kind, Symptom
 from pytest_swarm.skew.plan import Layout
 
@@ -140,7 +140,7 @@ def _data_cause(evidence: Evidence, reader: Age) -> SkewCause:
 
 def problems_of(
     failures: Failures, passed: Callable[[Symptom], Collection[Combination]], layout: Layout
-) -> list[Problem]:
+) -> list[SkewProblem]:
     """Group the symptoms by cause, in the order in which the release meets them.
 
     A test stops at its first error, and an error may be logged late, so their patterns are incomplete. A route or an
@@ -167,12 +167,12 @@ def _explains(wider: Occurrences, symptom: Symptom, own: Occurrences) -> bool:
     return not wider.keys().isdisjoint(own) if symptom.kind is Kind.LOG else own.keys() <= wider.keys()
 
 
-def problem_of(cause: SkewCause, failures: Failures, *combinations: Combination) -> Problem:
+def problem_of(cause: SkewCause, failures: Failures, *combinations: Combination) -> SkewProblem:
     def of_kind(kind: Kind) -> list[tuple[str, Occurrences]]:
         return [(each.name, occurrences) for each, occurrences in failures.items() if each.kind is kind]
 
     failing = {*combinations, *(each for occurrences in failures.values() for each in occurrences)}
-    return Problem(
+    return SkewProblem(
         cause=cause.code,
         message=cause.message,
         fix=cause.fix,

@@ -6,10 +6,10 @@ import itertools
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.advice import Cause
-from pytest_swarm.audits import skew
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.audits.replay import MAX_ASSETS, ReplayAudit, RouteFailure
+from pytest_swarm.audits.skew import SkewProblem
 from pytest_swarm.verdict.drafts import Draft, Logged, Rank
 from pytest_swarm.verdict.loss_problems import draft_of_cause
 from pytest_swarm.verdict.model import Step
@@ -62,7 +62,7 @@ def _of_a_single_replay(replay: ReplayAudit) -> Iterator[Draft]:
         yield draft
 
 
-def _add_symptoms(draft: Draft, problem: skew.Problem, replay: ReplayAudit, versions: Versions) -> None:
+def _add_symptoms(draft: Draft, problem: SkewProblem, replay: ReplayAudit, versions: Versions) -> None:
     own = (each for each in replay.failures if each.combination in problem.combinations)
     # The logs name the service, so their lines come first.
     draft.logged += [Logged(f"{each.version} {each.service}".strip(), each.line) for each in problem.errors]
@@ -99,7 +99,7 @@ def _add_assets(draft: Draft, replay: ReplayAudit) -> None:
     draft.keys.add("assets_missing")
 
 
-def _when(problem: skew.Problem) -> str:
+def _when(problem: SkewProblem) -> str:
     """The first combination has the fewest new parts, and the last tells whether a rollback helps."""
     first, *others = problem.combinations
     has_old_workers = problem.cause == "services" and first is Combination.NEW

@@ -17,7 +17,7 @@ from pytest_swarm.audits.release import MigrationRun, ReleaseAudit, ReleasedServ
 from pytest_swarm.audits.replay import MissingAsset, ReplayAudit, RouteFailure, RouteResult
 from pytest_swarm.audits.schema import SchemaAudit, SchemaChange
 from pytest_swarm.audits.services import LoggedException, ServiceFailure, ServicesAudit
-from pytest_swarm.audits.skew import LoggedError, Method, Problem, SkewAudit
+from pytest_swarm.audits.skew import LoggedError, Method, SkewAudit, SkewProblem
 from pytest_swarm.measure.result import ChangeOutcome, Result
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import STARTED, load_run
@@ -85,7 +85,7 @@ def crash(service: str, version: str, when: str, line: str) -> ServicesAudit:
     return ServicesAudit(watched=("web", "worker"), failures=(failure,))
 
 
-def checked(*problems: Problem, routes: int = 3, assets: int = 0, restart_failure: str = "") -> dict[str, object]:
+def checked(*problems: SkewProblem, routes: int = 3, assets: int = 0, restart_failure: str = "") -> dict[str, object]:
     """Return the audits of a replay in which the routes of these problems fail."""
     failures = [
         RouteFailure(
@@ -128,9 +128,9 @@ def checked(*problems: Problem, routes: int = 3, assets: int = 0, restart_failur
     }
 
 
-def problem(cause: str, *routes: str, version: str = "old", line: str = "", combinations=BROKEN) -> Problem:
+def problem(cause: str, *routes: str, version: str = "old", line: str = "", combinations=BROKEN) -> SkewProblem:
     errors = [LoggedError(service="web", version=version, line=line, combinations=combinations)] if line else []
-    return Problem(
+    return SkewProblem(
         cause=cause,
         message=f"the message of {cause}",
         fix=f"the fix of {cause}",
