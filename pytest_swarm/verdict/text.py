@@ -100,8 +100,8 @@ def footnotes(conclusion: Conclusion) -> list[Styled]:
 
 def header(conclusion: Conclusion, warning_count: int = 0) -> list[Styled]:
     word = conclusion.result.upper()
-    answers = [f"{step}: {safety}" for step, safety in conclusion.safety.items()]
-    tail = "    ".join([*answers, *([f"({counted(warning_count, 'warning')} above)"] if warning_count else [])])
+    safety = [f"{step}: {value}" for step, value in conclusion.safety.items()]
+    tail = "    ".join([*safety, *([f"({counted(warning_count, 'warning')} above)"] if warning_count else [])])
     style, room = _STYLES.get(conclusion.result, Style.WARNING), WIDTH - len(word) - 2
     if len(text := f"{conclusion.subject}    {tail}".strip()) <= room:
         return [Styled(f"{word}  {text}".rstrip(), style, len(word))]

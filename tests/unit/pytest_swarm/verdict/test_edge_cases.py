@@ -61,7 +61,7 @@ def skew(*combinations: Combination) -> SkewAudit:
     return SkewAudit(old="shop:1", new="shop:2", methods=(Method.REPLAY,), combinations=combinations)
 
 
-def answers(run: Result) -> tuple[str, ...]:
+def safety(run: Result) -> tuple[str, ...]:
     return tuple(conclusion_of(run).safety.values())
 
 
@@ -70,14 +70,14 @@ def printed(run: Result) -> str:
 
 
 def test_a_rollback_after_which_the_tests_did_not_run_is_not_safe() -> None:
-    assert answers(run_of(UPDATE, ROLLBACK, skew=skew(Combination.OLD))) == ("safe", "not tested")
-    assert answers(run_of(UPDATE, ROLLBACK, skew=skew(Combination.OLD, Combination.ROLLED_BACK))) == ("safe", "safe")
+    assert safety(run_of(UPDATE, ROLLBACK, skew=skew(Combination.OLD))) == ("safe", "not tested")
+    assert safety(run_of(UPDATE, ROLLBACK, skew=skew(Combination.OLD, Combination.ROLLED_BACK))) == ("safe", "safe")
 
 
 def test_a_rollout_of_which_no_combination_ran_is_not_safe() -> None:
     run = dataclasses.replace(run_of(skew=skew(Combination.ROLLED_BACK)), measures_update=False)
 
-    assert answers(run) == ("not tested", "safe")
+    assert safety(run) == ("not tested", "safe")
 
 
 @pytest.mark.parametrize(
@@ -94,13 +94,13 @@ def test_a_rollout_of_which_no_combination_ran_is_not_safe() -> None:
     ids=["latency", "latency and losses", "losses", "writes"],
 )
 def test_a_step_that_may_have_broken_a_limit_is_not_safe(run: Result, expected: tuple[str, str]) -> None:
-    assert answers(run) == expected
+    assert safety(run) == expected
 
 
 def test_a_failed_rollback_does_not_make_an_unproven_rollout_safe() -> None:
     run = dataclasses.replace(run_of(UPDATE, ROLLBACK), change=ChangeOutcome("paused"))
 
-    assert answers(dataclasses.replace(run, findings=(Code.NO_TASK_REPLACED(),))) == ("unproven", "unsafe")
+    assert safety(dataclasses.replace(run, findings=(Code.NO_TASK_REPLACED(),))) == ("unproven", "unsafe")
 
 
 @pytest.mark.parametrize("budget", ["lost=0", "lost=0,services_failed=1"])

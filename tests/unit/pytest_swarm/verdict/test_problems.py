@@ -53,7 +53,7 @@ def warned(run: Result) -> list[str]:
     return [each.text for each in warnings(conclude(run, problems, FLAGS), problems)]
 
 
-def answers(run: Result) -> tuple[str, ...]:
+def safety(run: Result) -> tuple[str, ...]:
     return tuple(conclude(run, problems_of(run), FLAGS).safety.values())
 
 
@@ -121,7 +121,7 @@ def test_a_failed_rollback_is_the_effect_of_an_old_version_that_cannot_start() -
 
     (found,) = problems_of(run)
 
-    assert (found.code, found.lost, answers(run)) == ("restart", 90, ("safe", "unsafe"))
+    assert (found.code, found.lost, safety(run)) == ("restart", 90, ("safe", "unsafe"))
     assert [each.label for each in found.evidence] == ["fails", "step", "service", "log"]
 
 
@@ -154,7 +154,7 @@ def test_a_failed_migration_quotes_its_exception() -> None:
     ],
 )
 def test_the_rollout_and_the_rollback_are_judged_separately(run: Result, expected: tuple[str, str]) -> None:
-    assert answers(run) == expected
+    assert safety(run) == expected
 
 
 def test_a_problem_that_the_budget_allows_is_a_warning() -> None:
