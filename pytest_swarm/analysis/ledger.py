@@ -1,12 +1,6 @@
 """The ledger of a run: the outcome of every request, from the client's records and the service log. Pure.
 
-Each request has exactly one class. The client assigns it, with these exceptions:
-
-- A response without a version is an http-error if others have one: it did not come from the service.
-- A login prompt, an error page or a response that browsers reject is an http-error if it is new since the change.
-- A recorded request that is denied is answered, but not judged: see `denials.py`.
-- A successful request that the service finished twice is a duplicate.
-
+Each request has exactly one class: see `classification.py`.
 Counts are integers, and are never rounded into percentages.
 """
 
@@ -19,19 +13,18 @@ import math
 import operator
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from typing import NamedTuple
 
-from pytest_swarm.analysis.changes import Change, Endpoint, compare, without_broken_links
+from pytest_swarm.analysis.changes import Change
+from pytest_swarm.analysis.classification import DEFAULT_RULES, Rules, classify
 from pytest_swarm.analysis.connection_tracking import TaskPlace
-from pytest_swarm.analysis.denials import without_denials
 from pytest_swarm.analysis.entry import Entry, ServerEvent
 from pytest_swarm.analysis.held_connections import WebSockets
-from pytest_swarm.analysis.kinds import NOT_JUDGED, UNVERSIONED, format_kinds
+from pytest_swarm.analysis.kinds import NOT_JUDGED, format_kinds
 from pytest_swarm.analysis.log_join import join
 from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, Phase, is_named
 from pytest_swarm.analysis.rejections import rejection_notes
 from swarm_loadgen.reading_limits import limit_caveats
-from swarm_loadgen.record import ANSWERED, CLASSES, DUPLICATE, HTTP_ERROR, LOST_CLASSES, UNSENT, ClientRecord, Instant
+from swarm_loadgen.record import ANSWERED, CLASSES, DUPLICATE, LOST_CLASSES, UNSENT, ClientRecord, Instant
 
 _LOG_LAG_SECONDS = 2.0  # how late a log line may arrive on a busy machine
 _CHANGES_SHOWN = 20
@@ -288,43 +281,6 @@ def share_bound(runs: int) -> str:
     return f"{math.ceil(100 * (1 - 0.05 ** (1 / runs)))}%"
 
 
-class Rules(NamedTuple):
-    """How the settings of a load affect what counts as lost."""
-
-    status_only: bool = False
-    recorded: Mapping[Endpoint, bool] = {}
-    """The routes of a recording; see `without_denials`."""
-
-
-DEFAULT_RULES = Rules()
-
-
-class Classified(NamedTuple):
-    """The requests that count, each in its final class, with the changes and notes from the comparison."""
-
-    records: Sequence[ClientRecord]
-    changes: tuple[Change, ...]
-    notes: Sequence[str]
-
-
-def classify(
-    records: Sequence[ClientRecord],
-    began: float,
-    ended: float,
-    rules: Rules = DEFAULT_RULES,
-    *,
-    strict_versions: bool = True,
-) -> Classified:
-    """Compare the responses with those before a change. Both the final verdict and --undo use this.
-
-    Without `strict_versions`, versions are ignored unless every successful response has one.
-    """
-    counted, broken_links = without_broken_links(records if strict_versions else _without_versions(records), began)
-    counted = _fail_unversioned(counted) if strict_versions and not rules.status_only else counted
-    counted = without_denials(counted, began, rules.recorded, status_only=rules.status_only, is_final=True)
-    return Classified(*compare(counted, began, ended, rules.status_only), broken_links)
-
-
 def balance(
     records: Sequence[ClientRecord],
     events: Iterable[ServerEvent],
@@ -352,24 +308,6 @@ def balance(
     return Ledger(
         entries, tuple(phases), requested, classes, changes=changes, broken_links=tuple(broken_links), caveats=caveats
     )
-
-
-def _without_versions(records: Sequence[ClientRecord]) -> Sequence[ClientRecord]:
-    """Ignore versions if only some responses report one: a deploy may be the first to add the header."""
-    if all(each.version is not None for each in records if each.request_class == ANSWERED):
-        return records
-    return [each if each.version is None else each.altered(version=None) for each in records]
-
-
-def _fail_unversioned(records: Sequence[ClientRecord]) -> Sequence[ClientRecord]:
-    """Turn a response without a version into an http-error, if others from the same URL have one."""
-    versioned = {(record.method, record.path) for record in records if record.version is not None}
-    return [
-        each.altered(request_class=HTTP_ERROR, error=UNVERSIONED, detail="the response has no version")
-        if each.request_class == ANSWERED and each.version is None and (each.method, each.path) in versioned
-        else each
-        for each in records
-    ]
 
 
 def _in_order(records: Sequence[ClientRecord]) -> list[ClientRecord]:

@@ -14,8 +14,9 @@ from collections.abc import Sequence
 
 from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.changes import Comparison, without_broken_links
+from pytest_swarm.analysis.classification import DEFAULT_RULES, Rules
 from pytest_swarm.analysis.denials import without_denials
-from pytest_swarm.analysis.ledger import DEFAULT_RULES, Ledger, Rules
+from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation, Phase
 from pytest_swarm.analysis.rejections import with_rejections
 from swarm_loadgen.record import ANSWERED, CLASSES, HTTP_ERROR, LOST_CLASSES, ClientRecord, Instant
@@ -32,7 +33,7 @@ _end = operator.attrgetter("end")
 class BudgetMonitor:
     """Checks a budget while a deploy that `began` at this moment runs. A check costs only as much as its new records.
 
-    It takes the steps of `classify` in `ledger.py`, which judges a record by the reference alone: the requests before
+    It takes the steps of `classification.classify`, which judges a record by the reference alone: the requests before
     the deploy, and the first one for each asset. Only a late addition to the reference makes it start over.
     """
 

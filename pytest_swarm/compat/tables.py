@@ -457,7 +457,7 @@ RENAMED = {
     "pytest_swarm.analysis.budget": {"limit": "read_limit", "seconds_of": "parse_seconds", "shown": "format_figure"},
     "pytest_swarm.analysis.guards": {"unproven": "blind_spots"},
     "pytest_swarm.analysis.kinds": {"Circumstances": "ClientRecord"},
-    "pytest_swarm.analysis.ledger": {"rate_bound": "pytest_swarm.compat.removed"},
+    "pytest_swarm.analysis.ledger": {"rate_bound": "pytest_swarm.compat.removed", "HTTP_ERROR": "swarm_loadgen.record"},
     "pytest_swarm.cli.main": {
         "CommandError": "pytest_swarm.host.entry_point",
         "DEFAULT_NAME": "pytest_swarm.cli.cluster_commands",

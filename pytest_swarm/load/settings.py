@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
-from pytest_swarm.analysis.ledger import Rules
+from pytest_swarm.analysis.classification import Rules
 from pytest_swarm.load import read_back, validation
 from pytest_swarm.load.routes import RouteSettings, check_routes, distinct_routes
 from pytest_swarm.load.url import Destination, destination, read_connect_to, read_url

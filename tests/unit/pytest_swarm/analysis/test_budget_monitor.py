@@ -12,7 +12,7 @@ import pytest
 
 from pytest_swarm.analysis import changes
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.analysis.ledger import classify
+from pytest_swarm.analysis.classification import classify
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.undo import BudgetMonitor, have_ended, needs_verdict
 from pytest_swarm.load.compact_record import compact

@@ -8,7 +8,7 @@ import dataclasses
 import pytest
 
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.analysis.ledger import classify
+from pytest_swarm.analysis.classification import classify
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.undo import BudgetMonitor
 from pytest_swarm.cli.request_options import add_request_options, request_keywords

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.classification import classify
 from pytest_swarm.analysis.guards import Control, LoadOutput
-from pytest_swarm.analysis.ledger import classify
 from pytest_swarm.analysis.phases import Replacement
 from pytest_swarm.analysis.resolution import shortest_seen
 from pytest_swarm.analysis.url_findings import as_sent
