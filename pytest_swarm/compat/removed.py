@@ -1,4 +1,4 @@
-"""Names that the plugin no longer uses, kept for code that still imports them through `tables.py`."""
+"""Names that the project no longer uses, kept for code that still imports them through `tables.py`."""
 
 from __future__ import annotations
 
@@ -17,6 +17,10 @@ if TYPE_CHECKING:
     from testcontainers.core.network import Network
 
 DOWN = STOPPED | {Kind.PROCESS}
+Attributes = dict[int, bytes]
+"""The attributes of a netlink message, by type."""
+REMOVE_INGRESS_SCRIPT = "add table ip swarm\ndelete table ip swarm\nadd table bridge swarm\ndelete table bridge swarm\n"
+REMOVE_NAMES_SCRIPT = "add table ip swarm_names\ndelete table ip swarm_names\n"
 
 
 def new_network(name: str, parameters: dict[str, object]) -> Network:

@@ -194,7 +194,10 @@ RENAMED = {
         "LATEST": "RENEWAL_RANGE_END",
         "SPREAD_S": "JITTER_S",
     },
-    "orchestrator.agent.network_follower": {"FLOW_POLL_INTERVAL_S": "orchestrator.agent.network_rules"},
+    "orchestrator.agent.network_follower": {
+        "FLOW_POLL_INTERVAL_S": "orchestrator.agent.network_rules",
+        "logger": "orchestrator.daemon",
+    },
     "orchestrator.agent.session": {"CONNECT_DEADLINE_S": "CONNECT_TIMEOUT_S", "LONGEST_BACKOFF_S": "MAX_BACKOFF_S"},
     "orchestrator.agent.task_runner": {
         "LONGEST_RETRY_S": "MAX_RETRY_S",
@@ -344,6 +347,7 @@ RENAMED = {
     },
     "orchestrator.network.balancing.conntrack": {
         "TrackingTable": "Conntrack",
+        "Attributes": "pytest_swarm.compat.removed",
         "list_request": "flow_dump_request",
         "NETLINK_NETFILTER": "orchestrator.network.netlink:NETFILTER",
         "MESSAGE_ERROR": "orchestrator.network.netlink:ERROR",
@@ -356,8 +360,14 @@ RENAMED = {
         "fate_of_lingering": "action_for_lingering",
         "UDP_ANSWER_WAIT_S": "UDP_REPLY_TIMEOUT_S",
     },
-    "orchestrator.network.balancing.ingress": {"wait_for_packets_under_way": "wait_for_in_flight_packets"},
-    "orchestrator.network.balancing.ingress_rules": {"Share": "Backend"},
+    "orchestrator.network.balancing.ingress": {
+        "wait_for_packets_under_way": "wait_for_in_flight_packets",
+        "logger": "orchestrator.network.data_plane",
+    },
+    "orchestrator.network.balancing.ingress_rules": {
+        "Share": "Backend",
+        "REMOVE_SCRIPT": "pytest_swarm.compat.removed:REMOVE_INGRESS_SCRIPT",
+    },
     "orchestrator.network.gossip.gossip_rules": {
         "TURN_INTERVAL_S": "PROBE_INTERVAL_S",
         "PROBE_S": "FULL_PROBE_TIMEOUT_S",
@@ -377,7 +387,10 @@ RENAMED = {
         "LONGEST_FACTOR": "MAX_SUSPICION_MULTIPLIER",
     },
     "orchestrator.network.gossip.message_rules": {"Standing": "MemberState"},
-    "orchestrator.network.guard_rules": {"firewall_script": "names_script"},
+    "orchestrator.network.guard_rules": {
+        "firewall_script": "names_script",
+        "REMOVE_SCRIPT": "pytest_swarm.compat.removed:REMOVE_NAMES_SCRIPT",
+    },
     "orchestrator.network.names.dns_rules": {"Asker": "ClientSettings"},
     "orchestrator.network.names.forwarding": {
         "RESOLVER_DEADLINE_S": "RESOLVER_TIMEOUT_S",

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import importlib
 import io
 import json
 import re
@@ -9,7 +11,13 @@ import subprocess
 import sys
 import tarfile
 from collections.abc import Iterator
+from unittest import mock
 
+import pytest
+
+from orchestrator.network.balancing.ingress import Ingress
+from orchestrator.network.guard_rules import NAMES
+from orchestrator.network.nftables import RuleTable
 from pytest_swarm.compat.tables import RENAMED
 from tests import earlier_code
 
@@ -18,7 +26,9 @@ PUBLIC = re.compile(r"^(?:async def|def|class) ([A-Za-z]\w*)", re.MULTILINE)
 """The functions and classes of a module. The old sources never change, and parsing them finds the same names."""
 CONSTANTS = re.compile(r"^([A-Z][A-Z0-9_]*(?:, [A-Z][A-Z0-9_]*)*)(?::| =)", re.MULTILINE)
 """The constants of a module, of which one line can assign several."""
-REMOVED_CONSTANTS = {"INTERRUPTIBLE", "REMOVE_SCRIPT", "TOTAL_S"}
+VARIABLES = re.compile(r"^([A-Za-z]\w*) = ", re.MULTILINE)
+"""Also finds type aliases and loggers."""
+REMOVED_CONSTANTS = {"INTERRUPTIBLE", "TOTAL_S"}
 """The orchestrator no longer has the mechanisms that these configured."""
 LOCUST_HOOKS = {"add_arguments"}
 """Only Locust called these, to declare options that the configuration file has replaced."""
@@ -35,7 +45,8 @@ for module, names in json.load(sys.stdin):
 
 
 def constants_in(source: str) -> list[str]:
-    return [name for line in CONSTANTS.findall(source) for name in line.split(", ") if name not in REMOVED_CONSTANTS]
+    lines = [*CONSTANTS.findall(source), *VARIABLES.findall(source)]
+    return [name for line in lines for name in line.split(", ") if name not in REMOVED_CONSTANTS]
 
 
 def earlier_names() -> Iterator[tuple[str, list[str]]]:
@@ -66,3 +77,11 @@ def test_every_old_name_and_every_alias_can_be_imported() -> None:
     )
 
     assert (done.returncode, done.stdout) == (0, ""), done.stderr
+
+
+@pytest.mark.parametrize(("module", "table"), [("ingress_rules", Ingress()), ("dns_firewall_rules", RuleTable(NAMES))])
+def test_an_old_removal_script_removes_the_current_tables(module: str, table: RuleTable) -> None:
+    with mock.patch("orchestrator.network.nftables.run") as run:
+        asyncio.run(RuleTable.remove(table))
+
+    assert run.call_args.kwargs["stdin"] == importlib.import_module(f"orchestrator.network.{module}").REMOVE_SCRIPT
