@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 
 from pytest_swarm.cluster.engines import docker_named
+from pytest_swarm.cluster.log_archive import LOGS_FOLDER
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.report.figure import COLOURS, figure_of, packed
 from pytest_swarm.report.model import Drawing, RunSummary, Summary
@@ -51,9 +52,9 @@ class Chapter:
     def is_good(self) -> bool:
         """Whether the run is conclusive and within its budget; without a budget, free of losses and duplicates."""
         run = self.summary
-        has_failed = run.broken and not run.expected if run.budget else run.lost + run.classes.duplicate
-        has_regressed = any(each.code == "regression" for each in run.problems)
-        return run.valid and not run.is_unproven and not (has_failed or run.has_change_failed or has_regressed)
+        has_lost = run.broken and not run.expected if run.budget else run.lost + run.classes.duplicate
+        has_failed = run.concluded.result is Word.FAILED and not run.expected
+        return run.valid and not run.is_unproven and not (has_lost or has_failed or run.has_change_failed)
 
 
 def write_page(directory: Path, summary: Summary, drawings: Sequence[Drawing]) -> Path:
@@ -68,7 +69,7 @@ def write_page(directory: Path, summary: Summary, drawings: Sequence[Drawing]) -
 
 
 def _logs(run: RunSummary) -> str:
-    return f"{glob.escape(run.folder)}/logs/*.log"
+    return f"{glob.escape(run.folder)}/{LOGS_FOLDER}/*.log"
 
 
 def draw(run: Result) -> Drawing:
