@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.scenario_names import by_itself
 from pytest_swarm.faults.fault import STOPPED, Kind
@@ -17,6 +18,9 @@ if TYPE_CHECKING:
     from testcontainers.core.network import Network
 
 DOWN = STOPPED | {Kind.PROCESS}
+FILES_MOUNT = "/opt/load"
+NEVER = float("inf")
+Run = Mapping[str, Any]
 Attributes = dict[int, bytes]
 """The attributes of a netlink message, by type."""
 REMOVE_INGRESS_SCRIPT = "add table ip swarm\ndelete table ip swarm\nadd table bridge swarm\ndelete table bridge swarm\n"

@@ -471,7 +471,11 @@ RENAMED = {
     "pytest_swarm.analysis.budget": {"limit": "read_limit", "seconds_of": "parse_seconds", "shown": "format_figure"},
     "pytest_swarm.analysis.guards": {"unproven": "blind_spots"},
     "pytest_swarm.analysis.kinds": {"Circumstances": "ClientRecord"},
-    "pytest_swarm.analysis.ledger": {"rate_bound": "pytest_swarm.compat.removed", "HTTP_ERROR": "swarm_loadgen.record"},
+    "pytest_swarm.analysis.ledger": {
+        **dict.fromkeys(("RECEIVED", "FINISHED"), "pytest_swarm.analysis.entry"),
+        "rate_bound": "pytest_swarm.compat.removed",
+        "HTTP_ERROR": "swarm_loadgen.record",
+    },
     "pytest_swarm.cli.main": {
         "CommandError": "pytest_swarm.host.entry_point",
         "DEFAULT_NAME": "pytest_swarm.cli.cluster_commands",
@@ -513,8 +517,11 @@ RENAMED = {
     },
     "pytest_swarm.host.folders": {"draft_folder": "staging_folder"},
     "pytest_swarm.images.locust": {"LocustFilesError": "DownloadError"},
+    "pytest_swarm.images.node": {
+        **dict.fromkeys(("SOURCE_ONLY", "WHEEL_MACHINES", "DOWNLOAD_SECONDS"), "pytest_swarm.images.packages")
+    },
     "pytest_swarm.images.sample_service": {"import_archive": "pytest_swarm.compat.removed"},
-    "pytest_swarm.images.services": {"tag_in": "archive_tag"},
+    "pytest_swarm.images.services": {"BUILD_SECONDS": "pytest_swarm.images.building", "tag_in": "archive_tag"},
     "pytest_swarm.load.node_targets": {"LoadTargets": "NodeTargets"},
     "pytest_swarm.load.settings": {
         "foreign_command": "pytest_swarm.load.generator_config:user_workload",
@@ -524,6 +531,8 @@ RENAMED = {
     "pytest_swarm.options": {"register": "pytest_swarm.plugin.options", "resolve": "pytest_swarm.plugin.options"},
     "pytest_swarm.plugin.failures": {"note": "record_failure"},
     "pytest_swarm.plugin.load": {
+        "FILES_MOUNT": "pytest_swarm.compat.removed",
+        "START_SECONDS": "pytest_swarm.load.generator",
         "LoadFailed": "pytest_swarm.load.generator",
         "InvalidRun": "pytest_swarm.load.generator",
         "BudgetBroken": "pytest_swarm.plugin.run",
@@ -536,6 +545,7 @@ RENAMED = {
         "has_regressed": "pytest_swarm.session.session",
     },
     "pytest_swarm.providers.reuse": {
+        "IMAGES_FILE": "pytest_swarm.cluster.folder:_IMAGES_FILE",
         "likeness_of": "pytest_swarm.cluster.persistent:spec_of",
         "changed_images": "pytest_swarm.cluster.folder",
         "note_images": "pytest_swarm.cluster.folder:record_images",
@@ -548,26 +558,38 @@ RENAMED = {
         "ARCHIVES_MAX": "MAX_ARCHIVES",
         "LAST_LINES": "DIGEST_LOG_LINES",
     },
-    "pytest_swarm.report.figure": {"figure_item": "figure_of", "Stories": "RequestDetails"},
+    "pytest_swarm.report.figure": {
+        "NEVER": "pytest_swarm.compat.removed",
+        "figure_item": "figure_of",
+        "Stories": "RequestDetails",
+    },
     "pytest_swarm.report.summary": {
         "summarize": "pytest_swarm.session.outcome",
         "SCHEMA_VERSION": "pytest_swarm.report.model",
     },
-    "pytest_swarm.report.terminal": {"scenario_of": "pytest_swarm.compat.removed"},
+    "pytest_swarm.report.terminal": {
+        "Run": "pytest_swarm.compat.removed",
+        "scenario_of": "pytest_swarm.compat.removed",
+    },
     "pytest_swarm.report.timeline": {"draw_up": "build_timeline"},
     "pytest_swarm.session.reports": {"conclude": "pytest_swarm.plugin"},
     "pytest_swarm.session.session": {
+        "SESSION_KEY": "pytest_swarm.plugin.stash",
         "session_of": "pytest_swarm.plugin.stash",
         "results_directory": "pytest_swarm.measure.measurement",
     },
     "swarm_loadgen.control": {"ControlWatch": "ControlProbe"},
     "swarm_loadgen.control_target": {"PORT": "pytest_swarm.load.launcher:_CONTROL_PORT"},
     "swarm_loadgen.http_client": {
+        **dict.fromkeys(
+            ("ANSWERED", "HTTP_ERROR", "REFUSED", "RESET", "CLOSED_EARLY", "TRUNCATED", "TIMED_OUT", "UNSENT"),
+            "swarm_loadgen.record",
+        ),
         "Outcome": "ClientRecord",
         "name_of": "swarm_loadgen.failures:error_name",
         "classify": "swarm_loadgen.failures",
     },
-    "swarm_loadgen.locustfiles.open_load": {"Timetable": "Scheduler"},
+    "swarm_loadgen.locustfiles.open_load": {"MOST_IN_FLIGHT": "_MAX_IN_FLIGHT", "Timetable": "Scheduler"},
     "swarm_loadgen.locustfiles.recorder": {"Observer": "Recorder", "fate_of": "swarm_loadgen.locust_events:outcome_of"},
     "swarm_loadgen.record_files": {"write_account": "write_summary"},
     "swarm_loadgen.targets": {"parse_targets": "parse_target"},

@@ -28,8 +28,8 @@ CONSTANTS = re.compile(r"^([A-Z][A-Z0-9_]*(?:, [A-Z][A-Z0-9_]*)*)(?::| =)", re.M
 """The constants of a module, of which one line can assign several."""
 VARIABLES = re.compile(r"^([A-Za-z]\w*) = ", re.MULTILINE)
 """Also finds type aliases and loggers."""
-REMOVED_CONSTANTS = {"INTERRUPTIBLE", "TOTAL_S"}
-"""The orchestrator no longer has the mechanisms that these configured."""
+REMOVED_CONSTANTS = {"INTERRUPTIBLE", "TOTAL_S", "LOAD_KEY"}
+"""The project no longer has the mechanisms that these configured."""
 LOCUST_HOOKS = {"add_arguments"}
 """Only Locust called these, to declare options that the configuration file has replaced."""
 
@@ -59,7 +59,7 @@ def earlier_names() -> Iterator[tuple[str, list[str]]]:
                     hooks = LOCUST_HOOKS if module.startswith("workloads.locustfiles") else ()
                     source = file.read().decode()
                     names = [name for name in PUBLIC.findall(source) if name not in hooks]
-                    yield module, names + (constants_in(source) if package == "orchestrator" else [])
+                    yield module, names + constants_in(source)
 
 
 def test_every_old_name_and_every_alias_can_be_imported() -> None:
